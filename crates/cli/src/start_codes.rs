@@ -120,7 +120,11 @@ impl StartCodes {
         let name = client.node_name().await.map_err(|error| CliError::Server(error.to_string()))?;
         let code = self.get(&name)?;
         let keys = client.get_start_keys(GetStartKeysRequest {}).await;
-        let keys = keys.map_err(|error| error.keep_verified(|_, _| None, NO_START_KEYS))?.value;
+        let keys = keys
+            .map_err(|error| {
+                error.keep_verified(|name, _| explain_throttling(name), NO_START_KEYS)
+            })?
+            .value;
         let [start_key, enrolment_key] =
             [&keys.start_key, &keys.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
         match (start_key, enrolment_key) {
@@ -231,7 +235,10 @@ impl StartKey {
         let (encrypted, reply_key) =
             encrypt_request(method, request, &self.0, &mut SystemEntropy).map_err(impostor)?;
         let reply = call(encrypted).await.map_err(|error| {
-            error.keep_verified(|name, tagged| reply_key.verify_error(name, tagged), NOT_AUTHENTIC)
+            let verify = |name: &str, tagged: &str| {
+                reply_key.verify_error(name, tagged).or_else(|| explain_throttling(name))
+            };
+            error.keep_verified(verify, NOT_AUTHENTIC)
         })?;
         let response = A::decode(reply_key.decrypt(&reply.value).map_err(impostor)?.expose())
             .map_err(|error| {
@@ -239,6 +246,11 @@ impl StartKey {
             })?;
         Ok(reply.map(|_| response))
     }
+}
+
+/// Our own text for throttling. A node throttles before it decrypts a request, so this error has no tag.
+fn explain_throttling(name: &str) -> Option<String> {
+    (name == "ThrottlingException").then(|| "too many requests; retry in a moment".to_owned())
 }
 
 fn join(shares: &[Zeroizing<String>]) -> Zeroizing<String> {

@@ -26,7 +26,7 @@ use conclave_proto::peer::{
     AddLearnerRequest, AddLearnerResponse, ChangeMembersRequest, ChangeMembersResponse, NotLeader,
     add_learner_response, change_members_response,
 };
-use conclave_proto::store::{MemberChange, command};
+use conclave_proto::store::{Guard, MemberChange, command};
 use conclave_store::{GuardDigest, MAX_GUARDS_PER_TXN, RecordId, View};
 use openraft::entry::RaftPayload;
 use openraft::errors::{ClientWriteError, Fatal, PreconditionFailed, RaftError};
@@ -80,7 +80,9 @@ impl Core {
         caller: Option<PeerCaller>,
     ) -> AddLearnerResponse {
         use add_learner_response::Result;
-        let result = match self.add_learner(request, caller).await {
+        let added = self.add_learner(request, caller).await;
+        let conflict = matches!(added, Err(MembershipChangeError::Conflict));
+        let result = match added {
             Ok(log_index) => Result::LogIndex(log_index),
             Err(MembershipChangeError::NotLeader(leader)) => {
                 Result::NotLeader(NotLeader { leader })
@@ -92,7 +94,7 @@ impl Core {
                 Result::Refused(MembershipError::Conflict.to_string())
             }
         };
-        AddLearnerResponse { result: Some(result) }
+        AddLearnerResponse { result: Some(result), conflict }
     }
 
     async fn add_learner(
@@ -100,7 +102,7 @@ impl Core {
         request: AddLearnerRequest,
         caller: Option<PeerCaller>,
     ) -> Result<u64, MembershipChangeError> {
-        let id = request.raft_id;
+        let (id, guards) = (request.raft_id, parse_guards(&request.guards)?);
         let Some(node) = request.node else { return refused("the learner's address is missing") };
         if id == 0 || node.name.len().max(node.peer.len()) > NODE_TEXT_BYTES_MAX {
             return refused("the learner's Raft id is 0, or its name or address is too long");
@@ -121,6 +123,7 @@ impl Core {
             None if known.membership().nodes().count() - former.len() >= NODES_MAX => {
                 return refused(format!("a domain has at most {NODES_MAX} members"));
             }
+            None if !self.guards_hold(&guards) => return Err(MembershipChangeError::Conflict),
             None => {
                 if !former.is_empty() {
                     tracing::info!(raft_ids = ?former, node = node.name, "removing an earlier membership before the node joins again");
@@ -383,6 +386,7 @@ impl Core {
     }
 }
 
+type Guards = Vec<(RecordId, Option<GuardDigest>)>;
 type Preconditions = [Precondition<Types>; 2];
 
 /// Binds a membership change to the term and the membership in `metrics`. `None` until the leader
@@ -410,7 +414,7 @@ struct VoterChange {
     voters: BTreeSet<RaftId>,
     /// The record writes and the audit entry that accompany the new voters.
     change: MemberChange,
-    guards: Vec<(RecordId, Option<GuardDigest>)>,
+    guards: Guards,
     /// The cluster time at which the requester sent the request.
     sent_ms: u64,
 }
@@ -422,24 +426,29 @@ impl VoterChange {
             return refused("the new voters must be 1 to 64 Raft ids other than 0");
         }
         let Some(change) = request.change else { return refused("the public records are missing") };
-        if request.guards.len() > MAX_GUARDS_PER_TXN {
-            return refused(format!("at most {MAX_GUARDS_PER_TXN} records can be guarded"));
-        }
-        let mut guards = Vec::with_capacity(request.guards.len());
-        for guard in &request.guards {
-            let digest = match guard.digest.as_slice() {
-                [] => Ok(None),
-                digest => GuardDigest::parse(digest).map(Some),
-            };
-            let (Ok(record), Ok(digest), None) =
-                (RecordId::parse(&guard.record), digest, &guard.child_set)
-            else {
-                return refused("a guard has an invalid record id or digest");
-            };
-            guards.push((record, digest));
-        }
+        let guards = parse_guards(&request.guards)?;
         Ok(Self { voters, change, guards, sent_ms: request.sent_ms })
     }
+}
+
+fn parse_guards(wire: &[Guard]) -> Result<Guards, MembershipChangeError> {
+    if wire.len() > MAX_GUARDS_PER_TXN {
+        return refused(format!("at most {MAX_GUARDS_PER_TXN} records can be guarded"));
+    }
+    let mut guards = Vec::with_capacity(wire.len());
+    for guard in wire {
+        let digest = match guard.digest.as_slice() {
+            [] => Ok(None),
+            digest => GuardDigest::parse(digest).map(Some),
+        };
+        let (Ok(record), Ok(digest), None) =
+            (RecordId::parse(&guard.record), digest, &guard.child_set)
+        else {
+            return refused("a guard has an invalid record id or digest");
+        };
+        guards.push((record, digest));
+    }
+    Ok(guards)
 }
 
 /// The earlier Raft ids under which the node `name` joined without becoming a voter. Raft ids only

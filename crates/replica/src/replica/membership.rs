@@ -36,20 +36,29 @@ impl Replica {
     }
 
     /// Adds a learner, and waits until the learner has caught up, including the audit log.
+    ///
+    /// If the node is no learner yet and a record differs from `guards`, the result is `Conflict`.
+    /// So a delayed request cannot bring back a node that was removed meanwhile.
     pub fn add_learner(
         &self,
         raft_id: RaftId,
         node: PeerNode,
+        guards: &BTreeMap<RecordId, Option<GuardDigest>>,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<u64, MembershipError>> {
+        let guards = guards_to_proto(guards);
         async move {
             use add_learner_response::Result;
             loop {
                 let node = Node { name: node.name.clone(), peer: node.peer.clone() };
-                let request = AddLearnerRequest { raft_id, node: Some(node) };
+                let request =
+                    AddLearnerRequest { raft_id, node: Some(node), guards: guards.clone() };
                 match self.core.call_leader(request, remaining(deadline)?).await {
                     Ok(response) => match response.result {
                         Some(Result::LogIndex(index)) => return Ok(index),
+                        Some(Result::Refused(_)) if response.conflict => {
+                            return Err(MembershipError::Conflict);
+                        }
                         Some(Result::Refused(reason)) => {
                             return Err(MembershipError::Refused(reason));
                         }
@@ -82,12 +91,7 @@ impl Replica {
         async move {
             use change_members_response::Result;
             let voters: BTreeSet<RaftId> = voters.iter().copied().collect();
-            let guard = |(record, digest): (&RecordId, &Option<GuardDigest>)| Guard {
-                record: record.to_bytes().to_vec(),
-                digest: digest.map(|digest| digest.0.to_vec()).unwrap_or_default(),
-                child_set: None,
-            };
-            let guards: Vec<Guard> = guards.iter().map(guard).collect();
+            let guards = guards_to_proto(guards);
             loop {
                 let request = ChangeMembersRequest {
                     voters: voters.iter().copied().collect(),
@@ -152,4 +156,13 @@ impl Replica {
         }
         .boxed()
     }
+}
+
+fn guards_to_proto(guards: &BTreeMap<RecordId, Option<GuardDigest>>) -> Vec<Guard> {
+    let guard = |(record, digest): (&RecordId, &Option<GuardDigest>)| Guard {
+        record: record.to_bytes().to_vec(),
+        digest: digest.map(|digest| digest.0.to_vec()).unwrap_or_default(),
+        child_set: None,
+    };
+    guards.iter().map(guard).collect()
 }

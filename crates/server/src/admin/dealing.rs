@@ -47,6 +47,9 @@ const DEALINGS_MAX: u32 = 3;
 
 /// The recipients of a new root key, and the changes to commit with the dealing.
 pub(crate) struct DealingChange {
+    /// The newest share epoch when the command decided to deal. The dealing fails after a newer
+    /// epoch, so that a delayed attempt cannot undo a later exclusion.
+    pub(crate) replaces: EpochNumber,
     /// The recipients of the shares.
     pub(crate) members: Members,
     /// The guard on the members record. A concurrent change of the record conflicts.
@@ -77,8 +80,13 @@ pub(crate) struct TheftDealing {
 
 impl DealingChange {
     /// A dealing to the present members.
-    pub(crate) fn deal_to(members: Members, members_guard: Option<GuardDigest>) -> Self {
+    pub(crate) fn deal_to(
+        replaces: EpochNumber,
+        members: Members,
+        members_guard: Option<GuardDigest>,
+    ) -> Self {
         Self {
+            replaces,
             members,
             members_guard,
             changes_voters: false,
@@ -93,6 +101,7 @@ impl DealingChange {
     /// A dealing with a change of the voters. A majority of the next members must be open, to store
     /// their shares.
     pub(crate) fn members_change(
+        replaces: EpochNumber,
         next: Members,
         members_guard: Option<GuardDigest>,
         must_store: Vec<RaftId>,
@@ -101,15 +110,15 @@ impl DealingChange {
             changes_voters: true,
             domain_key_due: true,
             must_store,
-            ..DealingChange::deal_to(next, members_guard)
+            ..DealingChange::deal_to(replaces, next, members_guard)
         }
     }
 }
 
 impl AdminProcedure<'_> {
     /// Deals a new root key, delivers the shares, and commits the change. Starts over after a
-    /// conflict, but fails if the members have changed or another dealing has begun. The other
-    /// dealing may be a retry of this command, and the operator may have gone on since.
+    /// conflict, but fails if the members have changed or another dealing has begun or ended. The
+    /// other dealing may be a retry of this command, and the operator may have gone on since.
     pub(crate) async fn deal(&self, change: DealingChange) -> Result<EpochNumber, RequestError> {
         let last_dealt = || self.hosted.dealings().map(|dealings| dealings.last_dealt);
         let (mut attempt, mut expected) = (1, last_dealt());
@@ -147,6 +156,9 @@ impl AdminProcedure<'_> {
         let names: Vec<&str> =
             change.members.members.iter().map(|member| member.name.as_str()).collect();
         let (mut inputs, mut guards) = dealing_inputs(hosted)?;
+        if inputs.epochs.newest().number != change.replaces {
+            return Err(unavailable("another new root key came first; retry").into());
+        }
         inputs.epochs.domain_key_due |= change.domain_key_due;
         guards.insert(RecordId::singleton(Kind::Members), change.members_guard);
         let (number, reserved) = self.reserve_epoch(&inputs, &guards, &names).await?;

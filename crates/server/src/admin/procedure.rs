@@ -146,7 +146,7 @@ impl<'a> AdminProcedure<'a> {
     /// the first attempt began, so a late retry can leave newer changes alone.
     pub(crate) async fn begin(&self, resources: &[&str]) -> Result<FirstAttempt, RequestError> {
         let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
-        let newest = self.hosted.share_epochs().map_or(0, |epochs| epochs.newest().number.0);
+        let newest = self.newest_epoch().0;
         let request = if self.is_approved {
             Request::approved(step)
         } else {
@@ -217,6 +217,11 @@ impl<'a> AdminProcedure<'a> {
         let refused = reason.message.clone();
         record_or_defer_event(self.hosted, SystemEvent { refused, ..event }).await;
         reason
+    }
+
+    /// The number of the newest root key in the records here.
+    pub(crate) fn newest_epoch(&self) -> EpochNumber {
+        self.hosted.share_epochs().map_or(EpochNumber(0), |epochs| epochs.newest().number)
     }
 
     pub(crate) fn members(&self) -> Result<Members, RequestError> {

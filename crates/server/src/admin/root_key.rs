@@ -33,7 +33,7 @@ pub(crate) async fn rotate_root(
     let (members, members_guard) = procedure.members_with_guard()?;
     let epoch = match newest > began.share_epoch {
         true => newest,
-        false => procedure.deal(DealingChange::deal_to(members, members_guard)).await?,
+        false => procedure.deal(DealingChange::deal_to(newest, members, members_guard)).await?,
     };
     Ok(RotateRootResponse { share_epoch: epoch.0, missing: members_without_share(hosted) })
 }

@@ -25,10 +25,11 @@ use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::{AdmitRequest, JoinRequest};
 use conclave_proto::record::{Admission, Member, Members};
 use conclave_proto::v1::{AddNodesRequest, InitMember};
-use conclave_replica::PeerNode;
+use conclave_replica::{MembershipError, PeerNode};
 use conclave_seal::RaftId;
 use conclave_seal::approval::find_start_code;
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
+use conclave_store::{Kind, RecordId, View};
 use conclave_transport::call;
 use futures::future::try_join_all;
 use tracing::info;
@@ -37,6 +38,7 @@ use crate::admin::dealing::DealingChange;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use crate::execute::caller::check_rate;
+use crate::execute::commit::read_barrier;
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::membership::admission::add_node_action;
@@ -202,6 +204,36 @@ async fn are_members(
     Ok(true)
 }
 
+/// Makes an admitted node a learner, and waits until the node has the log.
+async fn catch_up(
+    hosted: &HostedDomain,
+    joiner: &Member,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let Member { name, peer, raft_id, .. } = joiner;
+    loop {
+        // Read the guards first. The leader then refuses if the check below is out of date.
+        let records = [Kind::Members, Kind::Admissions].map(RecordId::singleton);
+        let guards = records.map(|id| (id, hosted.replica.view().guard(&id))).into();
+        let admitted = hosted.admissions().admissions.into_iter().filter_map(|it| it.member);
+        let members = hosted.members().unwrap_or_default().members;
+        if !admitted
+            .chain(members)
+            .any(|it| it.name == *name && it.enrolment_key == joiner.enrolment_key)
+        {
+            return Err(precondition(format!("{name} was removed during its catch-up")));
+        }
+        let node = PeerNode { name: name.clone(), peer: peer.clone() };
+        match hosted.replica.add_learner(*raft_id, node, &guards, deadline).await {
+            Ok(_) => break,
+            Err(MembershipError::Conflict) => read_barrier(hosted, deadline).await?,
+            Err(error) => return Err(unavailable(format!("{name} does not catch up: {error}"))),
+        }
+    }
+    info!(name, "caught up");
+    Ok(())
+}
+
 /// Replicates to the admitted nodes as learners, then deals a root key to the enlarged group.
 async fn promote_to_voters(
     procedure: &AdminProcedure<'_>,
@@ -209,15 +241,7 @@ async fn promote_to_voters(
 ) -> Result<(), RequestError> {
     let hosted = procedure.hosted;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-    let catch_up = async |joiner: &Member| {
-        let node = PeerNode { name: joiner.name.clone(), peer: joiner.peer.clone() };
-        let added = hosted.replica.add_learner(joiner.raft_id, node, deadline).await;
-        added
-            .map_err(|error| unavailable(format!("{} does not catch up: {error}", joiner.name)))?;
-        info!(name = joiner.name, "caught up");
-        Ok::<_, RequestError>(())
-    };
-    try_join_all(joiners.iter().map(catch_up)).await?;
+    try_join_all(joiners.iter().map(|joiner| catch_up(hosted, joiner, deadline))).await?;
     let (mut next, members_guard) = procedure.members_with_guard()?;
     let is_member = |new: &Member| next.members.iter().any(|it| it.raft_id == new.raft_id);
     if joiners.iter().all(is_member) {
@@ -230,7 +254,15 @@ async fn promote_to_voters(
     next.former.retain(|name| !joiners.iter().any(|joiner| joiner.name == *name));
     let must_store = joiners.iter().map(|joiner| RaftId(joiner.raft_id)).collect();
     next.members.extend(joiners);
-    procedure.deal(DealingChange::members_change(next, members_guard, must_store)).await.map(drop)
+    procedure
+        .deal(DealingChange::members_change(
+            procedure.newest_epoch(),
+            next,
+            members_guard,
+            must_store,
+        ))
+        .await
+        .map(drop)
 }
 
 /// Adds the node `name` at its own request. The join token carries the advance approvals of k

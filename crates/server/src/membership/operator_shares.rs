@@ -114,7 +114,10 @@ pub(crate) async fn commit_operator_shares(
     }
     let (members, members_guard) = procedure.members_with_guard()?;
     let operators = Some(operators);
-    let change = DealingChange { operators, ..DealingChange::deal_to(members, members_guard) };
+    let change = DealingChange {
+        operators,
+        ..DealingChange::deal_to(procedure.newest_epoch(), members, members_guard)
+    };
     let epoch = procedure.deal(change).await?;
     // The former operators can decrypt all records under the old domain key, including future
     // writes.

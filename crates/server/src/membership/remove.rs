@@ -75,6 +75,7 @@ impl AdminProcedure<'_> {
         name: &str,
         theft: Option<TheftDealing>,
     ) -> Result<EpochNumber, RequestError> {
+        let newest = self.newest_epoch();
         let (mut next, members_guard) = self.members_with_guard()?;
         let Some(at) = next.members.iter().position(|member| member.name == name) else {
             let was_admitted = self.revoke_admission(name).await?;
@@ -86,7 +87,7 @@ impl AdminProcedure<'_> {
                 return Err(precondition(message));
             }
             let (members, members_guard) = self.members_with_guard()?;
-            let change = DealingChange::deal_to(members, members_guard);
+            let change = DealingChange::deal_to(newest, members, members_guard);
             return self.deal(DealingChange { theft, domain_key_due: true, ..change }).await;
         };
         if next.members.len() == 1 {
@@ -99,7 +100,7 @@ impl AdminProcedure<'_> {
         let since_ms = if is_replacement { 0 } else { self.hosted.replica.own_clock_ms() };
         add_former_member(&mut next, leaving.clone(), since_ms, 0);
         self.transfer_leadership_from(&leaving, &next.members).await?;
-        let change = DealingChange::members_change(next, members_guard, Vec::new());
+        let change = DealingChange::members_change(newest, next, members_guard, Vec::new());
         // Fewer members can mean a lower Shamir threshold. A replacement keeps the threshold: an
         // attacker can stop the replacement after this step, and no operator has asked for a lower
         // threshold.

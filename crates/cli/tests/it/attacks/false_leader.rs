@@ -105,7 +105,8 @@ fn learners_of_a_stolen_member_do_not_stop_the_domain() {
     for nth in 0..90 {
         let mut raft = raft.clone();
         let node = Node { name: format!("x{nth}"), peer: "127.0.0.1:1".to_owned() };
-        let request = AddLearnerRequest { raft_id: u64::MAX - nth, node: Some(node) };
+        let request =
+            AddLearnerRequest { raft_id: u64::MAX - nth, node: Some(node), guards: Vec::new() };
         runtime.spawn(async move { raft.add_learner(request).await });
     }
     run(cluster.cli().args(["--timeout", "60", "key", "create"]));

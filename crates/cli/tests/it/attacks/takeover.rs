@@ -153,7 +153,14 @@ async fn write_records(mut raft: ReplicationClient<Connection>, stolen_log: &[En
 /// Asks for the log as a learner, and acts as the leader of a higher term.
 async fn take_over_raft(mut raft: ReplicationClient<Connection>) {
     let node = Some(raft::Node { name: "n3".to_owned(), peer: "127.0.0.1:1".to_owned() });
-    denied(raft.add_learner(peer::AddLearnerRequest { raft_id: THIEF_RAFT_ID, node }).await);
+    denied(
+        raft.add_learner(peer::AddLearnerRequest {
+            raft_id: THIEF_RAFT_ID,
+            node,
+            guards: Vec::new(),
+        })
+        .await,
+    );
     denied(raft.fetch_chain_entries(peer::FetchChainEntriesRequest { first: 0, end: 1 }).await);
 
     let vote = Some(raft::Vote { term: HIGH_TERM, leader: 3, committed: true });

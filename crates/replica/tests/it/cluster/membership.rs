@@ -32,7 +32,11 @@ async fn add_learners(cluster: &mut Cluster, via: u64, ids: &[u64]) {
         if !cluster.nodes.contains_key(id) {
             cluster.start(*id).await;
         }
-        cluster.node(via).add_learner(*id, cluster.peer(*id), soon()).await.unwrap();
+        cluster
+            .node(via)
+            .add_learner(*id, cluster.peer(*id), &BTreeMap::new(), soon())
+            .await
+            .unwrap();
     }
 }
 
@@ -174,6 +178,19 @@ async fn a_half_done_admission_is_taken_back() {
     assert_eq!(record_of(&cluster, 2).as_deref(), Some("three"));
 }
 
+/// The first attempt of an addition arrives after a retry has added the node, and an operator has
+/// removed the node again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_request_does_not_make_a_removed_node_a_learner() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    let guards = [(members_record(), cluster.node(1).view().guard(&members_record()))].into();
+    add_learners(&mut cluster, 1, &[2]).await;
+    change_voters(&cluster, 1, &[1, 2], "added").await;
+    change_voters(&cluster, 1, &[1], "removed").await;
+    let late = cluster.node(1).add_learner(2, cluster.peer(2), &guards, soon()).await;
+    assert_eq!(late, Err(MembershipError::Conflict));
+}
+
 /// The next leader completes the removal, so the old leader must not report a refusal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_deposed_during_a_removal_reports_an_unknown_outcome() {
@@ -296,13 +313,13 @@ async fn a_learner_that_joins_again_replaces_its_old_raft_id() {
     cluster.stop(2).await;
     cluster.start(4).await;
     let again = PeerNode { name: cluster.peer(2).name, ..cluster.peer(4) };
-    cluster.node(1).add_learner(4, again, soon()).await.unwrap();
+    cluster.node(1).add_learner(4, again, &BTreeMap::new(), soon()).await.unwrap();
     let nodes = |cluster: &Cluster| -> Vec<u64> {
         cluster.node(1).status().nodes.keys().copied().collect()
     };
     assert_eq!(nodes(&cluster), [1, 3, 4]);
     // A late request of the first admission does not restore the old id.
-    let late = cluster.node(1).add_learner(2, cluster.peer(2), soon()).await;
+    let late = cluster.node(1).add_learner(2, cluster.peer(2), &BTreeMap::new(), soon()).await;
     assert!(matches!(late, Err(MembershipError::Refused(_))), "{late:?}");
     change_voters(&cluster, 1, &[1, 3, 4], "three").await;
     cluster.converge().await;
