@@ -250,6 +250,7 @@ pub(crate) async fn fetch_member_status(
         (report.audit_size, report.audit_head) = (0, Vec::new());
         (report.checkpoint_index, report.state_digest) = (0, Vec::new());
         (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);
+        (report.raft_id, report.records_to_reencrypt) = (member.raft_id, None);
         // A thief of the member's TLS key can write these texts.
         report.detail.insert_str(0, "unverified: ");
         if !report.hsm_status.is_empty() {

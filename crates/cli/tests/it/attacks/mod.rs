@@ -8,6 +8,7 @@ mod domain_id;
 mod empty_node;
 mod false_leader;
 mod false_voter;
+mod held_rotation;
 mod impostor;
 mod stopped_removal;
 mod takeover;
