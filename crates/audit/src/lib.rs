@@ -3,7 +3,7 @@
 //! Every audited operation yields an *entry*, which a node encrypts and replicates through Raft.
 //! Every replica appends the entry's *commitment* (a salted hash) to a hash chain. For an auditor,
 //! a node decrypts the log into an *export* and signs a *checkpoint*: the log's size and hashes.
-//! Each *domain* (one Raft group with its keys) has its own log.
+//! Every *domain* (a Raft group with keys) has a separate log.
 //!
 //! The crate is pure: no decryption, no files, no clock. `conclave-replica` stores the segment
 //! files, `conclave-seal` decrypts the entries, and the command line reads exports.

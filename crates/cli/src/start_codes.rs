@@ -140,7 +140,7 @@ impl StartCodes {
     }
 }
 
-/// The verified public start key of a node process. The methods encrypt their requests to this key.
+/// The verified public start key of a node process. The methods encrypt requests to the key.
 pub(crate) struct StartKey(HpkePublicKey);
 
 impl StartKey {

@@ -1,4 +1,4 @@
-//! The gRPC channel of one attempt (one request to one node). The wrapper has two jobs.
+//! The gRPC channel of an attempt (a single request to a single node). The wrapper has two jobs.
 //!
 //! First, the wrapper records whether the request has left the client. If an attempt times out
 //! while the request still waits for a connection, the request is withdrawn. The client can then

@@ -1,6 +1,6 @@
 //! The retry policy: the order of the endpoints, timeouts, backoff, and the final error of a call.
 //!
-//! A *round* is one attempt at each node. For each attempt, `Client::call` uses `node`,
+//! A *round* tries every node once. For each attempt, `Client::call` uses `node`,
 //! `begin_attempt` and `attempt_timeout`, passes the result to `decide`, and asks `next_delay`
 //! whether to go on. Attempts can overlap: if a node hangs, the client *hedges* by starting the
 //! next attempt while the earlier attempt still runs.
@@ -47,7 +47,7 @@ pub(crate) enum CallKind {
     Procedure,
 }
 
-/// The state of one call across its attempts.
+/// The state of a call across all attempts.
 pub(crate) struct RetryState {
     pub(crate) request_id: RequestId,
     kind: CallKind,

@@ -1,5 +1,5 @@
-//! Revisions: positions in the Raft log of a *domain* (one Raft group with its keys), by which
-//! clients can order responses.
+//! Revisions: positions in the Raft log of a *domain* (a Raft group with keys and records).
+//! Clients order responses by revision.
 
 use std::{fmt, str::FromStr};
 

@@ -68,6 +68,32 @@ impl ClusterApi {
             }
         }
     }
+
+    /// Serves `Unseal` or `Recover`, whose requests contain operator shares. Only a failed attempt
+    /// counts towards the caller's rate limit.
+    async fn serve_shares(
+        &self,
+        method: Method,
+        caller: Caller,
+        encrypted: &[u8],
+    ) -> Result<Vec<u8>, RequestError> {
+        let node = Arc::clone(&self.0);
+        let submit = |text, start_keys| {
+            run_to_completion(async move {
+                let hosted = node.require_hosted()?;
+                check_rate(&node, &node.unseal_throttle, &caller.principal)?;
+                let shares = SubmittedShares::new(text, start_keys)?;
+                let response = if method == Method::Recover {
+                    recover_with_shares(&node, &hosted, &caller, &shares).await?.encode_to_vec()
+                } else {
+                    unseal_node(&node, &hosted, &caller, &shares).await?.encode_to_vec()
+                };
+                node.unseal_throttle.put_back(&caller.principal, Instant::now());
+                Ok(response)
+            })
+        };
+        self.serve_encrypted(method, encrypted, submit).await
+    }
 }
 
 /// Identifies the caller, who must be a client. A node's certificate allows only reading the
@@ -137,19 +163,9 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<UnsealRequest>,
     ) -> Result<Response<UnsealResponse>, Status> {
-        let (caller, node) = (client_caller(&request)?, Arc::clone(&self.0));
-        let submit = |text, start_keys| {
-            run_to_completion(async move {
-                let hosted = node.require_hosted()?;
-                check_rate(&node, &node.unseal_throttle, &caller.principal)?;
-                let shares = SubmittedShares::new(text, start_keys)?;
-                let response = unseal_node(&node, &hosted, &caller, &shares).await?;
-                node.unseal_throttle.put_back(&caller.principal, Instant::now());
-                Ok(response.encode_to_vec())
-            })
-        };
+        let caller = client_caller(&request)?;
         let encrypted =
-            self.serve_encrypted(Method::Unseal, &request.get_ref().encrypted, submit).await?;
+            self.serve_shares(Method::Unseal, caller, &request.get_ref().encrypted).await?;
         Ok(Response::new(UnsealResponse { encrypted }))
     }
 
@@ -264,19 +280,9 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RecoverRequest>,
     ) -> Result<Response<RecoverResponse>, Status> {
-        let (caller, node) = (client_caller(&request)?, Arc::clone(&self.0));
-        let submit = |text, start_keys| {
-            run_to_completion(async move {
-                let hosted = node.require_hosted()?;
-                check_rate(&node, &node.unseal_throttle, &caller.principal)?;
-                let shares = SubmittedShares::new(text, start_keys)?;
-                let response = recover_with_shares(&node, &hosted, &caller, &shares).await?;
-                node.unseal_throttle.put_back(&caller.principal, Instant::now());
-                Ok(response.encode_to_vec())
-            })
-        };
+        let caller = client_caller(&request)?;
         let encrypted =
-            self.serve_encrypted(Method::Recover, &request.get_ref().encrypted, submit).await?;
+            self.serve_shares(Method::Recover, caller, &request.get_ref().encrypted).await?;
         Ok(Response::new(RecoverResponse { encrypted }))
     }
 

@@ -340,19 +340,21 @@ fn shares_are_on_disk_before_init_is_committed() {
     assert_eq!(unsealed["state"], "open");
 }
 
+/// The start code of a process, and the public keys that an impostor can repeat.
+fn public_start_keys() -> (StartCode, v1::GetStartKeysResponse) {
+    let keys = [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
+    let (start_code, encrypted_salt) =
+        StartCode::generate((&keys[0], &keys[1]), &mut SystemEntropy);
+    let [start_key, enrolment_key] = keys.map(|key| key.as_bytes().to_vec());
+    (start_code, v1::GetStartKeysResponse { start_key, enrolment_key, encrypted_salt })
+}
+
 /// An attacker has the TLS key of n1, answers at its address, and repeats the public start keys of n1.
 #[test]
 fn an_impostor_cannot_report_success() {
-    let [start_key, enrolment_key] =
-        [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
-    let (start_code, encrypted_salt) =
-        StartCode::generate((&start_key, &enrolment_key), &mut SystemEntropy);
+    let (start_code, keys) = public_start_keys();
     let world = CliFixture::with_node(move |call| match call.path.as_str() {
-        "/conclave.v1.Cluster/GetStartKeys" => ScriptedResponse::of(&v1::GetStartKeysResponse {
-            start_key: start_key.as_bytes().to_vec(),
-            enrolment_key: enrolment_key.as_bytes().to_vec(),
-            encrypted_salt: encrypted_salt.clone(),
-        }),
+        "/conclave.v1.Cluster/GetStartKeys" => ScriptedResponse::of(&keys),
         "/conclave.v1.Cluster/Status" => {
             let nodes = vec![v1::NodeStatus { has_quorum: true, ..Default::default() }];
             ScriptedResponse::of(&v1::StatusResponse {
@@ -382,15 +384,7 @@ fn an_impostor_cannot_report_success() {
 /// operator discard a good disk or valid shares.
 #[test]
 fn an_impostor_cannot_put_text_into_an_error() {
-    let [start_key, enrolment_key] =
-        [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
-    let (start_code, encrypted_salt) =
-        StartCode::generate((&start_key, &enrolment_key), &mut SystemEntropy);
-    let keys = v1::GetStartKeysResponse {
-        start_key: start_key.as_bytes().to_vec(),
-        enrolment_key: enrolment_key.as_bytes().to_vec(),
-        encrypted_salt,
-    };
+    let (start_code, keys) = public_start_keys();
     let share = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&share, "one").unwrap();
     let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
