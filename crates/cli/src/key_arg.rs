@@ -6,7 +6,7 @@
 use clap::Args;
 use conclave_client::Client;
 use conclave_proto::v1::{DescribeKeyRequest, KeyMetadata};
-use uuid::fmt::Hyphenated;
+use uuid::fmt::{Hyphenated, Simple};
 
 use crate::{app::App, error::CliError};
 
@@ -60,7 +60,8 @@ impl OptionalKeyArg {
 
 /// Parses the name of a key. Any text except an id or an ARN is an alias.
 pub(crate) fn parse_key(text: &str) -> Result<String, String> {
-    if text.starts_with("arn:") || text.parse::<Hyphenated>().is_ok() {
+    let is_multi_region = text.strip_prefix("mrk-").is_some_and(|id| id.parse::<Simple>().is_ok());
+    if text.starts_with("arn:") || is_multi_region || text.parse::<Hyphenated>().is_ok() {
         return Ok(text.to_owned());
     }
     parse_alias(text).map_err(|_| "not a key id, ARN or alias; name files with --in".to_owned())

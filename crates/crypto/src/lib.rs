@@ -38,7 +38,7 @@ pub mod sharing;
 mod symmetric;
 
 pub use asymmetric::{
-    ec, ecdh, ecdsa, ed25519, hpke, keys, ml_dsa, ml_kem, rsa, rsa_aes_wrap, signature,
+    ber, ec, ecdh, ecdsa, ed25519, hpke, keys, ml_dsa, ml_kem, rsa, rsa_aes_wrap, signature,
 };
 pub use symmetric::{aead, digest, hkdf, hmac, key_wrap};
 

@@ -22,6 +22,11 @@ pub enum PolicyError {
         "Policy contains a statement with one or more invalid principals. {path} names '{value}'"
     )]
     Principal { path: String, value: String },
+    #[error(
+        "{path}: a {kind} principal is not supported, because only users of this account call Conclave, \
+         so the statement could never match. Remove the principal, or name a user under AWS"
+    )]
+    PrincipalType { path: String, kind: &'static str },
     #[error("{path}: {error}")]
     Element { path: String, error: ElementError },
 }

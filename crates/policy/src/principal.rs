@@ -9,6 +9,8 @@ use crate::json::Json;
 use crate::limits::VALUES_MAX;
 
 const ARN_PREFIX: &str = "arn:aws:iam::";
+/// The types of principal that IAM has besides `AWS`.
+const OTHER_TYPES: [&str; 3] = ["Service", "Federated", "CanonicalUser"];
 const NAME_BYTES_MAX: usize = 63;
 const ROLE_BYTES_MAX: usize = 576;
 
@@ -167,9 +169,12 @@ pub(crate) fn parse_principals(
             return Err(error.at(&path));
         }
     };
+    if let Some(kind) = OTHER_TYPES.into_iter().find(|kind| types.take(kind).is_some()) {
+        return Err(PolicyError::PrincipalType { path: types.path_of(kind), kind });
+    }
     let names = types.require("AWS")?;
     let path = types.path_of("AWS");
-    types.finish("only AWS: other types of principal are not supported")?;
+    types.finish("AWS")?;
     let mut values = Vec::new();
     for json in one_or_many(&path, names, VALUES_MAX)? {
         let name = parse_string(&path, json)?;

@@ -44,7 +44,7 @@ const FIRST: u64 = 1;
 /// The parameters of a new domain.
 #[derive(Debug, Clone)]
 pub struct DomainInitInput {
-    /// Lower-case letters, digits and hyphens.
+    /// A name that the AWS SDKs accept as a region, such as `eu-1`.
     pub domain_name: String,
     /// 12 digits.
     pub account: String,
@@ -192,10 +192,18 @@ fn first_operator(
     (id, keyring.encrypt_record(&id, &principal.encode_to_vec(), entropy))
 }
 
+/// Whether the AWS SDKs take `name` as a region. The SDKs require a DNS label that is not a number,
+/// and read the word `fips` as a request for another endpoint.
+fn is_region_name(name: &str) -> bool {
+    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_label = name.bytes().all(fits) && !name.starts_with('-') && !name.ends_with('-');
+    let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
+    let has_fips = name.contains("fips-") || name.contains("-fips");
+    name.len() <= DOMAIN_NAME_LEN_MAX && is_label && !is_number && !has_fips
+}
+
 fn check_names(input: &DomainInitInput) -> Result<(), DomainInitError> {
-    let name = input.domain_name.as_bytes();
-    let fits = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || *byte == b'-';
-    if name.is_empty() || name.len() > DOMAIN_NAME_LEN_MAX || !name.iter().all(fits) {
+    if !is_region_name(&input.domain_name) {
         return Err(DomainInitError::DomainName);
     }
     if input.account.len() != 12 || !input.account.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -223,7 +231,8 @@ fn verifier_key(input: &DomainInitInput, keyring: &Keyring) -> Result<String, Do
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum DomainInitError {
     #[error(
-        "a domain's name has 1 to {DOMAIN_NAME_LEN_MAX} lower-case letters, digits and hyphens, such as eu-1"
+        "a domain's name has 1 to {DOMAIN_NAME_LEN_MAX} lower-case letters, digits and hyphens, such as eu-1. \
+         AWS clients use the name as their region, and refuse a number, a hyphen at either end, and the word fips"
     )]
     DomainName,
     #[error("an account has 12 digits")]
@@ -241,4 +250,19 @@ pub enum DomainInitError {
     Deal(#[from] DealError),
     #[error(transparent)]
     Sharing(#[from] SharingError),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_name_is_a_region_for_every_sdk() {
+        for name in ["eu", "eu-1", "1eu", "2026-1", "local"] {
+            assert!(is_region_name(name), "{name}");
+        }
+        for name in ["", "2026", "eu-", "-eu", "-", "EU", "eu_1", "eu.1", "fips-eu", "eu-fips"] {
+            assert!(!is_region_name(name), "{name}");
+        }
+    }
 }

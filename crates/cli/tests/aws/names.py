@@ -93,15 +93,22 @@ def invalid_aliases():
     for call in (create, update):
         name = none if call == create else taken
         refused("no such key", call, NOT_FOUND, message, AliasName=name, TargetKeyId=unknown)
-        refused("by alias", call, NOT_FOUND, f"Invalid keyId '{taken}'", AliasName=name, TargetKeyId=taken)
+        to_alias = "Aliases must refer to keys. Not aliases"
+        refused("by alias", call, INVALID, to_alias, AliasName=name, TargetKeyId=taken)
     message = (
         'Alias must start with the prefix "alias/". Please see '
         "https://docs.aws.amazon.com/kms/latest/developerguide/kms-alias.html"
     )
     refused("no prefix", create, INVALID, message, AliasName="a", TargetKeyId=symmetric)
-    for name in ("alias/aws/a", "alias/a:b", "alias/"):
-        code = "InvalidAliasNameException"
-        refused(name, create, code, lambda actual: actual, AliasName=name, TargetKeyId=symmetric)
+    for name, code, ending in (
+        ("alias/aws/a", "NotAuthorizedException", "are reserved"),
+        ("alias/a:b", INVALID, "alias/a:b contains invalid characters for an alias"),
+        ("alias/", INVALID, "alias/ contains invalid characters for an alias"),
+        ("alias/a!", INVALID, "regular expression pattern: ^[a-zA-Z0-9:/_-]+$"),
+        ("alias/" + "a" * 251, INVALID, "length less than or equal to 256"),
+    ):
+        for call, target in ((create, {"TargetKeyId": symmetric}), (update, {"TargetKeyId": symmetric}), (delete, {})):
+            refused(name, call, code, lambda actual: actual.endswith(ending), AliasName=name, **target)
 
     def gives_reason(actual):
         return actual.startswith(f"Alias {arn_of(taken)} cannot be associated with key {hmac_key}")

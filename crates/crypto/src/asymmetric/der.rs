@@ -34,9 +34,9 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
-    /// The tag of the next element, if any.
-    pub(crate) fn peek(&self) -> Option<u8> {
-        self.0.first().copied()
+    /// The elements that are not read yet.
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        self.0
     }
 
     /// The content of the next element, which must have `tag`.
@@ -87,6 +87,22 @@ pub(crate) fn private_key<'a>(
     if found == algorithm.der { Ok(key) } else { Err(wrong_algorithm(algorithm)) }
 }
 
+/// Splits an ML-DSA or ML-KEM private key into the seed and, in the form `both`, the expanded key
+/// (RFC 9881, RFC 9935). OpenSSL 3.5 writes the form `both`.
+pub(crate) fn seed_and_expanded(key: &[u8]) -> Result<(&[u8], Option<&[u8]>), KeyError> {
+    let both = || {
+        let mut parts = Reader::new(sole_element(key, SEQUENCE)?);
+        let (seed, expanded) = (parts.next(OCTET_STRING)?, parts.next(OCTET_STRING)?);
+        parts.is_empty().then_some((seed, Some(expanded)))
+    };
+    let parts = match key.first() {
+        Some(&OCTET_STRING) => return Err(KeyError::NoSeed),
+        Some(&SEED) => sole_element(key, SEED).map(|seed| (seed, None)),
+        _ => both(),
+    };
+    parts.ok_or(KeyError::Inconsistent)
+}
+
 fn pkcs8_parts(pkcs8: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut parts = Reader::new(sole_element(pkcs8, SEQUENCE)?);
     matches!(parts.next(INTEGER)?, [0 | 1]).then_some(())?;
@@ -121,8 +137,9 @@ pub(crate) fn spki(algorithm: &AlgorithmId, key: &[u8]) -> Vec<u8> {
     encode_element(SEQUENCE, &content)
 }
 
-fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
-    let len = u16::try_from(content.len()).expect("no public key is 64 KiB long");
+/// Encodes an element whose content has less than 64 KiB.
+pub(crate) fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
+    let len = u16::try_from(content.len()).expect("no key is 64 KiB long");
     let [high, low] = len.to_be_bytes();
     let head: &[u8] = match len {
         0..=0x7f => &[tag, low],

@@ -3,9 +3,9 @@
 /// Why an encoded key was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The input is not PKCS#8 DER, or has trailing bytes.
+    /// The input is not PKCS#8, or has trailing bytes.
     #[error(
-        "not a private key in PKCS#8 DER, or followed by extra bytes; export the key unencrypted, as DER, not PEM"
+        "not a private key in PKCS#8, or followed by extra bytes; export the key unencrypted, as DER, not PEM"
     )]
     NotPkcs8,
     /// The input is not SubjectPublicKeyInfo DER, or has trailing bytes.

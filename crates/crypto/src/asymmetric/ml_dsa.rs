@@ -17,7 +17,7 @@ use aws_lc_rs::signature::{
 
 pub use super::aws_lc::MU_LEN;
 use super::aws_lc::{MuKey, Nid};
-use super::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED, SEQUENCE};
+use super::der::{self, AlgorithmId, SEED};
 use crate::entropy_trait::Entropy;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::{Key, Secret};
@@ -134,8 +134,8 @@ impl SigningKey {
     /// [`KeyError`] if the key is malformed or unsuitable. An expanded key without a seed gives
     /// [`KeyError::NoSeed`].
     pub fn from_pkcs8(parameters: Parameters, pkcs8: &[u8]) -> Result<Self, KeyError> {
-        let key = der::private_key(pkcs8, parameters.id())?;
-        let seed = seed(key)?;
+        let (seed, _) = der::seed_and_expanded(der::private_key(pkcs8, parameters.id())?)?;
+        let seed = Key::from_slice(seed).map_err(|_| KeyError::Inconsistent)?;
         PqdsaKeyPair::from_pkcs8(parameters.signing(), pkcs8)
             .map_err(|_| KeyError::Inconsistent)?;
         Self::from_seed(parameters, seed)
@@ -258,19 +258,4 @@ impl fmt::Debug for VerifyingKey {
 
 fn mu(bytes: &[u8]) -> Result<&[u8; MU_LEN], DigestLengthError> {
     bytes.try_into().map_err(|_| DigestLengthError { expected: MU_LEN, found: bytes.len() })
-}
-
-/// Extracts the seed from a private key in the `seed` or `both` form.
-fn seed(key: &[u8]) -> Result<Key, KeyError> {
-    let mut reader = Reader::new(key);
-    let seed = match reader.peek() {
-        Some(SEED) => reader.next(SEED),
-        Some(SEQUENCE) => {
-            reader.next(SEQUENCE).and_then(|both| Reader::new(both).next(OCTET_STRING))
-        }
-        Some(OCTET_STRING) => return Err(KeyError::NoSeed),
-        _ => None,
-    };
-    let seed = seed.filter(|_| reader.is_empty()).ok_or(KeyError::Inconsistent)?;
-    Key::from_slice(seed).map_err(|_| KeyError::Inconsistent)
 }

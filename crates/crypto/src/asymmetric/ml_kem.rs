@@ -8,7 +8,7 @@ use std::fmt;
 use aws_lc_rs::kem::{self, Algorithm, AlgorithmId as KemId, ML_KEM_512, ML_KEM_768, ML_KEM_1024};
 
 use super::aws_lc::{Nid, expand_ml_kem};
-use super::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED};
+use super::der::{self, AlgorithmId, SEED};
 use crate::entropy_trait::Entropy;
 use crate::keys::{GenerateError, KeyError};
 use crate::secret::Secret;
@@ -129,6 +129,15 @@ impl DecapsulationKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if the seed is not [`SEED_LEN`] bytes long.
     pub fn from_seed(parameters: Parameters, seed: Secret) -> Result<Self, KeyError> {
+        Self::expand(parameters, seed, None)
+    }
+
+    /// Expands `seed`, and compares the result with the `expected` expanded key.
+    fn expand(
+        parameters: Parameters,
+        seed: Secret,
+        expected: Option<&[u8]>,
+    ) -> Result<Self, KeyError> {
         if seed.len() != SEED_LEN {
             return Err(KeyError::Inconsistent);
         }
@@ -136,23 +145,23 @@ impl DecapsulationKey {
         let (public_len, private_len) = (parameters.public_len(), parameters.private_len());
         let expanded = expand_ml_kem(parameters.nid(), pkcs8.expose(), public_len, private_len);
         let (public, private) = expanded.ok_or(KeyError::Inconsistent)?;
+        if expected.is_some_and(|expected| !private.ct_eq(expected)) {
+            return Err(KeyError::Inconsistent);
+        }
         let key = kem::DecapsulationKey::new(parameters.algorithm(), private.expose());
         let key = key.map_err(|_| KeyError::Inconsistent)?;
         Ok(Self { parameters, seed, key, public: EncapsulationKey::from_raw(parameters, &public)? })
     }
 
-    /// Parses a PKCS#8 in DER, in the seed form.
+    /// Parses a PKCS#8 in DER, in the `seed` or `both` form of RFC 9935. An embedded expanded key
+    /// must match the seed.
     ///
     /// # Errors
     /// [`KeyError`] if the key is malformed or unsuitable. An expanded key without a seed gives
     /// [`KeyError::NoSeed`].
     pub fn from_pkcs8(parameters: Parameters, pkcs8: &[u8]) -> Result<Self, KeyError> {
-        let mut key = Reader::new(der::private_key(pkcs8, parameters.id())?);
-        if key.peek() == Some(OCTET_STRING) {
-            return Err(KeyError::NoSeed);
-        }
-        let seed = key.next(SEED).filter(|_| key.is_empty()).ok_or(KeyError::Inconsistent)?;
-        Self::from_seed(parameters, Secret::copy_from(seed))
+        let (seed, expanded) = der::seed_and_expanded(der::private_key(pkcs8, parameters.id())?)?;
+        Self::expand(parameters, Secret::copy_from(seed), expanded)
     }
 
     /// Encodes the key as PKCS#8 (version 1) DER, in the seed form.

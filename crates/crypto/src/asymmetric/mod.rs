@@ -1,6 +1,7 @@
 //! Public-key algorithms and key encodings. The crate root re-exports the public modules.
 
 mod aws_lc;
+pub mod ber;
 mod der;
 pub mod ec;
 pub mod ecdh;

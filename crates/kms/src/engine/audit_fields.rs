@@ -9,7 +9,7 @@ use conclave_proto::audit::Pair;
 
 use crate::ciphertext::Envelope;
 use crate::model::action::Action;
-use crate::model::key_ref::{AliasName, DomainInfo, KeyId, KeyName, KeyRef};
+use crate::model::key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
 use crate::params::EncryptionContext;
 
 /// The resources, parameters and encryption context of a request, without secrets. A resource is an
@@ -36,7 +36,7 @@ impl<'a> AuditFields<'a> {
     /// key later replaces the resource.
     pub(crate) fn add_key(&mut self, key: &KeyRef) {
         let arn = key.arn(self.domain);
-        if matches!(key.name, KeyName::Alias(_)) {
+        if key.is_alias() {
             self.put("KeyId", &arn);
         }
         self.resources.push(arn);

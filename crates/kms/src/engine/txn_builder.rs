@@ -91,6 +91,9 @@ impl<'a> TxnBuilder<'a> {
                 Some(alias) => alias.key,
                 None => return Err(Refusal::UnknownAlias { arn: key_ref.arn(self.domain) }.into()),
             },
+            KeyName::Unassigned(_) => {
+                return Err(Refusal::UnknownKey { arn: key_ref.arn(self.domain) }.into());
+            }
         };
         let key = self
             .reads

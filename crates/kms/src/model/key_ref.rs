@@ -5,9 +5,10 @@
 use std::fmt;
 
 use uuid::Uuid;
+use uuid::fmt::{Hyphenated, Simple};
 
 use crate::model::refusal::Refusal;
-use crate::model::refusal::bounds::truncated;
+use crate::model::refusal::bounds::{check_len, truncated};
 use crate::model::refusal::invalid::Invalid;
 
 /// The maximum length of a key reference. Conclave neither creates nor audits longer ARNs.
@@ -16,6 +17,9 @@ const ALIAS_PREFIX: &str = "alias/";
 const ALIAS_RESERVED: &str = "alias/aws/";
 /// The maximum length of an alias after the prefix.
 const ALIAS_CHARS_MAX: usize = 250;
+const MULTI_REGION_PREFIX: &str = "mrk-";
+/// The UUID version that marks a multi-region key (RFC 9562: for custom use).
+const MULTI_REGION_VERSION: u8 = 8;
 
 /// The region and account parts of a domain's ARNs. A domain is one Raft group with its keys, and
 /// takes the place of an AWS region.
@@ -28,12 +32,12 @@ pub struct DomainInfo {
 }
 
 impl DomainInfo {
-    /// `arn:aws:kms:<domain>:<account>:key/<uuid>`.
+    /// `arn:aws:kms:<domain>:<account>:key/<id>`.
     pub fn key_arn(&self, id: KeyId) -> String {
         // Every request needs a key ARN, and `format!` would grow the string twice.
         let mut buffer = Uuid::encode_buffer();
-        let id = Uuid::from_bytes(id.0).hyphenated().encode_lower(&mut buffer);
-        ["arn:aws:kms:", &self.name, ":", &self.account, ":key/", id].concat()
+        let [prefix, digits] = id.encode(&mut buffer);
+        ["arn:aws:kms:", &self.name, ":", &self.account, ":key/", prefix, digits].concat()
     }
 
     /// `arn:aws:iam::<account>:user/<name>`.
@@ -58,6 +62,9 @@ impl DomainInfo {
 }
 
 /// A key's id: a UUID, 16 bytes.
+///
+/// As in AWS KMS, the id of a multi-region key is written as `mrk-` and 32 hex digits. The UUID's
+/// version marks such an id, so listings and ciphertexts need no record to name a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId([u8; 16]);
 
@@ -72,16 +79,43 @@ impl KeyId {
         &self.0
     }
 
-    /// Parses the hyphenated form of 36 characters, in upper or lower case.
+    /// The inverse of `Display`. Accepts digits in upper or lower case.
     pub fn parse(text: &str) -> Option<Self> {
-        let hyphenated = text.len() == 36;
-        Uuid::try_parse(text).ok().filter(|_| hyphenated).map(|id| Self(id.into_bytes()))
+        let id = Self::parse_syntax(text)?;
+        (id.is_multi_region() == text.starts_with(MULTI_REGION_PREFIX)).then_some(id)
+    }
+
+    fn parse_syntax(text: &str) -> Option<Self> {
+        let uuid = match text.strip_prefix(MULTI_REGION_PREFIX) {
+            Some(digits) => digits.parse().ok().map(Simple::into_uuid),
+            None => text.parse().ok().map(Hyphenated::into_uuid),
+        };
+        uuid.map(|uuid| Self(uuid.into_bytes()))
+    }
+
+    /// Marks a new id as the id of a multi-region key.
+    pub(crate) fn into_multi_region(mut self) -> Self {
+        self.0[6] = MULTI_REGION_VERSION << 4 | self.0[6] & 0x0f;
+        self
+    }
+
+    fn is_multi_region(self) -> bool {
+        self.0[6] >> 4 == MULTI_REGION_VERSION
+    }
+
+    /// The prefix and the digits of the text form.
+    fn encode(self, buffer: &mut [u8]) -> [&str; 2] {
+        let uuid = Uuid::from_bytes(self.0);
+        match self.is_multi_region() {
+            true => [MULTI_REGION_PREFIX, uuid.simple().encode_lower(buffer)],
+            false => ["", uuid.hyphenated().encode_lower(buffer)],
+        }
     }
 }
 
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Uuid::from_bytes(self.0).hyphenated().fmt(f)
+        f.write_str(&self.encode(&mut Uuid::encode_buffer()).concat())
     }
 }
 
@@ -98,13 +132,18 @@ impl AliasName {
         if text.is_empty() {
             return Err(Invalid::Missing { field: "aliasName" }.into());
         }
+        check_len("aliasName", text.len(), 1, ALIAS_PREFIX.len() + ALIAS_CHARS_MAX, "")?;
+        if !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/_-".contains(&byte)) {
+            let (value, pattern) = (truncated(text), "^[a-zA-Z0-9:/_-]+$");
+            return Err(Invalid::Pattern { field: "aliasName", value, pattern }.into());
+        }
         if !text.starts_with(ALIAS_PREFIX) {
             return Err(Invalid::AliasPrefix.into());
         }
         if text.starts_with(ALIAS_RESERVED) {
             return Err(Refusal::AliasReserved);
         }
-        Self::parse_syntax(text).ok_or(Refusal::AliasCharacters)
+        Self::parse_syntax(text).ok_or_else(|| Invalid::AliasCharacters { given: text.into() }.into())
     }
 
     fn parse_syntax(text: &str) -> Option<Self> {
@@ -138,6 +177,17 @@ pub struct KeyRef {
 pub(crate) enum KeyName {
     Id(KeyId),
     Alias(AliasName),
+    /// A well-formed id that no key can have, because prefix and UUID version disagree.
+    Unassigned(String),
+}
+
+impl KeyName {
+    fn parse_id(text: &str) -> Option<Self> {
+        match KeyId::parse(text) {
+            Some(id) => Some(Self::Id(id)),
+            None => KeyId::parse_syntax(text).map(|_| Self::Unassigned(text.to_owned())),
+        }
+    }
 }
 
 impl KeyRef {
@@ -160,19 +210,15 @@ impl KeyRef {
     /// Parses a key id or key ARN. AWS KMS accepts aliases for using a key, but not for managing a
     /// key.
     pub(crate) fn parse_id(text: &str) -> Result<Self, Refusal> {
-        Self::parse_id_field("keyId", text)
+        let parsed = Self::parse(text)?;
+        if parsed.is_alias() {
+            return Err(Refusal::InvalidKeyRef { given: truncated(text) });
+        }
+        Ok(parsed)
     }
 
-    /// Like [`Self::parse_id`], for a field with a different name than `keyId`.
-    pub(crate) fn parse_id_field(field: &'static str, text: &str) -> Result<Self, Refusal> {
-        if text.is_empty() {
-            return Err(Invalid::Missing { field }.into());
-        }
-        let parsed = Self::parse(text)?;
-        match parsed.name {
-            KeyName::Id(_) => Ok(parsed),
-            KeyName::Alias(_) => Err(Refusal::InvalidKeyRef { given: truncated(text) }),
-        }
+    pub(crate) fn is_alias(&self) -> bool {
+        matches!(self.name, KeyName::Alias(_))
     }
 
     /// Like [`Self::parse`], but returns `None` for an empty text.
@@ -182,8 +228,8 @@ impl KeyRef {
 
     fn parse_any_form(text: &str) -> Option<Self> {
         let Some(arn) = text.strip_prefix("arn:aws:kms:") else {
-            let name = match KeyId::parse(text) {
-                Some(id) => KeyName::Id(id),
+            let name = match KeyName::parse_id(text) {
+                Some(id) => id,
                 None => KeyName::Alias(AliasName::parse_syntax(text)?),
             };
             return Some(Self { arn_domain: None, name });
@@ -191,7 +237,7 @@ impl KeyRef {
         let mut parts = arn.splitn(3, ':');
         let (region, account, resource) = (parts.next()?, parts.next()?, parts.next()?);
         let name = match resource.strip_prefix("key/") {
-            Some(id) => KeyName::Id(KeyId::parse(id)?),
+            Some(id) => KeyName::parse_id(id)?,
             None => KeyName::Alias(AliasName::parse_syntax(resource)?),
         };
         let arn_domain = DomainInfo { name: region.to_owned(), account: account.to_owned() };
@@ -204,6 +250,9 @@ impl KeyRef {
         match &self.name {
             KeyName::Id(id) => arn_domain.key_arn(*id),
             KeyName::Alias(alias) => arn_domain.alias_arn(alias),
+            KeyName::Unassigned(id) => {
+                format!("arn:aws:kms:{}:{}:key/{id}", arn_domain.name, arn_domain.account)
+            }
         }
     }
 }
@@ -251,10 +300,11 @@ mod tests {
         assert!(AliasName::parse(&format!("alias/{}", "a".repeat(250))).is_ok());
         for (bad, name) in [
             ("a", "ValidationException"),
-            ("alias/aws/x", "InvalidAliasNameException"),
-            ("alias/", "InvalidAliasNameException"),
-            ("alias/a:b", "InvalidAliasNameException"),
-            (&format!("alias/{}", "a".repeat(251)), "InvalidAliasNameException"),
+            ("alias/aws/x", "NotAuthorizedException"),
+            ("alias/a b", "ValidationException"),
+            ("alias/", "ValidationException"),
+            ("alias/a:b", "ValidationException"),
+            (&format!("alias/{}", "a".repeat(251)), "ValidationException"),
         ] {
             assert_eq!(AliasName::parse(bad).unwrap_err().name(), name, "{bad}");
         }

@@ -6,7 +6,7 @@ use conclave_crypto::ec::Curve;
 use conclave_crypto::hmac::{MacAlgorithm, MacKey};
 use conclave_crypto::secret::KEY_LEN;
 use conclave_crypto::{
-    Entropy, GenerateError, Key, KeyError, Secret, ecdh, ecdsa, ed25519, hmac_sha256, ml_dsa,
+    Entropy, GenerateError, Key, KeyError, Secret, ber, ecdh, ecdsa, ed25519, hmac_sha256, ml_dsa,
     ml_kem, rsa, sha256,
 };
 
@@ -18,6 +18,9 @@ use crate::model::refusal::invalid::MaterialError;
 /// The id of a key material. The id derives from the material, so a repeated import gets the
 /// original id.
 pub(crate) type MaterialId = [u8; 32];
+
+/// The longest imported HMAC key, as in AWS KMS: 1,024 bits.
+const MAC_KEY_BYTES_MAX: usize = 128;
 
 /// Key material, both as stored bytes and in parsed form.
 #[derive(Debug)]
@@ -192,23 +195,29 @@ impl Material {
         Ok(Self::KeyPair { pkcs8: Secret::copy_from(bytes), pair: Box::new(pair) })
     }
 
-    /// Parses imported material and checks it like generated material. The result has the canonical
-    /// encoding, so the id does not depend on the caller's encoding.
+    /// Parses imported material and checks it like generated material. A private key may be in BER.
     pub(crate) fn import(
         spec: KeySpec,
         usage: KeyUsage,
         bytes: &Secret,
     ) -> Result<Self, MaterialError> {
-        let expected = match algorithm_family(spec) {
-            Some(AlgorithmFamily::Symmetric) => Some(KEY_LEN),
-            Some(AlgorithmFamily::Mac(algorithm)) => Some(algorithm.key_len()),
-            _ => None,
-        };
         let found = bytes.len();
-        if let Some(expected) = expected.filter(|expected| *expected != found) {
-            return Err(MaterialError::Length { spec: spec.name(), expected, found });
-        }
-        match Self::parse(spec, usage, bytes.expose())? {
+        let parsed = match algorithm_family(spec) {
+            Some(AlgorithmFamily::Symmetric) if found != KEY_LEN => {
+                return Err(MaterialError::Length { spec: spec.name(), expected: KEY_LEN, found });
+            }
+            Some(AlgorithmFamily::Mac(mac))
+                if found < mac.key_len() || found > MAC_KEY_BYTES_MAX =>
+            {
+                let (min, max) = (mac.key_len(), MAC_KEY_BYTES_MAX);
+                return Err(MaterialError::MacLength { spec: spec.name(), min, max, found });
+            }
+            Some(AlgorithmFamily::Symmetric | AlgorithmFamily::Mac(_)) => {
+                Self::parse(spec, usage, bytes.expose())?
+            }
+            _ => Self::parse(spec, usage, ber::pkcs8_to_der(bytes.expose())?.expose())?,
+        };
+        match parsed {
             Self::KeyPair { pair, .. } => {
                 pair.check()?;
                 Ok(Self::KeyPair { pkcs8: pair.to_pkcs8(), pair })
@@ -228,8 +237,12 @@ impl Material {
 
     /// Derives the material's id with a one-way function. Equal material in two keys has two
     /// different ids.
+    ///
+    /// The public key identifies a pair, because a private key has many valid forms. For example,
+    /// tools differ in the order of the RSA primes, and in the modulus of the private exponent.
     pub(crate) fn id(&self, key: KeyId) -> MaterialId {
-        let hash = Secret::copy_from(&sha256(&[self.bytes()]));
+        let spki = self.pair().map(KeyPair::spki);
+        let hash = Secret::copy_from(&sha256(&[spki.as_deref().unwrap_or(self.bytes())]));
         let hashed = Key::from_slice(hash.expose()).expect("a SHA-256 hash has a key's length");
         hmac_sha256(&hashed, &[b"conclave/kms/key-material-id/v1", key.bytes()])
     }

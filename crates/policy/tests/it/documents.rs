@@ -119,7 +119,8 @@ fn errors_name_the_element_and_the_defect() {
         ),
         (
             &statement(&["Principal"], r#""Principal": {"AWS": "*", "Service": "a"}"#),
-            "Statement[0].Principal: has the unknown member 'Service'; expected only AWS",
+            "Statement[0].Principal.Service: a Service principal is not supported, because only users of this account call Conclave, \
+             so the statement could never match. Remove the principal, or name a user under AWS",
         ),
         (
             &statement(&["Principal"], r#""Principal": {"AWS": []}"#),

@@ -17,6 +17,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use conclave_kms::KeyId;
 use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
 use conclave_seal::dealing::NewOperators;
@@ -24,7 +25,6 @@ use conclave_seal::{DealingState, EpochNumber, RaftId};
 use conclave_store::{Kind, RecordId, View, Write};
 use futures::future::join_all;
 use prost::Message;
-use uuid::Uuid;
 
 use crate::admin::dealing::TheftDealing;
 use crate::admin::domain_key::{current_domain_key, rotate_domain_key_while};
@@ -137,7 +137,7 @@ impl AdminProcedure<'_> {
             .await?;
         let missing = self.wait_for_proofs(deadline).await?;
         let keys = hosted.replica.view().list(Kind::Key, None, usize::MAX);
-        let known_keys = keys.iter().map(|key| Uuid::from_bytes(*key.id()).to_string()).collect();
+        let known_keys = keys.iter().map(|key| KeyId::new(*key.id()).to_string()).collect();
         Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys })
     }
 

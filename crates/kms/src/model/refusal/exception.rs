@@ -10,7 +10,7 @@ pub enum Exception {
     Unspecified = 0,
     Validation = 1,
     Tag = 2,
-    InvalidAliasName = 3,
+    NotAuthorized = 3,
     InvalidMarker = 4,
     NotFound = 5,
     AlreadyExists = 6,
@@ -44,7 +44,7 @@ impl Exception {
             Self::Unspecified => "KMSInternalException",
             Self::Validation => "ValidationException",
             Self::Tag => "TagException",
-            Self::InvalidAliasName => "InvalidAliasNameException",
+            Self::NotAuthorized => "NotAuthorizedException",
             Self::InvalidMarker => "InvalidMarkerException",
             Self::NotFound => "NotFoundException",
             Self::AlreadyExists => "AlreadyExistsException",
@@ -77,7 +77,7 @@ impl Exception {
             Self::Unspecified => RefusalClass::Internal,
             Self::Validation
             | Self::Tag
-            | Self::InvalidAliasName
+            | Self::NotAuthorized
             | Self::InvalidMarker
             | Self::InvalidCiphertext
             | Self::IncorrectKey

@@ -103,6 +103,13 @@ pub enum Invalid {
          https://docs.aws.amazon.com/kms/latest/developerguide/kms-alias.html"
     )]
     AliasPrefix,
+    /// A colon, or an empty name after the prefix.
+    #[error("{given} contains invalid characters for an alias")]
+    AliasCharacters { given: String },
+    #[error("Aliases must refer to keys. Not aliases")]
+    AliasToAlias,
+    #[error("A grant cannot have CreateGrant as its only operation; add the operations to pass on")]
+    OnlyCreateGrant,
     #[error("A validTo date must be set if the ExpirationModel is KEY_MATERIAL_EXPIRES")]
     NoValidTo,
     #[error(
@@ -150,6 +157,8 @@ pub enum InvalidTags {
 pub enum MaterialError {
     #[error("the key material has {found} bytes, but key spec {spec} needs {expected}")]
     Length { spec: &'static str, expected: usize, found: usize },
+    #[error("the key material has {found} bytes, but key spec {spec} needs {min} to {max}")]
+    MacLength { spec: &'static str, min: usize, max: usize, found: usize },
     /// The bytes are not a private key of the key spec.
     #[error(transparent)]
     Key(#[from] KeyError),

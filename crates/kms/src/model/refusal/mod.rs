@@ -25,11 +25,6 @@ pub enum Refusal {
     Tags(#[from] InvalidTags),
     #[error("Alias names beginning with alias/aws/ are reserved")]
     AliasReserved,
-    #[error(
-        "The alias contains invalid characters for an alias, or is too long: \
-         use 1 to 250 of a-z, A-Z, 0-9, /, _ and - after alias/"
-    )]
-    AliasCharacters,
     #[error("Invalid marker: pass the NextMarker of the previous page, or list from the start")]
     InvalidMarker,
     #[error("Invalid keyId '{given}'")]
@@ -221,7 +216,7 @@ impl Refusal {
         match self {
             Self::Invalid(_) | Self::AliasTypeMismatch { .. } => Exception::Validation,
             Self::Tags(_) => Exception::Tag,
-            Self::AliasReserved | Self::AliasCharacters => Exception::InvalidAliasName,
+            Self::AliasReserved => Exception::NotAuthorized,
             Self::InvalidMarker => Exception::InvalidMarker,
             Self::InvalidKeyRef { .. }
             | Self::ForeignArn { .. }

@@ -19,7 +19,11 @@ pub(super) struct AliasParams {
 impl AliasParams {
     pub(super) fn parse(alias: &str, key: &str) -> Result<Self, Refusal> {
         let alias = AliasName::parse(alias)?;
-        Ok(Self { alias, key: KeyRef::parse_id_field("targetKeyId", key)? })
+        let key = KeyRef::parse_optional(key)?.ok_or(Invalid::Missing { field: "targetKeyId" })?;
+        if key.is_alias() {
+            return Err(Invalid::AliasToAlias.into());
+        }
+        Ok(Self { alias, key })
     }
 
     pub(super) fn describe(&self, audit: &mut AuditFields<'_>) {

@@ -4,7 +4,7 @@ use conclave_crypto::sha256;
 use conclave_store::Kind;
 
 use crate::engine::reads::{GRANTS_MAX, grant_record_id, key_record_id};
-use crate::model::grant::GrantOperations;
+use crate::model::grant::{GrantOperation, GrantOperations};
 use crate::model::key_state::check_usable;
 use crate::model::records::GrantRecord;
 use crate::operations::prelude::*;
@@ -29,6 +29,10 @@ impl CreateGrant {
         {
             return Err(Refusal::unsupported("A service principal"));
         }
+        let operations = GrantOperations::parse(&request.operations)?;
+        if operations == GrantOperations::new(vec![GrantOperation::CreateGrant]) {
+            return Err(Invalid::OnlyCreateGrant.into());
+        }
         Ok(Self {
             key: KeyRef::parse_id(&request.key_id)?,
             grantee: PrincipalRef::parse("granteePrincipal", &request.grantee_principal)?,
@@ -36,7 +40,7 @@ impl CreateGrant {
                 "retiringPrincipal",
                 &request.retiring_principal,
             )?,
-            operations: GrantOperations::parse(&request.operations)?,
+            operations,
             constraints: GrantConstraints::parse(request.constraints)?,
             name: GrantName::parse(request.name)?,
             dry_run: request.dry_run,

@@ -10,11 +10,10 @@ pub(super) fn check_external(key: &KeyRecord, arn: &str) -> Result<(), Refusal> 
     Err(Refusal::Origin { arn: arn.to_owned(), origin: "AWS_KMS" })
 }
 
-/// Like [`check_external`], but also refuses keys pending deletion.
+/// Like [`check_external`], but first refuses keys pending deletion.
 pub(super) fn check_importable(key: &KeyRecord, arn: &str) -> Result<(), Refusal> {
-    check_external(key, arn)?;
     match key.state {
         KeyState::PendingDeletion { .. } => Err(Refusal::PendingDeletion { arn: arn.to_owned() }),
-        KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => Ok(()),
+        KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => check_external(key, arn),
     }
 }

@@ -105,6 +105,7 @@ impl WriteOperation for CreateKey {
     /// retry then finds the key, or the tombstone of the destroyed key, and creates no second key.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let id = KeyId::new(txn.keyring.derived_key_id(&txn.idempotency_key()));
+        let id = if self.properties.multi_region { id.into_multi_region() } else { id };
         txn.add_key_resource(id);
         if txn.reads.key(id)?.is_some() || txn.reads.tombstone(id)?.is_some() {
             return Err(Refusal::KeyExists { arn: txn.domain.key_arn(id) }.into());

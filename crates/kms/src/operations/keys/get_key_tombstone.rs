@@ -36,7 +36,7 @@ impl ReadOperation for GetKeyTombstone {
         let arn = self.key.arn(txn.domain);
         let found = match self.key.name {
             KeyName::Id(id) => txn.reads.tombstone(id)?,
-            KeyName::Alias(_) => None,
+            KeyName::Alias(_) | KeyName::Unassigned(_) => None,
         };
         let tombstone = found.ok_or_else(|| Refusal::NotDestroyed { arn: arn.clone() })?;
         let epochs = txn.reads.domain_keys()?;

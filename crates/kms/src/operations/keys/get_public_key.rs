@@ -30,11 +30,11 @@ impl ReadOperation for GetPublicKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
         let arn = txn.domain.key_arn(key.id);
+        check_usable(key.state, &arn)?;
         if !key.spec.is_asymmetric() {
             let feature = format!("A public key of {}", key.spec.name());
             return Err(Refusal::Unsupported { feature }.into());
         }
-        check_usable(key.state, &arn)?;
         let (_, current) = txn.current_version(&key)?;
         let algorithms = Algorithms::new(key.spec, key.usage);
         Ok(Response::GetPublicKey(v1::GetPublicKeyResponse {

@@ -16,9 +16,6 @@ pub(crate) fn apply_transition(
 ) -> Result<WriteOutcome, Abort> {
     let key = txn.find_key(key)?;
     let arn = txn.domain.key_arn(key.id);
-    if transition == Transition::Rotate && key.spec != KeySpec::SymmetricDefault {
-        return Err(Refusal::NotRotatable.into());
-    }
     let state = match next_state(transition, key.state, txn.now_ms, &arn)? {
         // After a cancelled deletion, a key with missing material is pending import again.
         KeyState::Disabled if !key.has_all_material() => KeyState::PendingImport,
@@ -57,6 +54,9 @@ fn rotate_on_demand(
     key: &KeyRecord,
     stored: &mut StoredKey,
 ) -> Result<(), Abort> {
+    if key.spec != KeySpec::SymmetricDefault {
+        return Err(Refusal::NotRotatable.into());
+    }
     let arn = txn.domain.key_arn(key.id);
     if key.on_demand_rotations >= ON_DEMAND_ROTATIONS_MAX || key.versions() >= VERSIONS_MAX {
         return Err(Refusal::RotationLimit { arn }.into());

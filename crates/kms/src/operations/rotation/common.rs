@@ -13,13 +13,14 @@ pub(super) fn set_rotation_period(
     period: Option<RotationPeriod>,
 ) -> Result<WriteOutcome, Abort> {
     let key = txn.find_key(key)?;
-    check_rotatable(&key)?;
     let arn = txn.domain.key_arn(key.id);
-    // Keys with imported material rotate only on demand, to newly imported material.
+    // Keys with imported material rotate only on demand, to newly imported material. AWS KMS
+    // reports the origin here in every state, even while the key is pending import.
     if key.external {
         return Err(Refusal::Origin { arn, origin: "EXTERNAL" }.into());
     }
     check_usable(key.state, &arn)?;
+    check_rotatable(&key)?;
     let period_days = period.map(RotationPeriod::days);
     // An unchanged period keeps the date of the next rotation.
     if key.rotation.map(|rotation| rotation.period_days) != period_days {

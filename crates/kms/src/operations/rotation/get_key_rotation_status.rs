@@ -1,6 +1,6 @@
-//! GetKeyRotationStatus: returns the period and the next date of automatic rotation.
+//! GetKeyRotationStatus: returns the period and the next date of automatic rotation. Keys that
+//! cannot rotate report `false`, because Terraform asks for the status of every key.
 
-use super::common::check_rotatable;
 use crate::model::records::VERSIONS_MAX;
 use crate::operations::prelude::*;
 
@@ -28,7 +28,6 @@ impl Operation for GetKeyRotationStatus {
 impl ReadOperation for GetKeyRotationStatus {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
-        check_rotatable(&key)?;
         // As in AWS KMS, rotation appears disabled while the key is pending deletion, and returns
         // after a cancellation.
         let is_pending_deletion = matches!(key.state, KeyState::PendingDeletion { .. });

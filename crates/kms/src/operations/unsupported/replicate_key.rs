@@ -1,6 +1,7 @@
 //! ReplicateKey: always refused, since a cluster has a single domain (the equivalent of an AWS
 //! region).
 
+use crate::model::key_state::check_usable;
 use crate::operations::prelude::*;
 use crate::params::{Description, RegionName, Tags, check_policy_len};
 
@@ -40,16 +41,19 @@ impl Operation for ReplicateKey {
 
 impl ReadOperation for ReplicateKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        Err(refuse_multi_region(txn, &self.key, "A replica in another domain"))
+        refuse_multi_region(txn, &self.key, "A replica in another domain")
     }
 }
 
-pub(super) fn refuse_multi_region(txn: &mut TxnBuilder<'_>, key: &KeyRef, feature: &str) -> Abort {
-    match txn.find_key(key) {
-        Err(abort) => abort,
-        Ok(key) if !key.multi_region => {
-            Refusal::NotPrimary { arn: txn.domain.key_arn(key.id) }.into()
-        }
-        Ok(_) => Refusal::unsupported(feature).into(),
+pub(super) fn refuse_multi_region(txn: &mut TxnBuilder<'_>, key: &KeyRef, feature: &str) -> Result<Response, Abort> {
+    let key = txn.find_key(key)?;
+    let arn = txn.domain.key_arn(key.id);
+    // AWS KMS replicates a key before its material is imported.
+    if key.state != KeyState::PendingImport {
+        check_usable(key.state, &arn)?;
     }
+    if !key.multi_region {
+        return Err(Refusal::NotPrimary { arn }.into());
+    }
+    Err(Refusal::unsupported(feature).into())
 }

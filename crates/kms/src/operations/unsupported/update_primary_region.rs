@@ -31,6 +31,6 @@ impl Operation for UpdatePrimaryRegion {
 
 impl ReadOperation for UpdatePrimaryRegion {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        Err(refuse_multi_region(txn, &self.key, "A primary key in another domain"))
+        refuse_multi_region(txn, &self.key, "A primary key in another domain")
     }
 }

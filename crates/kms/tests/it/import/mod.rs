@@ -124,7 +124,8 @@ fn invalid_material_is_refused() {
     assert_eq!(state(&mut service, &symmetric), "PendingImport");
 
     for (spec, usage, len) in [
-        (KeySpec::Hmac224, KeyUsage::GenerateVerifyMac, 32),
+        (KeySpec::Hmac224, KeyUsage::GenerateVerifyMac, 27),
+        (KeySpec::Hmac256, KeyUsage::GenerateVerifyMac, 129),
         (KeySpec::Hmac512, KeyUsage::GenerateVerifyMac, 63),
         (KeySpec::EccNistP256, KeyUsage::SignVerify, 32),
         (KeySpec::MlDsa44, KeyUsage::SignVerify, 32),

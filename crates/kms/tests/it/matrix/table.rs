@@ -43,8 +43,8 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
 
     // AWS's page of the operation lists only Enabled and PendingImport, but AWS's table also allows
     // Disabled.
-    ("GetParametersForImport", [AWS, AWS, AWS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
-    ("ImportKeyMaterial", [AWS, AWS, AWS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
+    ("GetParametersForImport", [AWS, AWS, DEL, NONE, NONE], [OK, OK, DEL, OK, NONE]),
+    ("ImportKeyMaterial", [AWS, AWS, DEL, NONE, NONE], [OK, OK, DEL, OK, NONE]),
     ("DeleteImportedKeyMaterial", [AWS, AWS, AWS, NONE, NONE], [OK, OK, OK, OK, NONE]),
 
     // For a key pending deletion, AWS KMS raises DisabledException or KMSInvalidStateException.
@@ -87,9 +87,9 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("ListResourceTags", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("UpdateKeyDescription", [OK, OK, DEL, NONE, NONE], [OK, OK, DEL, OK, NONE]),
 
-    // The multi-region check comes before the state check, and no key has replicas.
-    ("ReplicateKey", [ONE, ONE, ONE, NONE, NONE], [ONE, ONE, ONE, ONE, NONE]),
-    ("UpdatePrimaryRegion", [ONE, ONE, ONE, NONE, NONE], [ONE, ONE, ONE, ONE, NONE]),
+    // The keys of this table are single-region keys.
+    ("ReplicateKey", [ONE, DIS, DEL, NONE, NONE], [ONE, DIS, DEL, ONE, NONE]),
+    ("UpdatePrimaryRegion", [ONE, DIS, DEL, NONE, NONE], [ONE, DIS, DEL, ONE, NONE]),
 ];
 
 /// Operations that name no key.

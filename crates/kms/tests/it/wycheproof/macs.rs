@@ -39,7 +39,7 @@ fn check(tally: &mut Tally, name: TestName, spec: KeySpec, len: usize) {
     for group in TestSet::load(name).unwrap().test_groups {
         for test in group.tests {
             let imported = key.import(&test.key);
-            if test.key.len() != len {
+            if !(len..=128).contains(&test.key.len()) {
                 let refused = imported.unwrap_err();
                 assert!(is_exception(&refused, "InvalidCiphertextException"), "{refused}");
                 tally.count("key of another length");
