@@ -124,6 +124,24 @@ impl Request {
         self.operation().material_to_generate().is_some_and(LazyMaterial::is_slow)
     }
 
+    /// Whether the decision can take many times longer than an Encrypt: the decision reads many
+    /// records, parses a key policy, or computes with a key pair.
+    pub fn is_costly(&self) -> bool {
+        self.needs_read_index()
+            || matches!(
+                self.action(),
+                Action::CreateKey
+                    | Action::PutKeyPolicy
+                    | Action::GenerateDataKeyPair
+                    | Action::GenerateDataKeyPairWithoutPlaintext
+                    | Action::Sign
+                    | Action::Verify
+                    | Action::DeriveSharedSecret
+                    | Action::Encapsulate
+                    | Action::Decapsulate
+            )
+    }
+
     /// Generates key material before the decision, to avoid blocking other requests. Without this
     /// call, the decision generates the material.
     pub fn prepare(&self, entropy: &mut dyn Entropy) {

@@ -1,8 +1,7 @@
 //! Thread pools for slow computations: generating key pairs and using RSA keys. The work runs
 //! outside the locks of a decision, with bounded concurrency, so other requests do not wait.
 
-use std::collections::BTreeMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 use std::thread::available_parallelism;
 
 use conclave_crypto::SystemEntropy;
@@ -12,33 +11,33 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use crate::error::{RequestError, unavailable};
-
-/// A single principal may use a quarter of the queue.
-const PRINCIPAL_SHARE_DIVISOR: usize = 4;
+use crate::execute::principal_queues::PrincipalQueues;
 
 /// The threads and the queue for a kind of computation.
 struct ComputePool {
     /// Limits the running computations.
     permits: Semaphore,
-    /// The number of running and waiting computations, by principal.
-    queue: Mutex<BTreeMap<String, usize>>,
-    queue_max: usize,
+    /// Keeps the backlog of a principal out of the queue for `permits`.
+    queues: PrincipalQueues,
     /// A reusable thread for each permit. A new thread for each RSA computation cost a quarter of
     /// the signing throughput.
     threads: Option<Runtime>,
 }
 
-/// Generating a key pair may take seconds, and a second thread would only slow down the users of
-/// keys. The priority is low but not the lowest: on a busy machine, the lowest priority gets 1 % of
-/// a processor, and requests time out.
+/// Generating a key pair may take seconds. A principal gets one of two threads, so the other thread
+/// stays free for others. The priority is low but not the lowest: on a busy machine, the lowest
+/// priority gets 1 % of a processor, and requests time out.
 static KEY_GENERATION: LazyLock<ComputePool> =
-    LazyLock::new(|| ComputePool::new("key-maker", 1, 64, 10));
+    LazyLock::new(|| {
+    ComputePool::new("key-maker", 2, PrincipalQueues::new("RSA keys to generate", 1, 16), 10)
+});
 /// Using a key takes milliseconds, so the pool has a thread for each processor. The priority is
 /// normal: at a lower priority, results on a busy machine reach the Raft log unbatched, which slows
 /// down all other requests.
 static KEY_USE: LazyLock<ComputePool> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
-    ComputePool::new("key-user", processors, 1024, 0)
+    let queues = PrincipalQueues::new("RSA operations", processors, 256);
+    ComputePool::new("key-user", processors, queues, 0)
 });
 
 /// Runs the slow preparation of a request, such as generating a key pair.
@@ -63,7 +62,7 @@ pub(crate) async fn compute_in_pool(
 
 impl ComputePool {
     /// `nice` is the priority of the threads: 0 is normal, 19 is the lowest.
-    fn new(name: &'static str, at_once: usize, waiting: usize, nice: i32) -> Self {
+    fn new(name: &'static str, at_once: usize, queues: PrincipalQueues, nice: i32) -> Self {
         let lower = move || {
             // Affects only the calling thread.
             if let Err(error) = rustix::process::nice(nice) {
@@ -78,8 +77,7 @@ impl ComputePool {
         let threads = threads.inspect_err(|error| warn!(%error, "no threads for {name}")).ok();
         Self {
             permits: Semaphore::new(at_once),
-            queue: Mutex::default(),
-            queue_max: at_once + waiting,
+            queues,
             threads,
         }
     }
@@ -90,46 +88,16 @@ impl ComputePool {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         let closed = |_| unavailable("this node is stopping; retry on another node");
-        let queued = self.enqueue(principal)?;
+        let turn = self.queues.take_turn(principal).await?;
         let permit = self.permits.acquire().await.map_err(closed)?;
         let work = move || {
-            // Hold the slot and the permit until the work ends, even if the caller has given up.
-            let _held = (queued, permit);
+            // Hold the turn and the permit until the work ends, even if the caller has given up.
+            let _held = (turn, permit);
             work()
         };
         let threads =
             self.threads.as_ref().ok_or_else(|| unavailable("no thread to compute on; retry"))?;
         let done = threads.spawn_blocking(work).await;
         done.map_err(|_| unavailable("computing failed; the node's log has the reason"))
-    }
-
-    /// Reserves a slot in the queue. No principal can take all slots.
-    fn enqueue(&'static self, principal: &str) -> Result<QueueSlot, RequestError> {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = queue.get(principal).copied().unwrap_or_default();
-        if queue.values().sum::<usize>() >= self.queue_max
-            || own >= self.queue_max.div_ceil(PRINCIPAL_SHARE_DIVISOR)
-        {
-            return Err(unavailable(
-                "the queue for slow key operations at this node is full; retry",
-            ));
-        }
-        queue.insert(principal.to_owned(), own + 1);
-        Ok(QueueSlot(self, principal.to_owned()))
-    }
-}
-
-/// A waiting or running computation of a principal.
-struct QueueSlot(&'static ComputePool, String);
-
-impl Drop for QueueSlot {
-    fn drop(&mut self) {
-        let mut queue = self.0.queue.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(own) = queue.get_mut(&self.1) {
-            *own -= 1;
-            if *own == 0 {
-                queue.remove(&self.1);
-            }
-        }
     }
 }

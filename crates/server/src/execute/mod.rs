@@ -8,5 +8,6 @@ pub(crate) mod commit;
 mod compute_pool;
 pub(crate) mod decide;
 mod outcome;
+pub(crate) mod principal_queues;
 pub(crate) mod request;
 pub(crate) mod system_events;

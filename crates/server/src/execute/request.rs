@@ -12,7 +12,9 @@
 //! A sealed node has no keys, and takes no part in Raft. Such a node passes the checks for the
 //! quorum on purpose, so that step 2 can refuse with the advice to unseal the node.
 
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use conclave_kms::{Caller, Decision, Plan, Request, Response};
@@ -26,12 +28,20 @@ use crate::execute::commit::{COMMIT_TIMEOUT, Committed, NextStep, commit_decisio
 use crate::execute::compute_pool::prepare_in_pool;
 use crate::execute::decide::{decide_request, is_authorized, replay_first_response};
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
+use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::counters::RequestCounters;
 
 /// A change of the voters waits for the whole log to be applied, and then needs two commits.
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The decisions that take up to milliseconds on the threads that serve all requests. A principal
+/// gets half of the processors.
+static COSTLY_DECISIONS: LazyLock<PrincipalQueues> = LazyLock::new(|| {
+    let processors = available_parallelism().map_or(1, usize::from);
+    PrincipalQueues::new("listings or asymmetric operations", processors.div_ceil(2), 1_024)
+});
 
 /// The response to a request, with its position in the Raft log.
 pub(crate) struct ExecutedRequest {
@@ -117,9 +127,15 @@ async fn decide_and_commit(
     if hosted.replica.now_ms().is_none() {
         return Err(unavailable("cluster time is not known yet; retry"));
     }
+    let mut turn = match request.is_costly() {
+        true => Some(take_costly_turn(&caller.principal).await?),
+        false => None,
+    };
     let mut proposed = 0_u64;
     // `commit_decision` calls the closure again after each conflict and each slow computation.
     let committed = commit_decision(hosted, deadline, |now_ms| {
+        // The turn ends with the first decision, so the wait for the quorum blocks nobody.
+        let _turn = turn.take();
         let Plan { body, reply } = match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(plan) => plan,
             // Slow work with a stored key, such as an RSA signature, runs on another thread. The
@@ -149,4 +165,12 @@ async fn decide_and_commit(
         }
     };
     Ok(CommittedRequest { reply, revision, scope })
+}
+
+/// Waits for a turn, and then lets all other ready tasks run. Without the yield, each request of a
+/// flood would find the turn free, and the whole flood would run before other principals' requests.
+async fn take_costly_turn(principal: &str) -> Result<Turn, RequestError> {
+    let turn = COSTLY_DECISIONS.take_turn(principal).await?;
+    tokio::task::yield_now().await;
+    Ok(turn)
 }

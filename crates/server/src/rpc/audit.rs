@@ -20,28 +20,77 @@ use conclave_proto::v1::{
     AuditHeadRequest, AuditHeadResponse, ExportAuditRequest, ExportAuditResponse, ExportHeader,
     ExportedEntry, ListAuditRequest, ListAuditResponse,
 };
-use conclave_store::Kind;
+use conclave_store::{Kind, Revision};
 use tokio::sync::mpsc;
-use tokio_stream::Stream;
+use tokio_stream::{Stream, StreamExt};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::error::{RequestError, invalid, unavailable};
 use crate::execute::caller::{CallMeta, caller_of};
+use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::request::commit_request;
 use crate::hosted::HostedDomain;
 use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
 use crate::node::Node;
-use crate::rpc::metadata::{client_of, put_revision};
+use crate::rpc::metadata::{client_of, connection_of, put_revision};
 
 /// The number of chain entries per disk read.
 const PAGE_ENTRIES: u64 = 256;
 /// The buffer for a slow reader.
 const BUFFERED_RESPONSES_MAX: usize = 256;
 
+/// Open listings and exports. An unread stream keeps a page and the buffer in memory.
+static STREAMS: PrincipalQueues = PrincipalQueues::new("open audit listings or exports", 16, 0);
+/// Reads from the disk. A read may load a whole segment file.
+static DISK_READS: PrincipalQueues = PrincipalQueues::new("reads of the audit log", 1, 64);
+
 pub(crate) struct AuditApi(pub(crate) Arc<Node>);
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// An authorized and audited listing or export.
+struct AuditRead {
+    hosted: Arc<HostedDomain>,
+    principal: String,
+    revision: Revision,
+    /// Counts the stream against the principal's limit.
+    _turn: Turn,
+}
+
+impl AuditRead {
+    /// Reads the entries `first..end`, in turn with the principal's other reads.
+    async fn page(&self, first: u64, end: u64) -> Result<Vec<ChainEntry>, RequestError> {
+        let _turn = DISK_READS.take_turn(&self.principal).await?;
+        read_chain_entries(&self.hosted, first, end).await
+    }
+
+    /// Runs `produce` in a task, which ends as soon as the reader goes away.
+    fn respond<T: Send + 'static, F: Future<Output = Result<(), Status>> + Send + 'static>(
+        self,
+        produce: impl FnOnce(Arc<Self>, mpsc::Sender<Result<T, Status>>) -> F,
+    ) -> Response<ResponseStream<T>> {
+        let (domain, revision, read) = (self.hosted.domain_name(), self.revision, Arc::new(self));
+        let (send, receive) = mpsc::channel(BUFFERED_RESPONSES_MAX);
+        let producing = produce(Arc::clone(&read), send.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = send.closed() => {}
+                produced = producing => if let Err(status) = produced {
+                    let _ = send.send(Err(status)).await;
+                }
+            }
+        });
+        // The buffer outlives the task, so the stream keeps the turn too.
+        let items = ReceiverStream::new(receive).map(move |item| {
+            let _held = &read;
+            item
+        });
+        let mut response = Response::new(Box::pin(items) as ResponseStream<T>);
+        put_revision(response.metadata_mut(), &domain, revision);
+        response
+    }
+}
 
 impl AuditApi {
     /// Authorizes and audits a read, then waits until all earlier commits are applied here.
@@ -50,13 +99,14 @@ impl AuditApi {
         request: &Request<T>,
         export: bool,
         parameters: Vec<(String, String)>,
-    ) -> Result<(Arc<HostedDomain>, conclave_store::Revision), Status> {
+    ) -> Result<AuditRead, Status> {
         let meta = CallMeta::parse(request.metadata())?;
         let connection = client_of(request)?;
         let hosted = self.0.require_quorum()?;
         let _request_guard = self.0.gate.enter()?;
         let reading = KmsRequest::from(ReadAudit { export, parameters });
         let caller = caller_of(&connection, &meta);
+        let turn = STREAMS.take_turn(&caller.principal).await?;
         let outcome =
             commit_request(&hosted, &self.0.request_counters, &caller, meta.age, &reading, None)
                 .await?;
@@ -67,7 +117,7 @@ impl AuditApi {
             .wait_applied(revision.log_index.0, deadline)
             .await
             .map_err(|_| unavailable("this node lags behind the quorum; retry"))?;
-        Ok((hosted, revision))
+        Ok(AuditRead { hosted, principal: caller.principal, revision, _turn: turn })
     }
 }
 
@@ -81,18 +131,8 @@ impl Audit for AuditApi {
         request: Request<ListAuditRequest>,
     ) -> Result<Response<Self::ListStream>, Status> {
         let filter = Filter::parse(request.get_ref())?;
-        let (hosted, revision) = self.authorize_read(&request, false, filter.parameters()).await?;
-        let domain = hosted.domain_name();
-        let (send, receive) = mpsc::channel(BUFFERED_RESPONSES_MAX);
-        tokio::spawn(async move {
-            if let Err(status) = stream_list(&hosted, &filter, &send).await {
-                let _ = send.send(Err(status)).await;
-            }
-        });
-        let mut response =
-            Response::new(Box::pin(ReceiverStream::new(receive)) as Self::ListStream);
-        put_revision(response.metadata_mut(), &domain, revision);
-        Ok(response)
+        let read = self.authorize_read(&request, false, filter.parameters()).await?;
+        Ok(read.respond(|read, send| async move { stream_list(&read, &filter, &send).await }))
     }
 
     async fn export(
@@ -101,10 +141,9 @@ impl Audit for AuditApi {
     ) -> Result<Response<Self::ExportStream>, Status> {
         let first = request.get_ref().first;
         let parameters = vec![("first".to_owned(), first.to_string())];
-        let (hosted, revision) = self.authorize_read(&request, true, parameters).await?;
-        let domain = hosted.domain_name();
+        let read = self.authorize_read(&request, true, parameters).await?;
         let (head, time_ms) = {
-            let view = hosted.replica.view();
+            let view = read.hosted.replica.view();
             (view.state().head().clone(), view.state().time().0)
         };
         if first > head.size {
@@ -115,18 +154,9 @@ impl Audit for AuditApi {
             .into());
         }
         let cluster = self.0.cluster.to_string();
-        let (send, receive) = mpsc::channel(BUFFERED_RESPONSES_MAX);
-        tokio::spawn(async move {
-            if let Err(status) =
-                stream_export(&hosted, &cluster, first, &head, time_ms, &send).await
-            {
-                let _ = send.send(Err(status)).await;
-            }
-        });
-        let mut response =
-            Response::new(Box::pin(ReceiverStream::new(receive)) as Self::ExportStream);
-        put_revision(response.metadata_mut(), &domain, revision);
-        Ok(response)
+        Ok(read.respond(|read, send| async move {
+            stream_export(&read, &cluster, first, &head, time_ms, &send).await
+        }))
     }
 
     async fn head(
@@ -134,10 +164,12 @@ impl Audit for AuditApi {
         request: Request<AuditHeadRequest>,
     ) -> Result<Response<AuditHeadResponse>, Status> {
         let hosted = self.0.require_hosted()?;
+        let connection = connection_of(&request)?;
         let request = request.get_ref();
         let head = hosted.replica.view().state().head().clone();
         let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
         let (size, hash) = if request.at_size && request.size < head.size {
+            let _turn = DISK_READS.take_turn(connection.identity.name()).await?;
             (request.size, audit_hash_at(&hosted, request.size).await?)
         } else if request.at_size && request.size > head.size {
             return Err(
@@ -156,13 +188,14 @@ impl Audit for AuditApi {
 }
 
 async fn stream_export(
-    hosted: &Arc<HostedDomain>,
+    read: &AuditRead,
     cluster: &str,
     first: u64,
     head: &Head,
     time_ms: u64,
     send: &mpsc::Sender<Result<ExportAuditResponse, Status>>,
 ) -> Result<(), Status> {
+    let hosted = &read.hosted;
     let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
     let origin = Origin::new(cluster, &hosted.domain_name()).map_err(audit_read_failed)?;
     let header = ExportHeader {
@@ -176,7 +209,7 @@ async fn stream_export(
     let mut next = first;
     while next < head.size {
         let end = head.size.min(next + PAGE_ENTRIES);
-        for chain_entry in read_chain_entries(hosted, next, end).await? {
+        for chain_entry in read.page(next, end).await? {
             if !send_item(send, Item::Entry(export_entry(hosted, &chain_entry)?)).await {
                 return Ok(());
             }
@@ -228,20 +261,21 @@ fn decrypt_entry(
 }
 
 async fn stream_list(
-    hosted: &Arc<HostedDomain>,
+    read: &AuditRead,
     filter: &Filter,
     send: &mpsc::Sender<Result<ListAuditResponse, Status>>,
 ) -> Result<(), Status> {
+    let hosted = &read.hosted;
     let size = hosted.replica.view().state().head().size;
     let mut left = filter.limit;
     let (mut low, mut high) = (filter.first.min(size), size);
-    while low < high && left > 0 && !send.is_closed() {
+    while low < high && left > 0 {
         let (from, to) = if filter.newest_first {
             (low.max(high.saturating_sub(PAGE_ENTRIES)), high)
         } else {
             (low, high.min(low + PAGE_ENTRIES))
         };
-        let mut entries = read_chain_entries(hosted, from, to).await?;
+        let mut entries = read.page(from, to).await?;
         if filter.newest_first {
             entries.reverse();
             high = from;

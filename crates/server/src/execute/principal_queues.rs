@@ -1,0 +1,106 @@
+//! Fair queueing: each principal has its own queue in front of a shared resource.
+//!
+//! A rate limit counts requests, but a listing or an RSA signature costs as much as hundreds of
+//! encryptions. So costly work waits for a *turn*, and a principal gets only a few turns at once.
+//! A flood then lengthens only the queue of its sender, and other principals wait for at most the
+//! running turns.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::error::{RequestError, unavailable};
+
+/// The queues for one kind of work.
+pub(crate) struct PrincipalQueues {
+    /// The kind of work in the plural, for error messages.
+    work: &'static str,
+    running_max: usize,
+    waiting_max: usize,
+    /// Contains only principals with running or waiting work.
+    queues: Mutex<BTreeMap<String, Queue>>,
+}
+
+struct Queue {
+    /// The number of running and waiting turns.
+    len: usize,
+    turns: Arc<Semaphore>,
+}
+
+/// A place in a principal's queue, released on drop.
+pub(crate) struct Turn {
+    queues: &'static PrincipalQueues,
+    principal: String,
+    _running: Option<OwnedSemaphorePermit>,
+}
+
+impl PrincipalQueues {
+    /// Both limits apply to each principal.
+    pub(crate) const fn new(work: &'static str, running_max: usize, waiting_max: usize) -> Self {
+        Self { work, running_max, waiting_max, queues: Mutex::new(BTreeMap::new()) }
+    }
+
+    /// Waits for a turn of `principal`, in the order of arrival.
+    ///
+    /// # Errors
+    /// If the principal's queue is full.
+    pub(crate) async fn take_turn(&'static self, principal: &str) -> Result<Turn, RequestError> {
+        let turns = self.enqueue(principal)?;
+        let mut turn = Turn { queues: self, principal: principal.to_owned(), _running: None };
+        turn._running = Some(turns.acquire_owned().await.expect("the semaphore is never closed"));
+        Ok(turn)
+    }
+
+    fn enqueue(&self, principal: &str) -> Result<Arc<Semaphore>, RequestError> {
+        let mut queues = self.queues();
+        let new = || Queue { len: 0, turns: Arc::new(Semaphore::new(self.running_max)) };
+        let queue = queues.entry(principal.to_owned()).or_insert_with(new);
+        if queue.len >= self.running_max + self.waiting_max {
+            return Err(unavailable(format!(
+                "{principal} already has {} {} at this node; retry when some have ended",
+                queue.len, self.work
+            )));
+        }
+        queue.len += 1;
+        Ok(Arc::clone(&queue.turns))
+    }
+
+    fn queues(&self) -> MutexGuard<'_, BTreeMap<String, Queue>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let mut queues = self.queues.queues();
+        if let Some(queue) = queues.get_mut(&self.principal) {
+            queue.len -= 1;
+            if queue.len == 0 {
+                queues.remove(&self.principal);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt, poll};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_full_queue_delays_only_its_principal() {
+        static QUEUES: PrincipalQueues = PrincipalQueues::new("jobs", 1, 2);
+        let running = QUEUES.take_turn("a").await.unwrap();
+        let [mut cancelled, mut waiting] = [(); 2].map(|()| QUEUES.take_turn("a").boxed());
+        assert!(poll!(&mut cancelled).is_pending() && poll!(&mut waiting).is_pending());
+        let refused = QUEUES.take_turn("a").await.err().unwrap();
+        assert!(refused.message.starts_with("a already has 3 jobs"), "{refused}");
+        assert!(QUEUES.take_turn("b").now_or_never().unwrap().is_ok());
+
+        drop((cancelled, running));
+        drop(waiting.await.unwrap());
+        assert!(QUEUES.queues().is_empty());
+    }
+}
