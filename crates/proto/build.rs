@@ -20,7 +20,7 @@ mod reference;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -28,6 +28,7 @@ const FILES: [&str; 8] = [
     PEER,
     KMS,
     "conclave/v1/cluster.proto",
+    "conclave/v1/aws.proto",
     "conclave/seal/v1/seal.proto",
 ];
 
@@ -158,7 +159,11 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
 }
 
 /// Messages that can hold a secret. `lib.rs` gives these messages a redacted `Debug`.
-const SECRET_BEARING: [&str; 44] = [
+const SECRET_BEARING: [&str; 48] = [
+    ".conclave.record.v1.AccessKey",
+    ".conclave.v1.CreateAccessKeyResponse",
+    ".conclave.v1.AwsRequest",
+    ".conclave.v1.AwsResponse",
     ".conclave.record.v1.SecretKey",
     ".conclave.record.v1.Key",
     ".conclave.record.v1.BackingKey",

@@ -21,6 +21,7 @@ fn entry() -> Entry {
         request_id: "0c0ffee0-1234-4234-9234-123456789012".to_owned(),
         principal: "app".to_owned(),
         certificate_serial: "4cf10f7fc0bc4f21d12d50058c53eaf0".to_owned(),
+        access_key_id: String::new(),
         source_address: "192.0.2.1:4711".to_owned(),
         node: "n1".to_owned(),
         region: "eu".to_owned(),

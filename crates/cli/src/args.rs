@@ -2,7 +2,10 @@
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::{bench::BenchArgs, commands, dev::DevArgs, global::GlobalOptions, server::ServerArgs};
+use crate::{
+    agent::AgentArgs, bench::BenchArgs, commands, dev::DevArgs, global::GlobalOptions,
+    server::ServerArgs,
+};
 
 /// A replicated key management service.
 #[derive(Debug, Parser)]
@@ -64,6 +67,8 @@ pub(crate) enum Command {
     Dev(DevArgs),
     /// Run one node.
     Server(ServerArgs),
+    /// Serve AWS clients on this machine, with the client certificate and all nodes.
+    Agent(AgentArgs),
     /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
     Pki(commands::pki::PkiCommand),
@@ -87,9 +92,12 @@ pub(crate) enum Command {
     /// Manage the aliases of keys.
     #[command(subcommand)]
     Alias(commands::alias::AliasCommand),
-    /// Encrypt up to 4096 bytes.
+    /// Encrypt data of any size.
+    ///
+    /// Up to 4096 bytes, the cluster encrypts the data. Larger data is encrypted on this machine
+    /// under a data key, in the message format of the AWS Encryption SDK.
     Encrypt(commands::crypto::encrypt::EncryptArgs),
-    /// Decrypt a ciphertext from `encrypt`, `re-encrypt` or `data-key`.
+    /// Decrypt a ciphertext from `encrypt`, `re-encrypt`, `data-key` or the AWS Encryption SDK.
     ///
     /// The key is optional. If a key is given, ciphertexts of other keys are refused.
     Decrypt(commands::crypto::decrypt::DecryptArgs),
@@ -102,6 +110,9 @@ pub(crate) enum Command {
     /// Manage principals and their roles.
     #[command(subcommand)]
     Principal(commands::principal::PrincipalCommand),
+    /// Manage access keys, for AWS clients without a certificate.
+    #[command(subcommand)]
+    AccessKey(commands::access_key::AccessKeyCommand),
     /// Read, export and verify the audit log.
     #[command(subcommand)]
     Audit(commands::audit::AuditCommand),

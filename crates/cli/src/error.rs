@@ -8,6 +8,7 @@ use std::{
 
 use conclave_audit::Finding;
 use conclave_client::{ClientError, EndpointError, ServiceError};
+use conclave_envelope::EnvelopeError;
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
 use serde_json::json;
 use thiserror::Error;
@@ -44,6 +45,8 @@ pub(crate) enum CliError {
     Stdout(io::Error),
     #[error("the runtime cannot start: {0}; check the limits on threads and files")]
     Runtime(io::Error),
+    #[error(transparent)]
+    Envelope(#[from] EnvelopeError),
     /// The node could not run.
     #[error("{0}")]
     Server(String),
@@ -92,7 +95,9 @@ impl CliError {
     /// The exit code, as documented in `--help`.
     fn exit_code(&self) -> u8 {
         match self {
+            Self::Envelope(EnvelopeError::Read(_) | EnvelopeError::Write(_)) => 2,
             Self::Client(ClientError::Refused(_) | ClientError::PlaintextTooLarge { .. })
+            | Self::Envelope(_)
             | Self::Server(_)
             | Self::Protocol(_)
             | Self::NotDone(_) => 1,
@@ -108,7 +113,11 @@ impl CliError {
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Client(error) => error.name(),
-            Self::File { .. } | Self::PkiFile(_) | Self::Stdout(_) => "File",
+            Self::File { .. }
+            | Self::PkiFile(_)
+            | Self::Stdout(_)
+            | Self::Envelope(EnvelopeError::Read(_) | EnvelopeError::Write(_)) => "File",
+            Self::Envelope(_) => "InvalidCiphertextException",
             Self::Server(_) | Self::Runtime(_) => "Server",
             Self::Verification(_) | Self::Disagreement(_) => "VerificationFailed",
             Self::NoMajority(_) => "NoMajority",

@@ -22,19 +22,28 @@ pub(crate) fn read_input(
     bytes_max: usize,
     hint: &'static str,
 ) -> Result<Zeroizing<Vec<u8>>, CliError> {
-    let shown = path.unwrap_or(Path::new("standard input"));
-    let failed = |source| CliError::File { verb: "read", path: shown.to_owned(), source };
-    let source: Box<dyn Read> = match path {
-        Some(path) => Box::new(File::open(path).map_err(failed)?),
-        None => Box::new(io::stdin().lock()),
-    };
-    // Allocate once: a growing buffer leaves copies of a secret behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
-    source.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
+    let (bytes, _) = read_start(path, bytes_max + 1)?;
     if bytes.len() > bytes_max {
         return Err(CliError::InputTooLarge { bytes_max, hint });
     }
     Ok(bytes)
+}
+
+/// Reads up to `len` bytes of a file or of standard input. Also returns the unread rest.
+pub(crate) fn read_start(
+    path: Option<&Path>,
+    len: usize,
+) -> Result<(Zeroizing<Vec<u8>>, impl Read + use<>), CliError> {
+    let shown = path.unwrap_or(Path::new("standard input"));
+    let failed = |source| CliError::File { verb: "read", path: shown.to_owned(), source };
+    let mut source: Box<dyn Read> = match path {
+        Some(path) => Box::new(File::open(path).map_err(failed)?),
+        None => Box::new(io::stdin().lock()),
+    };
+    // Allocate once: a growing buffer leaves copies of a secret behind.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(len));
+    (&mut source).take(len as u64).read_to_end(&mut bytes).map_err(failed)?;
+    Ok((bytes, io::BufReader::new(source)))
 }
 
 /// Writes raw bytes atomically to a file, or to standard output.
@@ -81,8 +90,11 @@ impl AtomicFile {
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
-        let file = self.file.as_mut().expect("the file is there until it is committed");
-        file.write_all(bytes).map_err(|source| write_failed(&self.path, source))
+        self.writer().write_all(bytes).map_err(|source| write_failed(&self.path, source))
+    }
+
+    pub(crate) fn writer(&mut self) -> &mut dyn Write {
+        self.file.as_mut().expect("the file is there until it is committed")
     }
 
     pub(crate) fn commit(mut self) -> Result<(), CliError> {

@@ -4,6 +4,7 @@
 //! (clients and printing), `error` (exit codes and hints), `output`, `files` and `values` (parsers
 //! for option values).
 
+mod agent;
 mod app;
 mod args;
 mod bench;
@@ -54,8 +55,12 @@ fn main() -> ExitCode {
 }
 
 async fn run(app: &App, command: Command) -> Result<(), CliError> {
-    // These commands hold operator shares or the CA's key in memory.
-    if let Command::Operator(_) | Command::Node(_) | Command::Recover(_) | Command::Pki(_) = command
+    // These commands hold operator shares, the CA's key or the plaintexts of others in memory.
+    if let Command::Operator(_)
+    | Command::Node(_)
+    | Command::Recover(_)
+    | Command::Pki(_)
+    | Command::Agent(_) = command
     {
         let _ = ProcessHardening::apply();
     }
@@ -63,6 +68,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Dev(_) | Command::Server(_) => {
             Err(CliError::Usage("dev and server run by themselves".to_owned()))
         }
+        Command::Agent(args) => agent::run(app, args).await,
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,
@@ -77,6 +83,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::DataKey(args) => commands::crypto::data_key::run(app, args).await,
         Command::Random(args) => commands::crypto::random::run(app, args).await,
         Command::Principal(command) => commands::principal::run(app, command).await,
+        Command::AccessKey(command) => commands::access_key::run(app, command).await,
         Command::Audit(command) => commands::audit::run(app, command).await,
         Command::Bench(args) => bench::run(app, &args).await,
         Command::Completions(args) => commands::completions::run(&args, Cli::command()),

@@ -12,7 +12,7 @@ use crate::{
     channel::SendGate,
     connect::ConnectError,
     endpoint::Endpoint,
-    error::{CONNECTION_FAILED, EndpointFailure, ServiceError},
+    error::{CONNECTION_FAILED, EndpointFailure, ServiceError, printable_message, root_cause},
     request_id::RequestId,
     revision::Revision,
 };
@@ -134,24 +134,8 @@ fn service_error(
     }
 }
 
-/// The status message without control characters, so that an impostor cannot control a terminal.
-fn printable_message(status: &Status) -> String {
-    status.message().replace(char::is_control, "\u{fffd}")
-}
-
 fn header_value(metadata: &MetadataMap, name: &str) -> Option<String> {
     metadata.get(name)?.to_str().ok().map(str::to_owned)
-}
-
-/// The message of the innermost error. The outer errors add no information.
-fn root_cause(status: &Status) -> String {
-    let mut next = status.source();
-    let mut message = printable_message(status);
-    while let Some(error) = next {
-        message = error.to_string();
-        next = error.source();
-    }
-    message
 }
 
 fn find_connect_error(status: &Status) -> Option<&ConnectError> {

@@ -16,13 +16,13 @@ use std::{
     future::Future,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use conclave_pki::{TlsMaterial, api_client_config, domain::DomainId};
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -38,6 +38,9 @@ use crate::{
 
 /// The default timeout of a call, including retries.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
+
+/// The pause between two health checks of a node, for a balanced client.
+const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The endpoints, credentials and timeout of a [`Client`].
 #[derive(Clone, Debug)]
@@ -62,6 +65,7 @@ pub struct Client {
     request_id: Option<RequestId>,
     timeout: Duration,
     allow_sealed: bool,
+    is_balanced: bool,
     pub(crate) only_open: bool,
     on_failure: Option<FailureObserver>,
 }
@@ -74,6 +78,8 @@ struct Node {
     link: Link,
     /// The link for calls that sealed nodes also serve.
     link_allowing_sealed: Link,
+    /// The result of the last check by [`Client::check_health`].
+    is_ready: AtomicBool,
 }
 
 struct Nodes {
@@ -81,6 +87,8 @@ struct Nodes {
     tls: Tls,
     /// The index of the node that responded last. The next call starts there.
     preferred: AtomicUsize,
+    /// The number of calls by balanced clients.
+    balanced_calls: AtomicUsize,
 }
 
 impl Client {
@@ -102,16 +110,18 @@ impl Client {
                 Ok(Node {
                     link: link(&endpoint, &tls, open)?,
                     link_allowing_sealed: link(&endpoint, &tls, any)?,
+                    is_ready: AtomicBool::new(true),
                     endpoint,
                 })
             })
             .collect::<Result<_, ClientError>>()?;
         Ok(Self {
-            nodes: Arc::new(Nodes { list, tls, preferred: AtomicUsize::new(0) }),
+            nodes: Arc::new(Nodes { list, tls, preferred: 0.into(), balanced_calls: 0.into() }),
             pinned: None,
             request_id: None,
             timeout: config.timeout,
             allow_sealed: false,
+            is_balanced: false,
             only_open: false,
             on_failure: None,
         })
@@ -167,6 +177,27 @@ impl Client {
         Self { only_open: true, ..self.clone() }
     }
 
+    /// Returns a client that spreads its calls over all ready nodes in turn. Run
+    /// [`Client::check_health`] beside the calls, so the client knows which nodes are ready.
+    pub fn balanced(&self) -> Self {
+        Self { is_balanced: true, ..self.clone() }
+    }
+
+    /// Checks the readiness of all nodes until the future is dropped. Calls `on_change` with the
+    /// reason when a node stops being ready, and with `None` when the node is ready again.
+    pub async fn check_health(&self, on_change: impl Fn(&Endpoint, Option<&str>)) {
+        let check_node = async |node: &Node| {
+            loop {
+                let checked = node.link.check_ready().await;
+                if node.is_ready.swap(checked.is_ok(), Ordering::Relaxed) != checked.is_ok() {
+                    on_change(&node.endpoint, checked.err().as_deref());
+                }
+                tokio::time::sleep(HEALTH_INTERVAL).await;
+            }
+        };
+        join_all(self.nodes.list.iter().map(check_node)).await;
+    }
+
     /// Returns a client that also accepts sealed nodes.
     pub(crate) fn allow_sealed(&self) -> Self {
         Self { allow_sealed: true, ..self.clone() }
@@ -220,7 +251,7 @@ impl Client {
             let node = retries.node();
             // Skip a node whose attempt from an earlier round is still running.
             if !retries.open.contains(&node) {
-                let Node { endpoint, link, link_allowing_sealed } = &self.nodes.list[node];
+                let Node { endpoint, link, link_allowing_sealed, .. } = &self.nodes.list[node];
                 let link = if self.allow_sealed { link_allowing_sealed } else { link };
                 let gate = SendGate::default();
                 let request = retries.begin_attempt(link.request(request.clone()));
@@ -254,12 +285,22 @@ impl Client {
         decided.unwrap_or_else(|| Err(retries.give_up()))
     }
 
-    /// The node indexes for one round of attempts: the pinned node, or all with the preferred first.
+    /// The node indexes for one round of attempts: the pinned node, or all nodes with the preferred
+    /// node first. A balanced client tries the nodes that are not ready last.
     fn node_order(&self) -> Vec<usize> {
         let count = self.nodes.list.len();
         let preferred = self.nodes.preferred.load(Ordering::Relaxed);
         match self.pinned {
             Some(node) => vec![node],
+            None if self.is_balanced => {
+                let is_ready =
+                    |node: &usize| self.nodes.list[*node].is_ready.load(Ordering::Relaxed);
+                let (mut ready, others): (Vec<_>, Vec<_>) = (0..count).partition(is_ready);
+                let first =
+                    self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed) % ready.len().max(1);
+                ready.rotate_left(first);
+                [ready, others].concat()
+            }
             None => (0..count).map(|offset| (preferred + offset) % count).collect(),
         }
     }

@@ -22,6 +22,7 @@ use conclave_pki::{
     domain::{self, DomainId, ProofError},
     peer_identity,
 };
+use conclave_proto::v1::kms_server;
 use http::{Uri, uri::PathAndQuery};
 use hyper_util::rt::TokioIo;
 use thiserror::Error;
@@ -36,12 +37,15 @@ use tonic::{
     metadata::AsciiMetadataValue,
     transport::{Channel, Endpoint as Target},
 };
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
 use tower::service_fn;
 
 use crate::{
     channel::{AttemptChannel, SendGate},
     endpoint::Endpoint,
-    error::ClientError,
+    error::{ClientError, root_cause},
 };
 
 /// Covers TCP, TLS and the domain proof together.
@@ -124,6 +128,19 @@ impl Link {
             if tokio::time::timeout(HEALTH_CHECK_TIMEOUT, check).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Asks whether the node is open and has a quorum. The error is the reason for people.
+    pub(crate) async fn check_ready(&self) -> Result<(), String> {
+        let request =
+            self.request(HealthCheckRequest { service: kms_server::SERVICE_NAME.to_owned() });
+        let mut health = HealthClient::new(self.channel.clone());
+        match tokio::time::timeout(HEALTH_CHECK_TIMEOUT, health.check(request)).await {
+            Ok(Ok(response)) if response.get_ref().status() == ServingStatus::Serving => Ok(()),
+            Ok(Ok(_)) => Err("the node is not ready; see `conclave status`".to_owned()),
+            Ok(Err(status)) => Err(root_cause(&status)),
+            Err(_) => Err("the node does not answer".to_owned()),
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The errors of a call.
 
-use std::{fmt, time::Duration};
+use std::{error::Error as _, fmt, time::Duration};
 
 use conclave_pki::ConfigError;
 use thiserror::Error;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::{
     endpoint::Endpoint, limits::PLAINTEXT_BYTES_MAX, request_id::RequestId, revision::Revision,
@@ -179,4 +179,20 @@ impl fmt::Display for EndpointFailure {
 
 fn list(failures: &[EndpointFailure]) -> String {
     failures.iter().map(EndpointFailure::to_string).collect::<Vec<_>>().join("; ")
+}
+
+/// The status message without control characters, so that an impostor cannot control a terminal.
+pub(crate) fn printable_message(status: &Status) -> String {
+    status.message().replace(char::is_control, "\u{fffd}")
+}
+
+/// The message of the innermost error. The outer errors add no information.
+pub(crate) fn root_cause(status: &Status) -> String {
+    let mut next = status.source();
+    let mut message = printable_message(status);
+    while let Some(error) = next {
+        message = error.to_string();
+        next = error.source();
+    }
+    message
 }

@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 use conclave_proto::v1::{
-    self, audit_client::AuditClient, audit_server, cluster_server, kms_server,
+    self, audit_client::AuditClient, audit_server, aws_server, cluster_server, kms_server,
 };
 use futures::{FutureExt, future::BoxFuture};
 use http::uri::PathAndQuery;
@@ -157,6 +157,17 @@ unary! { kms_server::SERVICE_NAME:
     Read ListPrincipals list_principals(ListPrincipalsRequest) -> ListPrincipalsResponse;
     /// Deletes a principal.
     Write DeletePrincipal delete_principal(DeletePrincipalRequest) -> DeletePrincipalResponse;
+    /// Describes the caller.
+    Read GetCallerIdentity get_caller_identity(GetCallerIdentityRequest) -> GetCallerIdentityResponse;
+    /// Creates an access key for the caller.
+    Write CreateAccessKey create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
+    /// Deletes an access key.
+    Write DeleteAccessKey delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
+}
+
+unary! { aws_server::SERVICE_NAME:
+    /// Executes a request of the AWS API.
+    Write Call call_aws(AwsRequest) -> AwsResponse;
 }
 
 unary! { cluster_server::SERVICE_NAME:

@@ -39,12 +39,13 @@ pub mod params;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;
 pub use engine::context::{Caller, RequestContext};
-pub use engine::decide::{Decision, decide, decide_blocking, is_authorized};
+pub use engine::decide::{Decision, decide, decide_blocking, find_access_key, is_authorized};
 pub use engine::plan::{DecideError, Plan};
 pub use engine::reads::{ALIASES_MAX, GRANTS_MAX};
 pub use engine::replay::replay;
 pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};
+pub use model::access_key::AccessKeyId;
 pub use model::action::Action;
 pub use model::algorithm::{
     EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, MacAlgorithm,

@@ -1,5 +1,5 @@
-//! The four TLS configurations: server and client, for the API (client to node) and for peers (node
-//! to node).
+//! The TLS configurations: server and client for the API (client to node) and for peers (node to
+//! node), and the server for clients with access keys.
 //!
 //! All use TLS 1.3 only, with aws-lc-rs, prefer the post-quantum hybrid X25519MLKEM768, and allow
 //! no early data. Session resumption is off, because a resumed session would skip the certificate
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rustls::{
     ClientConfig, ServerConfig,
     client::{Resumption, VerifierBuilderError, WebPkiServerVerifier},
-    server::{NoServerSessionStorage, WebPkiClientVerifier},
+    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::SingleCertAndKey,
     version::TLS13,
 };
@@ -52,6 +52,15 @@ pub fn peer_server_config(
     cluster: &ClusterName,
 ) -> Result<Arc<ServerConfig>, ConfigError> {
     server_config(material, cluster, AllowedPeers::Node(ExpectedPeer::AnyNode), &[H2])
+}
+
+/// The configuration of the SigV4 listener. Asks for no client certificate, and offers only
+/// HTTP/1.1, like AWS KMS.
+///
+/// # Errors
+/// If rustls lacks TLS 1.3.
+pub fn sigv4_server_config(material: &TlsMaterial) -> Result<Arc<ServerConfig>, ConfigError> {
+    server_config_with(material, WebPkiClientVerifier::no_client_auth(), &[HTTP_1_1])
 }
 
 /// The configuration for dialing a peer. The peer must be the `expected` node of `cluster`; the
@@ -138,9 +147,17 @@ fn server_config(
         WebPkiClientVerifier::builder_with_provider(material.roots.clone(), provider()).build()?;
     let verifier =
         ClientVerifier { chain, policy: IdentityPolicy { cluster: cluster.clone(), allowed } };
+    server_config_with(material, Arc::new(verifier), protocols)
+}
+
+fn server_config_with(
+    material: &TlsMaterial,
+    verifier: Arc<dyn ClientCertVerifier>,
+    protocols: &[&[u8]],
+) -> Result<Arc<ServerConfig>, ConfigError> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(Arc::new(verifier))
+        .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(material.own.clone())));
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -29,7 +29,7 @@ mod verify;
 pub use bundle::{BundleError, bundle_cas};
 pub use config::{
     ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
-    peer_server_name,
+    peer_server_name, sigv4_server_config,
 };
 pub use connection_clock::{ConnectionClock, SENT_HEADER};
 pub use files::{FileError, write_private, write_public};

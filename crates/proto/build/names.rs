@@ -7,12 +7,15 @@ pub(crate) const KMS: &str = "conclave/v1/kms.proto";
 /// Fields from this number on exist only in the gRPC API.
 const OWN_FIELDS: i32 = 100;
 /// Nor are these operations.
-pub(crate) const OWN_OPERATIONS: [&str; 5] = [
+pub(crate) const OWN_OPERATIONS: [&str; 8] = [
     "GetKeyTombstone",
     "CreatePrincipal",
     "SetPrincipalRoles",
     "ListPrincipals",
     "DeletePrincipal",
+    "GetCallerIdentity",
+    "CreateAccessKey",
+    "DeleteAccessKey",
 ];
 
 /// The upper camel case name, or `None` if the AWS API lacks the field.

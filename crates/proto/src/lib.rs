@@ -74,6 +74,10 @@ macro_rules! redacted {
     )*};
 }
 redacted!(
+    record::AccessKey,
+    v1::CreateAccessKeyResponse,
+    v1::AwsRequest,
+    v1::AwsResponse,
     record::SecretKey,
     record::Key,
     record::BackingKey,

@@ -63,7 +63,7 @@ pub use counters::{Counter, Counters};
 pub use disk::FileError;
 pub use leader::{MembershipError, Unavailable};
 pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
-pub use proposer::{ProposeError, QUEUE_MAX, TxnOutcome, batcher};
+pub use proposer::{ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome, batcher};
 pub use readiness::Readiness;
 pub use replica::{Replica, ReplicaStatus, StartError};
 pub use rollback::{DiskPosition, DurablePosition};

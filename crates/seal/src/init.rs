@@ -188,6 +188,7 @@ fn first_operator(
         name: input.creator.clone(),
         roles: vec![record::Role::Operator.into()],
         created_ms: input.now_ms,
+        access_keys: Vec::new(),
     };
     (id, keyring.encrypt_record(&id, &principal.encode_to_vec(), entropy))
 }

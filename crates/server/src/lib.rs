@@ -49,7 +49,8 @@ use std::time::Duration;
 
 use conclave_crypto::self_test::{self, KnownAnswer, known_answers};
 use conclave_transport::{
-    API_PROFILE, Certificates, Listener, PEER_PROFILE, Quota, TlsLoadError, reserve_descriptors,
+    API_PROFILE, Certificates, Listener, PEER_PROFILE, Quota, SIGV4_PROFILE, TlsLoadError,
+    reserve_descriptors,
 };
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::net::TcpListener;
@@ -68,6 +69,7 @@ use crate::reconcile::start_reconcilers;
 use crate::reconcile::throttle_audit::audit_throttling;
 use crate::rpc::api_listener::ApiApp;
 use crate::rpc::peer_listener::{PeerApp, peer_router};
+use crate::rpc::sigv4_listener::Sigv4App;
 
 pub use config::{Config, ConfigError, LogFormat};
 pub use data_dir::error::DataDirError;
@@ -118,6 +120,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     }
     let api_listener = bind(config.api.listen)?;
     let peer_listener = bind(config.peer.listen)?;
+    let sigv4_listener = config.sigv4.map(bind).transpose()?;
     let probe_listener = match config.probe {
         Some(probe) => Some((bind(probe.listen)?, probe.metrics)),
         None => None,
@@ -126,8 +129,9 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Signals)?;
 
     let hangup = signal(SignalKind::hangup()).map_err(StartError::Signals)?;
+    let listeners = if sigv4_listener.is_some() { 3 } else { 2 };
     let quota = Quota {
-        connections: reserve_descriptors(config.limits.connections),
+        connections: reserve_descriptors(config.limits.connections, listeners),
         per_source: config.limits.connections_per_address,
     };
 
@@ -159,6 +163,16 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
         app: Arc::new(PeerApp(Arc::clone(&node))),
         counters: Arc::clone(&node.peer_counters),
     };
+    let sigv4 = sigv4_listener.map(|socket| {
+        let settings = Listener {
+            profile: SIGV4_PROFILE,
+            quota,
+            tls: certificates.watch(),
+            app: Arc::new(Sigv4App::new(&node)),
+            counters: Arc::clone(&node.sigv4_counters),
+        };
+        tokio::spawn(conclave_transport::serve(socket, settings, stopped.clone()))
+    });
     let api = tokio::spawn(conclave_transport::serve(api_listener, api, stopped.clone()));
     let peers = tokio::spawn(conclave_transport::serve(peer_listener, peers, stopped));
     let ended = tokio::select! {
@@ -176,7 +190,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     }
     stop.send_replace(true);
     let hsm_stopped = node.shutdown().await;
-    let _ = api.await;
+    futures::future::join_all(sigv4.into_iter().chain([api])).await;
     // Other nodes never close their streams to this node, so wait only briefly for responses in
     // flight.
     let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, peers).await;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use conclave_pki::{
     ClusterName, ConfigError, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
-    api_server_config, peer_server_config,
+    api_server_config, peer_server_config, sigv4_server_config,
 };
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
@@ -31,13 +31,15 @@ pub struct ActiveTls {
     pub material: TlsMaterial,
     pub(crate) api: Arc<ServerConfig>,
     pub(crate) peer: Arc<ServerConfig>,
+    pub(crate) sigv4: Arc<ServerConfig>,
 }
 
 impl ActiveTls {
     pub(crate) fn new(material: TlsMaterial, cluster: &ClusterName) -> Result<Self, ConfigError> {
         let api = api_server_config(&material, cluster)?;
         let peer = peer_server_config(&material, cluster)?;
-        Ok(Self { material, api, peer })
+        let sigv4 = sigv4_server_config(&material)?;
+        Ok(Self { material, api, peer, sigv4 })
     }
 }
 

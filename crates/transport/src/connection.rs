@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_pki::{ConnectionClock, Identity, SENT_HEADER};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use tonic::metadata::MetadataMap;
 
 /// The longest accepted transit time of a client's request.
@@ -22,6 +22,25 @@ pub struct Connection {
     pub(crate) clock: Option<ConnectionClock>,
     /// Closes the connection after a delayed request.
     pub(crate) late: Arc<Notify>,
+}
+
+/// The remote end of a connection without a client certificate. The type differs from
+/// [`Connection`], so a handler that needs a certificate cannot accept such a request by mistake.
+#[derive(Clone, Debug)]
+pub struct AnonymousConnection {
+    /// The source address.
+    pub remote: SocketAddr,
+    pub(crate) authenticated: mpsc::Sender<String>,
+}
+
+impl AnonymousConnection {
+    /// Reports a request with valid credentials of `name`. The first report moves the connection
+    /// from the quota of strangers to the quota of this name.
+    pub fn mark_authenticated(&self, name: &str) {
+        if let Ok(slot) = self.authenticated.try_reserve() {
+            slot.send(name.to_owned());
+        }
+    }
 }
 
 impl Connection {

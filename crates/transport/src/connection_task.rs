@@ -1,7 +1,8 @@
 //! The task of an incoming connection. The accept loop spawns a task per TCP connection, with a
 //! *permit*: the connection's share of the listener's quotas.
 //!
-//! 1. The task runs the TLS handshake, and reads the peer's identity from the certificate.
+//! 1. The task runs the TLS handshake, and reads the peer's identity from the certificate. On
+//!    the SigV4 listener, the peer stays anonymous.
 //! 2. The permit moves from the quota for handshakes to the quota for authenticated connections.
 //! 3. If the client asks through ALPN, the node sends a *domain proof*: a signature that shows that
 //!    the node holds the secret keys of its Raft group, and not only a TLS key.
@@ -31,7 +32,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::server::TlsStream;
@@ -40,10 +41,10 @@ use tracing::{debug, warn};
 
 use crate::app::App;
 use crate::certificates::ActiveTls;
-use crate::connection::Connection;
+use crate::connection::{AnonymousConnection, Connection};
 use crate::counters::ListenerCounters;
 use crate::permits::{ConnectionPermit, Permits};
-use crate::profile::{CONNECTIONS_PER_NODE_MAX, HEAD_TIMEOUT, Profile};
+use crate::profile::{CONNECTIONS_PER_NODE_MAX, IDLE_TIMEOUT, Profile};
 use crate::shutdown::shutdown_requested;
 use crate::timeouts::{DeadlineTracker, TrackedResponse, TrackedStream};
 use crate::write_coalescer::coalesce_writes;
@@ -81,14 +82,20 @@ impl<A: App> ConnectionTask<A> {
         permits: &Permits,
     ) {
         let Some(stream) = self.handshake(stream).await else { return };
-        let Some((chain, identity)) = self.peer_certificate(&stream) else { return };
-        let per_name = identity.node().map_or(usize::MAX, |_| CONNECTIONS_PER_NODE_MAX);
-        let is_accepted = permit.accept(identity.name(), per_name);
+        let (chain, identity) = self.peer_certificate(&stream).unzip();
+        let is_accepted = match &identity {
+            Some(peer) if peer.node().is_some() => {
+                permit.accept(peer.name(), CONNECTIONS_PER_NODE_MAX)
+            }
+            Some(peer) => permit.accept(peer.name(), permits.quota.per_client()),
+            None => self.profile.is_anonymous && permit.accept("", permits.quota.strangers()),
+        };
         self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
         if is_accepted {
+            let evicted = permit.evicted();
             tokio::select! {
-                () = self.serve(stream, chain, identity, &permit) => {}
-                () = permit.evicted() => {
+                () = self.serve(stream, chain, identity, &mut permit) => {}
+                () = evicted => {
                     self.counters.rejected.fetch_add(1, Ordering::Relaxed);
                 }
             }
@@ -117,7 +124,7 @@ impl<A: App> ConnectionTask<A> {
         &self,
         stream: &TlsStream<TcpStream>,
     ) -> Option<(Vec<CertificateDer<'static>>, Arc<Identity>)> {
-        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let chain = stream.get_ref().1.peer_certificates()?;
         let chain: Vec<_> = chain.iter().map(|it| it.clone().into_owned()).collect();
         match peer_identity(&chain) {
             Ok(identity) => Some((chain, Arc::new(identity))),
@@ -132,9 +139,9 @@ impl<A: App> ConnectionTask<A> {
     async fn serve(
         &mut self,
         mut stream: TlsStream<TcpStream>,
-        chain: Vec<CertificateDer<'static>>,
-        identity: Arc<Identity>,
-        permit: &ConnectionPermit,
+        chain: Option<Vec<CertificateDer<'static>>>,
+        identity: Option<Arc<Identity>>,
+        permit: &mut ConnectionPermit,
     ) {
         let remote = self.remote;
         let session = stream.get_ref().1;
@@ -150,7 +157,10 @@ impl<A: App> ConnectionTask<A> {
             clock = Some(began);
         }
         let mut stream = tokio_rustls::TlsStream::Server(stream);
-        let exchange = self.app.exchange_proofs(&mut stream, &identity);
+        let exchange = async {
+            let Some(identity) = &identity else { return Ok(None) };
+            self.app.exchange_proofs(&mut stream, identity).await
+        };
         let Ok(Ok(exchanged)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, exchange).await else {
             debug!(%remote, "closing a connection: the peer sent no proof");
             return;
@@ -177,9 +187,19 @@ impl<A: App> ConnectionTask<A> {
         let (stream, flusher) = coalesce_writes(TrackedStream::new(stream, &tracker));
         let stream = TokioIo::new(stream);
         let late = Arc::new(Notify::new());
-        let builder = self.http_builder(is_http_2, &identity);
+        let (authenticated, mut names) = mpsc::channel(1);
+        let is_node = identity.as_ref().is_some_and(|peer| peer.node().is_some());
+        let builder = self.http_builder(is_http_2, is_node);
         let service = ConnectionService {
-            connection: Connection { identity, remote, clock, late: Arc::clone(&late) },
+            remote_end: match identity {
+                Some(identity) => RemoteEnd::Certified(Connection {
+                    identity,
+                    remote,
+                    clock,
+                    late: Arc::clone(&late),
+                }),
+                None => RemoteEnd::Anonymous(AnonymousConnection { remote, authenticated }),
+            },
             proof,
             app: Arc::clone(&self.app),
             counters: Arc::clone(&self.counters),
@@ -192,6 +212,7 @@ impl<A: App> ConnectionTask<A> {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut checked = Instant::now();
         let mut closing_since = None::<Instant>;
+        let mut is_stranger = self.profile.is_anonymous;
         let ended = loop {
             let event = poll_when_woken(async {
                 tokio::select! {
@@ -199,6 +220,7 @@ impl<A: App> ConnectionTask<A> {
                     () = &mut revoked => ConnectionEvent::Revoked,
                     () = shutdown_requested(&mut self.stop), if closing_since.is_none() => ConnectionEvent::Close,
                     () = late.notified(), if closing_since.is_none() => ConnectionEvent::Close,
+                    Some(name) = names.recv(), if is_stranger => ConnectionEvent::Authenticated(name),
                     _ = ticks.tick() => ConnectionEvent::Tick,
                 }
             });
@@ -217,6 +239,11 @@ impl<A: App> ConnectionTask<A> {
             let must_close = match event {
                 ConnectionEvent::Revoked => return,
                 ConnectionEvent::Close => true,
+                ConnectionEvent::Authenticated(name) => {
+                    is_stranger = false;
+                    permit.rename(name);
+                    false
+                }
                 ConnectionEvent::Tick => {
                     if let Some(timeout) = tracker.find_timeout() {
                         self.counters.timed_out.fetch_add(1, Ordering::Relaxed);
@@ -226,7 +253,10 @@ impl<A: App> ConnectionTask<A> {
                     match closing_since {
                         Some(since) if since.elapsed() > DRAIN_TIMEOUT => return,
                         Some(_) => false,
-                        None => is_outdated() || self.is_certificate_outdated(&chain, &mut checked),
+                        None => {
+                            is_outdated()
+                                || self.is_certificate_outdated(chain.as_deref(), &mut checked)
+                        }
                     }
                 }
             };
@@ -243,9 +273,10 @@ impl<A: App> ConnectionTask<A> {
     /// Whether the peer's certificate has expired, or its CA was replaced, since the handshake.
     fn is_certificate_outdated(
         &mut self,
-        chain: &[CertificateDer<'static>],
+        chain: Option<&[CertificateDer<'static>]>,
         checked: &mut Instant,
     ) -> bool {
+        let Some(chain) = chain else { return false };
         // Without a sender, no reload can happen.
         let replaced = self.tls.has_changed().unwrap_or(false);
         if !replaced && checked.elapsed() < CERTIFICATE_CHECK_INTERVAL {
@@ -261,13 +292,13 @@ impl<A: App> ConnectionTask<A> {
         trusted.is_err()
     }
 
-    fn http_builder(&self, is_http_2: bool, peer: &Identity) -> auto::Builder<TokioExecutor> {
+    fn http_builder(&self, is_http_2: bool, is_node: bool) -> auto::Builder<TokioExecutor> {
         let Profile { streams_max, node_streams_max, .. } = self.profile;
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder
             .http2()
             .timer(TokioTimer::new())
-            .max_concurrent_streams(peer.node().map_or(streams_max, |_| node_streams_max))
+            .max_concurrent_streams(if is_node { node_streams_max } else { streams_max })
             .max_header_list_size(HEADERS_MAX)
             .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
             .max_local_error_reset_streams(LOCAL_RESETS_MAX)
@@ -280,19 +311,24 @@ impl<A: App> ConnectionTask<A> {
         builder
             .http1()
             .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
+            // hyper's timeout also runs between requests. `timeouts` limits a started head.
+            .header_read_timeout(IDLE_TIMEOUT)
+            // libmongocrypt finds `Content-Length` only by this spelling.
+            .title_case_headers(true)
             .max_buf_size(HEADERS_MAX as usize);
         if is_http_2 { builder.http2_only() } else { builder.http1_only() }
     }
 }
 
-/// The rare events that may end a connection.
+/// The rare events in the life of a connection.
 enum ConnectionEvent {
     /// The future from `App::exchange_proofs` has completed, because this node was sealed. The
     /// connection closes at once.
     Revoked,
     /// A shutdown or a delayed request. The connection closes gracefully.
     Close,
+    /// An anonymous peer has sent its first request with valid credentials of this name.
+    Authenticated(String),
     /// The periodic check of the deadlines, the peer's proof and the peer's certificate.
     Tick,
 }
@@ -320,9 +356,14 @@ async fn prove_domain(
     Ok(clock)
 }
 
+enum RemoteEnd {
+    Certified(Connection),
+    Anonymous(AnonymousConnection),
+}
+
 /// Routes the requests of a connection.
 struct ConnectionService<A: App> {
-    connection: Connection,
+    remote_end: RemoteEnd,
     proof: Option<Arc<A::Proof>>,
     app: Arc<A>,
     counters: Arc<ListenerCounters>,
@@ -339,7 +380,10 @@ impl<A: App> hyper::service::Service<hyper::Request<Incoming>> for ConnectionSer
         let (head, body) = request.into_parts();
         let (body, in_flight) = self.tracker.track_request(body);
         let mut request = hyper::Request::from_parts(head, Body::new(body));
-        request.extensions_mut().insert(self.connection.clone());
+        match &self.remote_end {
+            RemoteEnd::Certified(peer) => drop(request.extensions_mut().insert(peer.clone())),
+            RemoteEnd::Anonymous(peer) => drop(request.extensions_mut().insert(peer.clone())),
+        }
         if let Some(proof) = &self.proof {
             request.extensions_mut().insert(Arc::clone(proof));
         }

@@ -6,19 +6,17 @@ use tracing::warn;
 /// Descriptors reserved for files and outgoing connections. A flood of clients must not lock the
 /// node out of its disk.
 const RESERVED: u64 = 1_024;
-/// The API listener and the peer listener.
-const LISTENERS: u64 = 2;
 
-/// Raises the soft limit to the hard limit. Returns the number of connections for each listener, at
-/// most `wanted`.
-pub fn reserve_descriptors(wanted: usize) -> usize {
+/// Raises the soft limit to the hard limit. Returns the number of connections for each of the
+/// `listeners`, at most `wanted`.
+pub fn reserve_descriptors(wanted: usize, listeners: u64) -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     let current = match setrlimit(Resource::Nofile, raised) {
         Ok(()) => limit.maximum,
         Err(_) => limit.current,
     };
-    let possible = connections_that_fit(wanted, current);
+    let possible = connections_that_fit(wanted, listeners, current);
     if possible < wanted {
         warn!(
             possible,
@@ -29,11 +27,11 @@ pub fn reserve_descriptors(wanted: usize) -> usize {
 }
 
 /// `descriptors` is `None` if the process has no limit.
-fn connections_that_fit(wanted: usize, descriptors: Option<u64>) -> usize {
+fn connections_that_fit(wanted: usize, listeners: u64, descriptors: Option<u64>) -> usize {
     let Some(descriptors) = descriptors else { return wanted };
     // Under a very low limit, reserve half of the descriptors.
     let reserved = RESERVED.min(descriptors / 2);
-    let each = (descriptors - reserved) / LISTENERS;
+    let each = (descriptors - reserved) / listeners;
     wanted.min(usize::try_from(each).unwrap_or(usize::MAX))
 }
 
@@ -43,9 +41,9 @@ mod tests {
 
     #[test]
     fn connections_leave_descriptors_for_the_disk() {
-        assert_eq!(connections_that_fit(4_096, None), 4_096);
-        assert_eq!(connections_that_fit(4_096, Some(65_536)), 4_096);
-        assert_eq!(connections_that_fit(4_096, Some(4_096)), 1_536);
-        assert_eq!(connections_that_fit(4_096, Some(1_024)), 256);
+        assert_eq!(connections_that_fit(4_096, 2, None), 4_096);
+        assert_eq!(connections_that_fit(4_096, 2, Some(65_536)), 4_096);
+        assert_eq!(connections_that_fit(4_096, 2, Some(4_096)), 1_536);
+        assert_eq!(connections_that_fit(4_096, 2, Some(1_024)), 256);
     }
 }

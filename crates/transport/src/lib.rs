@@ -2,7 +2,7 @@
 //! crate knows certificates and connections, but no keyring, no KMS key and no Raft.
 //!
 //! - [`serve`] runs a [`Listener`] for an [`App`], and adds the caller's [`Connection`] to each
-//!   request.
+//!   request. The SigV4 listener asks for no certificate, and adds an [`AnonymousConnection`].
 //! - [`Certificates`] holds the TLS files and reloads them at run time.
 //! - [`lazy_channel`], [`connect_tls`] and [`call`] are the outgoing side.
 
@@ -22,11 +22,11 @@ mod write_coalescer;
 
 pub use app::App;
 pub use certificates::{ActiveTls, Certificates, TlsLoadError};
-pub use connection::Connection;
+pub use connection::{AnonymousConnection, Connection};
 pub use counters::ListenerCounters;
 pub use descriptors::reserve_descriptors;
 pub use dialer::{CallError, OptionalInterceptor, call, connect_tls, lazy_channel};
 pub use listener::{Listener, bind, serve};
 pub use permits::Quota;
-pub use profile::{API_PROFILE, PEER_PROFILE, Profile};
+pub use profile::{API_PROFILE, PEER_PROFILE, Profile, SIGV4_PROFILE};
 pub use shutdown::shutdown_requested;

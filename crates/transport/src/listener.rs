@@ -1,6 +1,6 @@
 //! The accept loop of a TLS listener.
 //!
-//! No request is read before the peer's certificate is checked. Every resource and every wait has a
+//! No request is read before the peer's certificate is checked, except on the SigV4 listener. Every resource and every wait has a
 //! limit: see `permits`, `profile` and `timeouts`.
 
 use std::convert::Infallible;
@@ -27,7 +27,7 @@ const BACKLOG: u32 = 4_096;
 
 /// The settings and the application of a listener.
 pub struct Listener<A> {
-    /// [`crate::API_PROFILE`] or [`crate::PEER_PROFILE`].
+    /// [`crate::API_PROFILE`], [`crate::SIGV4_PROFILE`] or [`crate::PEER_PROFILE`].
     pub profile: Profile,
     /// The limits on connections.
     pub quota: Quota,

@@ -8,7 +8,8 @@
 //! The accept loop calls `try_acquire` for each TCP connection. The connection's task calls
 //! `accept` after the TLS handshake, and `mark_proven` if the peer sends a valid *proof*: evidence
 //! that the peer is an unsealed node, which a stolen TLS key cannot give. A third quota limits the
-//! connections per node name. There, a new connection evicts the oldest unproven connection.
+//! connections per name. There, a new connection evicts the oldest unproven connection. Clients
+//! without a certificate share the empty name, until they authenticate in another way.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -31,9 +32,21 @@ pub struct Quota {
     pub per_source: usize,
 }
 
+impl Quota {
+    /// The limit for one client name. One client and all strangers together leave room for others.
+    pub(crate) fn per_client(self) -> usize {
+        self.connections / 4 * 3
+    }
+
+    /// The limit for all clients that have not authenticated yet.
+    pub(crate) fn strangers(self) -> usize {
+        self.connections.div_ceil(8)
+    }
+}
+
 /// Counts the connections of a listener, and issues permits.
 pub(crate) struct Permits {
-    quota: Quota,
+    pub(crate) quota: Quota,
     counts: Mutex<Counts>,
 }
 
@@ -119,12 +132,9 @@ impl ConnectionPermit {
         if counts.all.accepted >= quota.connections || of_source.accepted >= quota.per_source {
             return false;
         }
-        let of_name = counts.by_name.entry(name.to_owned()).or_default();
-        if of_name.proven + of_name.unproven.len() >= per_name {
-            let Some((_, oldest)) = of_name.unproven.pop_first() else { return false };
-            oldest.cancel();
+        if !counts.add_to_name(name, per_name, self) {
+            return false;
         }
-        of_name.unproven.insert(self.number, self.evicted.clone());
         for count in counts.total_and_source(self.source) {
             count.handshaking -= 1;
             count.accepted += 1;
@@ -132,6 +142,18 @@ impl ConnectionPermit {
         drop(counts);
         self.name = Some(name.to_owned());
         true
+    }
+
+    /// Moves a stranger's connection to the quota of the client `name`.
+    pub(crate) fn rename(&mut self, name: String) {
+        let mut counts = self.permits.counts();
+        let strangers = counts.by_name.get_mut("");
+        if strangers.is_some_and(|strangers| strangers.unproven.remove(&self.number).is_some()) {
+            // Clients send no proofs, so an eviction always makes room.
+            counts.add_to_name(&name, self.permits.quota.per_client(), self);
+            drop(counts);
+            self.name = Some(name);
+        }
     }
 
     /// Protects the connection from eviction.
@@ -152,6 +174,17 @@ impl ConnectionPermit {
 }
 
 impl Counts {
+    /// Returns false if `name` has `max` connections, and all are proven.
+    fn add_to_name(&mut self, name: &str, max: usize, permit: &ConnectionPermit) -> bool {
+        let of_name = self.by_name.entry(name.to_owned()).or_default();
+        if of_name.proven + of_name.unproven.len() >= max {
+            let Some((_, oldest)) = of_name.unproven.pop_first() else { return false };
+            oldest.cancel();
+        }
+        of_name.unproven.insert(permit.number, permit.evicted.clone());
+        true
+    }
+
     fn total_and_source(&mut self, source: IpAddr) -> [&mut Count; 2] {
         [&mut self.all, self.by_source.entry(source).or_default()]
     }
@@ -240,6 +273,24 @@ mod tests {
         assert!(enter("::ffff:10.0.0.2").is_some());
         drop((b, c));
         assert_eq!(permits.accepted(), 0);
+    }
+
+    #[test]
+    fn strangers_and_one_client_evict_only_their_own_connections() {
+        let quota = Quota { connections: 16, per_source: 16 };
+        let permits = Permits::new(quota);
+        let enter = |name: Option<&str>| {
+            let mut permit = permits.try_acquire(ip("10.0.0.1")).expect("room for a newcomer");
+            assert!(permit.accept("", quota.strangers()));
+            name.into_iter().for_each(|name| permit.rename(name.to_owned()));
+            permit
+        };
+        let (polite, mut crowd) = (enter(Some("polite")), Vec::new());
+        for name in [Some("greedy"), None].repeat(100) {
+            crowd.push(enter(name));
+            crowd.retain(|permit| !permit.evicted.is_cancelled());
+        }
+        assert!(!polite.evicted.is_cancelled());
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The limits of the two kinds of listener: the API listener for clients, and the peer listener for
-//! the other nodes.
+//! The limits of the three kinds of listener: the API listener for clients with certificates, the
+//! SigV4 listener for clients with access keys, and the peer listener for the other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,11 @@ use tokio_rustls::rustls::ServerConfig;
 use crate::certificates::ActiveTls;
 use crate::timeouts::Timeouts;
 
-/// The time limit for a request head and for the HTTP/2 preface.
-pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit for an HTTP/1.1 request head and for the HTTP/2 preface.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an HTTP/1.1 connection may be idle between requests. The pools of the AWS SDKs drop idle
+/// connections after at most 90 s, so the client closes first and no request meets a closing socket.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time limit for the body of a client's request, at most 64 KiB.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection ends when the peer reads nothing for this long.
@@ -21,6 +24,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Profile {
     /// Selects the listener's TLS configuration.
     pub(crate) tls: fn(&ActiveTls) -> &Arc<ServerConfig>,
+    /// Whether the TLS configuration asks for no client certificate.
+    pub(crate) is_anonymous: bool,
     /// Concurrent requests per HTTP/2 connection.
     pub(crate) streams_max: u32,
     /// The HTTP/2 receive windows, in bytes.
@@ -40,6 +45,7 @@ pub(crate) const CONNECTIONS_PER_NODE_MAX: usize = 64;
 /// For clients: many connections, small messages.
 pub const API_PROFILE: Profile = Profile {
     tls: |active| &active.api,
+    is_anonymous: false,
     streams_max: 256,
     stream_window: 128 * 1024,
     connection_window: 512 * 1024,
@@ -47,16 +53,21 @@ pub const API_PROFILE: Profile = Profile {
     // Nodes call the API only to read the status. The low limit keeps a thief with a node's TLS key
     // from filling the memory with requests.
     node_streams_max: 4,
-    timeouts: Timeouts { preface: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
+    timeouts: Timeouts { head: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
 };
+
+/// For clients without certificates. The application must authenticate each request.
+pub const SIGV4_PROFILE: Profile =
+    Profile { tls: |active| &active.sigv4, is_anonymous: true, ..API_PROFILE };
 
 /// For nodes: few connections, messages of megabytes, streaming requests.
 pub const PEER_PROFILE: Profile = Profile {
     tls: |active| &active.peer,
+    is_anonymous: false,
     streams_max: 1_024,
     stream_window: 1024 * 1024,
     connection_window: 4 * 1024 * 1024,
     send_buffer: 1024 * 1024,
     node_streams_max: 1_024,
-    timeouts: Timeouts { preface: HEAD_TIMEOUT, body: None, stall: STALL_TIMEOUT },
+    timeouts: Timeouts { head: HEAD_TIMEOUT, body: None, stall: STALL_TIMEOUT },
 };

@@ -1,7 +1,7 @@
 //! Deadlines against slow or stalled peers.
 //!
-//! Each wait for the peer sets a [`Deadline`]: for the HTTP/2 preface, for a request body, for flow
-//! control on a response, and for a blocked socket. The connection's task checks the deadlines
+//! Each wait for the peer sets a [`Deadline`]: for the HTTP/2 preface or an HTTP/1.1 request head,
+//! for a request body, for flow control on a response, and for a blocked socket. The connection's task checks the deadlines
 //! periodically and closes an overdue connection, so requests need no timers. hyper's HTTP/2 pings
 //! detect the remaining cases: a dead peer, or a peer stuck within a frame.
 
@@ -26,8 +26,9 @@ const PREFACE_BYTES: u64 = 24 + 9;
 /// The time limits for the peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeouts {
-    /// For sending the HTTP/2 preface after the handshake.
-    pub(crate) preface: Duration,
+    /// For the HTTP/2 preface or the first HTTP/1.1 request head, from the handshake on. For a
+    /// later HTTP/1.1 request head, from its first byte on.
+    pub(crate) head: Duration,
     /// For sending a whole request body. `None` allows streaming requests.
     pub(crate) body: Option<Duration>,
     /// For accepting the next part of a response, and for reading from the socket.
@@ -38,7 +39,8 @@ pub(crate) struct Timeouts {
 pub(crate) struct DeadlineTracker {
     began: Instant,
     timeouts: Timeouts,
-    preface: Deadline,
+    is_http_2: bool,
+    head: Deadline,
     preface_bytes_read: AtomicU64,
     writing: Deadline,
     requests: Mutex<Slab<Arc<Deadline>>>,
@@ -51,8 +53,8 @@ struct Deadline(AtomicU64);
 /// The deadline missed by the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeoutKind {
-    /// The peer did not send the HTTP/2 preface.
-    Preface,
+    /// The peer did not send the HTTP/2 preface, or did not finish an HTTP/1.1 request head.
+    Head,
     /// The peer stopped reading from the socket, so a write is blocked.
     Reading,
     /// The peer did not finish a request body, or did not accept the next part of a response.
@@ -64,23 +66,21 @@ impl DeadlineTracker {
         let tracker = Self {
             began: Instant::now(),
             timeouts,
-            preface: Deadline::default(),
+            is_http_2,
+            head: Deadline::default(),
             preface_bytes_read: AtomicU64::new(0),
             writing: Deadline::default(),
             requests: Mutex::default(),
         };
-        // For HTTP/1, hyper's header timeout also covers the first request.
-        if is_http_2 {
-            tracker.set(&tracker.preface, timeouts.preface);
-        }
+        tracker.set(&tracker.head, timeouts.head);
         Arc::new(tracker)
     }
 
     /// Returns a missed deadline, if any.
     pub(crate) fn find_timeout(&self) -> Option<TimeoutKind> {
         let now = self.now_ms();
-        if self.preface.has_passed(now) {
-            return Some(TimeoutKind::Preface);
+        if self.head.has_passed(now) {
+            return Some(TimeoutKind::Head);
         }
         if self.writing.has_passed(now) {
             return Some(TimeoutKind::Reading);
@@ -94,6 +94,7 @@ impl DeadlineTracker {
         self: &Arc<Self>,
         body: Incoming,
     ) -> (TrackedRequest, InFlightRequest) {
+        self.head.clear();
         let deadline = Arc::new(Deadline::default());
         let key = self.requests().insert(Arc::clone(&deadline));
         let has_response = AtomicBool::new(false);
@@ -109,6 +110,19 @@ impl DeadlineTracker {
             self.set(&in_flight.0.deadline, limit);
         }
         (TrackedRequest { inner: body, in_flight: in_flight.clone() }, in_flight)
+    }
+
+    fn track_read(&self, bytes: u64) {
+        if self.is_http_2 {
+            if self.head.is_set()
+                && self.preface_bytes_read.fetch_add(bytes, Ordering::Relaxed) + bytes
+                    >= PREFACE_BYTES
+            {
+                self.head.clear();
+            }
+        } else if bytes > 0 && !self.head.is_set() && self.requests().is_empty() {
+            self.set(&self.head, self.timeouts.head);
+        }
     }
 
     fn requests(&self) -> MutexGuard<'_, Slab<Arc<Deadline>>> {
@@ -247,7 +261,7 @@ impl HttpBody for TrackedResponse {
     }
 }
 
-/// The connection's bytes, after TLS. Reads clear the preface deadline, and a blocked write sets
+/// The connection's bytes, after TLS. Reads update the `head` deadline, and a blocked write sets
 /// the `writing` deadline.
 pub(crate) struct TrackedStream<S> {
     inner: S,
@@ -281,14 +295,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TrackedStream<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.inner).poll_read(cx, buffer);
-        if self.tracker.preface.is_set() {
-            let read = (buffer.filled().len() - before) as u64;
-            if self.tracker.preface_bytes_read.fetch_add(read, Ordering::Relaxed) + read
-                >= PREFACE_BYTES
-            {
-                self.tracker.preface.clear();
-            }
-        }
+        self.tracker.track_read((buffer.filled().len() - before) as u64);
         polled
     }
 }

@@ -172,6 +172,7 @@ pub(super) fn caller(principal: &str, request_id: &str) -> Caller {
     Caller {
         principal: principal.to_owned(),
         certificate_serial: String::new(),
+        access_key_id: None,
         source_address: String::new(),
         request_id: RequestId::parse(request_id).expect("a valid request id"),
         retry_of: None,

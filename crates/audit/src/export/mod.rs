@@ -258,7 +258,8 @@ impl TryFrom<EntryLine> for DecryptedEntry {
     }
 }
 
-/// An audit entry with the field names of `audit.proto`. Empty fields are included.
+/// An audit entry with the field names of `audit.proto`. Empty fields are included, except
+/// `access_key_id`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct EntryObject {
@@ -267,6 +268,8 @@ struct EntryObject {
     retry_of: String,
     principal: String,
     certificate_serial: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    access_key_id: String,
     source_address: String,
     node: String,
     region: String,
@@ -310,6 +313,7 @@ impl From<&Entry> for EntryObject {
             retry_of: entry.retry_of,
             principal: entry.principal,
             certificate_serial: entry.certificate_serial,
+            access_key_id: entry.access_key_id,
             source_address: entry.source_address,
             node: entry.node,
             region: entry.region,
@@ -341,6 +345,7 @@ impl From<EntryObject> for Entry {
             retry_of: object.retry_of,
             principal: object.principal,
             certificate_serial: object.certificate_serial,
+            access_key_id: object.access_key_id,
             source_address: object.source_address,
             node: object.node,
             region: object.region,

@@ -14,6 +14,7 @@ fn golden_bytes() {
         retry_of: "b".into(),
         principal: "c".into(),
         certificate_serial: "d".into(),
+        access_key_id: String::new(),
         source_address: "e".into(),
         node: "f".into(),
         region: "g".into(),

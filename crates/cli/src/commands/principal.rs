@@ -95,23 +95,28 @@ async fn set_roles(app: &App, args: &RolesArgs) -> Result<(), CliError> {
 }
 
 async fn list(app: &App) -> Result<(), CliError> {
+    let (principals, read_index) = all_principals(app).await?;
+    let listed: Vec<Value> = principals.iter().map(to_json).collect();
+    app.show(&json!({ "principals": listed, "read_index": read_index }), |out| {
+        writeln!(out, "{}", rows(&principals))
+    })
+}
+
+/// Reads all pages. Also returns the log index of the last page.
+pub(crate) async fn all_principals(app: &App) -> Result<(Vec<PrincipalInfo>, u64), CliError> {
     let client = app.client()?;
     let mut principals: Vec<PrincipalInfo> = Vec::new();
     let mut marker = String::new();
-    let read_index = loop {
+    loop {
         let request =
             ListPrincipalsRequest { limit: Some(1000), marker: std::mem::take(&mut marker) };
         let page = app.wait("listing", client.list_principals(request)).await?.value;
         principals.extend(page.principals);
         match page.next_marker {
             Some(next) => marker = next,
-            None => break page.read_index,
+            None => return Ok((principals, page.read_index)),
         }
-    };
-    let listed: Vec<Value> = principals.iter().map(to_json).collect();
-    app.show(&json!({ "principals": listed, "read_index": read_index }), |out| {
-        writeln!(out, "{}", rows(&principals))
-    })
+    }
 }
 
 async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {

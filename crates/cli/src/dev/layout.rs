@@ -31,6 +31,7 @@ pub(super) struct NodePlan {
     pub(super) name: String,
     pub(super) api: String,
     pub(super) peer: String,
+    sigv4: Option<String>,
     pub(super) config: PathBuf,
     pub(super) log: PathBuf,
     /// Additional environment variables for the node's process.
@@ -58,6 +59,7 @@ impl Layout {
         nodes: u16,
         snapshot_entries: Option<u64>,
         seal: DevSeal,
+        with_sigv4: bool,
     ) -> Result<Self, CliError> {
         let softhsm = match seal {
             DevSeal::Operator => None,
@@ -101,9 +103,9 @@ impl Layout {
             write_private(&pki.join(format!("{name}.key")), issued.key_pem.expose().as_bytes())?;
         }
 
-        let ports = Ports::claim(usize::from(nodes) * 2).map_err(CliError::Runtime)?;
+        let ports = Ports::claim(usize::from(nodes) * 3).map_err(CliError::Runtime)?;
         let mut plans = Vec::new();
-        for (number, pair) in (1..=nodes).zip(ports.numbers.chunks_exact(2)) {
+        for (number, ports) in (1..=nodes).zip(ports.numbers.chunks_exact(3)) {
             let name = format!("n{number}");
             let node_dir = dir.join(&name);
             fs::create_dir_all(&node_dir)
@@ -115,8 +117,9 @@ impl Layout {
             write_public(&node_dir.join("node.pem"), issued.certificate_pem.as_bytes())?;
             write_private(&node_dir.join("node.key"), issued.key_pem.expose().as_bytes())?;
             let mut plan = NodePlan {
-                api: format!("127.0.0.1:{}", pair[0]),
-                peer: format!("127.0.0.1:{}", pair[1]),
+                api: format!("127.0.0.1:{}", ports[0]),
+                peer: format!("127.0.0.1:{}", ports[1]),
+                sigv4: with_sigv4.then(|| format!("127.0.0.1:{}", ports[2])),
                 config: node_dir.join("conclave.toml"),
                 log: node_dir.join("log"),
                 data_dir: node_dir.join("data"),
@@ -179,6 +182,7 @@ impl Layout {
                     "pid": pids.get(&node.name),
                     "api": node.api,
                     "peer": node.peer,
+                    "sigv4": node.sigv4,
                     "data_dir": node.data_dir,
                     "config": node.config,
                     "env": node.env,
@@ -202,7 +206,7 @@ impl Layout {
     }
 
     /// The client environment for the principal with all roles.
-    fn environment(&self) -> [(&'static str, String); 7] {
+    fn environment(&self) -> Vec<(&'static str, String)> {
         let pki = self.dir.join("pki");
         let path = |name: String| pki.join(name).display().to_string();
         let endpoints: Vec<String> =
@@ -210,7 +214,7 @@ impl Layout {
         let start_codes: Vec<String> =
             self.start_code_files().iter().map(|file| file.display().to_string()).collect();
         let (domain_id, audit_key) = self.identity.get().cloned().unwrap_or_default();
-        [
+        let mut variables = vec![
             ("CONCLAVE_ENDPOINTS", endpoints.join(",")),
             ("CONCLAVE_START_CODES", start_codes.join(":")),
             ("CONCLAVE_CA_CERT", path("ca.pem".to_owned())),
@@ -218,7 +222,12 @@ impl Layout {
             ("CONCLAVE_CLIENT_KEY", path(format!("{DEV_PRINCIPAL}.key"))),
             ("CONCLAVE_DOMAIN", domain_id),
             ("CONCLAVE_AUDIT_KEY", audit_key),
-        ]
+        ];
+        let sigv4 = self.nodes.iter().map(|node| Some(format!("https://{}", node.sigv4.as_ref()?)));
+        if let Some(endpoints) = sigv4.collect::<Option<Vec<_>>>() {
+            variables.push(("CONCLAVE_SIGV4_ENDPOINTS", endpoints.join(",")));
+        }
+        variables
     }
 
     /// Builds a shell command with the client environment, and with this binary on the PATH.
@@ -248,6 +257,9 @@ fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
         api = plan.api,
         peer = plan.peer,
     );
+    if let Some(address) = &plan.sigv4 {
+        let _ = write!(text, "\n[sigv4]\nlisten = \"{address}\"\n");
+    }
     if let Some(entries) = snapshot_entries {
         let _ = write!(text, "\n[raft]\nsnapshot_entries = {entries}\n");
     }

@@ -37,6 +37,9 @@ pub(crate) struct DevArgs {
     /// The protection of the node shares.
     #[arg(long, value_enum, default_value = "operator")]
     seal: DevSeal,
+    /// Also accept access keys, at the addresses in CONCLAVE_SIGV4_ENDPOINTS.
+    #[arg(long)]
+    sigv4: bool,
     /// Run a shell command against the cluster, then stop with the command's exit status.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
@@ -58,7 +61,13 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     print_warning();
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
-    let layout = Layout::create(args.dir.as_deref(), args.nodes, args.snapshot_entries, args.seal)?;
+    let layout = Layout::create(
+        args.dir.as_deref(),
+        args.nodes,
+        args.snapshot_entries,
+        args.seal,
+        args.sigv4,
+    )?;
     let mut nodes = Nodes::start(&layout)?;
     let outcome = tokio::select! {
         outcome = initialize_and_run(args, &layout, &mut nodes) => outcome,

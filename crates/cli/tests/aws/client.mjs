@@ -1,7 +1,8 @@
 // The AWS SDK for JavaScript against a cluster that `conclave dev` started, and the JavaScript of
-// docs/aws-compatibility.md as it stands there.
+// docs/guides/aws-sdks.md as it stands there.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createPublicKey, verify } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { Agent } from "node:https";
@@ -64,8 +65,23 @@ for (const [what, name, type, message] of [
   });
 }
 
+// The SDK's signer, without a certificate.
+const conclave = (...words) => JSON.parse(execFileSync("conclave", ["--output=json", "access-key", ...words]));
+const { access_key_id: accessKeyId, secret_access_key: secretAccessKey } = conclave("create");
+const signer = new kms.KMSClient({
+  endpoint: env.CONCLAVE_SIGV4_ENDPOINTS.split(",")[0],
+  region: "local",
+  credentials: { accessKeyId, secretAccessKey },
+  requestHandler: new NodeHttpHandler({ httpsAgent: new Agent({ ca: read("CONCLAVE_CA_CERT") }) }),
+});
+const decrypt = () => signer.send(new kms.DecryptCommand({ CiphertextBlob, EncryptionContext }));
+assert.equal((await decrypt()).KeyId, symmetric.Arn);
+conclave("delete", accessKeyId);
+await assert.rejects(decrypt, /access key/);
+signer.destroy();
+
 // The guide's block, beside the installed packages, since that is where imports are looked for.
-const document = readFileSync(new URL("../../../../docs/aws-compatibility.md", env.CONCLAVE_AWS_HERE), "utf8");
+const document = readFileSync(new URL("../../../../docs/guides/aws-sdks.md", env.CONCLAVE_AWS_HERE), "utf8");
 const blocks = [...document.matchAll(/^```javascript\n(.*?)^```/gms)].map(([, code]) => code);
 assert(blocks.length > 0, "the guide has no JavaScript");
 const guide = new URL("guide.mjs", import.meta.url);

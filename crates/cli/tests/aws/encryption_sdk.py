@@ -3,12 +3,13 @@
 import io
 import logging
 import os
+import subprocess
 
 import aws_encryption_sdk
 from aws_cryptographic_material_providers.mpl import AwsCryptographicMaterialProviders
 from aws_cryptographic_material_providers.mpl.config import MaterialProvidersConfig
 from aws_cryptographic_material_providers.mpl.models import CreateAwsKmsKeyringInput
-from aws_encryption_sdk import CommitmentPolicy
+from aws_encryption_sdk import Algorithm, CommitmentPolicy
 
 from harness import NODES, expect, expect_that, fail, make_key
 
@@ -55,4 +56,29 @@ def a_file_crosses_the_cluster():
             fail(f"{what}: opened")
 
 
-SECTIONS = [a_file_crosses_the_cluster]
+def the_command_line_and_the_sdk_read_each_other():
+    key, context = make_key()["Arn"], {"file": "", "ä": "b"}
+    ring = keyring(NODES[0], key)
+
+    def conclave(data, *arguments):
+        options = [f"--context={name}={value}" for name, value in context.items()]
+        return subprocess.run(["conclave", *arguments, *options], input=data, capture_output=True, check=False)
+
+    for length in (0, 4096, 65536, 200_001):
+        plain = os.urandom(length)
+        opened, header = sdk.decrypt(source=conclave(plain, "encrypt", key, "--envelope").stdout, keyring=ring)
+        expect_that(f"{length} bytes from the command", (opened, header.encryption_context) == (plain, context | {"conclave-envelope": ""}))
+        for suite in (Algorithm.AES_256_GCM_HKDF_SHA512_COMMIT_KEY, Algorithm.AES_256_GCM_HKDF_SHA512_COMMIT_KEY_ECDSA_P384):
+            sealed, _ = sdk.encrypt(source=plain, keyring=ring, encryption_context=context, algorithm=suite)
+            done = conclave(sealed, "decrypt", *([] if suite.signing_algorithm_info else ["--allow-unsigned"]))
+            expect_that(f"{length} bytes, {suite.name}", (done.returncode, done.stdout) == (0, plain), done.stderr)
+    # A data key must not pass for a small ciphertext, or the other way round.
+    (data_key,) = sdk.decrypt(source=conclave(b"", "encrypt", key, "--envelope").stdout, keyring=ring)[1].encrypted_data_keys
+    expect("a bare data key", conclave(data_key.encrypted_data_key, "decrypt").returncode, 1)
+    unsigned, _ = sdk.encrypt(source=plain, keyring=ring, encryption_context=context, algorithm=Algorithm.AES_256_GCM_HKDF_SHA512_COMMIT_KEY)
+    expect_that("an unmarked message", b"--allow-unsigned" in conclave(unsigned, "decrypt").stderr)
+    forged = conclave(sealed[:-1] + bytes([sealed[-1] ^ 1]), "decrypt")
+    expect_that("a wrong signature", b"the signature is wrong" in forged.stderr and forged.stdout != plain, forged.stderr)
+
+
+SECTIONS = [a_file_crosses_the_cluster, the_command_line_and_the_sdk_read_each_other]

@@ -1,17 +1,12 @@
-"""Runs the code in docs/aws-compatibility.md, and checks the table of operations against the nodes."""
+"""Runs the code in docs/guides/aws-sdks.md, and checks the table in docs/aws-compatibility.md against the nodes."""
 
 import re
 import subprocess
 import sys
-from pathlib import Path
 
-from harness import NODES, expect, expect_that, post
+from harness import DOCS, NODES, blocks, expect, expect_that, post
 
-DOCUMENT = Path(__file__).resolve().parents[4] / "docs/aws-compatibility.md"
-
-
-def blocks(language):
-    return re.findall(rf"^```{language}\n(.*?)^```", DOCUMENT.read_text(), re.DOTALL | re.MULTILINE)
+DOCUMENT = DOCS / "aws-compatibility.md"
 
 
 def rows():
@@ -21,7 +16,7 @@ def rows():
 
 def python_of_the_guide_runs():
     """The code blocks form a single program."""
-    code = "".join(blocks("python"))
+    code = "".join(blocks("aws-sdks.md", "python"))
     expect_that("there is some", "boto3" in code and "aws_encryption_sdk" in code)
     ran = subprocess.run([sys.executable, "-"], input=code, text=True, capture_output=True, check=False)
     expect_that("it ends well", ran.returncode == 0, ran.stderr)

@@ -4,11 +4,13 @@ import http.client
 import itertools
 import json
 import os
+import re
 import ssl
 import time
 import traceback
 import urllib.parse
 import uuid
+from pathlib import Path
 
 import boto3
 from botocore.config import Config
@@ -22,8 +24,18 @@ KEY = os.environ["CONCLAVE_CLIENT_KEY"]
 REGION = "local"
 ACCOUNT = "000000000000"
 
+DOCS = Path(__file__).resolve().parents[4] / "docs"
+
 failures = []
 passed = 0
+
+
+def blocks(guide, language, heading=None):
+    """The code blocks of a guide, or of the section with `heading`."""
+    text = (DOCS / "guides" / guide).read_text()
+    if heading:
+        text = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
 
 
 def client(endpoint, **config):

@@ -1,29 +1,22 @@
-"""Runs every check of boto3 and of the AWS Encryption SDK against a cluster that `conclave dev` started."""
+"""Runs the checks of all Python clients and command-line tools against a cluster that `conclave dev` started.
 
+Arguments select modules by name, such as `tools.terraform`.
+"""
+
+import importlib
 import sys
 import time
 
-import encryption_sdk
-import errors
-import grants
-import guide
 import harness
-import importing
-import keys
-import names
-import policies
-import retries
-import usage
-from malformed import flood, hostile
+
+# The first module creates the keys for the later modules. The last module kills a node.
+MODULES = """keys usage names importing errors policies grants retries edge_cases malformed.hostile malformed.flood
+    encryption_sdk guide tools.command_line tools.terraform tools.mongodb tools.signatures tools.kubernetes""".split()
 
 began = time.monotonic()
-# The first module creates the keys for the later modules.
-for module in (
-    keys, usage, names, importing, errors, policies, grants, retries, hostile, flood,
-    encryption_sdk, guide,
-):  # fmt: skip
-    for section in module.SECTIONS:
+for name in sys.argv[1:] or MODULES:
+    for section in importlib.import_module(name).SECTIONS:
         harness.section(section)
 seconds = time.monotonic() - began
-print(f"boto3: {harness.passed} checks held, {len(harness.failures)} failed, in {seconds:.0f} s")
+print(f"Python: {harness.passed} checks held, {len(harness.failures)} failed, in {seconds:.0f} s")
 sys.exit(1 if harness.failures else 0)

@@ -57,7 +57,8 @@ fn take_element(ber: &mut &[u8], depth: usize) -> Option<(u8, Zeroizing<Vec<u8>>
         INDEFINITE => return None,
         _ => {
             let mut digits = ber.split_off(..usize::from(first - INDEFINITE))?.iter();
-            digits.try_fold(0_usize, |len, digit| Some(len.checked_mul(256)? + usize::from(*digit)))?
+            digits
+                .try_fold(0_usize, |len, digit| Some(len.checked_mul(256)? + usize::from(*digit)))?
         }
     };
     let mut content = ber.split_off(..len)?;
@@ -81,7 +82,8 @@ fn take_children(tag: u8, ber: &mut &[u8], depth: usize) -> Option<(u8, Zeroizin
     while !ber.is_empty() && !ber.starts_with(END_OF_CONTENTS) {
         let (child_tag, child) = take_element(ber, depth.checked_sub(1)?)?;
         if is_string {
-            content.extend_from_slice(child.strip_prefix(prefix).filter(|_| child_tag == piece_tag)?);
+            content
+                .extend_from_slice(child.strip_prefix(prefix).filter(|_| child_tag == piece_tag)?);
         } else {
             content.extend_from_slice(&Zeroizing::new(encode_element(child_tag, &child)));
         }

@@ -31,6 +31,8 @@ impl Action {
             | Self::SetPrincipalRoles
             | Self::DeletePrincipal => &[Operator],
             Self::ListPrincipals => &[Operator, Auditor],
+            // The caller's own principal. Operators can also delete the access keys of others.
+            Self::GetCallerIdentity | Self::CreateAccessKey | Self::DeleteAccessKey => &Role::ALL,
             // Keys
             Self::CreateKey
             | Self::EnableKey

@@ -9,6 +9,7 @@ use conclave_seal::Keyring;
 use conclave_store::View;
 
 use super::cache::Cache;
+use crate::model::access_key::AccessKeyId;
 use crate::model::key_ref::DomainInfo;
 use crate::params::RequestId;
 
@@ -40,10 +41,12 @@ pub struct RequestContext<'a> {
 /// The sender of a request, as authenticated by the listener.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// The name in the client certificate.
+    /// The name in the client certificate, or the owner of the access key.
     pub principal: String,
-    /// The serial number of the client certificate, in lower-case hex.
+    /// The serial number of the client certificate, in lower-case hex. Empty with an access key.
     pub certificate_serial: String,
+    /// The access key that has signed the request. The decision checks that the key still exists.
+    pub access_key_id: Option<AccessKeyId>,
     /// The remote `host:port` of the connection.
     pub source_address: String,
     /// Chosen by the client and unchanged in retries. The node generates a missing id.
@@ -58,6 +61,7 @@ impl Caller {
         Self {
             principal: format!("node/{name}"),
             certificate_serial: String::new(),
+            access_key_id: None,
             source_address: String::new(),
             request_id: RequestId::random(),
             retry_of: None,
@@ -77,6 +81,7 @@ impl Caller {
             retry_of: self.retry_of.as_ref().map_or("", |id| id.as_str()).to_owned(),
             principal: self.principal.clone(),
             certificate_serial: self.certificate_serial.clone(),
+            access_key_id: self.access_key_id.map(|id| id.to_string()).unwrap_or_default(),
             source_address: self.source_address.clone(),
             node: node.to_owned(),
             region: region.to_owned(),

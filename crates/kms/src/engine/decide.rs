@@ -9,12 +9,17 @@
 //! the key's record fails, so the caller never sees the ciphertext. The next decision refuses the
 //! request. A refusal has a plan too, with an audit entry but without writes.
 
+use std::sync::Arc;
+
+use conclave_crypto::Secret;
+
 use super::authorize::{Authorization, authorize, denial_hint};
 use super::computation::Computation;
 use super::context::RequestContext;
 use super::plan::{DecideError, Plan};
 use super::request::{Request, RequestKind};
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
+use crate::model::access_key::AccessKeyId;
 use crate::model::records::PrincipalRecord;
 use crate::model::refusal::Refusal;
 
@@ -56,7 +61,7 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
         RequestKind::Scheduled(_) => Authorization::Scheduled,
         RequestKind::Approved(_) => Authorization::Approved,
         _ => {
-            principal = txn.reads.principal(&txn.caller.principal)?;
+            principal = authenticated_principal(&mut txn)?;
             authorize(principal.as_deref(), request.action())
         }
     };
@@ -91,8 +96,32 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
 /// [`DecideError`] if the principal's record cannot be read.
 pub fn is_authorized(ctx: &mut RequestContext<'_>, request: &Request) -> Result<bool, DecideError> {
     let mut txn = TxnBuilder::new(ctx);
-    let principal = txn.reads.principal(&txn.caller.principal)?;
+    let principal = authenticated_principal(&mut txn)?;
     Ok(matches!(authorize(principal.as_deref(), request.action()), Authorization::Allowed { .. }))
+}
+
+/// The name of an access key's principal and the key's secret, from the node's own records. The
+/// server needs both to verify a signature. [`decide`] checks again that the key exists, with guards.
+///
+/// # Errors
+/// [`DecideError`] if the principal's record cannot be read.
+pub fn find_access_key(
+    ctx: &mut RequestContext<'_>,
+    id: AccessKeyId,
+) -> Result<Option<(String, Secret)>, DecideError> {
+    let Some(owner) = TxnBuilder::new(ctx).reads.principal_at(id.principal_record())? else {
+        return Ok(None);
+    };
+    Ok(owner.access_key(id).map(|key| (owner.name.clone(), Secret::copy_from(key.secret.expose()))))
+}
+
+/// The caller's record. A caller with a deleted access key counts as unknown.
+fn authenticated_principal(
+    txn: &mut TxnBuilder<'_>,
+) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
+    let (principal, signer) =
+        (txn.reads.principal(&txn.caller.principal)?, txn.caller.access_key_id);
+    Ok(principal.filter(|principal| signer.is_none_or(|id| principal.access_key(id).is_some())))
 }
 
 fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutput, Abort> {
@@ -109,11 +138,15 @@ fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutpu
 }
 
 fn denied(txn: &TxnBuilder<'_>, request: &Request, principal: Option<&PrincipalRecord>) -> Refusal {
+    let hint = match txn.caller.access_key_id {
+        Some(id) if principal.is_none() => format!(" because the access key {id} was deleted"),
+        _ => denial_hint(&txn.caller.principal, principal, request.action()),
+    };
     let resource = request.audit_fields(txn.domain).resources.into_iter().next();
     Refusal::Denied {
         principal: txn.caller.principal.clone(),
         action: request.action(),
         resource: resource.unwrap_or_else(|| "*".to_owned()),
-        hint: denial_hint(&txn.caller.principal, principal, request.action()),
+        hint,
     }
 }

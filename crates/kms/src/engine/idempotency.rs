@@ -12,10 +12,13 @@
 //! The record has only a few fields instead of the whole response, because the store limits the
 //! encrypted record to 256 bytes.
 
+use std::fmt;
+
 use conclave_crypto::Entropy;
 use conclave_proto::record;
 use conclave_seal::Keyring;
 use prost::Message;
+use zeroize::Zeroizing;
 
 use super::plan::DecideError;
 use crate::model::key_ref::KeyId;
@@ -29,18 +32,26 @@ const MESSAGE_BYTES_MAX: usize = 128;
 
 /// The result of a successful mutation. The first response and the response to a retry are both
 /// built from the request and these fields.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct WriteOutcome {
     pub(crate) now_ms: u64,
     /// The created or changed key, at the time of the mutation.
     pub(crate) key: Option<KeySummary>,
-    /// The id of a key material or a grant, or the share epoch at which a procedure began. Empty for
-    /// other mutations.
+    /// The id of a key material, a grant or an access key, or the share epoch at which a procedure
+    /// began. Empty for other mutations.
     pub(crate) item_id: Vec<u8>,
     /// For RotateDomainKey, the number of the new domain key (the key that encrypts the records).
     pub(crate) epoch: u32,
     /// The creation time of a changed principal.
     pub(crate) created_ms: u64,
+    /// The secret of a new access key.
+    pub(crate) secret: Zeroizing<Vec<u8>>,
+}
+
+impl fmt::Debug for WriteOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WriteOutcome").field("key", &self.key).finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +63,14 @@ pub(crate) struct KeySummary {
 
 impl WriteOutcome {
     pub(crate) fn empty(now_ms: u64) -> Self {
-        Self { now_ms, key: None, item_id: Vec::new(), epoch: 0, created_ms: 0 }
+        Self {
+            now_ms,
+            key: None,
+            item_id: Vec::new(),
+            epoch: 0,
+            created_ms: 0,
+            secret: Zeroizing::default(),
+        }
     }
 
     pub(crate) fn for_key(now_ms: u64, key: KeySummary) -> Self {
@@ -63,6 +81,7 @@ impl WriteOutcome {
 /// The stored form of a [`WriteOutcome`] or a refusal. Add fields, but never change a field: golden
 /// bytes pin the format.
 #[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
 pub(crate) struct IdempotencyRecord {
     /// A hash of the request, to detect a different request with a reused request id.
     #[prost(bytes = "vec", tag = "1")]
@@ -90,6 +109,9 @@ pub(crate) struct IdempotencyRecord {
     /// The creation time of a changed principal.
     #[prost(uint64, tag = "10")]
     created_ms: u64,
+    /// See [`WriteOutcome::secret`].
+    #[prost(bytes = "vec", tag = "11")]
+    secret: Vec<u8>,
 }
 
 impl IdempotencyRecord {
@@ -104,6 +126,7 @@ impl IdempotencyRecord {
                 stored.versions = outcome.epoch;
                 stored.created_ms = outcome.created_ms;
                 stored.item_id.clone_from(&outcome.item_id);
+                stored.secret.clone_from(&outcome.secret);
                 if let Some(key) = &outcome.key {
                     stored.key_id = key.id.bytes().to_vec();
                     stored.state = key.state.to_proto() as i32;
@@ -123,6 +146,7 @@ impl IdempotencyRecord {
         let mut outcome = WriteOutcome {
             item_id: self.item_id.clone(),
             created_ms: self.created_ms,
+            secret: Zeroizing::new(self.secret.clone()),
             ..WriteOutcome::empty(self.now_ms)
         };
         if self.key_id.is_empty() {
@@ -249,6 +273,7 @@ mod tests {
             now_ms: u64::MAX,
             created_ms: u64::MAX,
             item_id: vec![0xff; 32],
+            secret: vec![0xff; 40].into(),
             ..changed(u64::MAX, u32::MAX)
         };
         let stored = IdempotencyRecord::new([0xff; 16], u64::MAX, Ok(&outcome));

@@ -106,6 +106,15 @@ impl<'a> Reads<'a> {
         }
     }
 
+    /// Like [`Self::principal`], by the id of the record.
+    pub(crate) fn principal_at(
+        &mut self,
+        record: RecordId,
+    ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
+        self.guard(record);
+        self.unguarded_principal(record)
+    }
+
     /// Returns `None` if the key has the default policy.
     pub(crate) fn key_policy(
         &mut self,

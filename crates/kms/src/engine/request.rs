@@ -125,13 +125,12 @@ impl Request {
     }
 
     /// Whether the decision can take many times longer than an Encrypt: the decision reads many
-    /// records, parses a key policy, or computes with a key pair.
+    /// records, or computes with a key pair.
     pub fn is_costly(&self) -> bool {
         self.needs_read_index()
             || matches!(
                 self.action(),
                 Action::CreateKey
-                    | Action::PutKeyPolicy
                     | Action::GenerateDataKeyPair
                     | Action::GenerateDataKeyPairWithoutPlaintext
                     | Action::Sign

@@ -79,6 +79,9 @@ pub enum Response {
     SetPrincipalRoles(v1::SetPrincipalRolesResponse),
     ListPrincipals(v1::ListPrincipalsResponse),
     DeletePrincipal(v1::DeletePrincipalResponse),
+    GetCallerIdentity(v1::GetCallerIdentityResponse),
+    CreateAccessKey(v1::CreateAccessKeyResponse),
+    DeleteAccessKey(v1::DeleteAccessKeyResponse),
     RotateDomainKey(v1::RotateDomainKeyResponse),
     /// The first step of an administrative procedure is committed.
     Began {

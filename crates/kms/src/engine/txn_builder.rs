@@ -33,7 +33,7 @@ use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{DomainInfo, KeyId, KeyName, KeyRef};
 use crate::model::key_state::check_usable;
 use crate::model::material::{KeyPair, Material};
-use crate::model::records::{BackingKey, KeyRecord, StoredKey};
+use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord, StoredKey};
 use crate::model::refusal::Refusal;
 use crate::model::refusal::invalid::Invalid;
 use crate::model::spec::KeyUsage;
@@ -80,6 +80,13 @@ impl<'a> TxnBuilder<'a> {
             key_uses: Vec::new(),
             returns_import_token: false,
         }
+    }
+
+    /// The record of the caller.
+    pub(crate) fn own_principal(&mut self) -> Result<Arc<PrincipalRecord>, Abort> {
+        let name = &self.caller.principal;
+        let unknown = || Refusal::UnknownPrincipal { name: name.clone() }.into();
+        self.reads.principal(name)?.ok_or_else(unknown)
     }
 
     /// Resolves a key reference and adds the key to the audit entry. Accepts keys in every state.

@@ -143,7 +143,8 @@ impl AliasName {
         if text.starts_with(ALIAS_RESERVED) {
             return Err(Refusal::AliasReserved);
         }
-        Self::parse_syntax(text).ok_or_else(|| Invalid::AliasCharacters { given: text.into() }.into())
+        Self::parse_syntax(text)
+            .ok_or_else(|| Invalid::AliasCharacters { given: text.into() }.into())
     }
 
     fn parse_syntax(text: &str) -> Option<Self> {

@@ -2,6 +2,7 @@
 //!
 //! The model is the lowest layer, and knows nothing about transactions.
 
+pub(crate) mod access_key;
 pub(crate) mod action;
 pub(crate) mod algorithm;
 pub(crate) mod aws_enum;

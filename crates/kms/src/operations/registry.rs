@@ -308,6 +308,27 @@ impl TryFrom<v1::ListPrincipalsRequest> for Request {
     }
 }
 
+impl TryFrom<v1::GetCallerIdentityRequest> for Request {
+    type Error = Refusal;
+    fn try_from(_: v1::GetCallerIdentityRequest) -> Result<Self, Refusal> {
+        Ok(Self::read(principals::GetCallerIdentity))
+    }
+}
+
+impl TryFrom<v1::CreateAccessKeyRequest> for Request {
+    type Error = Refusal;
+    fn try_from(request: v1::CreateAccessKeyRequest) -> Result<Self, Refusal> {
+        Self::write(request, principals::CreateAccessKey::parse)
+    }
+}
+
+impl TryFrom<v1::DeleteAccessKeyRequest> for Request {
+    type Error = Refusal;
+    fn try_from(request: v1::DeleteAccessKeyRequest) -> Result<Self, Refusal> {
+        Self::write(request, principals::DeleteAccessKey::parse)
+    }
+}
+
 impl TryFrom<v1::DisableKeyRotationRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DisableKeyRotationRequest) -> Result<Self, Refusal> {

@@ -310,6 +310,7 @@ fn an_audit_entry_says_everything_but_the_secret() {
         retry_of: String::new(),
         principal: "uma".to_owned(),
         certificate_serial: "0a".to_owned(),
+        access_key_id: String::new(),
         source_address: "192.0.2.1:4711".to_owned(),
         node: "node-1".to_owned(),
         region: "eu-west".to_owned(),

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod access;
+mod access_keys;
 mod common;
 mod formats;
 mod grants;

@@ -36,6 +36,9 @@ const _: () = assert!(
     "no txn in flight falls out of the session table"
 );
 
+/// A value of the caller that lives as long as a txn is queued or in flight.
+pub type QuotaGuard = Arc<dyn Send + Sync>;
+
 /// A handle for submitting txns.
 #[derive(Clone)]
 pub(crate) struct Proposer {
@@ -56,14 +59,19 @@ impl Proposer {
         (Proposer { capacity: Arc::new(Semaphore::new(QUEUE_MAX)), submissions, core }, handle)
     }
 
-    pub(crate) async fn propose(&self, body: TxnBody, deadline: Instant) -> TxnResult {
+    pub(crate) async fn propose(
+        &self,
+        body: TxnBody,
+        deadline: Instant,
+        held: Option<QuotaGuard>,
+    ) -> TxnResult {
         body.validate()?;
         let Ok(permit) = self.capacity.clone().try_acquire_owned() else {
             self.core.counters.overloads.increment();
             return Err(ProposeError::Overloaded);
         };
         let (reply, response) = oneshot::channel();
-        let submission = (body, deadline, Ticket { reply, _permit: permit });
+        let submission = (body, deadline, Ticket { reply, _permit: permit, _held: held });
         self.submissions.send(submission).map_err(|_| ProposeError::Stopped)?;
         response.await.unwrap_or(Err(ProposeError::OutcomeUnknown))
     }
@@ -76,6 +84,7 @@ type Submission = (TxnBody, Instant, Ticket);
 struct Ticket {
     reply: oneshot::Sender<TxnResult>,
     _permit: OwnedSemaphorePermit,
+    _held: Option<QuotaGuard>,
 }
 
 async fn run(

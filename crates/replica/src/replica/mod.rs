@@ -38,7 +38,7 @@ use crate::core::{Core, stop_replica};
 use crate::counters::Counters;
 use crate::disk::FileError;
 use crate::leader::{LeaderCallError, Unavailable};
-use crate::proposer::{ProposeError, Proposer, TxnOutcome};
+use crate::proposer::{ProposeError, Proposer, QuotaGuard, TxnOutcome};
 use crate::readiness::Readiness;
 use crate::service::ReplicationService;
 use crate::startup_check::{propose_checkpoint, stop_if_damaged};
@@ -75,11 +75,22 @@ impl Replica {
         body: TxnBody,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<TxnOutcome, ProposeError>> {
+        self.propose_holding(body, deadline, None)
+    }
+
+    /// Like [`Self::propose`], and keeps `held` until the txn leaves the queue. A txn stays in the
+    /// queue when its caller gives up, so a quota must outlive the call.
+    pub fn propose_holding(
+        &self,
+        body: TxnBody,
+        deadline: Instant,
+        held: Option<QuotaGuard>,
+    ) -> BoxFuture<'_, Result<TxnOutcome, ProposeError>> {
         async move {
             if !self.core.readiness.wait_until_ready(deadline).await {
                 return Err(ProposeError::Unavailable);
             }
-            self.proposer.propose(body, deadline).await
+            self.proposer.propose(body, deadline, held).await
         }
         .boxed()
     }

@@ -127,7 +127,8 @@ impl<'a> AdminProcedure<'a> {
         }
     }
 
-    async fn commit(
+    /// Commits a request in the name of the procedure's caller.
+    pub(crate) async fn commit(
         &self,
         request: &Request,
         voters: Option<&[u64]>,

@@ -43,6 +43,7 @@ struct RawConfig {
     worker_threads: Option<u64>,
     api: RawListener,
     peer: RawListener,
+    sigv4: Option<RawSigv4>,
     tls: RawTls,
     #[serde(default)]
     log: RawLog,
@@ -62,6 +63,12 @@ struct RawConfig {
 struct RawListener {
     listen: String,
     advertise: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawSigv4 {
+    listen: SocketAddr,
 }
 
 #[derive(Debug, Deserialize)]
@@ -146,6 +153,8 @@ pub struct Config {
     pub api: ListenerAddresses,
     /// For other nodes.
     pub peer: ListenerAddresses,
+    /// For AWS clients with access keys. `None`: the listener is off.
+    pub sigv4: Option<SocketAddr>,
     /// The node's certificate, key and CA bundle.
     pub tls: TlsFiles,
     /// Text or JSON.
@@ -253,6 +262,7 @@ impl Config {
             worker_threads: worker_threads(raw.worker_threads)?,
             api: parse_listener("api.listen", "api.advertise", raw.api)?,
             peer: parse_listener("peer.listen", "peer.advertise", raw.peer)?,
+            sigv4: raw.sigv4.map(|sigv4| sigv4.listen),
             tls: TlsFiles {
                 ca: base_dir.join(raw.tls.ca),
                 cert: base_dir.join(raw.tls.cert),

@@ -50,6 +50,7 @@ pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
     Caller {
         principal: connection.identity.name().to_owned(),
         certificate_serial: connection.identity.serial().to_owned(),
+        access_key_id: None,
         source_address: connection.remote.to_string(),
         request_id: meta.request_id.clone(),
         retry_of: meta.retry_of(),

@@ -14,15 +14,18 @@
 //! Client requests, system events, changes of the voters and the first txn of a domain take this
 //! path. Decisions use the *cluster time*, which the replicas derive from the voters' clocks.
 
+use std::sync::{Arc, LazyLock};
+use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use conclave_kms::Computation;
 use conclave_planted_bugs::Bug;
-use conclave_replica::{MembershipError, ProposeError, TxnOutcome};
+use conclave_replica::{MembershipError, ProposeError, QuotaGuard, TxnOutcome};
 use conclave_store::{LogIndex, Revision, TxnBody, member_change};
 
 use crate::error::{RequestError, invalid, outcome_unknown, unavailable};
 use crate::execute::compute_pool::compute_in_pool;
+use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::hosted::HostedDomain;
 
 /// How long a decision may wait for the quorum. A client tries again elsewhere with the same
@@ -32,6 +35,34 @@ pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(8);
 const ATTEMPTS_MAX: u32 = 64;
 /// How often a freshly started node checks for the cluster time.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The txns under way. A principal gets a sixteenth of the places in the proposer's queue.
+static COMMITS: PrincipalQueues = PrincipalQueues::new("requests", 1_024, 3_072);
+/// The decisions that take up to milliseconds on the threads that serve all requests. A principal
+/// gets half of the processors. `COMMITS` limits the length of these queues.
+static COSTLY_DECISIONS: LazyLock<PrincipalQueues> = LazyLock::new(|| {
+    let processors = available_parallelism().map_or(1, usize::from);
+    PrincipalQueues::new("costly requests", processors.div_ceil(2), 1_024)
+});
+
+/// The principal behind a decision, for fair queueing.
+#[derive(Clone, Copy)]
+pub(crate) struct Sender<'a> {
+    pub(crate) principal: &'a str,
+    /// Whether the decision can take many times longer than an Encrypt.
+    pub(crate) is_costly: bool,
+}
+
+impl Sender<'_> {
+    /// Waits for the turn of a costly decision, and then lets all other ready tasks run. Without
+    /// the yield, each request of a flood would find the turn free, and the whole flood would run
+    /// before the requests of other principals.
+    async fn take_costly_turn(self) -> Result<Turn, RequestError> {
+        let turn = COSTLY_DECISIONS.take_turn(self.principal).await?;
+        tokio::task::yield_now().await;
+        Ok(turn)
+    }
+}
 
 /// The result of a decision.
 pub(crate) enum NextStep<T> {
@@ -52,18 +83,29 @@ pub(crate) struct Committed<T> {
 }
 
 /// Calls `decide` with the cluster time (Unix milliseconds) and commits the txn. Repeats after a
-/// conflict.
+/// conflict. `sender` is `None` for the node's own events.
 ///
 /// # Errors
 /// The errors of `decide`. Also if no quorum responds before `deadline`, or other txns keep
 /// changing the same records.
 pub(crate) async fn commit_decision<T>(
     hosted: &HostedDomain,
+    sender: Option<Sender<'_>>,
     deadline: Instant,
     mut decide: impl FnMut(u64) -> Result<NextStep<T>, RequestError>,
 ) -> Result<Committed<T>, RequestError> {
+    let place: Option<QuotaGuard> = match sender {
+        Some(sender) => Some(Arc::new(COMMITS.take_turn(sender.principal).await?)),
+        None => None,
+    };
     for _ in 0..ATTEMPTS_MAX {
-        let (body, value) = match decide(wait_for_cluster_time(hosted, deadline).await?)? {
+        let turn = match sender.filter(|sender| sender.is_costly) {
+            Some(sender) => Some(sender.take_costly_turn().await?),
+            None => None,
+        };
+        let step = decide(wait_for_cluster_time(hosted, deadline).await?)?;
+        drop(turn);
+        let (body, value) = match step {
             NextStep::Commit(body, value) => (body, value),
             NextStep::ChangeVoters(voters, body, value) => {
                 match change_voters(hosted, &voters, body, deadline).await? {
@@ -79,7 +121,7 @@ pub(crate) async fn commit_decision<T>(
                 continue;
             }
         };
-        match hosted.replica.propose(body, deadline).await {
+        match hosted.replica.propose_holding(body, deadline, place.clone()).await {
             Ok(TxnOutcome::Committed(revision)) => {
                 return Ok(Committed { revision, value, first_response: None });
             }

@@ -27,8 +27,7 @@ struct ComputePool {
 /// Generating a key pair may take seconds. A principal gets one of two threads, so the other thread
 /// stays free for others. The priority is low but not the lowest: on a busy machine, the lowest
 /// priority gets 1 % of a processor, and requests time out.
-static KEY_GENERATION: LazyLock<ComputePool> =
-    LazyLock::new(|| {
+static KEY_GENERATION: LazyLock<ComputePool> = LazyLock::new(|| {
     ComputePool::new("key-maker", 2, PrincipalQueues::new("RSA keys to generate", 1, 16), 10)
 });
 /// Using a key takes milliseconds, so the pool has a thread for each processor. The priority is
@@ -75,11 +74,7 @@ impl ComputePool {
             .on_thread_start(lower)
             .build();
         let threads = threads.inspect_err(|error| warn!(%error, "no threads for {name}")).ok();
-        Self {
-            permits: Semaphore::new(at_once),
-            queues,
-            threads,
-        }
+        Self { permits: Semaphore::new(at_once), queues, threads }
     }
 
     async fn run<T: Send + 'static>(

@@ -58,6 +58,16 @@ pub(crate) fn scheduled_request(
     found.transpose().map(Option::flatten).map_err(decision_failed)
 }
 
+/// Runs a lookup of the engine over the locally applied records. The lookup must need neither a
+/// caller nor the time.
+pub(crate) fn look_up<T>(
+    hosted: &HostedDomain,
+    mut lookup: impl FnMut(&mut RequestContext<'_>) -> Result<T, DecideError>,
+) -> Result<T, RequestError> {
+    let found = with_context(hosted, &Caller::node(&hosted.name), 0, |_, ctx| lookup(ctx));
+    found.ok_or_else(|| unavailable("this node is sealed"))?.map_err(decision_failed)
+}
+
 /// Decides from a consistent view of the records. Releases all locks before returning.
 pub(super) fn decide_request(
     hosted: &HostedDomain,

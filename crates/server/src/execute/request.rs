@@ -12,36 +12,26 @@
 //! A sealed node has no keys, and takes no part in Raft. Such a node passes the checks for the
 //! quorum on purpose, so that step 2 can refuse with the advice to unseal the node.
 
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use conclave_kms::{Caller, Decision, Plan, Request, Response};
 use conclave_replica::Readiness;
 use conclave_store::Revision;
-use conclave_transport::Connection;
 
 use crate::error::{ErrorKind, RequestError, outcome_unknown, unavailable};
-use crate::execute::caller::{CallMeta, caller_of};
-use crate::execute::commit::{COMMIT_TIMEOUT, Committed, NextStep, commit_decision, read_barrier};
+use crate::execute::commit::{
+    COMMIT_TIMEOUT, Committed, NextStep, Sender, commit_decision, read_barrier,
+};
 use crate::execute::compute_pool::prepare_in_pool;
 use crate::execute::decide::{decide_request, is_authorized, replay_first_response};
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
-use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::counters::RequestCounters;
 
 /// A change of the voters waits for the whole log to be applied, and then needs two commits.
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The decisions that take up to milliseconds on the threads that serve all requests. A principal
-/// gets half of the processors.
-static COSTLY_DECISIONS: LazyLock<PrincipalQueues> = LazyLock::new(|| {
-    let processors = available_parallelism().map_or(1, usize::from);
-    PrincipalQueues::new("listings or asymmetric operations", processors.div_ceil(2), 1_024)
-});
 
 /// The response to a request, with its position in the Raft log.
 pub(crate) struct ExecutedRequest {
@@ -50,19 +40,18 @@ pub(crate) struct ExecutedRequest {
     pub(crate) revision: Revision,
 }
 
-/// Executes a request of a client.
+/// Executes a request of a client. `age` is the time since the client's first attempt.
 pub(crate) async fn execute_request(
     node: &Node,
-    connection: &Connection,
-    meta: &CallMeta,
+    caller: &Caller,
+    age: Duration,
     request: Request,
 ) -> Result<ExecutedRequest, RequestError> {
     let hosted = node.require_quorum()?;
     let _request_guard = node.gate.enter()?;
-    let caller = caller_of(connection, meta);
     // A new key pair depends on no record, so generate the pair once, before the first decision.
     // The work is expensive, so skip it for a caller whom the decision is going to deny.
-    let request = if request.is_slow() && is_authorized(&hosted, &caller, &request) {
+    let request = if request.is_slow() && is_authorized(&hosted, caller, &request) {
         prepare_in_pool(&caller.principal, request).await?
     } else {
         request
@@ -70,7 +59,7 @@ pub(crate) async fn execute_request(
     let counters = &node.request_counters;
     let outcome = tokio::select! {
         biased;
-        outcome = commit_request(&hosted, counters, &caller, meta.age, &request, None) => outcome?,
+        outcome = commit_request(&hosted, counters, caller, age, &request, None) => outcome?,
         () = hosted.replica.quorum_lost(), if hosted.is_open() => {
             counters.unavailable.fetch_add(1, Ordering::Relaxed);
             counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
@@ -127,15 +116,10 @@ async fn decide_and_commit(
     if hosted.replica.now_ms().is_none() {
         return Err(unavailable("cluster time is not known yet; retry"));
     }
-    let mut turn = match request.is_costly() {
-        true => Some(take_costly_turn(&caller.principal).await?),
-        false => None,
-    };
+    let sender = Sender { principal: &caller.principal, is_costly: request.is_costly() };
     let mut proposed = 0_u64;
     // `commit_decision` calls the closure again after each conflict and each slow computation.
-    let committed = commit_decision(hosted, deadline, |now_ms| {
-        // The turn ends with the first decision, so the wait for the quorum blocks nobody.
-        let _turn = turn.take();
+    let committed = commit_decision(hosted, Some(sender), deadline, |now_ms| {
         let Plan { body, reply } = match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(plan) => plan,
             // Slow work with a stored key, such as an RSA signature, runs on another thread. The
@@ -165,12 +149,4 @@ async fn decide_and_commit(
         }
     };
     Ok(CommittedRequest { reply, revision, scope })
-}
-
-/// Waits for a turn, and then lets all other ready tasks run. Without the yield, each request of a
-/// flood would find the turn free, and the whole flood would run before other principals' requests.
-async fn take_costly_turn(principal: &str) -> Result<Turn, RequestError> {
-    let turn = COSTLY_DECISIONS.take_turn(principal).await?;
-    tokio::task::yield_now().await;
-    Ok(turn)
 }

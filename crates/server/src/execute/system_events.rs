@@ -121,7 +121,7 @@ async fn commit_entry(
         let body = TxnBody::new(now_ms, encrypt(now_ms)?);
         Ok(NextStep::Commit(TxnBody { guards, writes: writes.to_vec(), ..body }, ()))
     };
-    Ok(commit_decision(hosted, Instant::now() + COMMIT_TIMEOUT, txn).await?.revision)
+    Ok(commit_decision(hosted, None, Instant::now() + COMMIT_TIMEOUT, txn).await?.revision)
 }
 
 /// Commits `writes` under fixed guards, without a retry. After a conflict, the caller either starts

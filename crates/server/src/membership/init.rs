@@ -214,7 +214,7 @@ pub(crate) async fn commit_init(
         let body = TxnBody::new(now_ms, keyring.encrypt_entry(&entry, &mut SystemEntropy));
         Ok(NextStep::Commit(TxnBody { guards, writes, ..body }, ()))
     };
-    match commit_decision(&hosted, Instant::now() + INIT_TIMEOUT, txn).await {
+    match commit_decision(&hosted, None, Instant::now() + INIT_TIMEOUT, txn).await {
         Ok(_) => {
             info!(domain = %domain_id, initial_members = pending.initial_members.len(), "domain initialized");
             Ok(())

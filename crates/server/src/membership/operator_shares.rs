@@ -124,7 +124,7 @@ pub(crate) async fn commit_operator_shares(
     let deadline = Instant::now() + STEP_TIMEOUT;
     rotate_domain_key_while(hosted, domain_key_due, deadline).await.map_err(unfinished)?;
     let missing = members_without_share(hosted);
-    Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys: Vec::new() })
+    Ok(DealtOperatorShares { share_epoch: epoch.0, missing, ..Default::default() })
 }
 
 fn lock_pending(node: &Node) -> MutexGuard<'_, Option<PendingOperators>> {

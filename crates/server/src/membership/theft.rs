@@ -12,12 +12,13 @@
 //!
 //! `operator_shares` calls `prepare_stolen_removal` and later `remove_stolen_node`. The second call
 //! commits the removal with the *dealing* (the sharing of the new root key), rotates the domain key
-//! that encrypts the records, and waits until a majority proves to hold the new root key.
+//! that encrypts the records, and waits until a majority proves to hold the new root key. Last,
+//! the call deletes all access keys, because the thief has their secrets.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use conclave_kms::KeyId;
+use conclave_kms::{KeyId, Request};
 use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
 use conclave_seal::dealing::NewOperators;
@@ -30,6 +31,8 @@ use crate::admin::dealing::TheftDealing;
 use crate::admin::domain_key::{current_domain_key, rotate_domain_key_while};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{ErrorKind, RequestError, precondition, unavailable, unfinished};
+use crate::execute::commit::read_barrier;
+use crate::execute::decide::look_up;
 use crate::hosted::audit_log::audit_hash_at;
 use crate::membership::verify::{VerifiedNode, verify_node};
 use crate::node::pending::StolenNode;
@@ -114,7 +117,11 @@ impl AdminProcedure<'_> {
         applied.map_err(|error| unavailable(error.to_string()))?;
 
         let epoch = self.remove_member(&name, Some(TheftDealing { start_keys, operators })).await?;
-        self.confirm_removal(&name, epoch).await.map_err(unfinished)
+        self.confirm_removal(&name, epoch).await.map_err(|error| {
+            unfinished(unavailable(format!(
+                "{error}. The thief may still use all access keys: delete each key of `conclave access-key list --all`"
+            )))
+        })
     }
 
     /// The steps after the commit of the removal, which has dealt the share epoch `epoch`.
@@ -136,9 +143,27 @@ impl AdminProcedure<'_> {
         rotate_domain_key_while(hosted, |hosted| current_domain_key(hosted) == known, deadline)
             .await?;
         let missing = self.wait_for_proofs(deadline).await?;
+        let deleted_access_keys = self.delete_access_keys().await?;
         let keys = hosted.replica.view().list(Kind::Key, None, usize::MAX);
         let known_keys = keys.iter().map(|key| KeyId::new(*key.id()).to_string()).collect();
-        Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys })
+        Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys, deleted_access_keys })
+    }
+
+    /// Deletes all access keys, and returns the names of their principals. The thief can no longer
+    /// write records, so access keys that the thief has planted are deleted too.
+    async fn delete_access_keys(&self) -> Result<Vec<String>, RequestError> {
+        read_barrier(self.hosted, Instant::now() + STEP_TIMEOUT).await?;
+        let principals = self.hosted.replica.view().list(Kind::Principal, None, usize::MAX);
+        let mut names = Vec::new();
+        for record in principals {
+            let found =
+                look_up(self.hosted, |ctx| Request::delete_stolen_access_keys(ctx, record))?;
+            if let Some((name, request)) = found {
+                self.commit(&request, None).await?;
+                names.push(name);
+            }
+        }
+        Ok(names)
     }
 
     /// Whether the records contain the dealing of this node and no other dealing. The thief may

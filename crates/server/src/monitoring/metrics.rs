@@ -15,6 +15,7 @@ use crate::node::Node;
 pub(super) fn collect_metrics(node: &Node) -> Registry {
     let mut registry = Registry::with_prefix("conclave");
     register_listener(&mut registry, "api", &node.api_counters);
+    register_listener(&mut registry, "sigv4", &node.sigv4_counters);
     register_listener(&mut registry, "peer", &node.peer_counters);
     let requests = &node.request_counters;
     for (name, help, value) in [
@@ -31,6 +32,11 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
             &requests.unavailable,
         ),
         ("operations_throttled", "Requests over their principal's rate", &requests.throttled),
+        (
+            "operations_unauthenticated",
+            "Requests without a valid signature, on the SigV4 listener",
+            &requests.unauthenticated,
+        ),
         (
             "operations_outcome_unknown",
             "Requests whose outcome was not known in time",

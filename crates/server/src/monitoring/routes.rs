@@ -14,6 +14,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use prometheus_client::encoding::text::encode;
+use tokio::sync::Mutex;
 
 use crate::monitoring::metrics::collect_metrics;
 use crate::node::Node;
@@ -57,6 +58,10 @@ async fn ready(State(node): State<Arc<Node>>) -> (StatusCode, String) {
 }
 
 async fn metrics(State(node): State<Arc<Node>>) -> impl IntoResponse {
+    // Scrapes take turns, and other requests run between two scrapes.
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let _turn = TURN.lock().await;
+    tokio::task::yield_now().await;
     let mut text = String::new();
     match encode(&mut text, &collect_metrics(&node)) {
         Ok(()) => (

@@ -12,4 +12,6 @@ pub(crate) struct RequestCounters {
     pub(crate) outcome_unknown: AtomicU64,
     /// Rejected by the rate limit of the principal.
     pub(crate) throttled: AtomicU64,
+    /// Rejected by the SigV4 listener, without a valid signature.
+    pub(crate) unauthenticated: AtomicU64,
 }

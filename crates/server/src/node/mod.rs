@@ -86,6 +86,7 @@ pub(crate) struct Node {
     /// key, so a join token that leaks later does not decrypt the root key.
     pub(crate) admission_key: HpkePrivateKey,
     pub(crate) api_counters: Arc<ListenerCounters>,
+    pub(crate) sigv4_counters: Arc<ListenerCounters>,
     pub(crate) peer_counters: Arc<ListenerCounters>,
     pub(crate) request_counters: RequestCounters,
     pub(crate) gate: RequestGate,
@@ -186,6 +187,7 @@ impl Node {
             start_keys: RwLock::new(Arc::new(start_keys)),
             admission_key: HpkePrivateKey::generate(&mut SystemEntropy),
             api_counters: Arc::default(),
+            sigv4_counters: Arc::default(),
             peer_counters: Arc::default(),
             request_counters: RequestCounters::default(),
             gate: RequestGate::default(),

@@ -1,6 +1,8 @@
-//! Audits throttled requests, with a summary for each principal once a minute.
+//! Audits throttled requests and invalid signatures, with summaries once a minute. An entry for
+//! each request would let the sender fill the disks.
 
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_kms::Caller;
@@ -17,6 +19,7 @@ pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 /// Writes the summaries until shutdown. After a failed commit, the counts carry over to the next
 /// summary.
 pub(crate) async fn audit_throttling(node: Weak<Node>, mut stop: watch::Receiver<bool>) {
+    let mut audited_signatures = 0;
     loop {
         tokio::select! {
             () = tokio::time::sleep(SUMMARY_INTERVAL) => {}
@@ -28,7 +31,24 @@ pub(crate) async fn audit_throttling(node: Weak<Node>, mut stop: watch::Receiver
                 audit_principal(&node, throttle, limit, principal, count).await;
             }
         }
+        audited_signatures += audit_signatures(&node, audited_signatures).await;
     }
+}
+
+/// Audits the invalid signatures after the first `audited`. Returns the number in the new entry.
+async fn audit_signatures(node: &Node, audited: u64) -> u64 {
+    let count = node.request_counters.unauthenticated.load(Ordering::Relaxed) - audited;
+    let Some(hosted) = node.hosted().filter(|hosted| count > 0 && hosted.is_open()) else {
+        return 0;
+    };
+    let event = SystemEvent {
+        caller: None,
+        action: "RejectSignature",
+        resources: vec![hosted.name.clone()],
+        parameters: vec![("count", count.to_string())],
+        refused: format!("UnrecognizedClientException: {count} rejected since the last such entry"),
+    };
+    record_event(&hosted, &event).await.map_or(0, |_| count)
 }
 
 async fn audit_principal(

@@ -1,30 +1,40 @@
-//! The routes of the API listener: three gRPC services, the AWS API and monitoring, all on the same
+//! The routes of the API listener: four gRPC services, the AWS API and monitoring, all on the same
 //! port.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use axum::Router;
+use axum::extract::Request as HttpRequest;
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response as HttpResponse};
+use axum::{Extension, Router};
+use conclave_aws::REQUEST_BYTES_MAX;
 use conclave_pki::{IdentityKind, domain};
 use conclave_proto::v1::audit_server::AuditServer;
+use conclave_proto::v1::aws_server::AwsServer;
 use conclave_proto::v1::cluster_server::ClusterServer;
-use conclave_transport::App;
+use conclave_transport::{App, Connection};
 use tonic::service::{InterceptorLayer, Routes};
 use tonic::{Request, Status};
 use tonic_health::server::HealthReporter;
 use tower::Layer;
 
 use crate::execute::caller::check_rate;
+use crate::execute::principal_queues::PrincipalQueues;
 use crate::monitoring::routes::monitoring_router;
 use crate::node::Node;
 use crate::rpc::audit::AuditApi;
-use crate::rpc::aws::aws_router;
+use crate::rpc::aws::{AgentApi, aws_router};
 use crate::rpc::cluster::ClusterApi;
-use crate::rpc::codec::REQUEST_BYTES_MAX;
 use crate::rpc::kms::KmsService;
 use crate::rpc::metadata::connection_of;
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The requests that a handler has begun to read, with up to 64 KiB each. Flow control holds back
+/// the bodies of waiting requests.
+static OPEN_REQUESTS: PrincipalQueues = PrincipalQueues::new("open requests", 1_024, 65_536);
 
 /// The application behind the API listener.
 pub(crate) struct ApiApp {
@@ -63,13 +73,28 @@ fn api_router(node: &Arc<Node>) -> Router {
     let kms = KmsService(Arc::clone(node));
     let cluster = ClusterServer::new(ClusterApi(Arc::clone(node)));
     let audit = AuditServer::new(AuditApi(Arc::clone(node)));
+    // The agent adds some headers of the request to the body.
+    let agent = AwsServer::new(AgentApi(Arc::clone(node)));
     Routes::new(gate.layer(kms))
+        .add_service(gate.layer(agent.max_decoding_message_size(2 * REQUEST_BYTES_MAX)))
         .add_service(gate.layer(cluster.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(audit.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(health.max_decoding_message_size(REQUEST_BYTES_MAX))
         .into_axum_router()
         .merge(aws_router(Arc::clone(node)))
         .merge(monitoring_router(Arc::clone(node)))
+        .layer(from_fn(wait_for_turn))
+}
+
+async fn wait_for_turn(
+    Extension(connection): Extension<Connection>,
+    request: HttpRequest,
+    next: Next,
+) -> HttpResponse {
+    match OPEN_REQUESTS.take_turn(connection.identity.name()).await {
+        Ok(_turn) => next.run(request).await,
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.message).into_response(),
+    }
 }
 
 /// Applies the rate limit in front of the gRPC services.
@@ -89,12 +114,16 @@ fn client_interceptor(
 }
 
 /// Updates the gRPC health service. The server ("") is always serving, and `conclave.v1.Kms`
-/// follows `/readyz`.
+/// follows `/readyz`. Reports only changes, because each report goes to every watching client.
 async fn report_health(node: Weak<Node>, reporter: HealthReporter) {
+    let mut reported = None;
     while let Some(node) = node.upgrade() {
-        match node.not_ready_reason() {
-            None => reporter.set_serving::<KmsService>().await,
-            Some(_) => reporter.set_not_serving::<KmsService>().await,
+        let is_ready = node.not_ready_reason().is_none();
+        if reported.replace(is_ready) != Some(is_ready) {
+            match is_ready {
+                true => reporter.set_serving::<KmsService>().await,
+                false => reporter.set_not_serving::<KmsService>().await,
+            }
         }
         drop(node);
         tokio::time::sleep(HEALTH_INTERVAL).await;

@@ -22,8 +22,8 @@ use conclave_proto::v1::{
 };
 use conclave_store::{Kind, Revision};
 use tokio::sync::mpsc;
-use tokio_stream::{Stream, StreamExt};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
 use crate::error::{RequestError, invalid, unavailable};

@@ -319,7 +319,8 @@ impl Cluster for ClusterApi {
         let meta = CallMeta::parse(request.metadata())?;
         let connection = client_of(&request)?;
         let request = from_message(request.into_inner())?;
-        let executed = execute_request(&self.0, &connection, &meta, request).await?;
+        let executed =
+            execute_request(&self.0, &caller_of(&connection, &meta), meta.age, request).await?;
         let mut response = Response::new(into_message(executed.response)?);
         put_revision(response.metadata_mut(), &executed.domain, executed.revision);
         Ok(response)

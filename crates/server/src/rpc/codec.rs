@@ -2,16 +2,14 @@
 //! requests.
 
 use bytes::Bytes;
-use conclave_kms::{Refusal, Request, Response};
+use conclave_kms::{Invalid, Refusal, Request, Response};
 use conclave_proto::v1;
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::error::{ErrorKind, RequestError, internal, invalid};
-
-/// Largest request, bytes: the largest field is a description of 8 KiB.
-pub(crate) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// The wire format of an operation in one of the APIs.
 pub(crate) struct Codec {
@@ -25,17 +23,20 @@ pub(crate) struct Codecs {
     pub(crate) aws: Option<Codec>,
 }
 
+impl Codecs {
+    fn decode_json_with(self, decode: fn(Bytes) -> Result<Request, RequestError>) -> Self {
+        Self { aws: self.aws.map(|codec| Codec { decode, ..codec }), ..self }
+    }
+}
+
 /// Looks up an operation by its name in `kms.proto`. A test keeps the table complete.
 pub(crate) fn find_codecs(operation: &str) -> Option<Codecs> {
     Some(match operation {
-        "Encrypt" => Codecs {
-            aws: Some(Codec {
-                decode: decode_aws_encrypt,
-                encode: encode_json::<v1::EncryptResponse>,
-            }),
-            ..grpc_only::<v1::EncryptRequest, v1::EncryptResponse>()
-        },
-        "CreateKey" => both::<v1::CreateKeyRequest, v1::CreateKeyResponse>(),
+        "Encrypt" => {
+            both::<v1::EncryptRequest, v1::EncryptResponse>().decode_json_with(decode_aws_encrypt)
+        }
+        "CreateKey" => both::<v1::CreateKeyRequest, v1::CreateKeyResponse>()
+            .decode_json_with(|body| decode_requiring::<v1::CreateKeyRequest>(&body, None)),
         "DescribeKey" => both::<v1::DescribeKeyRequest, v1::DescribeKeyResponse>(),
         "ListKeys" => both::<v1::ListKeysRequest, v1::ListKeysResponse>(),
         "EnableKey" => both::<v1::EnableKeyRequest, v1::EnableKeyResponse>(),
@@ -109,11 +110,23 @@ pub(crate) fn find_codecs(operation: &str) -> Option<Codecs> {
         "UpdateAlias" => both::<v1::UpdateAliasRequest, v1::UpdateAliasResponse>(),
         "DeleteAlias" => both::<v1::DeleteAliasRequest, v1::DeleteAliasResponse>(),
         "ListAliases" => both::<v1::ListAliasesRequest, v1::ListAliasesResponse>(),
-        "TagResource" => both::<v1::TagResourceRequest, v1::TagResourceResponse>(),
-        "UntagResource" => both::<v1::UntagResourceRequest, v1::UntagResourceResponse>(),
+        "TagResource" => both::<v1::TagResourceRequest, v1::TagResourceResponse>()
+            .decode_json_with(|body| {
+                decode_requiring::<v1::TagResourceRequest>(&body, Some(("Tags", "tags")))
+            }),
+        "UntagResource" => both::<v1::UntagResourceRequest, v1::UntagResourceResponse>()
+            .decode_json_with(|body| {
+                decode_requiring::<v1::UntagResourceRequest>(&body, Some(("TagKeys", "tagKeys")))
+            }),
         "ListResourceTags" => both::<v1::ListResourceTagsRequest, v1::ListResourceTagsResponse>(),
         "UpdateKeyDescription" => {
             both::<v1::UpdateKeyDescriptionRequest, v1::UpdateKeyDescriptionResponse>()
+                .decode_json_with(|body| {
+                    decode_requiring::<v1::UpdateKeyDescriptionRequest>(
+                        &body,
+                        Some(("Description", "description")),
+                    )
+                })
         }
         "ReplicateKey" => both::<v1::ReplicateKeyRequest, v1::ReplicateKeyResponse>(),
         "UpdatePrimaryRegion" => {
@@ -143,6 +156,11 @@ pub(crate) fn find_codecs(operation: &str) -> Option<Codecs> {
         }
         "ListPrincipals" => grpc_only::<v1::ListPrincipalsRequest, v1::ListPrincipalsResponse>(),
         "DeletePrincipal" => grpc_only::<v1::DeletePrincipalRequest, v1::DeletePrincipalResponse>(),
+        "GetCallerIdentity" => {
+            grpc_only::<v1::GetCallerIdentityRequest, v1::GetCallerIdentityResponse>()
+        }
+        "CreateAccessKey" => grpc_only::<v1::CreateAccessKeyRequest, v1::CreateAccessKeyResponse>(),
+        "DeleteAccessKey" => grpc_only::<v1::DeleteAccessKeyRequest, v1::DeleteAccessKeyResponse>(),
         _ => return None,
     })
 }
@@ -226,6 +244,26 @@ fn decode_aws_encrypt(body: Bytes) -> Result<Request, RequestError> {
         "1 validation error detected: Value at 'plaintext' failed to satisfy constraint: Member must \
          have length greater than or equal to 1",
     ))
+}
+
+/// Decodes a request with required members that may be empty: the value of each tag, and the
+/// `required` member, given by its names in JSON and in errors. In protobuf, an absent member and
+/// an empty member are the same, so only the JSON shows the difference.
+fn decode_requiring<Q: DeserializeOwned>(
+    body: &[u8],
+    required: Option<(&str, &'static str)>,
+) -> Result<Request, RequestError>
+where
+    Request: TryFrom<Q, Error = Refusal>,
+{
+    let (message, json) = (parse_json::<Q>(body)?, parse_json::<Value>(body)?);
+    let mut tags = json["Tags"].as_array().into_iter().flatten();
+    let field = match required {
+        Some((member, field)) if json[member].is_null() => field,
+        _ if tags.any(|tag| tag["TagValue"].is_null()) => "tags.member.tagValue",
+        _ => return from_message(message),
+    };
+    Err(Refusal::from(Invalid::Missing { field }).into())
 }
 
 #[cfg(test)]

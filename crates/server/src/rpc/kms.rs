@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use conclave_aws::REQUEST_BYTES_MAX;
 use conclave_proto::codec::BytesCodec;
 use conclave_proto::v1::kms_server::SERVICE_NAME;
 use futures::FutureExt;
@@ -14,10 +15,10 @@ use tonic::body::Body;
 use tonic::server::{Grpc, NamedService};
 use tower::{Service, service_fn};
 
-use crate::execute::caller::CallMeta;
+use crate::execute::caller::{CallMeta, caller_of};
 use crate::execute::request::execute_request;
 use crate::node::Node;
-use crate::rpc::codec::{Codec, Codecs, REQUEST_BYTES_MAX, find_codecs};
+use crate::rpc::codec::{Codec, Codecs, find_codecs};
 use crate::rpc::metadata::{client_of, put_revision};
 
 const PATH_PREFIX: &str = "/conclave.v1.Kms/";
@@ -58,9 +59,9 @@ async fn handle_request(
         return Err(Status::unimplemented("the service conclave.v1.Kms has no such method"));
     };
     let meta = CallMeta::parse(request.metadata())?;
-    let connection = client_of(&request)?;
+    let caller = caller_of(&client_of(&request)?, &meta);
     let request = decode(request.into_inner())?;
-    let executed = execute_request(&node, &connection, &meta, request).await?;
+    let executed = execute_request(&node, &caller, meta.age, request).await?;
     let mut response = tonic::Response::new(encode(executed.response)?.into());
     put_revision(response.metadata_mut(), &executed.domain, executed.revision);
     Ok(response)

@@ -2,7 +2,7 @@
 //! AWS. No other module uses the gRPC `Status`.
 //!
 //! `api_listener` routes clients to `kms`, `aws`, `cluster` and `audit`. `peer_listener` routes
-//! nodes to `members` and to the replica.
+//! nodes to `members` and to the replica. `sigv4_listener` verifies signatures in front of `aws`.
 
 pub(crate) mod api_listener;
 pub(crate) mod audit;
@@ -14,3 +14,4 @@ mod kms;
 mod members;
 pub(crate) mod metadata;
 pub(crate) mod peer_listener;
+pub(crate) mod sigv4_listener;

@@ -169,6 +169,7 @@ fn to_json(item: &ListAuditResponse) -> Value {
         "retry_of": entry.retry_of,
         "principal": entry.principal,
         "certificate_serial": entry.certificate_serial,
+        "access_key_id": entry.access_key_id,
         "source_address": entry.source_address,
         "node": entry.node,
         "region": entry.region,

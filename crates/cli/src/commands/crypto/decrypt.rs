@@ -1,5 +1,6 @@
 //! `conclave decrypt`.
 
+use std::io::Read;
 use std::path::PathBuf;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -8,6 +9,7 @@ use conclave_proto::v1::DecryptRequest;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
+use super::envelope;
 use crate::{
     app::App,
     error::CliError,
@@ -19,7 +21,7 @@ use crate::{
 
 /// Enough for the largest plaintext plus the overhead of the ciphertext format.
 pub(crate) const CIPHERTEXT_BYTES_MAX: usize = 16 * 1024;
-pub(crate) const CIPHERTEXT_HINT: &str = "`conclave encrypt` produces no such ciphertext; data encrypted with a data key is decrypted locally";
+pub(crate) const CIPHERTEXT_HINT: &str = "the cluster takes only its own small ciphertexts. `conclave decrypt` also reads messages of the AWS Encryption SDK with key commitment";
 
 #[derive(Debug, Args)]
 pub(crate) struct DecryptArgs {
@@ -34,6 +36,10 @@ pub(crate) struct DecryptArgs {
     /// The file for the plaintext, written with mode 600; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Also accept an unsigned message from the AWS Encryption SDK. Whoever knows a plaintext of 32
+    /// bytes with its ciphertext, for the same key and context, can forge such a message.
+    #[arg(long)]
+    allow_unsigned: bool,
 }
 
 #[derive(Serialize)]
@@ -49,12 +55,30 @@ struct Decrypted<'a> {
 
 pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let ciphertext =
-        files::read_input(args.input.as_deref(), CIPHERTEXT_BYTES_MAX, CIPHERTEXT_HINT)?;
+    let (key_id, encryption_context) = (args.key.name(), context(args.context));
+    let (ciphertext, rest) = files::read_start(args.input.as_deref(), CIPHERTEXT_BYTES_MAX + 1)?;
+    if conclave_envelope::is_message(&ciphertext) {
+        let all = ciphertext.as_slice().chain(rest);
+        return envelope::decrypt(
+            app,
+            key_id,
+            &encryption_context,
+            args.allow_unsigned,
+            all,
+            args.out.as_deref(),
+        )
+        .await;
+    }
+    if ciphertext.len() > CIPHERTEXT_BYTES_MAX {
+        return Err(CliError::InputTooLarge {
+            bytes_max: CIPHERTEXT_BYTES_MAX,
+            hint: CIPHERTEXT_HINT,
+        });
+    }
     let request = DecryptRequest {
         ciphertext_blob: ciphertext.to_vec(),
-        encryption_context: context(args.context),
-        key_id: args.key.name().unwrap_or_default(),
+        encryption_context,
+        key_id: key_id.unwrap_or_default(),
         ..Default::default()
     };
     let mut reply = app.wait("decrypting", client.decrypt(request)).await?;

@@ -1,5 +1,6 @@
 //! `conclave encrypt`.
 
+use std::io::Read;
 use std::path::PathBuf;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -8,6 +9,7 @@ use conclave_client::PLAINTEXT_BYTES_MAX;
 use conclave_proto::v1::EncryptRequest;
 use serde_json::json;
 
+use super::envelope;
 use crate::{
     app::App,
     error::CliError,
@@ -30,17 +32,24 @@ pub(crate) struct EncryptArgs {
     /// The file for the ciphertext; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Write the format of the AWS Encryption SDK for small data too.
+    #[arg(long)]
+    envelope: bool,
 }
-
-const HINT: &str = "use envelope encryption: encrypt locally with a key from `conclave data-key`";
 
 pub(crate) async fn run(app: &App, args: EncryptArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let mut plaintext = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
+    let (key_id, encryption_context) = (args.key.name(), context(args.context));
+    envelope::check_context(&encryption_context)?;
+    let (mut plaintext, rest) = files::read_start(args.input.as_deref(), PLAINTEXT_BYTES_MAX + 1)?;
+    if args.envelope || plaintext.len() > PLAINTEXT_BYTES_MAX {
+        let all = plaintext.as_slice().chain(rest);
+        return envelope::encrypt(app, key_id, encryption_context, all, args.out.as_deref()).await;
+    }
     let request = EncryptRequest {
-        key_id: args.key.name(),
+        key_id,
         plaintext: std::mem::take(&mut *plaintext),
-        encryption_context: context(args.context),
+        encryption_context,
         ..Default::default()
     };
     let reply = app.wait("encrypting", client.encrypt(request)).await?;

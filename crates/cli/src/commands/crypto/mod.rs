@@ -3,5 +3,6 @@
 pub(crate) mod data_key;
 pub(crate) mod decrypt;
 pub(crate) mod encrypt;
+mod envelope;
 pub(crate) mod random;
 pub(crate) mod re_encrypt;

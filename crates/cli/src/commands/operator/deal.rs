@@ -96,6 +96,7 @@ pub(crate) async fn run(
     if let Some(CompromisedNode { name, .. }) = &plan.compromised {
         json["removed"] = name.as_str().into();
         json["known_keys"] = dealt.known_keys.clone().into();
+        json["deleted_access_keys"] = dealt.deleted_access_keys.clone().into();
     }
     app.show(&json, |out| {
         writeln!(
@@ -136,6 +137,14 @@ fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) ->
             "\nThese members did not confirm the removal: {}. Stop them now: an attacker with the keys of {name} can \
              impersonate the other nodes to them. Bring them back with `conclave node replace`.",
             dealt.missing.join(", ")
+        )?;
+    }
+    if !dealt.deleted_access_keys.is_empty() {
+        writeln!(
+            out,
+            "\n{name} had the secrets of all access keys, so the keys are deleted. These principals need \
+             `conclave access-key create`: {}",
+            dealt.deleted_access_keys.join(", ")
         )?;
     }
     if !dealt.known_keys.is_empty() {

@@ -128,15 +128,9 @@ def deep_and_large():
     most = 64 * 1024
     padded = "{" + " " * (most - 2) + "}"
     expect("64 KiB", post(padded).status, 200)
-    for size in (most + 1, most + 4096, 1 << 20):
-        body = "{" + " " * (size - 2) + "}"
-        try:
-            actual = expect_client_error(f"{size} bytes", post(body))
-        except OSError as error:
-            # The node may respond and disconnect before the whole body is sent.
-            expect_that(f"{size} bytes", size > most + 4096, error)
-        else:
-            expect(f"{size} bytes", actual, "RequestEntityTooLargeException")
+    for size in (most + 1, most + 4096, 1 << 20, 32 << 20):
+        actual = expect_client_error(f"{size} bytes", post("{" + " " * (size - 2) + "}"))
+        expect(f"{size} bytes", actual, "RequestEntityTooLargeException")
     good("deep and large")
 
 

@@ -35,9 +35,14 @@ use crate::harness::{Cluster, LONG, json, run, wait_for, with_each_seal};
 fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
     with_each_seal(4, |cluster| {
         let known = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
+        run(cluster.cli_as("key-user").args(["access-key", "create"]));
         let memory = memory_of(cluster, "n4");
         let removed = remove(cluster, "n4");
         assert_eq!(removed["known_keys"], serde_json::json!([known["key_id"]]));
+        // With a known access key, the thief could ask the cluster to decrypt later data.
+        assert_eq!(removed["deleted_access_keys"], serde_json::json!(["key-user"]));
+        let left = json(cluster.cli().args(["--output", "json", "access-key", "list", "--all"]));
+        assert_eq!(left.unwrap()["access_keys"], serde_json::json!([]));
         let at_return = cluster.own_status("n1").unwrap()["applied_index"].as_u64().unwrap();
         // Write immediately, while re-encryption is still running.
         let keys = [(); 3].map(|()| {

@@ -35,19 +35,31 @@ fn plaintext_of_0_4096_and_4097_bytes() {
     run(cluster.cli().args(["encrypt", "--key", &key, "--in", &largest, "--out", &sealed]));
     assert_eq!(run(cluster.cli().args(["decrypt", "--in", &sealed])), plaintext);
 
-    // The command rejects an oversized plaintext locally and suggests envelope encryption.
+    // The command streams larger data under a data key. A damaged message leaves no file.
     for bytes in [4097, 1 << 20] {
-        let file = at.file("too-large", &vec![7; bytes]);
-        let output =
-            cluster.cli().args(["encrypt", "--key", &key, "--in", &file]).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{error}");
-        assert!(error.contains("4096 bytes"), "{error}");
-        assert!(error.contains("envelope encryption"), "{error}");
-        assert!(error.contains("conclave data-key"), "{error}");
+        let (large, opened) = (at.file("large", &vec![7; bytes]), at.path("opened"));
+        let mut message =
+            run(cluster.cli().args(["encrypt", &key, "--in", &large, "--context", "a="]));
+        let decrypt = |message: &[u8], more: &[&str]| {
+            cluster
+                .cli()
+                .args(["decrypt", "--in", &at.file("message", message)])
+                .args(more)
+                .output()
+                .unwrap()
+        };
+        assert_eq!(decrypt(&message, &["--context", "a="]).stdout, vec![7; bytes]);
+        let error = String::from_utf8(decrypt(&message, &[]).stderr).unwrap();
+        assert!(error.contains("another encryption context: [a=]"), "{error}");
+        message.pop();
+        assert_eq!(
+            decrypt(&message, &["--context", "a=", "--out", &opened]).status.code(),
+            Some(1)
+        );
+        assert!(!fs::exists(&opened).unwrap());
     }
 
-    // The node rejects an oversized plaintext too, with the same hint.
+    // The node rejects an oversized plaintext, and suggests envelope encryption.
     let statuses = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut kms = KmsClient::new(channel(&cluster, "key-user"));
         let request = |bytes| EncryptRequest {

@@ -1,5 +1,6 @@
 //! The command line, the scripts and the AWS clients, as users run them.
 
+mod agent;
 mod audit;
 mod audit_log;
 mod aws_clients;

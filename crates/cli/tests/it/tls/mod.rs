@@ -1,6 +1,7 @@
 //! The listeners of a node: authentication, certificate reloads and denial of service.
 
 mod authentication;
+mod fairness;
 mod rapid_reset;
 mod rotation;
 mod slow_connections;

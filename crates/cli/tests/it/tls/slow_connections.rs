@@ -70,6 +70,7 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     for _ in 0..20 {
         stalled.push(normal.spawn("slow greeting", HEAD, 9, slow_preface));
         stalled.push(normal.spawn("slow head, HTTP/1", HEAD, 9, slow_head_1));
+        stalled.push(normal.spawn("slow head after a pause", HEAD, 9, slow_second_head));
         stalled.push(normal.spawn("slow head, HTTP/2", PINGS, 10, slow_head_2));
         stalled.push(normal.spawn("slow body", BODY, 10, slow_body));
         stalled.push(normal.spawn("takes no response, HTTP/2", STALL, 11, no_window));
@@ -281,6 +282,21 @@ async fn slow_preface(peer: Peer, host: u8) -> Duration {
 
 async fn slow_head_1(peer: Peer, host: u8) -> Duration {
     trickle(peer.connect(host, b"http/1.1").await, b"GET /healthz HTTP/1.1\r\nx: yyyy").await
+}
+
+/// The pause exceeds the timeout for a head, and must not end the connection.
+async fn slow_second_head(peer: Peer, host: u8) -> Duration {
+    let mut stream = peer.connect(host, b"http/1.1").await;
+    for pause in [HEAD + HEAD / 2, Duration::ZERO] {
+        stream.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+        let mut response = Vec::new();
+        while !response.ends_with(b"ok\n") {
+            response.push(stream.read_u8().await.expect("an open connection"));
+        }
+        assert!(String::from_utf8(response).unwrap().contains("\r\nContent-Length: 3\r\n"));
+        tokio::time::sleep(pause).await;
+    }
+    trickle(stream, b"GET /healthz HTTP/1.1\r\nx: yyyy").await
 }
 
 /// Begins a HEADERS frame of 16 KiB, and sends it byte by byte.

@@ -20,7 +20,7 @@ pub(crate) fn decode_key_id(bytes: &[u8]) -> Result<KeyId, RecordError> {
 pub enum RecordError {
     #[error("invalid protobuf: {0}")]
     Decode(#[from] prost::DecodeError),
-    #[error("an id in the record does not have 16 bytes")]
+    #[error("an id in the record has the wrong length")]
     Id,
     /// The contents belong to a different kind of record or a different id.
     #[error("the contents do not match the record id")]

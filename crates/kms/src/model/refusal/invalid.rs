@@ -130,6 +130,8 @@ pub enum Invalid {
     PrincipalName { given: String },
     #[error("'{given}' is not a valid role: use operator, key-administrator, key-user or auditor")]
     Role { given: String },
+    #[error("an access key id is CK and 48 hex digits; see `conclave access-key list`")]
+    AccessKeyId,
     /// The request id is not safe for an HTTP header.
     #[error("a request id must have 1 to 128 visible ASCII characters")]
     RequestId,

@@ -12,6 +12,7 @@ use conclave_proto::audit;
 
 use self::exception::{Exception, GrpcCode, RefusalClass};
 use self::invalid::{Invalid, InvalidTags, MaterialError};
+use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKeyId};
 use crate::model::action::Action;
 
 /// The reason why a request was refused. `Display` gives the message for the caller, in the wording
@@ -80,6 +81,16 @@ pub enum Refusal {
     /// Operators cannot delete themselves, so at least one operator remains.
     #[error("Principal '{principal}' is not authorized to delete itself; another operator can")]
     OwnPrincipal { principal: String },
+    #[error(
+        "Principal '{principal}' is not authorized to delete the access keys of others; an operator can"
+    )]
+    ForeignAccessKey { principal: String },
+    #[error("Access key {id} does not exist; see `conclave access-key list`")]
+    UnknownAccessKey { id: AccessKeyId },
+    #[error(
+        "A principal has at most {ACCESS_KEYS_MAX} access keys; first run `conclave access-key delete ID`"
+    )]
+    AccessKeyLimit,
     #[error("{arn} is disabled.")]
     Disabled { arn: String },
     #[error("{arn} is pending deletion.")]
@@ -224,6 +235,7 @@ impl Refusal {
             | Self::UnknownAlias { .. }
             | Self::NotDestroyed { .. }
             | Self::UnknownPrincipal { .. }
+            | Self::UnknownAccessKey { .. }
             | Self::UnknownKeyMaterial { .. }
             | Self::UnknownPolicy
             | Self::UnknownGrant { .. } => Exception::NotFound,
@@ -237,9 +249,10 @@ impl Refusal {
             Self::AliasExists { .. } | Self::KeyExists { .. } | Self::PrincipalExists { .. } => {
                 Exception::AlreadyExists
             }
-            Self::Denied { .. } | Self::OwnRoles { .. } | Self::OwnPrincipal { .. } => {
-                Exception::AccessDenied
-            }
+            Self::Denied { .. }
+            | Self::OwnRoles { .. }
+            | Self::OwnPrincipal { .. }
+            | Self::ForeignAccessKey { .. } => Exception::AccessDenied,
             Self::Disabled { .. } => Exception::Disabled,
             Self::PendingDeletion { .. }
             | Self::PendingImport { .. }
@@ -252,6 +265,7 @@ impl Refusal {
             Self::RotationLimit { .. }
             | Self::TooManyDomainKeys { .. }
             | Self::KeyLimit { .. }
+            | Self::AccessKeyLimit
             | Self::AliasLimit { .. } => Exception::LimitExceeded,
             Self::InvalidCiphertext | Self::MaterialError(_) => Exception::InvalidCiphertext,
             Self::IncorrectKey => Exception::IncorrectKey,

@@ -14,6 +14,8 @@ pub(super) fn check_external(key: &KeyRecord, arn: &str) -> Result<(), Refusal> 
 pub(super) fn check_importable(key: &KeyRecord, arn: &str) -> Result<(), Refusal> {
     match key.state {
         KeyState::PendingDeletion { .. } => Err(Refusal::PendingDeletion { arn: arn.to_owned() }),
-        KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => check_external(key, arn),
+        KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => {
+            check_external(key, arn)
+        }
     }
 }

@@ -52,6 +52,7 @@ impl WriteOperation for CreatePrincipal {
             name: self.name.as_str().to_owned(),
             roles: self.roles.names(),
             created_ms: outcome.now_ms,
+            access_keys: Vec::new(),
         };
         Response::CreatePrincipal(v1::CreatePrincipalResponse { principal: Some(principal) })
     }

@@ -2,7 +2,6 @@
 
 use conclave_store::{Kind, RecordId};
 
-use crate::model::records::PrincipalRecord;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -45,7 +44,7 @@ impl ReadOperation for ListPrincipals {
         let mut principals = Vec::with_capacity(page.len());
         for record in &page {
             let listed = txn.reads.unguarded_principal(*record)?;
-            principals.extend(listed.map(|principal| principal_info(&principal)));
+            principals.extend(listed.map(|principal| principal.info()));
         }
         let last = page.last().filter(|_| truncated);
         Ok(Response::ListPrincipals(v1::ListPrincipalsResponse {
@@ -54,13 +53,5 @@ impl ReadOperation for ListPrincipals {
             truncated,
             read_index: txn.reads.read_index(),
         }))
-    }
-}
-
-fn principal_info(principal: &PrincipalRecord) -> v1::PrincipalInfo {
-    v1::PrincipalInfo {
-        name: principal.name.clone(),
-        roles: principal.roles.names(),
-        created_ms: principal.created_ms,
     }
 }

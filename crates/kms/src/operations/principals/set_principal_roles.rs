@@ -1,10 +1,7 @@
 //! SetPrincipalRoles: replaces the roles of an existing principal. The change is a single
 //! transaction, so a role in both the old and the new set is never interrupted.
 
-use conclave_crypto::Secret;
-
 use crate::model::principal::{PrincipalName, Roles};
-use crate::model::records::encode_principal;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -52,8 +49,8 @@ impl WriteOperation for SetPrincipalRoles {
         // Skip a write without changes. Every request reads its caller's record, so a write would
         // force the principal's concurrent requests to run again.
         if principal.roles != self.roles {
-            let encoded = encode_principal(&self.name, &self.roles, principal.created_ms);
-            txn.put(txn.reads.principal_record_id(name), &Secret::from_vec(encoded));
+            let encoded = principal.encode_with(&self.roles, &principal.access_keys);
+            txn.put(txn.reads.principal_record_id(name), &encoded);
         }
         Ok(WriteOutcome { created_ms: principal.created_ms, ..WriteOutcome::empty(txn.now_ms) })
     }
@@ -63,6 +60,7 @@ impl WriteOperation for SetPrincipalRoles {
             name: self.name.as_str().to_owned(),
             roles: self.roles.names(),
             created_ms: outcome.created_ms,
+            access_keys: Vec::new(),
         };
         Response::SetPrincipalRoles(v1::SetPrincipalRolesResponse { principal: Some(principal) })
     }

@@ -45,7 +45,11 @@ impl ReadOperation for ReplicateKey {
     }
 }
 
-pub(super) fn refuse_multi_region(txn: &mut TxnBuilder<'_>, key: &KeyRef, feature: &str) -> Result<Response, Abort> {
+pub(super) fn refuse_multi_region(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRef,
+    feature: &str,
+) -> Result<Response, Abort> {
     let key = txn.find_key(key)?;
     let arn = txn.domain.key_arn(key.id);
     // AWS KMS replicates a key before its material is imported.

@@ -234,6 +234,7 @@ pub(crate) fn caller(principal: &str, request_id: &str) -> Caller {
     Caller {
         principal: principal.to_owned(),
         certificate_serial: "0a".to_owned(),
+        access_key_id: None,
         source_address: "192.0.2.1:4711".to_owned(),
         request_id: RequestId::parse(request_id).unwrap(),
         retry_of: None,
@@ -297,6 +298,9 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::CreatePrincipalRequest { name: "new".to_owned(), roles },
         v1::DeletePrincipalRequest { name: "aud".to_owned() },
         v1::ListPrincipalsRequest::default(),
+        v1::GetCallerIdentityRequest {},
+        v1::CreateAccessKeyRequest { nonce: vec![1; 16] },
+        v1::DeleteAccessKeyRequest { access_key_id: format!("CK{}", "0".repeat(48)) },
         v1::CreateKeyRequest { alias: "alias/new".to_owned(), ..Default::default() },
         v1::DescribeKeyRequest { key_id: alias.clone(), ..Default::default() },
         v1::ListKeysRequest::default(),

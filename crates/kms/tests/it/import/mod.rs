@@ -1,5 +1,6 @@
 //! Importing, deleting and importing key material again, and refusals of invalid imports.
 
+mod openssl;
 mod tokens;
 
 use crate::common::{self, Service, created};

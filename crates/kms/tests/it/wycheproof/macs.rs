@@ -23,12 +23,12 @@ fn every_set_of_hmac() {
     }
     tally.assert(&[
         ("invalid", 108),
-        ("key of another length", 48),
-        ("no message", 223),
+        ("key of another length", 24),
+        ("no message", 231),
         ("other MACs", 2954),
-        ("truncated, begins so", 104),
+        ("truncated, begins so", 112),
         ("truncated, invalid", 107),
-        ("valid", 104),
+        ("valid", 112),
     ]);
 }
 

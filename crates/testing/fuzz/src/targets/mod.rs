@@ -2,6 +2,7 @@
 
 use crate::Target;
 
+mod aws;
 mod disk;
 mod export;
 mod json;
@@ -36,4 +37,7 @@ pub const TARGETS: &[Target] = &[
     text::CERTIFICATE,
     text::NAMES_AND_ADDRESSES,
     policy::KEY_POLICY,
+    aws::SIGNED_REQUEST,
+    aws::ENVELOPE,
+    aws::BER_KEY,
 ];

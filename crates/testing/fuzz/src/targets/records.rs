@@ -148,6 +148,11 @@ fn encrypted_records() -> Vec<Vec<u8>> {
         name: "eve".to_owned(),
         roles: vec![record::Role::KeyUser.into()],
         created_ms: NOW_MS,
+        access_keys: vec![record::AccessKey {
+            id: vec![1; 24],
+            secret: vec![2; 40],
+            created_ms: NOW_MS,
+        }],
     };
     let response = keyring.encrypt_idempotency_record(&[1; 32], b"answer", &mut entropy());
     let entry = keyring.encrypt_entry(&audit_entry(), &mut entropy());

@@ -73,4 +73,7 @@ each![
     certificate,
     names_and_addresses,
     key_policy,
+    signed_request,
+    envelope,
+    ber_key,
 ];

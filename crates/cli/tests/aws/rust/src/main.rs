@@ -1,12 +1,14 @@
 //! The AWS SDK for Rust against a `conclave dev` cluster. Ciphertexts, signatures and errors must
-//! be consistent across nodes. `guide.rs` is the Rust example of docs/aws-compatibility.md.
+//! be consistent across nodes. `guide.rs` is the Rust example of docs/guides/aws-sdks.md.
 
 mod guide;
 
 use std::collections::HashSet;
 use std::error::Error;
+use std::process::Command;
 
 use aws_sdk_kms::Client;
+use aws_sdk_kms::config::Credentials;
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use aws_sdk_kms::operation::RequestId;
 use aws_sdk_kms::primitives::Blob;
@@ -27,14 +29,32 @@ async fn main() -> Checked {
     macs(&nodes).await?;
     refusals(&nodes).await?;
     pages(&nodes).await?;
+    encryption(&with_access_key(&nodes[0])?).await?;
     println!("Rust: every check held");
     Ok(())
 }
 
 fn the_guide_is_what_runs_here() {
-    let document = include_str!("../../../../../../docs/aws-compatibility.md");
+    let document = include_str!("../../../../../../docs/guides/aws-sdks.md");
     let block = format!("```rust\n{}```\n", include_str!("guide.rs"));
-    assert!(document.contains(&block), "docs/aws-compatibility.md has another src/guide.rs");
+    assert!(document.contains(&block), "docs/guides/aws-sdks.md has another src/guide.rs");
+}
+
+/// Clients of the SigV4 listeners, which verify the SDK's signatures and ask for no certificate.
+fn with_access_key(template: &Client) -> Result<[Client; 3], Box<dyn Error>> {
+    let file = Command::new("conclave").args(["access-key", "create"]).output()?.stdout;
+    let file = String::from_utf8(file)?;
+    let [_, _, _, id, _, _, secret] = file.split_whitespace().collect::<Vec<_>>()[..] else {
+        return Err("not a credentials file".into());
+    };
+    let credentials = Credentials::new(id, secret, None, None, "conclave");
+    let config = template.config().to_builder().credentials_provider(credentials);
+    let client = |endpoint| Client::from_conf(config.clone().endpoint_url(endpoint).build());
+    let clients: Vec<_> = std::env::var("CONCLAVE_SIGV4_ENDPOINTS")?
+        .split(',')
+        .map(|endpoint| client(endpoint.to_owned()))
+        .collect();
+    Ok(clients.try_into().map_err(|_| "three nodes are wanted")?)
 }
 
 async fn encryption([one, two, three]: &[Client; 3]) -> Checked {

@@ -1,0 +1,78 @@
+//! Forwards a request of a local client to the cluster.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use conclave_aws::{AwsError, Exchange};
+use conclave_client::{Client, ClientError};
+use conclave_proto::v1::AwsRequest;
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::http::request::Parts;
+use hyper::{Request, Response, StatusCode};
+use tonic::Code;
+
+use super::credentials::LocalAccessKey;
+
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct Forwarder {
+    pub(super) client: Client,
+    /// `None` on a Unix socket, where the kernel has checked the caller.
+    pub(super) access_key: Option<LocalAccessKey>,
+}
+
+impl Forwarder {
+    /// Answers a request. Sets `is_authenticated` if the caller may use the agent.
+    pub(super) async fn forward(
+        &self,
+        request: Request<Incoming>,
+        is_authenticated: &AtomicBool,
+    ) -> Response<Full<Bytes>> {
+        let (head, body) = request.into_parts();
+        let exchange = Exchange::new(&head);
+        let request = match self.read(&exchange, &head, body).await {
+            Ok(request) => request,
+            Err(error) => return exchange.respond(Err(error), None),
+        };
+        is_authenticated.store(true, Ordering::Relaxed);
+        // The SDK's id is kept, so a retry by the SDK takes effect only once, like a retry by the
+        // agent.
+        let request_id = exchange.request_id.parse().expect("a UUID is a request id");
+        let (result, revision) =
+            match self.client.with_request_id(request_id).call_aws(request).await {
+                Ok(reply) => (Ok(reply.value.body), reply.revision),
+                Err(ClientError::Refused(refusal)) if refusal.code != Code::Unimplemented => {
+                    (Err(AwsError::refusal(&refusal.name, refusal.message)), refusal.revision)
+                }
+                Err(error) => (Err(server_error(&error)), None),
+            };
+        exchange.respond(result, revision.map(|revision| revision.to_string()))
+    }
+
+    async fn read(
+        &self,
+        exchange: &Exchange,
+        head: &Parts,
+        body: Incoming,
+    ) -> Result<AwsRequest, AwsError> {
+        let slow = |_| AwsError::refusal("RequestTimeoutException", "the body took too long");
+        let request =
+            tokio::time::timeout(BODY_TIMEOUT, exchange.read(head, body)).await.map_err(slow)??;
+        if let Some(access_key) = &self.access_key {
+            access_key.verify(head, &request)?;
+        }
+        Ok(request)
+    }
+}
+
+/// The error for a call that no node has decided, with the names that the nodes use.
+fn server_error(error: &ClientError) -> AwsError {
+    let (status, name) = match error {
+        ClientError::OutcomeUnknown { .. } => {
+            (StatusCode::GATEWAY_TIMEOUT, "OutcomeUnknownException")
+        }
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "KMSInternalException"),
+    };
+    AwsError { status, name: name.to_owned(), message: error.to_string() }
+}

@@ -1,0 +1,90 @@
+//! `conclave access-key`: manages the credentials for the SigV4 listener.
+
+use clap::Subcommand;
+use conclave_proto::v1::{
+    CreateAccessKeyRequest, DeleteAccessKeyRequest, GetCallerIdentityRequest,
+};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::{
+    app::App,
+    commands::principal::all_principals,
+    error::CliError,
+    output::{table, with_meta},
+    time::utc,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccessKeyCommand {
+    /// Create an access key for the principal of the client certificate.
+    ///
+    /// The output is an AWS credentials file. The secret is shown only once.
+    Create,
+    /// List your access keys.
+    List {
+        /// List the access keys of all principals, as an operator or auditor.
+        #[arg(long)]
+        all: bool,
+    },
+    /// Delete an access key. Takes effect on all nodes at once.
+    Delete {
+        /// The access key id. Only operators can delete the keys of other principals.
+        id: String,
+    },
+}
+
+pub(crate) async fn run(app: &App, command: AccessKeyCommand) -> Result<(), CliError> {
+    match command {
+        AccessKeyCommand::Create => create(app).await,
+        AccessKeyCommand::List { all } => list(app, all).await,
+        AccessKeyCommand::Delete { id } => delete(app, id).await,
+    }
+}
+
+/// The text of an AWS credentials file with one profile.
+pub(crate) fn credentials_file(id: &str, secret: &str) -> String {
+    format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n")
+}
+
+async fn create(app: &App) -> Result<(), CliError> {
+    let client = app.client()?;
+    let nonce = Uuid::new_v4().as_bytes().to_vec();
+    let call = client.create_access_key(CreateAccessKeyRequest { nonce });
+    let reply = app.wait("creating the access key", call).await?;
+    let (id, secret) = (&reply.value.access_key_id, &reply.value.secret_access_key);
+    let json = json!({ "access_key_id": id, "secret_access_key": secret });
+    app.show(&with_meta(json, &reply), |out| write!(out, "{}", credentials_file(id, secret)))
+}
+
+async fn list(app: &App, all: bool) -> Result<(), CliError> {
+    let principals = if all {
+        all_principals(app).await?.0
+    } else {
+        let client = app.client()?;
+        let reply = app.wait("listing", client.get_caller_identity(GetCallerIdentityRequest {}));
+        reply.await?.value.principal.into_iter().collect()
+    };
+    let (mut listed, mut rows) = (Vec::new(), Vec::new());
+    for principal in principals {
+        for key in principal.access_keys {
+            let (id, name) = (key.access_key_id, principal.name.clone());
+            listed.push(
+                json!({ "access_key_id": id, "principal": name, "created_ms": key.created_ms }),
+            );
+            rows.push([id, name, utc(key.created_ms)]);
+        }
+    }
+    app.show(&json!({ "access_keys": listed }), |out| {
+        writeln!(out, "{}", table(["ID", "PRINCIPAL", "CREATED"], rows))
+    })
+}
+
+async fn delete(app: &App, id: String) -> Result<(), CliError> {
+    let request = DeleteAccessKeyRequest { access_key_id: id.clone() };
+    let reply =
+        app.wait("deleting the access key", app.client()?.delete_access_key(request)).await?;
+    app.show(&with_meta(json!({ "access_key_id": id }), &reply), |out| {
+        writeln!(out, "{id} is deleted")
+    })
+}

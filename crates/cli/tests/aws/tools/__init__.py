@@ -1,0 +1,1 @@
+"""Clients without a certificate, through the agent and through SigV4."""

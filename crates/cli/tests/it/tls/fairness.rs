@@ -1,0 +1,225 @@
+//! One principal floods a node with costly requests on 64 connections. Other principals must still
+//! get their answers, for cheap requests and for the same kind of request.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use conclave_proto::v1::{self, audit_client::AuditClient, kms_client::KmsClient};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio_rustls::client::TlsStream;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::harness::tls::{self, Ca, Certificate, HTTP_2, channel};
+use crate::harness::{Cluster, LONG, is_soak_run};
+
+const CONNECTIONS: usize = 64;
+/// The concurrent requests on each connection.
+const STREAMS: usize = 4;
+const FLOOD: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Debug)]
+enum Flood {
+    CancelledAuditListings,
+    UnreadExports,
+    RetirableGrants,
+    RsaKeys,
+    RsaSignatures,
+    Encrypts,
+}
+
+#[derive(Clone)]
+struct Keys {
+    symmetric: String,
+    rsa: String,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flood_of_costly_requests_delays_only_its_sender() {
+    let cluster = Cluster::start(1);
+    let ca = Ca::of(&cluster.pki());
+    let dial = |name| channel(&cluster.nodes[0].api, &Certificate::load(&cluster.pki(), name), &ca);
+    let keys = fill(dial("key-administrator")).await;
+    let (user, auditor) = (dial("key-user"), dial("auditor"));
+    // The promise is one second. The debug build is ten times slower, and shares its machine.
+    let limit = Duration::from_secs(if is_soak_run() { 1 } else { 10 });
+    let mut channels = Vec::new();
+    for _ in 0..CONNECTIONS {
+        channels.push(dial("dev"));
+        count_keys(&channels[channels.len() - 1]).await;
+    }
+
+    use Flood::*;
+    for flood in
+        [CancelledAuditListings, UnreadExports, RetirableGrants, RsaSignatures, Encrypts, RsaKeys]
+    {
+        let memory_before = resident_mib(cluster.pid("n1"));
+        let (mut senders, served) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
+        let streams = if matches!(flood, Encrypts) { 8 * STREAMS } else { STREAMS };
+        for channel in &channels {
+            if matches!(flood, UnreadExports) {
+                senders.spawn(export_without_reading(connect(&cluster, &ca).await, served.clone()));
+                continue;
+            }
+            for _ in 0..streams {
+                senders.spawn(repeat(flood, channel.clone(), keys.clone(), served.clone()));
+            }
+        }
+        // The flood must be real work, and not only refusals.
+        let (began, mut slowest) = (Instant::now(), Duration::ZERO);
+        while began.elapsed() < FLOOD || served.load(Ordering::Relaxed) == 0 {
+            assert!(began.elapsed() < LONG, "{flood:?}: no request of the flood succeeds");
+            for call in 0..4 {
+                let sent = Instant::now();
+                ordinary_call(call, &user, &auditor, &keys).await.unwrap();
+                slowest = slowest.max(sent.elapsed());
+            }
+        }
+        let growth = resident_mib(cluster.pid("n1")).saturating_sub(memory_before);
+        let served = served.load(Ordering::Relaxed);
+        println!("{flood:?}: {served} served, slowest other answer {slowest:?}, {growth} MiB more");
+        assert!(slowest < limit, "{flood:?}: {slowest:?}");
+        match flood {
+            UnreadExports => assert!(served <= 16, "{served} open exports"),
+            RsaKeys => {
+                // Key generation takes a random time, so only the order counts: the newcomer must
+                // not wait behind the 17 queued keys of the flood.
+                let mut administrator = KmsClient::new(dial("key-administrator"));
+                let before = count_keys(&user).await;
+                administrator.create_key(rsa_key("RSA_2048")).await.unwrap();
+                let overtaken = count_keys(&user).await - before;
+                assert!(overtaken < 8, "{overtaken} keys came first");
+            }
+            _ => {}
+        }
+        senders.shutdown().await;
+    }
+}
+
+/// Creates the keys, and 1,000 grants with their audit entries.
+async fn fill(channel: Channel) -> Keys {
+    let kms = KmsClient::new(channel);
+    let create = |request| async {
+        kms.clone().create_key(request).await.unwrap().into_inner().key_metadata.unwrap().arn
+    };
+    let created =
+        join_all([v1::CreateKeyRequest::default(), rsa_key("RSA_4096")].map(create)).await;
+    let [symmetric, rsa] = created.try_into().unwrap();
+    let grant = v1::CreateGrantRequest {
+        key_id: symmetric.clone(),
+        grantee_principal: "somebody".to_owned(),
+        operations: vec!["Encrypt".to_owned()],
+        ..Default::default()
+    };
+    let create = |_| async { drop(kms.clone().create_grant(grant.clone()).await.unwrap()) };
+    stream::iter(0..1_000).for_each_concurrent(32, create).await;
+    Keys { symmetric, rsa }
+}
+
+async fn repeat(flood: Flood, channel: Channel, keys: Keys, served: Arc<AtomicUsize>) {
+    let (mut kms, mut audit) = (KmsClient::new(channel.clone()), AuditClient::new(channel));
+    let nothing = v1::ListAuditRequest { action: "none".to_owned(), ..Default::default() };
+    loop {
+        // After a refusal, the flood goes on at once.
+        let is_served = match flood {
+            Flood::CancelledAuditListings | Flood::UnreadExports => {
+                audit.list(nothing.clone()).await.is_ok()
+            }
+            Flood::RetirableGrants => kms.list_retirable_grants(retirable()).await.is_ok(),
+            Flood::RsaSignatures => kms.sign(signing(&keys)).await.is_ok(),
+            Flood::Encrypts => kms.encrypt(encryption(&keys)).await.is_ok(),
+            Flood::RsaKeys => kms.create_key(rsa_key("RSA_4096")).await.is_ok(),
+        };
+        served.fetch_add(is_served.into(), Ordering::Relaxed);
+    }
+}
+
+async fn connect(cluster: &Cluster, ca: &Ca) -> TlsStream<TcpStream> {
+    let own = Certificate::load(&cluster.pki(), "dev");
+    tls::connect(&cluster.nodes[0].api, Some(&own), ca, HTTP_2).await.unwrap()
+}
+
+/// Keeps requesting exports, with a flow-control window of zero.
+async fn export_without_reading(stream: TlsStream<TcpStream>, served: Arc<AtomicUsize>) {
+    let handshake = h2::client::Builder::new().initial_window_size(0).handshake(stream).await;
+    let (mut send, connection) = handshake.unwrap();
+    let requesting = async {
+        let mut unread = Vec::new();
+        loop {
+            let head = http::Request::post("https://node/conclave.v1.Audit/Export")
+                .header("content-type", "application/grpc");
+            send = send.ready().await.unwrap();
+            let (response, mut body) = send.send_request(head.body(()).unwrap(), false).unwrap();
+            // An empty gRPC message.
+            body.send_data(Bytes::from_static(&[0; 5]), true).unwrap();
+            let response = response.await.unwrap();
+            if !response.headers().contains_key("grpc-status") {
+                served.fetch_add(1, Ordering::Relaxed);
+                unread.push(response);
+            }
+        }
+    };
+    tokio::select! {
+        _ = connection => {}
+        () = requesting => {}
+    }
+}
+
+async fn ordinary_call(
+    call: usize,
+    user: &Channel,
+    auditor: &Channel,
+    keys: &Keys,
+) -> Result<(), Status> {
+    let mut kms = KmsClient::new(user.clone());
+    match call {
+        0 => kms.encrypt(encryption(keys)).await.map(drop),
+        1 => kms.list_retirable_grants(retirable()).await.map(drop),
+        2 => kms.sign(signing(keys)).await.map(drop),
+        _ => {
+            let first = v1::ListAuditRequest { limit: 1, ..Default::default() };
+            let mut entries = AuditClient::new(auditor.clone()).list(first).await?.into_inner();
+            entries.message().await.map(|entry| assert!(entry.is_some()))
+        }
+    }
+}
+
+fn encryption(keys: &Keys) -> v1::EncryptRequest {
+    v1::EncryptRequest { key_id: keys.symmetric.clone(), plaintext: vec![1], ..Default::default() }
+}
+
+fn retirable() -> v1::ListRetirableGrantsRequest {
+    v1::ListRetirableGrantsRequest { retiring_principal: "nobody".to_owned(), ..Default::default() }
+}
+
+fn rsa_key(spec: &str) -> v1::CreateKeyRequest {
+    v1::CreateKeyRequest {
+        key_spec: spec.to_owned(),
+        key_usage: "SIGN_VERIFY".to_owned(),
+        ..Default::default()
+    }
+}
+
+fn signing(keys: &Keys) -> v1::SignRequest {
+    v1::SignRequest {
+        key_id: keys.rsa.clone(),
+        message: vec![1],
+        signing_algorithm: "RSASSA_PSS_SHA_256".to_owned(),
+        ..Default::default()
+    }
+}
+
+async fn count_keys(channel: &Channel) -> usize {
+    let all = v1::ListKeysRequest { limit: Some(1_000), ..Default::default() };
+    KmsClient::new(channel.clone()).list_keys(all).await.unwrap().into_inner().keys.len()
+}
+
+fn resident_mib(pid: u32) -> u64 {
+    let pages = std::fs::read_to_string(format!("/proc/{pid}/statm")).unwrap();
+    pages.split(' ').nth(1).unwrap().parse::<u64>().unwrap() / 256
+}

@@ -1,0 +1,100 @@
+//! DeleteAccessKey: deletes an access key of the caller. Operators can delete every access key.
+
+use conclave_store::RecordId;
+
+use crate::engine::context::RequestContext;
+use crate::engine::request::{Request, RequestKind};
+use crate::model::access_key::AccessKeyId;
+use crate::model::principal::Role;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct DeleteAccessKey {
+    id: AccessKeyId,
+}
+
+impl DeleteAccessKey {
+    pub(crate) fn parse(request: v1::DeleteAccessKeyRequest) -> Result<Self, Refusal> {
+        // The error does not echo the text, which may be the secret by mistake.
+        let id = AccessKeyId::parse(&request.access_key_id).ok_or(Invalid::AccessKeyId)?;
+        Ok(Self { id })
+    }
+}
+
+impl Operation for DeleteAccessKey {
+    fn action(&self) -> Action {
+        Action::DeleteAccessKey
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("AccessKeyId", &self.id.to_string());
+    }
+}
+
+impl WriteOperation for DeleteAccessKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let (caller, record) = (txn.own_principal()?, self.id.principal_record());
+        let is_own = record == txn.reads.principal_record_id(&caller.name);
+        if !is_own && !caller.roles.as_slice().contains(&Role::Operator) {
+            return Err(Refusal::ForeignAccessKey { principal: caller.name.clone() }.into());
+        }
+        let owner = txn.reads.principal_at(record)?;
+        let Some(owner) = owner.filter(|owner| owner.access_key(self.id).is_some()) else {
+            return Err(Refusal::UnknownAccessKey { id: self.id }.into());
+        };
+        txn.add_resource(format!("principal/{}", owner.name));
+        let others = owner.access_keys.iter().filter(|key| key.id != self.id);
+        txn.put(record, &owner.encode_with(&owner.roles, others));
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::DeleteAccessKey(v1::DeleteAccessKeyResponse {})
+    }
+}
+
+impl Request {
+    /// The request that deletes all access keys in the principal's `record`, with the principal's
+    /// name. `None` if the principal has no access keys.
+    ///
+    /// The request is part of the removal of a stolen node, and bypasses the role check. So verify
+    /// the operators' approval first.
+    ///
+    /// # Errors
+    /// [`DecideError`] if the record cannot be read.
+    pub fn delete_stolen_access_keys(
+        ctx: &mut RequestContext<'_>,
+        record: RecordId,
+    ) -> Result<Option<(String, Self)>, DecideError> {
+        let principal = TxnBuilder::new(ctx).reads.principal_at(record)?;
+        let Some(principal) = principal.filter(|it| !it.access_keys.is_empty()) else {
+            return Ok(None);
+        };
+        let request = Self(RequestKind::Approved(Box::new(DeleteAllAccessKeys(record))));
+        Ok(Some((principal.name.clone(), request)))
+    }
+}
+
+/// See [`Request::delete_stolen_access_keys`].
+#[derive(Debug)]
+struct DeleteAllAccessKeys(RecordId);
+
+impl Operation for DeleteAllAccessKeys {
+    fn action(&self) -> Action {
+        Action::DeleteAccessKey
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("AccessKeyId", "*");
+    }
+}
+
+impl ReadOperation for DeleteAllAccessKeys {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        if let Some(owner) = txn.reads.principal_at(self.0)? {
+            txn.add_resource(format!("principal/{}", owner.name));
+            txn.put(self.0, &owner.encode_with(&owner.roles, []));
+        }
+        Ok(Response::Done)
+    }
+}

@@ -1,0 +1,67 @@
+//! The targets for the formats of AWS clients: signed requests, messages of the Encryption SDK, and
+//! imported private keys.
+
+use conclave_aws::sigv4::Signature;
+use conclave_crypto::{Key, ber};
+use conclave_envelope::{Context, Decryptor, EncryptedDataKey, encrypt};
+
+use crate::Target;
+use crate::fixture::entropy;
+
+pub(super) const SIGNED_REQUEST: Target =
+    Target { name: "signed_request", run: signed_request, valid: requests, smoke_cases: 10_000 };
+pub(super) const ENVELOPE: Target =
+    Target { name: "envelope", run: envelope, valid: messages, smoke_cases: 10_000 };
+pub(super) const BER_KEY: Target =
+    Target { name: "ber_key", run: ber_key, valid: private_keys, smoke_cases: 10_000 };
+
+const PLAINTEXT: &[u8] = b"plaintext";
+
+/// Parses lines of headers. No request is valid without a known secret.
+fn signed_request(input: &[u8]) -> bool {
+    let mut request = http::Request::post("/");
+    for (name, value) in String::from_utf8_lossy(input).lines().filter_map(|it| it.split_once(':'))
+    {
+        request = request.header(name, value);
+    }
+    let Ok((head, ())) = request.body(()).map(http::Request::into_parts) else { return false };
+    Signature::parse(&head, b"").inspect(|signature| assert!(!signature.is_valid(None))).is_ok()
+}
+
+fn requests() -> Vec<Vec<u8>> {
+    vec![include_bytes!("../../../../aws/tests/vectors/post-header-key-sort.txt").to_vec()]
+}
+
+/// No change to a message can yield another plaintext.
+fn envelope(input: &[u8]) -> bool {
+    let mut plaintext = Vec::new();
+    let decrypted = Decryptor::new(input).and_then(|it| it.decrypt(&data_key(), &mut plaintext));
+    decrypted.inspect(|()| assert_eq!(plaintext, PLAINTEXT)).is_ok()
+}
+
+fn messages() -> Vec<Vec<u8>> {
+    let encrypted = EncryptedDataKey { key_arn: "arn".to_owned(), ciphertext: vec![1; 8] };
+    let (context, mut message) = (Context::from([("a".to_owned(), "b".to_owned())]), Vec::new());
+    encrypt(&data_key(), encrypted, context, &mut entropy(), PLAINTEXT, &mut message)
+        .expect("a vector takes every write");
+    vec![message]
+}
+
+fn data_key() -> Key {
+    Key::generate(&mut entropy())
+}
+
+/// The output is DER, so a second conversion changes nothing.
+fn ber_key(input: &[u8]) -> bool {
+    let Ok(der) = ber::pkcs8_to_der(input) else { return false };
+    assert!(ber::pkcs8_to_der(der.expose()).is_ok_and(|again| again.ct_eq(der.expose())));
+    true
+}
+
+fn private_keys() -> Vec<Vec<u8>> {
+    let indefinite = b"\x30\x80\x02\x01\x00\x30\x00\x24\x80\x04\x01\x04\x04\x81\x01\x00\0\0\0\0";
+    vec![
+        indefinite.to_vec(),
+        include_bytes!("../../../../crypto/src/self_test/vectors/p256.p8").to_vec(),
+    ]
+}
