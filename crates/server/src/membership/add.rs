@@ -90,7 +90,7 @@ pub(crate) async fn add_nodes(
                 if member.raft_id == description.raft_id
                     && member.enrolment_key == description.enrolment_key
                     && caller.retry_of.is_some()
-                    && member.added_ms + RETRY_WINDOW_MS > hosted.replica.own_clock_ms() =>
+                    && member.added_ms + RETRY_WINDOW_MS > procedure.change_time_ms() =>
             {
                 return Ok(()); // The first attempt replaced the node.
             }
@@ -181,7 +181,7 @@ pub(crate) async fn add_nodes(
             }
         })?;
         info!(name = new.name, raft_id, "admitted");
-        let added_ms = hosted.replica.own_clock_ms();
+        let added_ms = procedure.change_time_ms();
         joiners.push(Member { added_ms, ..member_record(&new.peer, raft_id, description) });
     }
     promote_to_voters(procedure, joiners).await

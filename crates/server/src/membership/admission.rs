@@ -31,8 +31,22 @@ use crate::peer::dialer::RequiredProof;
 /// How many names of removed nodes are kept. The oldest are dropped first. With the longest names,
 /// the record stays below its limit of 64 KiB.
 const FORMER_MAX: usize = 256;
+/// How far a node's estimate of the cluster time may lag behind a correct clock.
+const CLUSTER_TIME_LAG_MS: u64 = 2_000;
 
 impl AdminProcedure<'_> {
+    /// The Unix time in milliseconds to record for the addition or removal of a node. Earlier
+    /// approvals for the node's name stop counting, so a time in the future would keep the node out.
+    ///
+    /// The local clock may be wrong, and a stolen member may have advanced the cluster time. So the
+    /// earlier of the two times counts.
+    pub(super) fn change_time_ms(&self) -> u64 {
+        let replica = &self.hosted.replica;
+        let latest_ms =
+            replica.now_ms().map_or(u64::MAX, |ms| ms.saturating_add(CLUSTER_TIME_LAG_MS));
+        replica.own_clock_ms().min(latest_ms)
+    }
+
     /// Whether `member` answers and proves to be open.
     pub(super) async fn is_open(&self, member: &Member) -> bool {
         let Ok(mut client) = self.client(member, RequiredProof::Open) else { return false };
@@ -82,7 +96,7 @@ impl AdminProcedure<'_> {
     ) -> Result<Revision, RequestError> {
         let (previous_raft_id, admission_key) =
             (description.raft_id, description.admission_key.clone());
-        let added_ms = self.hosted.replica.own_clock_ms();
+        let added_ms = self.change_time_ms();
         let member = Member { added_ms, ..member_record(&new.peer, 0, description) };
         let mut admissions: Admissions = self.hosted.admissions();
         let is_displaced =

@@ -97,7 +97,7 @@ impl AdminProcedure<'_> {
         // A removal ends all approvals and join tokens for the name, but a replacement still needs
         // its approvals.
         let is_replacement = self.action == AdminAction::AddNodes;
-        let since_ms = if is_replacement { 0 } else { self.hosted.replica.own_clock_ms() };
+        let since_ms = if is_replacement { 0 } else { self.change_time_ms() };
         add_former_member(&mut next, leaving.clone(), since_ms, 0);
         self.transfer_leadership_from(&leaving, &next.members).await?;
         let change = DealingChange::members_change(newest, next, members_guard, Vec::new());
@@ -117,10 +117,10 @@ impl AdminProcedure<'_> {
 
     /// Ends all approvals and join tokens for the removed node `name`.
     async fn end_approvals(&self, name: &str) -> Result<(), RequestError> {
-        let (replica, id) = (&self.hosted.replica, RecordId::singleton(Kind::Members));
+        let id = RecordId::singleton(Kind::Members);
         let (mut members, guard) = self.members_with_guard()?;
         for former in members.former_members.iter_mut().filter(|former| former.name == name) {
-            former.approvals_since_ms = former.approvals_since_ms.max(replica.own_clock_ms());
+            former.approvals_since_ms = former.approvals_since_ms.max(self.change_time_ms());
         }
         let (guards, write) =
             (BTreeMap::from([(id, guard)]), Write::put(id, members.encode_to_vec()));
@@ -155,7 +155,7 @@ impl AdminProcedure<'_> {
         let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
         for member in removed.into_iter().filter_map(|it| it.member) {
             let known_epoch = epochs.newest().number.0;
-            add_former_member(&mut members, member, replica.own_clock_ms(), known_epoch);
+            add_former_member(&mut members, member, self.change_time_ms(), known_epoch);
         }
         // The node may know the domain key too.
         let epochs = ShareEpochs { domain_key_due: true, ..epochs };

@@ -3,13 +3,14 @@
 //! All certificates last ten years, so TLS still works for a node that is two years ahead. A single
 //! wrong clock must have no effect.
 
+use std::fs;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::faults::{self, process_state};
 use crate::harness::load::{AuditLog, Operation};
 use crate::harness::steady::Load;
-use crate::harness::{Cluster, LONG, json, wait_for};
+use crate::harness::{Cluster, LONG, json, run, wait_for};
 use serde_json::Value;
 
 const NODES: usize = 3;
@@ -67,6 +68,27 @@ fn one_wrong_clock_moves_nothing() {
     let began = canaries.began;
     let ops = load.stop_and_verify(&cluster);
     assert_cluster_time(&AuditLog::export(&cluster), &ops, began);
+}
+
+/// Approvals count only from the last addition or removal of a name. A fast clock must not move
+/// that time into the future.
+#[test]
+fn one_fast_clock_does_not_keep_a_node_out() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start(NODES);
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    clocks[node_index("n1")].shift(TWO_HOURS).unwrap();
+    cluster.wait_clock_offset("n1", TWO_HOURS);
+    run(cluster.cli_at("n1").args(["--timeout", "60", "node", "remove", "n3"]));
+    cluster.kill("n3");
+    fs::remove_dir_all(&cluster.node("n3").data_dir).unwrap();
+    cluster.restart("n3");
+    cluster.set_endpoints(&["n2"]);
+    wait_for("the node to be added again", LONG, || {
+        cluster.add_command(&["n3"]).output().unwrap().status.success().then_some(())
+    });
 }
 
 #[test]
