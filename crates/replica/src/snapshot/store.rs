@@ -246,14 +246,13 @@ impl SnapshotStore {
         sync_dir(&self.dir).on(&self.dir)
     }
 
-    /// Removes all snapshots except the current snapshot.
+    /// Removes all snapshots except the current snapshot. Compares indexes and not names, because
+    /// `update_mac` can rename the current snapshot at any time.
     fn remove_others(&self) -> Result<(), SnapshotError> {
-        let Some(keep) = self.current().as_ref().map(|current| current.path.clone()) else {
-            return Ok(());
-        };
+        let Some(keep) = self.index() else { return Ok(()) };
         for entry in fs::read_dir(&self.dir).on(&self.dir)? {
             let path = entry.on(&self.dir)?.path();
-            if index_of(&path).is_some() && path != keep {
+            if index_of(&path).is_some_and(|index| index != keep) {
                 fs::remove_file(&path).on(&path)?;
             }
         }

@@ -1,7 +1,10 @@
-//! An attacker replaces a snapshot file between two reads.
+//! A snapshot file changes between two steps: through an attacker, or through a new disk key.
 
 use std::fs;
 use std::sync::Arc;
+use std::thread;
+
+use conclave_crypto::{Key, SystemEntropy};
 
 use super::error::SnapshotError;
 use super::store::{BUILDING, RECEIVING, SnapshotStore};
@@ -37,6 +40,25 @@ fn only_the_received_file_is_installed() {
     fs::write(store.dir.join(RECEIVING), forged).unwrap();
     let installed = store.install(&fixture.applied, received.snapshot);
     assert!(matches!(installed, Err(SnapshotError::Changed { .. })), "{installed:?}");
+}
+
+/// A new disk key renames the snapshot. The removal of older snapshots must spare the new name.
+#[test]
+fn a_new_disk_key_does_not_lose_a_new_snapshot() {
+    let mut fixture = Fixture::new();
+    let mac = Arc::new(DiskMac::with_key(Key::generate(&mut SystemEntropy)));
+    let (store, _) = SnapshotStore::open(&fixture.config, mac.clone()).unwrap();
+    for round in 0..100 {
+        fixture.write(&[(1, Some(&round.to_string()))]);
+        thread::scope(|scope| {
+            let building = scope.spawn(|| store.build(&fixture.applied).map(drop).unwrap());
+            while !building.is_finished() {
+                mac.set(Key::generate(&mut SystemEntropy));
+                store.update_mac().unwrap();
+            }
+        });
+        assert!(store.get().unwrap().is_some());
+    }
 }
 
 #[test]
