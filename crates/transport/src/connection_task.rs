@@ -8,7 +8,7 @@
 //!    the node holds the secret keys of its Raft group, and not only a TLS key.
 //! 4. The application may exchange proofs with the peer. Nodes use the exchange to show each other
 //!    that they are unsealed.
-//! 5. hyper serves HTTP/1.1 or HTTP/2.
+//! 5. hyper serves HTTP/1.1 or HTTP/2, within the client's fair share of processors and memory.
 //!
 //! The connection closes at once after a missed deadline, an eviction by a newer connection of the
 //! same node, or a revocation by the application. Running requests get `DRAIN_TIMEOUT` to finish
@@ -16,7 +16,7 @@
 //! certificate is no longer valid.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,6 +25,8 @@ use std::task::Poll;
 use std::time::{Duration, Instant, SystemTime};
 
 use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
 use conclave_pki::{ConnectionClock, Identity, domain, peer_identity};
 use futures::stream::{FuturesUnordered, StreamExt};
 use hyper::body::Incoming;
@@ -43,6 +45,7 @@ use crate::app::App;
 use crate::certificates::ActiveTls;
 use crate::connection::{AnonymousConnection, Connection};
 use crate::counters::ListenerCounters;
+use crate::fair_share::FairShare;
 use crate::permits::{ConnectionPermit, Permits};
 use crate::profile::{CONNECTIONS_PER_NODE_MAX, IDLE_TIMEOUT, Profile};
 use crate::shutdown::shutdown_requested;
@@ -190,7 +193,11 @@ impl<A: App> ConnectionTask<A> {
         let (authenticated, mut names) = mpsc::channel(1);
         let is_node = identity.as_ref().is_some_and(|peer| peer.node().is_some());
         let builder = self.http_builder(is_http_2, is_node);
+        let name = identity.as_ref().map_or("", |peer| peer.name());
+        let share = watch::Sender::new(self.profile.has_fair_shares.then(|| FairShare::of(name)));
         let service = ConnectionService {
+            share: share.subscribe(),
+            is_http_2,
             remote_end: match identity {
                 Some(identity) => RemoteEnd::Certified(Connection {
                     identity,
@@ -224,16 +231,18 @@ impl<A: App> ConnectionTask<A> {
                     _ = ticks.tick() => ConnectionEvent::Tick,
                 }
             });
+            // The stream ignores hyper's flushes, so flush here when hyper has no more work.
+            let serving = poll_fn(|cx| match connection.as_mut().poll(cx) {
+                Poll::Pending => match flusher.poll_send(cx) {
+                    Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
+                    _ => Poll::Pending,
+                },
+                ended => ended,
+            });
+            let current_share = share.borrow().clone();
             let event = tokio::select! {
                 biased;
-                // The stream ignores hyper's flushes, so flush here when hyper has no more work.
-                ended = poll_fn(|cx| match connection.as_mut().poll(cx) {
-                    Poll::Pending => match flusher.poll_send(cx) {
-                        Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
-                        _ => Poll::Pending,
-                    },
-                    ended => ended,
-                }) => break ended,
+                ended = FairShare::run(current_share.as_deref(), serving) => break ended,
                 event = event => event,
             };
             let must_close = match event {
@@ -241,6 +250,7 @@ impl<A: App> ConnectionTask<A> {
                 ConnectionEvent::Close => true,
                 ConnectionEvent::Authenticated(name) => {
                     is_stranger = false;
+                    share.send_replace(Some(FairShare::of(&name)));
                     permit.rename(name);
                     false
                 }
@@ -364,6 +374,9 @@ enum RemoteEnd {
 /// Routes the requests of a connection.
 struct ConnectionService<A: App> {
     remote_end: RemoteEnd,
+    /// Changes when an anonymous peer authenticates.
+    share: watch::Receiver<Option<Arc<FairShare>>>,
+    is_http_2: bool,
     proof: Option<Arc<A::Proof>>,
     app: Arc<A>,
     counters: Arc<ListenerCounters>,
@@ -387,10 +400,17 @@ impl<A: App> hyper::service::Service<hyper::Request<Incoming>> for ConnectionSer
         if let Some(proof) = &self.proof {
             request.extensions_mut().insert(Arc::clone(proof));
         }
-        let router = self.app.router();
+        let (router, share) = (self.app.router(), self.share.clone());
+        // An HTTP/1.1 request runs in the task of its connection, which already pays.
+        let payer = share.borrow().clone().filter(|_| self.is_http_2);
+        let Ok(permit) = payer.as_deref().map(FairShare::open_request).transpose() else {
+            let refusal = StatusCode::SERVICE_UNAVAILABLE.into_response();
+            return Box::pin(ready(Ok(refusal.map(|body| in_flight.track_response(body, None)))));
+        };
         Box::pin(async move {
-            let response = router.oneshot(request).await.unwrap_or_else(|e| match e {});
-            Ok(response.map(|body| in_flight.track_response(body)))
+            let _permit = permit;
+            let response = FairShare::run(payer.as_deref(), router.oneshot(request)).await;
+            response.map(|it| it.map(|body| in_flight.track_response(body, share.borrow().clone())))
         })
     }
 }

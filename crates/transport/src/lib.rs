@@ -13,6 +13,7 @@ mod connection_task;
 mod counters;
 mod descriptors;
 mod dialer;
+mod fair_share;
 mod listener;
 mod permits;
 mod profile;

@@ -26,6 +26,8 @@ pub struct Profile {
     pub(crate) tls: fn(&ActiveTls) -> &Arc<ServerConfig>,
     /// Whether the TLS configuration asks for no client certificate.
     pub(crate) is_anonymous: bool,
+    /// Whether each peer gets only a `FairShare` of the processors and the memory.
+    pub(crate) has_fair_shares: bool,
     /// Concurrent requests per HTTP/2 connection.
     pub(crate) streams_max: u32,
     /// The HTTP/2 receive windows, in bytes.
@@ -46,6 +48,7 @@ pub(crate) const CONNECTIONS_PER_NODE_MAX: usize = 64;
 pub const API_PROFILE: Profile = Profile {
     tls: |active| &active.api,
     is_anonymous: false,
+    has_fair_shares: true,
     streams_max: 256,
     stream_window: 128 * 1024,
     connection_window: 512 * 1024,
@@ -64,6 +67,7 @@ pub const SIGV4_PROFILE: Profile =
 pub const PEER_PROFILE: Profile = Profile {
     tls: |active| &active.peer,
     is_anonymous: false,
+    has_fair_shares: false,
     streams_max: 1_024,
     stream_window: 1024 * 1024,
     connection_window: 4 * 1024 * 1024,

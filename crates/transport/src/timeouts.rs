@@ -19,6 +19,8 @@ use hyper::body::Incoming;
 use slab::Slab;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::fair_share::FairShare;
+
 /// The length of the HTTP/2 preface plus the header of the first SETTINGS frame (RFC 9113 section
 /// 3.4).
 const PREFACE_BYTES: u64 = 24 + 9;
@@ -167,10 +169,14 @@ struct InFlightState {
 
 impl InFlightRequest {
     /// Switches the deadline from the request to the response.
-    pub(crate) fn track_response(self, body: Body) -> TrackedResponse {
+    pub(crate) fn track_response(
+        self,
+        body: Body,
+        share: Option<Arc<FairShare>>,
+    ) -> TrackedResponse {
         self.0.has_response.store(true, Ordering::Relaxed);
         self.0.tracker.set(&self.0.deadline, self.0.tracker.timeouts.stall);
-        TrackedResponse { inner: body, in_flight: self }
+        TrackedResponse { inner: body, in_flight: self, share }
     }
 }
 
@@ -231,6 +237,7 @@ impl Drop for TrackedRequest {
 pub(crate) struct TrackedResponse {
     inner: Body,
     in_flight: InFlightRequest,
+    share: Option<Arc<FairShare>>,
 }
 
 impl HttpBody for TrackedResponse {
@@ -249,7 +256,15 @@ impl HttpBody for TrackedResponse {
             }
             Poll::Ready(_) | Poll::Pending => in_flight.deadline.clear(),
         }
-        polled
+        let Some(share) = &self.share else { return polled };
+        // hyper takes a frame before the client can accept it, so a client that reads one byte at a
+        // time would keep any amount of memory.
+        let count = |frame: Frame<Bytes>| match frame.into_data() {
+            Ok(data) => (share.count_unread(data).map(Frame::data))
+                .ok_or_else(|| axum::Error::new("the client has too many unread responses")),
+            Err(trailers) => Ok(trailers),
+        };
+        polled.map(|frame| frame.map(|frame| frame.and_then(count)))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -34,7 +34,7 @@ const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The requests that a handler has begun to read, with up to 64 KiB each. Flow control holds back
 /// the bodies of waiting requests.
-static OPEN_REQUESTS: PrincipalQueues = PrincipalQueues::new("open requests", 1_024, 65_536);
+static OPEN_REQUESTS: PrincipalQueues = PrincipalQueues::new("open requests", 1_024, 15_360);
 
 /// The application behind the API listener.
 pub(crate) struct ApiApp {

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use conclave_proto::v1::{self, audit_client::AuditClient, kms_client::KmsClient};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
+use prost::Message;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::client::TlsStream;
@@ -27,6 +29,11 @@ const FLOOD: Duration = Duration::from_secs(3);
 enum Flood {
     CancelledAuditListings,
     UnreadExports,
+    UnreadPolicies,
+    /// Requests that are costly to parse, and then refused.
+    EmptyTags,
+    /// HTTP/2 frames without any request.
+    PriorityFrames,
     RetirableGrants,
     RsaKeys,
     RsaSignatures,
@@ -55,24 +62,54 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
     }
 
     use Flood::*;
-    for flood in
-        [CancelledAuditListings, UnreadExports, RetirableGrants, RsaSignatures, Encrypts, RsaKeys]
-    {
+    for flood in [
+        CancelledAuditListings,
+        UnreadExports,
+        UnreadPolicies,
+        EmptyTags,
+        PriorityFrames,
+        RetirableGrants,
+        RsaSignatures,
+        Encrypts,
+        RsaKeys,
+    ] {
         let memory_before = resident_mib(cluster.pid("n1"));
         let (mut senders, served) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
         let streams = if matches!(flood, Encrypts) { 8 * STREAMS } else { STREAMS };
         for channel in &channels {
-            if matches!(flood, UnreadExports) {
-                senders.spawn(export_without_reading(connect(&cluster, &ca).await, served.clone()));
-                continue;
-            }
-            for _ in 0..streams {
-                senders.spawn(repeat(flood, channel.clone(), keys.clone(), served.clone()));
+            let served = served.clone();
+            match flood {
+                UnreadExports => {
+                    let stream = connect(&cluster, &ca).await;
+                    senders.spawn(call_without_reading(stream, "Audit/Export", Vec::new(), served));
+                }
+                UnreadPolicies => {
+                    let stream = connect(&cluster, &ca).await;
+                    let request = v1::GetKeyPolicyRequest {
+                        key_id: keys.symmetric.clone(),
+                        ..Default::default()
+                    };
+                    senders.spawn(call_without_reading(
+                        stream,
+                        "Kms/GetKeyPolicy",
+                        request.encode_to_vec(),
+                        served,
+                    ));
+                }
+                PriorityFrames => {
+                    senders.spawn(send_priorities(connect(&cluster, &ca).await, served));
+                }
+                _ => {
+                    for _ in 0..streams {
+                        senders.spawn(repeat(flood, channel.clone(), keys.clone(), served.clone()));
+                    }
+                }
             }
         }
         // The flood must be real work, and not only refusals.
         let (began, mut slowest) = (Instant::now(), Duration::ZERO);
-        while began.elapsed() < FLOOD || served.load(Ordering::Relaxed) == 0 {
+        let served_min = if matches!(flood, UnreadPolicies) { 8_000 } else { 1 };
+        while began.elapsed() < FLOOD || served.load(Ordering::Relaxed) < served_min {
             assert!(began.elapsed() < LONG, "{flood:?}: no request of the flood succeeds");
             for call in 0..4 {
                 let sent = Instant::now();
@@ -86,6 +123,8 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
         assert!(slowest < limit, "{flood:?}: {slowest:?}");
         match flood {
             UnreadExports => assert!(served <= 16, "{served} open exports"),
+            // The responses add up to 230 MiB.
+            UnreadPolicies => assert!(growth < 150, "{growth} MiB"),
             RsaKeys => {
                 // Key generation takes a random time, so only the order counts: the newcomer must
                 // not wait behind the 17 queued keys of the flood.
@@ -101,7 +140,7 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
     }
 }
 
-/// Creates the keys, and 1,000 grants with their audit entries.
+/// Creates the keys, a large key policy, and 1,000 grants with their audit entries.
 async fn fill(channel: Channel) -> Keys {
     let kms = KmsClient::new(channel);
     let create = |request| async {
@@ -110,6 +149,19 @@ async fn fill(channel: Channel) -> Keys {
     let created =
         join_all([v1::CreateKeyRequest::default(), rsa_key("RSA_4096")].map(create)).await;
     let [symmetric, rsa] = created.try_into().unwrap();
+    let policy = serde_json::json!({ "Version": "2012-10-17", "Statement": [{
+        "Sid": "a".repeat(30_000),
+        "Effect": "Allow",
+        "Principal": { "AWS": "arn:aws:iam::000000000000:root" },
+        "Action": "kms:*",
+        "Resource": "*",
+    }]});
+    let put = v1::PutKeyPolicyRequest {
+        key_id: symmetric.clone(),
+        policy: policy.to_string(),
+        ..Default::default()
+    };
+    kms.clone().put_key_policy(put).await.unwrap();
     let grant = v1::CreateGrantRequest {
         key_id: symmetric.clone(),
         grantee_principal: "somebody".to_owned(),
@@ -127,13 +179,16 @@ async fn repeat(flood: Flood, channel: Channel, keys: Keys, served: Arc<AtomicUs
     loop {
         // After a refusal, the flood goes on at once.
         let is_served = match flood {
-            Flood::CancelledAuditListings | Flood::UnreadExports => {
-                audit.list(nothing.clone()).await.is_ok()
+            Flood::CancelledAuditListings => audit.list(nothing.clone()).await.is_ok(),
+            Flood::EmptyTags => {
+                let tags = vec![v1::Tag::default(); 30_000];
+                kms.create_key(v1::CreateKeyRequest { tags, ..Default::default() }).await.is_err()
             }
             Flood::RetirableGrants => kms.list_retirable_grants(retirable()).await.is_ok(),
             Flood::RsaSignatures => kms.sign(signing(&keys)).await.is_ok(),
             Flood::Encrypts => kms.encrypt(encryption(&keys)).await.is_ok(),
             Flood::RsaKeys => kms.create_key(rsa_key("RSA_4096")).await.is_ok(),
+            _ => unreachable!("{flood:?} has its own function"),
         };
         served.fetch_add(is_served.into(), Ordering::Relaxed);
     }
@@ -144,21 +199,37 @@ async fn connect(cluster: &Cluster, ca: &Ca) -> TlsStream<TcpStream> {
     tls::connect(&cluster.nodes[0].api, Some(&own), ca, HTTP_2).await.unwrap()
 }
 
-/// Keeps requesting exports, with a flow-control window of zero.
-async fn export_without_reading(stream: TlsStream<TcpStream>, served: Arc<AtomicUsize>) {
+async fn send_priorities(mut stream: TlsStream<TcpStream>, served: Arc<AtomicUsize>) {
+    // The preface, with an empty SETTINGS frame.
+    stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+    let frames = [0, 0, 5, 2, 0, 0, 0, 0, 1, 0, 0, 0, 0, 1].repeat(20_000);
+    while stream.write_all(&frames).await.is_ok() {
+        served.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Keeps calling `method`, with a flow-control window of zero.
+async fn call_without_reading(
+    stream: TlsStream<TcpStream>,
+    method: &str,
+    request: Vec<u8>,
+    served: Arc<AtomicUsize>,
+) {
+    let length = u32::try_from(request.len()).unwrap().to_be_bytes();
+    let message = Bytes::from([&[0], &length[..], &request].concat());
     let handshake = h2::client::Builder::new().initial_window_size(0).handshake(stream).await;
     let (mut send, connection) = handshake.unwrap();
     let requesting = async {
         let mut unread = Vec::new();
         loop {
-            let head = http::Request::post("https://node/conclave.v1.Audit/Export")
+            let head = http::Request::post(format!("https://node/conclave.v1.{method}"))
                 .header("content-type", "application/grpc");
             send = send.ready().await.unwrap();
             let (response, mut body) = send.send_request(head.body(()).unwrap(), false).unwrap();
-            // An empty gRPC message.
-            body.send_data(Bytes::from_static(&[0; 5]), true).unwrap();
-            let response = response.await.unwrap();
-            if !response.headers().contains_key("grpc-status") {
+            body.send_data(message.clone(), true).unwrap();
+            // The node resets a stream when it drops the response.
+            let response = response.await;
+            if !response.as_ref().is_ok_and(|it| it.headers().contains_key("grpc-status")) {
                 served.fetch_add(1, Ordering::Relaxed);
                 unread.push(response);
             }
