@@ -114,6 +114,8 @@ fn a_removed_node_gets_no_share() {
             assert!(detail.contains("has 1 of 3 shares"), "{detail}");
             detail.contains(&format!("{id}: refuses this node with PermissionDenied")).then_some(())
         });
+        // SoftHSM rewrites its token file at a login, so a kill at that moment can lose the token.
+        cluster.wait_state(id, "share-ready");
         cluster.kill(id);
     }
     for id in rest {

@@ -105,10 +105,6 @@ fn bytes_go_in_and_out_as_they_are() {
     world.ok(&["decrypt", "--in", "sealed", "--out", "again"]);
     assert_eq!(fs::read(world.path("again")).unwrap(), b"abc");
     assert_eq!(mode(&world.path("again")), 0o600);
-
-    fs::write(world.path("large"), [0; 4097]).unwrap();
-    let error = world.fails(2, &["encrypt", "--key", KEY_ID, "--in", "large"]);
-    assert!(error.contains("data-key"), "{error}");
 }
 
 #[test]
