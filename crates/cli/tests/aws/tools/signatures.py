@@ -3,6 +3,7 @@
 import collections
 import datetime
 import http.client
+import itertools
 import json
 import random
 import ssl
@@ -94,8 +95,12 @@ def altered_requests_are_refused():
         new = choices.choice([it for it in "0123456789abcdefXYZ./;=-" if it.lower() != signed[name][at].lower()])
         return signed | {name: signed[name][:at] + new + signed[name][at + 1 :]}
 
+    # Strangers get only a small share of a node's time, so use all nodes.
+    nodes = itertools.cycle(range(len(SIGV4_ENDPOINTS)))
     with ThreadPoolExecutor(100) as threads:
-        outcomes = collections.Counter(threads.map(outcome, [alter() for _ in range(ALTERED)]))
+        outcomes = collections.Counter(threads.map(outcome, [alter() for _ in range(ALTERED)], nodes))
+    # The nodes may have closed this thread's idle connections meanwhile.
+    vars(connections).clear()
     expect("refused", outcomes[UNRECOGNIZED] + outcomes["IncompleteSignatureException"], ALTERED)
     expect("the original", outcome(signed), "success")
 

@@ -103,7 +103,7 @@ fn a_slow_disk_slows_and_stops_nothing() {
         let injection = SyscallFault::slow(&cluster, &id, LOG_WRITES, SLOW);
         injection.wait_triggered(3);
         let took = load.wait_for_more();
-        let terms = cluster.term(&id).unwrap() - term;
+        let terms = wait_for("the status of the slow node", LONG, || cluster.term(&id)) - term;
         eprintln!("{role:?} {id} is slow: progress after {took:.1?}, {terms} elections");
         drop(injection);
     }
