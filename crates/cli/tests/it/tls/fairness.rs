@@ -14,8 +14,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::client::TlsStream;
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::harness::tls::{self, Ca, Certificate, HTTP_2, channel};
 use crate::harness::{Cluster, LONG, is_soak_run};
@@ -61,6 +61,10 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
         count_keys(&channels[channels.len() - 1]).await;
     }
 
+    // Encode only once. Otherwise the flood would delay the other principals inside this process.
+    let tags = vec![v1::Tag::default(); 30_000];
+    let empty_tags = v1::CreateKeyRequest { tags, ..Default::default() }.encode_to_vec();
+
     use Flood::*;
     for flood in [
         CancelledAuditListings,
@@ -93,6 +97,15 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
                         stream,
                         "Kms/GetKeyPolicy",
                         request.encode_to_vec(),
+                        served,
+                    ));
+                }
+                EmptyTags => {
+                    let stream = connect(&cluster, &ca).await;
+                    senders.spawn(call_without_reading(
+                        stream,
+                        "Kms/CreateKey",
+                        empty_tags.clone(),
                         served,
                     ));
                 }
@@ -180,10 +193,6 @@ async fn repeat(flood: Flood, channel: Channel, keys: Keys, served: Arc<AtomicUs
         // After a refusal, the flood goes on at once.
         let is_served = match flood {
             Flood::CancelledAuditListings => audit.list(nothing.clone()).await.is_ok(),
-            Flood::EmptyTags => {
-                let tags = vec![v1::Tag::default(); 30_000];
-                kms.create_key(v1::CreateKeyRequest { tags, ..Default::default() }).await.is_err()
-            }
             Flood::RetirableGrants => kms.list_retirable_grants(retirable()).await.is_ok(),
             Flood::RsaSignatures => kms.sign(signing(&keys)).await.is_ok(),
             Flood::Encrypts => kms.encrypt(encryption(&keys)).await.is_ok(),
@@ -229,7 +238,8 @@ async fn call_without_reading(
             body.send_data(message.clone(), true).unwrap();
             // The node resets a stream when it drops the response.
             let response = response.await;
-            if !response.as_ref().is_ok_and(|it| it.headers().contains_key("grpc-status")) {
+            let code = response.as_ref().ok().and_then(|it| Status::from_header_map(it.headers()));
+            if code.is_none_or(|status| status.code() == Code::InvalidArgument) {
                 served.fetch_add(1, Ordering::Relaxed);
                 unread.push(response);
             }
