@@ -131,27 +131,22 @@ fn parse_batch(batch: &proto::Batch) -> Result<Vec<ParsedTxn<'_>>, Fatal> {
 
 /// Returns `None` for a malformed guard. Only the txns that refer to the guard are rejected.
 fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
-    use proto::guard::ChildSet as Wire;
-    let Some(set_guard) = &guard.child_set else {
+    use proto::guard::Condition;
+    let Some(condition) = &guard.condition else {
         let Some(record) = parse_record(&guard.record)? else { return Ok(None) };
         return Ok(parse_digest(&guard.digest).map(|digest| Guard::Record(record, digest)));
     };
-    let set = match set_guard {
-        Wire::SetUnchanged(unchanged) => parse_child_set(unchanged.child_set.as_ref())?,
-        Wire::CountBelow(count_below) => parse_child_set(count_below.child_set.as_ref())?,
+    let parsed = match condition {
+        Condition::SetUnchanged(unchanged) => parse_child_set(unchanged.child_set.as_ref())?
+            .zip(parse_digest(&unchanged.digest))
+            .map(|(set, digest)| Guard::SetUnchanged(set, digest)),
+        Condition::CountBelow(count_below) => parse_child_set(count_below.child_set.as_ref())?
+            .filter(|_| count_below.limit > 0)
+            .map(|set| Guard::CountBelow(set, count_below.limit)),
+        Condition::UseUnchanged(unchanged) => parse_record(&unchanged.record)?
+            .map(|record| Guard::UseUnchanged(record, unchanged.audit_index)),
     };
-    let Some(set) = set else { return Ok(None) };
-    if !guard.record.is_empty() || !guard.digest.is_empty() {
-        return Ok(None);
-    }
-    Ok(match set_guard {
-        Wire::SetUnchanged(unchanged) => {
-            parse_digest(&unchanged.digest).map(|digest| Guard::SetUnchanged(set, digest))
-        }
-        Wire::CountBelow(count_below) => {
-            (count_below.limit > 0).then_some(Guard::CountBelow(set, count_below.limit))
-        }
-    })
+    Ok(parsed.filter(|_| guard.record.is_empty() && guard.digest.is_empty()))
 }
 
 /// Returns `Some(None)` for an empty field, which means an absent record or an empty child set.

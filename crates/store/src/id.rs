@@ -55,11 +55,17 @@ pub enum Kind {
     ScheduledAction = 69,
     /// The marker that remains after an object is destroyed.
     Tombstone = 70,
+    /// A role with its identity policies.
+    Role = 71,
+    /// The domain's settings for access control, a singleton.
+    AccessSettings = 72,
+    /// An open approval request, a child of the requester's principal.
+    Approval = 73,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 18] = [
+    pub const ALL: [Kind; 21] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -78,6 +84,9 @@ impl Kind {
         Kind::Grant,
         Kind::ScheduledAction,
         Kind::Tombstone,
+        Kind::Role,
+        Kind::AccessSettings,
+        Kind::Approval,
     ];
 
     /// Whether records of this kind are stored unencrypted.

@@ -294,6 +294,9 @@ impl State {
             }
             Guard::SetUnchanged(set, digest) => self.set_digest(set) == *digest,
             Guard::CountBelow(set, quota) => self.count(set) < *quota,
+            Guard::UseUnchanged(record, audit_index) => {
+                self.last_use(record).map(|last| last.audit_index) == *audit_index
+            }
         }
     }
 

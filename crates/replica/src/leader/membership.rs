@@ -442,7 +442,7 @@ fn parse_guards(wire: &[Guard]) -> Result<Guards, MembershipChangeError> {
             digest => GuardDigest::parse(digest).map(Some),
         };
         let (Ok(record), Ok(digest), None) =
-            (RecordId::parse(&guard.record), digest, &guard.child_set)
+            (RecordId::parse(&guard.record), digest, &guard.condition)
         else {
             return refused("a guard has an invalid record id or digest");
         };

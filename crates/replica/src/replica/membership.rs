@@ -162,7 +162,7 @@ fn guards_to_proto(guards: &BTreeMap<RecordId, Option<GuardDigest>>) -> Vec<Guar
     let guard = |(record, digest): (&RecordId, &Option<GuardDigest>)| Guard {
         record: record.to_bytes().to_vec(),
         digest: digest.map(|digest| digest.0.to_vec()).unwrap_or_default(),
-        child_set: None,
+        condition: None,
     };
     guards.iter().map(guard).collect()
 }

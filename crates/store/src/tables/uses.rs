@@ -1,8 +1,9 @@
 //! The time and operation of every record's last use, such as the last Encrypt with a KMS key.
 //!
-//! Last uses are written often and read rarely. Therefore no *guard* (precondition of a
-//! transaction) covers a last use, so concurrent uses of a key do not conflict. Hashing is deferred
-//! until the next *state digest*, the hash by which replicas compare their states.
+//! Last uses are written often and read rarely. Therefore the *guard* (precondition of a
+//! transaction) on a record does not cover the last use, so concurrent uses of a key do not
+//! conflict. A decision that depends on a last use adds a separate guard. Hashing is deferred until
+//! the next *state digest*, the hash by which replicas compare their states.
 
 use std::collections::BTreeMap;
 

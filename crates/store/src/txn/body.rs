@@ -2,9 +2,9 @@
 //!
 //! A node *decides* a request against its local, possibly stale state. The resulting txn has:
 //!
-//! - *Guards*: preconditions that state what the decision read. A guard covers a record or a *child
-//!   set* (all records of a kind under a parent). If a guard fails when the txn is applied, the txn
-//!   *conflicts* and has no effect.
+//! - *Guards*: preconditions that state what the decision read. A guard covers a record, the last
+//!   use of a record, or a *child set* (all records of a kind under a parent). If a guard fails
+//!   when the txn is applied, the txn *conflicts* and has no effect.
 //! - Writes of *blobs*, the contents of records.
 //! - *Record uses*: updates of a record's last-use time.
 //! - An encrypted audit entry.
@@ -41,6 +41,10 @@ pub struct TxnBody {
     /// writes of earlier txns count, also within a batch, but the txn's own writes do not. To add
     /// `n` children to a set of at most `max`, use the quota `max - n + 1`.
     pub quotas: BTreeMap<ChildSet, u32>,
+    /// The [`audit_index`](crate::LastUse::audit_index) of every last use that the decision read.
+    /// `None`: the record was never used. The uses of earlier txns count, also within a batch, but
+    /// the txn's own uses do not.
+    pub unchanged_uses: BTreeMap<RecordId, Option<u64>>,
     /// At most one write per record.
     pub writes: Vec<Write>,
     /// Record uses, applied after the writes, so a txn can use a record that it creates. If a
@@ -63,6 +67,7 @@ impl TxnBody {
             guards: BTreeMap::new(),
             unchanged_sets: BTreeMap::new(),
             quotas: BTreeMap::new(),
+            unchanged_uses: BTreeMap::new(),
             writes: Vec::new(),
             uses: Vec::new(),
             audit,
@@ -97,11 +102,16 @@ impl TxnBody {
         let unchanged_sets =
             self.unchanged_sets.iter().map(|(set, digest)| Guard::SetUnchanged(*set, *digest));
         let count_below = self.quotas.iter().map(|(set, quota)| Guard::CountBelow(*set, *quota));
-        records.chain(unchanged_sets).chain(count_below)
+        let unchanged_uses =
+            self.unchanged_uses.iter().map(|(id, index)| Guard::UseUnchanged(*id, *index));
+        records.chain(unchanged_sets).chain(count_below).chain(unchanged_uses)
     }
 
     fn guard_count(&self) -> usize {
-        self.guards.len() + self.unchanged_sets.len() + self.quotas.len()
+        self.guards.len()
+            + self.unchanged_sets.len()
+            + self.quotas.len()
+            + self.unchanged_uses.len()
     }
 
     /// An upper bound of the txn's encoded size in a batch, without the shared guards.

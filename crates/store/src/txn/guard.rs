@@ -8,7 +8,7 @@
 use std::fmt;
 
 use conclave_proto::store as proto;
-use conclave_proto::store::guard::ChildSet as Wire;
+use conclave_proto::store::guard::Condition;
 
 use crate::{ChildSet, GuardDigest, Kind, RecordId, RecordIdError};
 
@@ -21,6 +21,8 @@ pub(crate) enum Guard {
     SetUnchanged(ChildSet, Option<GuardDigest>),
     /// The child set has fewer children than the quota.
     CountBelow(ChildSet, u32),
+    /// The record's last use has the given audit index. `None`: the record was never used.
+    UseUnchanged(RecordId, Option<u64>),
 }
 
 impl Guard {
@@ -29,6 +31,7 @@ impl Guard {
             Guard::Record(record, _) => FailedGuard::Record(*record),
             Guard::SetUnchanged(set, _) => FailedGuard::SetUnchanged(*set),
             Guard::CountBelow(set, _) => FailedGuard::CountBelow(*set),
+            Guard::UseUnchanged(record, _) => FailedGuard::UseUnchanged(*record),
         }
     }
 
@@ -36,24 +39,28 @@ impl Guard {
         let bytes = |digest: Option<GuardDigest>| {
             digest.map(|digest| digest.0.to_vec()).unwrap_or_default()
         };
-        let on = |wire| proto::Guard { child_set: Some(wire), ..Default::default() };
+        let on = |condition| proto::Guard { condition: Some(condition), ..Default::default() };
         match self {
             Guard::Record(record, digest) => proto::Guard {
                 record: record.to_bytes().to_vec(),
                 digest: bytes(digest),
-                child_set: None,
+                condition: None,
             },
             Guard::SetUnchanged(set, digest) => {
                 let set = Some(set.to_proto());
-                on(Wire::SetUnchanged(proto::SetUnchanged {
+                on(Condition::SetUnchanged(proto::SetUnchanged {
                     child_set: set,
                     digest: bytes(digest),
                 }))
             }
-            Guard::CountBelow(set, quota) => on(Wire::CountBelow(proto::CountBelow {
+            Guard::CountBelow(set, quota) => on(Condition::CountBelow(proto::CountBelow {
                 child_set: Some(set.to_proto()),
                 limit: quota,
             })),
+            Guard::UseUnchanged(record, audit_index) => {
+                let record = record.to_bytes().to_vec();
+                on(Condition::UseUnchanged(proto::UseUnchanged { record, audit_index }))
+            }
         }
     }
 }
@@ -68,6 +75,8 @@ pub enum FailedGuard {
     SetUnchanged(ChildSet),
     /// The child set has reached its quota.
     CountBelow(ChildSet),
+    /// The record was used, or was deleted together with its last use.
+    UseUnchanged(RecordId),
 }
 
 impl fmt::Display for FailedGuard {
@@ -76,6 +85,7 @@ impl fmt::Display for FailedGuard {
             FailedGuard::Record(record) => write!(f, "record {record}"),
             FailedGuard::SetUnchanged(set) => write!(f, "the set of {set}"),
             FailedGuard::CountBelow(set) => write!(f, "the number of {set}"),
+            FailedGuard::UseUnchanged(record) => write!(f, "the last use of {record}"),
         }
     }
 }

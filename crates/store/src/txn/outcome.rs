@@ -93,22 +93,25 @@ fn conflict_to_proto(log_index: LogIndex, on: Option<FailedGuard>) -> proto::Con
         Some(FailedGuard::Record(record)) => conflict.record = record.to_bytes().to_vec(),
         Some(FailedGuard::SetUnchanged(set)) => conflict.set_unchanged = Some(set.to_proto()),
         Some(FailedGuard::CountBelow(set)) => conflict.count_below = Some(set.to_proto()),
+        Some(FailedGuard::UseUnchanged(record)) => {
+            conflict.use_unchanged = record.to_bytes().to_vec()
+        }
     }
     conflict
 }
 
 fn parse_failed_guard(conflict: &proto::Conflict) -> Result<Option<FailedGuard>, OutcomeError> {
     let parse_set = |set| ChildSet::parse(set).map_err(|_| OutcomeError::Conflict);
-    Ok(match (conflict.record.as_slice(), &conflict.set_unchanged, &conflict.count_below) {
-        ([], None, None) => None,
-        (bytes, None, None) => {
-            let record = RecordId::parse(bytes).map_err(|_| OutcomeError::Conflict)?;
-            Some(FailedGuard::Record(record))
-        }
-        ([], Some(unchanged), None) => Some(FailedGuard::SetUnchanged(parse_set(unchanged)?)),
-        ([], None, Some(count_below)) => Some(FailedGuard::CountBelow(parse_set(count_below)?)),
+    let parse_record = |bytes| RecordId::parse(bytes).map_err(|_| OutcomeError::Conflict);
+    let proto::Conflict { record, set_unchanged, count_below, use_unchanged, .. } = conflict;
+    Ok(Some(match (record.as_slice(), set_unchanged, count_below, use_unchanged.as_slice()) {
+        ([], None, None, []) => return Ok(None),
+        (record, None, None, []) => FailedGuard::Record(parse_record(record)?),
+        ([], Some(set), None, []) => FailedGuard::SetUnchanged(parse_set(set)?),
+        ([], None, Some(set), []) => FailedGuard::CountBelow(parse_set(set)?),
+        ([], None, None, record) => FailedGuard::UseUnchanged(parse_record(record)?),
         _ => return Err(OutcomeError::Conflict),
-    })
+    }))
 }
 
 impl From<Revision> for proto::Revision {

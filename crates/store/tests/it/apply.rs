@@ -290,7 +290,7 @@ fn a_malformed_guard_rejects_the_txns_that_refer_to_it() {
     {
         let mut store = store();
         let mut batch = batch_of(&[txn(1).reads(key(1), "one"), txn(2)]);
-        batch.guards[0] = proto::Guard { record, digest, child_set: None };
+        batch.guards[0] = proto::Guard { record, digest, condition: None };
         check(
             &mut store,
             &command(NOW, Op::Batch(batch)),

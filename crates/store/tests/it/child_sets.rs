@@ -4,7 +4,7 @@
 use crate::common::*;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
-use conclave_proto::store::guard::ChildSet as Wire;
+use conclave_proto::store::guard::Condition;
 use conclave_store::limits::MAX_USES_PER_TXN;
 use conclave_store::{
     BatchBuilder, BodyError, ChildSet, Fatal, Kind, LastUse, MemoryStore, Outcome, RecordId,
@@ -172,6 +172,58 @@ fn a_record_use_changes_only_the_last_use() {
     assert_eq!(store.set_digest(&grants_of(key(1))), before);
 }
 
+/// A deletion that was decided before a use must not commit after the use.
+#[test]
+fn a_use_guard_fails_when_the_record_was_used() {
+    let mut store = store();
+    let txns = [
+        txn(1).last_used(key(1), None).last_used(key(9), None).uses(key(1), 7),
+        txn(2).last_used(key(1), None).deletes(key(1)),
+        txn(3).last_used(key(1), Some(1)).uses(key(1), 7),
+        txn(4).last_used(key(1), Some(1)).deletes(key(1)),
+        txn(5).last_used(key(1), Some(2)).deletes(key(1)),
+        txn(6).last_used(key(1), Some(2)),
+        // On the wire, the audit index 0 differs from "never used".
+        txn(7).last_used(key(1), Some(0)),
+    ];
+    check(
+        &mut store,
+        &batch(&txns),
+        &[
+            "txn 1/1 committed 3.0",
+            "txn 1/2 conflict 3 use of Key 1",
+            "txn 1/3 committed 3.2",
+            "txn 1/4 conflict 3 use of Key 1",
+            "txn 1/5 committed 3.4",
+            "txn 1/6 conflict 3 use of Key 1",
+            "txn 1/7 conflict 3 use of Key 1",
+            "Key 1 = nothing",
+            "entry 1 of 1/1 at 3.0 in segment 1",
+            "entry 2 of 1/3 at 3.2 in segment 1",
+            "entry 3 of 1/5 at 3.4 in segment 1",
+        ],
+    );
+}
+
+/// A use guard has fixed bytes, counts towards the limit of guards, and needs a valid record id.
+#[test]
+fn a_use_guard_is_encoded_and_checked_like_other_guards() {
+    let good = batch_of(&[txn(1).last_used(key(1), Some(5))]);
+    let golden = [&[0x2a, 21, 0x0a, 17, 64][..], &[1; 16], &[0x10, 5]].concat();
+    assert_eq!(prost::Message::encode_to_vec(&good.guards[0]), golden);
+    let wide = (0..65).fold(txn(1), |txn, n| txn.last_used(key(n), None));
+    assert_eq!(wide.body.validate(), Err(BodyError::TooManyGuards { count: 65 }));
+    for (record, effect) in [
+        (vec![64; 16], "txn 1/1 rejected Malformed"),
+        (vec![77; 17], "fatal UnknownKind { kind: 77 }"),
+    ] {
+        let mut batch = good.clone();
+        let unchanged = proto::UseUnchanged { record, audit_index: None };
+        batch.guards[0].condition = Some(Condition::UseUnchanged(unchanged));
+        check(&mut store(), &command(NOW, Op::Batch(batch)), &[effect]);
+    }
+}
+
 /// A record recreated under an old id starts without a last use.
 #[test]
 fn a_deletion_forgets_the_last_use() {
@@ -223,18 +275,18 @@ fn the_state_digest_covers_child_sets_and_uses() {
 fn only_the_malformed_txn_is_rejected() {
     fn take_unchanged(batch: &mut proto::Batch) -> (&mut proto::Guard, proto::SetUnchanged) {
         let guard = &mut batch.guards[0];
-        let Some(Wire::SetUnchanged(unchanged)) = guard.child_set.take() else { panic!() };
+        let Some(Condition::SetUnchanged(unchanged)) = guard.condition.take() else { panic!() };
         (guard, unchanged)
     }
     fn edit_unchanged(batch: &mut proto::Batch, change: fn(&mut proto::SetUnchanged)) {
         let (guard, mut on) = take_unchanged(batch);
         change(&mut on);
-        guard.child_set = Some(Wire::SetUnchanged(on));
+        guard.condition = Some(Condition::SetUnchanged(on));
     }
     fn quota_guard(batch: &mut proto::Batch) {
         let (guard, on) = take_unchanged(batch);
-        guard.child_set =
-            Some(Wire::CountBelow(proto::CountBelow { child_set: on.child_set, limit: 0 }));
+        guard.condition =
+            Some(Condition::CountBelow(proto::CountBelow { child_set: on.child_set, limit: 0 }));
     }
     type Corrupt = fn(&mut proto::Batch);
     let corruptions: [Corrupt; 12] = [
@@ -280,11 +332,15 @@ fn unknown_kinds_in_sets_parents_and_uses_are_fatal() {
     type Corrupt = fn(&mut proto::Batch);
     let corruptions: [Corrupt; 5] = [
         |b| {
-            let Some(Wire::CountBelow(quota_guard)) = &mut b.guards[0].child_set else { panic!() };
+            let Some(Condition::CountBelow(quota_guard)) = &mut b.guards[0].condition else {
+                panic!()
+            };
             quota_guard.child_set.as_mut().unwrap().kind = 77;
         },
         |b| {
-            let Some(Wire::CountBelow(quota_guard)) = &mut b.guards[0].child_set else { panic!() };
+            let Some(Condition::CountBelow(quota_guard)) = &mut b.guards[0].condition else {
+                panic!()
+            };
             quota_guard.child_set.as_mut().unwrap().parent[0] = 77;
         },
         |b| b.txns[0].writes[0].parent[0] = 77,

@@ -88,6 +88,11 @@ impl TestTxn {
         self.body.quotas.insert(set, quota);
         self
     }
+    /// Adds a guard on the audit index of the record's last use.
+    pub fn last_used(mut self, record: RecordId, audit_index: Option<u64>) -> TestTxn {
+        self.body.unchanged_uses.insert(record, audit_index);
+        self
+    }
     pub fn uses(mut self, record: RecordId, operation: u32) -> TestTxn {
         self.body.uses.push(RecordUse { record, operation });
         self
@@ -145,6 +150,7 @@ pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
                     Some(FailedGuard::Record(record)) => short(record),
                     Some(FailedGuard::SetUnchanged(set)) => format!("set {}", short_set(set)),
                     Some(FailedGuard::CountBelow(set)) => format!("quota {}", short_set(set)),
+                    Some(FailedGuard::UseUnchanged(record)) => format!("use of {}", short(record)),
                     None => "time".to_owned(),
                 };
                 format!("conflict {log_index} {on}")

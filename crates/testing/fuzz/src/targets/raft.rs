@@ -49,12 +49,13 @@ pub(super) fn batch() -> store::Command {
     let grants = ChildSet::new(key, Kind::Grant);
     let encrypted = FIXTURE.init.keyring.encrypt_entry(&audit_entry(), &mut entropy());
     let mut batch = BatchBuilder::new();
-    // Creates, updates and deletes a grant, under guards of all three types.
+    // Creates, updates and deletes a grant, under guards of all types.
     for sequence in 1..=3 {
         let body = TxnBody {
             guards: BTreeMap::from([(RecordId::singleton(Kind::Members), None)]),
             unchanged_sets: BTreeMap::from([(ChildSet::new(key, Kind::ScheduledAction), None)]),
             quotas: BTreeMap::from([(grants, 2)]),
+            unchanged_uses: BTreeMap::from([(key, None)]),
             writes: vec![match sequence {
                 1 => Write::put(grant, vec![1; 80]).under(key),
                 2 => Write::put(grant, vec![2; 80]),

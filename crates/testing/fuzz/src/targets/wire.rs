@@ -459,6 +459,7 @@ fn peer_responses() -> Vec<Vec<u8>> {
         conflict(Some(FailedGuard::Record(key))),
         conflict(Some(FailedGuard::SetUnchanged(set))),
         conflict(Some(FailedGuard::CountBelow(set))),
+        conflict(Some(FailedGuard::UseUnchanged(key))),
         Outcome::AlreadyApplied {
             revision: Default::default(),
             response: [1; 40].as_slice().into(),
