@@ -4,7 +4,7 @@
 //! A parsed identity is trustworthy only after the chain is verified. The TLS verifiers do both
 //! steps.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use rustls_pki_types::CertificateDer;
 use thiserror::Error;
@@ -36,12 +36,13 @@ impl fmt::Display for IdentityKind {
     }
 }
 
-/// The client or node that a certificate names, with the certificate's serial number.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+/// The client or node that a certificate names, with the certificate and its serial number.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Identity {
     cluster: ClusterName,
     subject: Subject,
     serial: String,
+    certificate: Arc<[u8]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -62,7 +63,12 @@ impl Identity {
 
     pub(crate) fn from_parsed(certificate: &X509Certificate<'_>) -> Result<Self, IdentityError> {
         let (cluster, subject) = parse_uri(only_uri(certificate)?)?;
-        Ok(Self { cluster, subject, serial: serial(certificate)? })
+        Ok(Self {
+            cluster,
+            subject,
+            serial: serial(certificate)?,
+            certificate: certificate.as_raw().into(),
+        })
     }
 
     /// The cluster named in the certificate.
@@ -105,6 +111,21 @@ impl Identity {
     /// The certificate's serial number in lower-case hexadecimal, without leading zero bytes.
     pub fn serial(&self) -> &str {
         &self.serial
+    }
+
+    /// The end-entity certificate, in DER.
+    pub fn certificate(&self) -> &Arc<[u8]> {
+        &self.certificate
+    }
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity")
+            .field("cluster", &self.cluster)
+            .field("subject", &self.subject)
+            .field("serial", &self.serial)
+            .finish_non_exhaustive()
     }
 }
 

@@ -7,7 +7,7 @@
 use std::{fmt, path::PathBuf, sync::Arc, time::SystemTime};
 
 use rustls::{
-    CertificateError, RootCertStore,
+    CertificateError, RootCertStore, SignatureScheme,
     client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
     crypto::CryptoProvider,
     server::{ParsedCertificate, WebPkiClientVerifier},
@@ -23,6 +23,14 @@ use crate::{
     identity::{Identity, IdentityError, IdentityKind, peer_identity},
     provider::provider,
 };
+
+/// The schemes of [`TlsMaterial::sign`], in the order of preference.
+const SIGNATURE_SCHEMES: [SignatureScheme; 4] = [
+    SignatureScheme::ECDSA_NISTP256_SHA256,
+    SignatureScheme::ECDSA_NISTP384_SHA384,
+    SignatureScheme::ED25519,
+    SignatureScheme::RSA_PSS_SHA256,
+];
 
 /// The paths of the PEM files with the TLS material.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +136,7 @@ impl TlsMaterial {
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| MaterialError::Key)?;
         let identity = peer_identity(&chain)?;
         if !kinds.contains(&identity.kind()) {
-            return Err(MaterialError::Kind { identity });
+            return Err(MaterialError::Kind { identity: Box::new(identity) });
         }
         let provider = provider();
         check_chain(&identity, &chain, &roots, &provider, now)?;
@@ -169,6 +177,18 @@ impl TlsMaterial {
     /// The number of trusted CAs: two during a rotation.
     pub fn ca_count(&self) -> usize {
         self.roots.len()
+    }
+
+    /// Signs `message` with the certificate's private key: ECDSA (P-256 with SHA-256 or P-384 with
+    /// SHA-384, in DER), Ed25519, or RSA-PSS with SHA-256.
+    ///
+    /// The same key signs TLS handshakes, so `message` must begin with a label for its purpose.
+    ///
+    /// # Errors
+    /// If the key supports none of the four schemes.
+    pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, MaterialError> {
+        let signer = self.own.key.choose_scheme(&SIGNATURE_SCHEMES);
+        signer.and_then(|signer| signer.sign(message).ok()).ok_or(MaterialError::Signing)
     }
 
     /// Checks that the material may replace `old` in a reload.
@@ -235,6 +255,12 @@ pub enum MaterialError {
     /// The key does not match the certificate.
     #[error("the key does not match the certificate; give the two files issued together")]
     KeyMismatch,
+    /// The key cannot sign a message.
+    #[error(
+        "the certificate's key cannot sign; use a certificate with a P-256, P-384, Ed25519 or \
+         RSA key"
+    )]
+    Signing,
     /// The certificate has no valid identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -244,7 +270,7 @@ pub enum MaterialError {
          issue one with `conclave pki issue {} NAME`",
         identity.kind(), opposite_kind(identity.kind())
     )]
-    Kind { identity: Identity },
+    Kind { identity: Box<Identity> },
     /// A reloaded certificate names a different node or client.
     #[error(
         "the new certificate names {found}, but this is {wanted}; \
@@ -253,20 +279,20 @@ pub enum MaterialError {
     IdentityChanged { found: Box<Identity>, wanted: Box<Identity> },
     /// The certificate has expired.
     #[error("the certificate of {identity} expired on {day}; {}", reissue_hint(identity))]
-    Expired { identity: Identity, day: String },
+    Expired { identity: Box<Identity>, day: String },
     /// The certificate is not valid yet, or the local clock is behind.
     #[error(
         "the certificate of {identity} is valid only from {day}; check this machine's clock, or {}",
         reissue_hint(identity)
     )]
-    NotYetValid { identity: Identity, day: String },
+    NotYetValid { identity: Box<Identity>, day: String },
     /// The chain does not lead to a trusted CA, or is not valid for the intended use.
     #[error(
         "the certificate of {identity} does not verify against the CA file ({source}); \
          use the CA that issued it, or {}",
         reissue_hint(identity)
     )]
-    Chain { identity: Identity, source: Box<rustls::Error> },
+    Chain { identity: Box<Identity>, source: Box<rustls::Error> },
     /// A clock before 1970 or after 9999.
     #[error("the clock is outside 1970 to 9999; set this machine's clock")]
     Clock,
@@ -350,7 +376,7 @@ fn check_chain(
 ) -> Result<(), MaterialError> {
     let secs = unix_secs(now).ok_or(MaterialError::Clock)?.unsigned_abs();
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(secs));
-    let refused = |source| chain_error(identity.clone(), source);
+    let refused = |source| chain_error(Box::new(identity.clone()), source);
     let [own, intermediates @ ..] = chain else {
         return Err(MaterialError::Certificates(TlsFileKind::Certificate));
     };
@@ -368,7 +394,7 @@ fn check_chain(
     Ok(())
 }
 
-fn chain_error(identity: Identity, source: rustls::Error) -> MaterialError {
+fn chain_error(identity: Box<Identity>, source: rustls::Error) -> MaterialError {
     let secs = |time: UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
     match source {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {

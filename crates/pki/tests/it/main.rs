@@ -6,3 +6,4 @@ mod common;
 mod handshake;
 mod issue;
 mod replace;
+mod sign;

@@ -70,6 +70,10 @@ impl Ca {
     /// Signs a certificate that `CertificateAuthority` would never issue: any URIs, for server and
     /// client use.
     pub(crate) fn forge(&self, uris: &[&str]) -> (String, String) {
+        self.forge_for(uris, &KeyPair::generate().unwrap())
+    }
+
+    pub(crate) fn forge_for(&self, uris: &[&str], key: &KeyPair) -> (String, String) {
         let ca_key = KeyPair::from_pem(self.issued.key_pem.expose()).unwrap();
         let issuer = Issuer::from_ca_cert_pem(&self.issued.certificate_pem, ca_key).unwrap();
         let mut params = CertificateParams::new([HOST.to_owned()]).unwrap();
@@ -78,8 +82,7 @@ impl Ca {
         }
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &issuer).unwrap();
+        let certificate = params.signed_by(key, &issuer).unwrap();
         (certificate.pem(), key.serialize_pem())
     }
 
