@@ -159,7 +159,7 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
 }
 
 /// Messages that can hold a secret. `lib.rs` gives these messages a redacted `Debug`.
-const SECRET_BEARING: [&str; 48] = [
+const SECRET_BEARING: [&str; 51] = [
     ".conclave.record.v1.AccessKey",
     ".conclave.v1.CreateAccessKeyResponse",
     ".conclave.v1.AwsRequest",
@@ -206,6 +206,9 @@ const SECRET_BEARING: [&str; 48] = [
     ".conclave.v1.GrantConstraints",
     ".conclave.v1.ReplicateKeyRequest",
     ".conclave.audit.v1.Entry",
+    ".conclave.audit.v1.AccessCheck",
+    ".conclave.audit.v1.ConditionValue",
+    ".conclave.audit.v1.Approval",
     ".conclave.audit.v1.Opening",
     ".conclave.audit.v1.Pair",
 ];

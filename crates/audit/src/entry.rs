@@ -8,7 +8,7 @@
 //! therefore canonical. A reader enforces the canonical form by encoding again and comparing.
 
 use conclave_crypto::sha256;
-use conclave_proto::audit::{Entry, Outcome, Pair};
+use conclave_proto::audit::{ConditionValue, Entry, Outcome, Pair};
 use prost::Message;
 
 use crate::Hash;
@@ -17,27 +17,41 @@ use crate::Hash;
 /// overhead within [`MAX_ENCRYPTED`](crate::MAX_ENCRYPTED).
 pub const MAX_ENTRY: usize = 63 * 1024;
 
-/// Maximum size of a string (name, id, address or reason), in bytes. The values of pairs are
-/// exempt, because a value can be a whole key policy.
+/// Maximum size of a string (name, id, address or reason), in bytes. The values of parameters,
+/// of the encryption context and of conditions are exempt: a parameter can be a whole key policy,
+/// and a replay of the decision needs exact values.
 pub const MAX_TEXT: usize = 2048;
 
-/// Maximum length of a list, far above the needs of any request.
+/// Maximum length of a list, far above the needs of any request. The condition keys of all checks
+/// count as one list. Only [`MAX_ENTRY`] limits the values of a condition key.
 pub const MAX_ITEMS: usize = 256;
+
+/// The only condition key of a check whose condition values did not fit into the entry. The
+/// decision of such a check cannot be replayed.
+pub const VALUES_OMITTED: &str = "(omitted)";
 
 /// Length of the salt, which prevents guessing an entry from its commitment.
 pub const SALT_LEN: usize = 32;
 
 /// Normalizes and checks a new entry: truncates strings to [`MAX_TEXT`] and sorts the pairs.
 /// Clients choose some of the strings. If a long string were an error, a client could keep a
-/// request out of the audit log.
+/// request out of the audit log. For the same reason, an entry that exceeds a limit loses its
+/// condition values ([`VALUES_OMITTED`]).
 ///
 /// # Errors
 /// See [`check_entry`].
 pub fn new_entry(mut entry: Entry) -> Result<Entry, EntryError> {
     truncate_strings(&mut entry);
-    entry.parameters.sort_by(|a, b| a.name.cmp(&b.name));
-    entry.encryption_context.sort_by(|a, b| a.name.cmp(&b.name));
-    check_entry(&entry)?;
+    for pairs in [&mut entry.parameters, &mut entry.encryption_context, &mut entry.temporary_roles]
+    {
+        pairs.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+    if check_entry(&entry).is_err() {
+        for check in entry.checks.iter_mut().filter(|check| !check.values.is_empty()) {
+            check.values = vec![ConditionValue { key: VALUES_OMITTED.to_owned(), values: vec![] }];
+        }
+        check_entry(&entry)?;
+    }
     Ok(entry)
 }
 
@@ -55,15 +69,22 @@ pub fn truncate_strings(entry: &mut Entry) {
         &mut entry.action,
         &mut entry.reason,
     ];
-    let names = entry.parameters.iter_mut().chain(&mut entry.encryption_context);
-    let listed = entry.resources.iter_mut().chain(&mut entry.decided_by);
-    for text in single.into_iter().chain(listed).chain(names.map(|pair| &mut pair.name)) {
-        let len = text.len();
-        if len > MAX_TEXT {
-            let note = format!("… ({len} bytes)");
-            text.truncate(text.floor_char_boundary(MAX_TEXT - note.len()));
-            text.push_str(&note);
-        }
+    let listed = entry.resources.iter_mut().chain(&mut entry.decided_by).chain(&mut entry.roles);
+    single.into_iter().chain(listed).for_each(truncate_text);
+    for pair in entry.parameters.iter_mut().chain(&mut entry.encryption_context) {
+        truncate_text(&mut pair.name);
+    }
+    for role in &mut entry.temporary_roles {
+        truncate_text(&mut role.name);
+        truncate_text(&mut role.value);
+    }
+    for check in &mut entry.checks {
+        let keys = check.values.iter_mut().map(|value| &mut value.key);
+        let texts = [&mut check.action, &mut check.resource, &mut check.explanation];
+        keys.chain(texts).for_each(truncate_text);
+    }
+    for signature in entry.approval.iter_mut().flat_map(|approval| &mut approval.signatures) {
+        truncate_text(&mut signature.approver);
     }
 }
 
@@ -88,12 +109,17 @@ pub fn check_entry(entry: &Entry) -> Result<(), EntryError> {
     for (field, text) in texts {
         check_text(field, text)?;
     }
-    for (field, list) in [("resources", &entry.resources), ("decided_by", &entry.decided_by)] {
+    for (field, list) in [
+        ("resources", &entry.resources),
+        ("decided_by", &entry.decided_by),
+        ("roles", &entry.roles),
+    ] {
         check_count(field, list.len())?;
         list.iter().try_for_each(|text| check_text(field, text))?;
     }
     check_pairs("parameters", &entry.parameters)?;
     check_pairs("encryption_context", &entry.encryption_context)?;
+    check_access_fields(entry)?;
     match Outcome::try_from(entry.outcome) {
         Ok(Outcome::Success | Outcome::Denied | Outcome::Refused) => {}
         Ok(Outcome::Unspecified) | Err(_) => {
@@ -130,6 +156,32 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, EntryError> {
 /// The commitment to an encoded entry: `SHA-256(salt ‖ entry)`.
 pub fn commitment(salt: &[u8; SALT_LEN], entry: &[u8]) -> Hash {
     sha256(&[salt, entry])
+}
+
+fn truncate_text(text: &mut String) {
+    let len = text.len();
+    if len > MAX_TEXT {
+        let note = format!("… ({len} bytes)");
+        text.truncate(text.floor_char_boundary(MAX_TEXT - note.len()));
+        text.push_str(&note);
+    }
+}
+
+/// Checks the temporary roles, the access checks and the approval.
+fn check_access_fields(entry: &Entry) -> Result<(), EntryError> {
+    check_pairs("temporary_roles", &entry.temporary_roles)?;
+    entry.temporary_roles.iter().try_for_each(|role| check_text("temporary_roles", &role.value))?;
+    check_count("checks", entry.checks.len())?;
+    check_count("checks.values", entry.checks.iter().map(|check| check.values.len()).sum())?;
+    for check in &entry.checks {
+        let keys = check.values.iter().map(|value| &value.key);
+        for text in keys.chain([&check.action, &check.resource, &check.explanation]) {
+            check_text("checks", text)?;
+        }
+    }
+    let Some(approval) = &entry.approval else { return Ok(()) };
+    check_count("approval", approval.signatures.len())?;
+    approval.signatures.iter().try_for_each(|signature| check_text("approval", &signature.approver))
 }
 
 fn check_pairs(field: &'static str, pairs: &[Pair]) -> Result<(), EntryError> {

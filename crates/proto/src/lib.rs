@@ -120,6 +120,9 @@ redacted!(
     v1::GrantConstraints,
     v1::ReplicateKeyRequest,
     audit::Entry,
+    audit::AccessCheck,
+    audit::ConditionValue,
+    audit::Approval,
     audit::Opening,
     audit::Pair,
 );

@@ -12,7 +12,7 @@
 //!
 //! This module checks only the syntax. [`verify`](crate::verify) checks hashes and signatures.
 
-use conclave_proto::audit::{Entry, Outcome, Pair};
+use conclave_proto::audit::Entry;
 use conclave_proto::v1::{ExportHeader, ExportedEntry};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,9 @@ use crate::entry::{self, EntryError, SALT_LEN};
 use crate::note::{VerifierKey, VerifierKeyError};
 use crate::{ChainFields, DomainId, Hash};
 
+mod entry_object;
 mod json;
+use entry_object::EntryObject;
 use json::{Bytes, Text};
 
 /// Maximum size of a line, in bytes. Fits the largest entry with every byte escaped, plus the
@@ -28,7 +30,7 @@ use json::{Bytes, Text};
 pub const MAX_LINE: usize = 512 * 1024;
 
 /// The version of the export format.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
 
 /// A line of an export.
 pub enum Line {
@@ -258,120 +260,6 @@ impl TryFrom<EntryLine> for DecryptedEntry {
     }
 }
 
-/// An audit entry with the field names of `audit.proto`. Empty fields are included, except
-/// `access_key_id`.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EntryObject {
-    time_ms: u64,
-    request_id: String,
-    retry_of: String,
-    principal: String,
-    certificate_serial: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    access_key_id: String,
-    source_address: String,
-    node: String,
-    region: String,
-    action: String,
-    resources: Vec<String>,
-    parameters: Vec<PairObject>,
-    encryption_context: Vec<PairObject>,
-    outcome: OutcomeName,
-    reason: String,
-    decided_by: Vec<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct PairObject {
-    name: String,
-    value: String,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum OutcomeName {
-    Unspecified,
-    Success,
-    Denied,
-    Refused,
-}
-
-impl From<&Entry> for EntryObject {
-    fn from(entry: &Entry) -> Self {
-        let entry = entry.clone();
-        Self {
-            outcome: match entry.outcome() {
-                Outcome::Unspecified => OutcomeName::Unspecified,
-                Outcome::Success => OutcomeName::Success,
-                Outcome::Denied => OutcomeName::Denied,
-                Outcome::Refused => OutcomeName::Refused,
-            },
-            time_ms: entry.time_ms,
-            request_id: entry.request_id,
-            retry_of: entry.retry_of,
-            principal: entry.principal,
-            certificate_serial: entry.certificate_serial,
-            access_key_id: entry.access_key_id,
-            source_address: entry.source_address,
-            node: entry.node,
-            region: entry.region,
-            action: entry.action,
-            resources: entry.resources,
-            parameters: entry.parameters.into_iter().map(PairObject::from).collect(),
-            encryption_context: entry
-                .encryption_context
-                .into_iter()
-                .map(PairObject::from)
-                .collect(),
-            reason: entry.reason,
-            decided_by: entry.decided_by,
-        }
-    }
-}
-
-impl From<EntryObject> for Entry {
-    fn from(object: EntryObject) -> Self {
-        let outcome = match object.outcome {
-            OutcomeName::Unspecified => Outcome::Unspecified,
-            OutcomeName::Success => Outcome::Success,
-            OutcomeName::Denied => Outcome::Denied,
-            OutcomeName::Refused => Outcome::Refused,
-        };
-        Self {
-            time_ms: object.time_ms,
-            request_id: object.request_id,
-            retry_of: object.retry_of,
-            principal: object.principal,
-            certificate_serial: object.certificate_serial,
-            access_key_id: object.access_key_id,
-            source_address: object.source_address,
-            node: object.node,
-            region: object.region,
-            action: object.action,
-            resources: object.resources,
-            parameters: object.parameters.into_iter().map(Pair::from).collect(),
-            encryption_context: object.encryption_context.into_iter().map(Pair::from).collect(),
-            outcome: outcome.into(),
-            reason: object.reason,
-            decided_by: object.decided_by,
-        }
-    }
-}
-
-impl From<Pair> for PairObject {
-    fn from(pair: Pair) -> Self {
-        Self { name: pair.name, value: pair.value }
-    }
-}
-
-impl From<PairObject> for Pair {
-    fn from(pair: PairObject) -> Self {
-        Self { name: pair.name, value: pair.value }
-    }
-}
-
 /// The reason why a line of an export, or the corresponding message from a node, is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
@@ -383,7 +271,9 @@ pub enum LineError {
     NotCanonical,
     #[error("longer than {MAX_LINE} bytes")]
     TooLong,
-    #[error("export format {found}, this version reads {FORMAT}; use a newer version")]
+    #[error(
+        "export format {found}, this version reads {FORMAT}; use the version that wrote the export"
+    )]
     Format { found: u32 },
     /// A partial log has no root to verify.
     #[error("the export begins at entry {found}; only whole logs, from entry 0, can be verified")]

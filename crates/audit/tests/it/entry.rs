@@ -5,7 +5,8 @@ use conclave_audit::entry::{MAX_ITEMS, MAX_TEXT};
 use conclave_audit::{EntryError, commitment, decode_entry, encode_entry, new_entry};
 use conclave_proto::audit::{Entry, Outcome, Pair};
 
-/// Every field, written out by hand from audit.proto: a change here changes every commitment.
+/// The fields of version 1, written out by hand from audit.proto: a change here changes every
+/// commitment.
 #[test]
 fn golden_bytes() {
     let entry = new_entry(Entry {
@@ -25,6 +26,7 @@ fn golden_bytes() {
         outcome: Outcome::Denied.into(),
         reason: "p".into(),
         decided_by: vec!["q".into()],
+        ..Entry::default()
     })
     .unwrap();
     let golden = concat!(

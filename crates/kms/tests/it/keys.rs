@@ -324,6 +324,7 @@ fn an_audit_entry_says_everything_but_the_secret() {
         outcome: audit::Outcome::Success as i32,
         reason: String::new(),
         decided_by: vec!["role:key-user".to_owned()],
+        ..Default::default()
     };
     assert!(result.entry == expected);
 }

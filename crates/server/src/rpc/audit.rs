@@ -322,6 +322,7 @@ struct Filter {
     since_ms: u64,
     until_ms: u64,
     newest_first: bool,
+    emergency: bool,
 }
 
 /// Longest filter value, bytes.
@@ -351,6 +352,7 @@ impl Filter {
             since_ms: request.since_ms,
             until_ms: if request.until_ms == 0 { u64::MAX } else { request.until_ms },
             newest_first: request.newest_first,
+            emergency: request.emergency,
         })
     }
 
@@ -369,11 +371,13 @@ impl Filter {
 
     fn matches(&self, time_ms: u64, entry: &Entry) -> bool {
         let is = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
+        let is_emergency = !entry.temporary_roles.is_empty() || entry.action == "RequestRole";
         is(&self.principal, &entry.principal)
             && is(&self.action, &entry.action)
             && is(&self.request_id, &entry.request_id)
             && (self.resource.is_empty() || entry.resources.contains(&self.resource))
             && self.outcome.is_none_or(|outcome| outcome == entry.outcome())
+            && (!self.emergency || is_emergency)
             && (self.since_ms..=self.until_ms).contains(&time_ms)
     }
 }
@@ -386,4 +390,22 @@ pub(crate) fn is_valid_audit_filter(request: &ListAuditRequest) -> bool {
 fn audit_read_failed(error: impl std::fmt::Display) -> RequestError {
     tracing::error!(%error, "the audit log cannot be shown");
     unavailable("the audit log cannot be shown here; the node's log has the reason")
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_proto::audit::Pair;
+
+    use super::*;
+
+    #[test]
+    fn the_emergency_filter_finds_temporary_roles_and_their_requests() {
+        let filter =
+            Filter::parse(&ListAuditRequest { emergency: true, ..Default::default() }).unwrap();
+        let found = [("Decrypt", 0), ("Decrypt", 1), ("RequestRole", 0)].map(|(action, roles)| {
+            let temporary_roles = vec![Pair::default(); roles];
+            filter.matches(0, &Entry { action: action.into(), temporary_roles, ..Entry::default() })
+        });
+        assert_eq!(found, [false, true, true]);
+    }
 }

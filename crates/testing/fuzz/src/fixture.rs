@@ -97,6 +97,20 @@ pub(crate) fn audit_entry() -> audit::Entry {
         encryption_context: vec![pair("purpose")],
         outcome: audit::Outcome::Success.into(),
         decided_by: vec!["key-user".to_owned()],
+        roles: vec!["key-user".to_owned()],
+        checks: vec![audit::AccessCheck {
+            action: "kms:Encrypt".to_owned(),
+            values: vec![audit::ConditionValue {
+                key: "k".to_owned(),
+                values: vec!["v".to_owned()],
+            }],
+            ..Default::default()
+        }],
+        approval: Some(audit::Approval {
+            statement: vec![1],
+            signatures: vec![Default::default()],
+        }),
+        temporary_roles: vec![pair("key-user")],
         ..Default::default()
     }
 }

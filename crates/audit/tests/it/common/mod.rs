@@ -1,4 +1,5 @@
-//! A small test log and its signing key. The four entries together use every field.
+//! A small test log and its signing key. The four entries together use every field of
+//! version 1; `access.rs` has the fields of version 2.
 
 use conclave_audit::export::{DecryptedEntry, Header, Line};
 use conclave_audit::{

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::SystemTime};
 use clap::{Args, ValueEnum};
 use conclave_client::Client;
 use conclave_proto::{
-    audit::{Entry, Outcome, Pair},
+    audit::{AccessCheck, Approval, ApprovalSignature, ConditionValue, Entry, Outcome, Pair},
     v1::{GetKeyTombstoneRequest, ListAuditRequest, ListAuditResponse},
 };
 use serde_json::{Value, json};
@@ -34,6 +34,9 @@ pub(crate) struct ListArgs {
     /// Only entries with this outcome.
     #[arg(long, value_enum)]
     outcome: Option<OutcomeName>,
+    /// Only requests for a temporary role, and entries of principals who held a temporary role.
+    #[arg(long)]
+    emergency: bool,
     /// Only entries from this time on: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.
     #[arg(long, value_name = "TIME")]
     since: Option<PastTime>,
@@ -76,6 +79,7 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
         since_ms: args.since.map_or(0, |since| since.ms(now)),
         until_ms: args.until.map_or(0, |until| until.ms(now)),
         newest_first: true,
+        emergency: args.emergency,
     };
     // `--request-id` is a search filter here, so the calls get random ids.
     let client = app.client_without_request_id()?;
@@ -149,13 +153,22 @@ fn to_row(item: &ListAuditResponse) -> [String; 8] {
     [
         item.index.to_string(),
         utc(item.time_ms),
-        or_dash(&entry.principal),
+        principal_cell(&entry),
         entry.action.clone(),
         or_dash(&entry.resources.join(", ")),
         outcome(&entry).to_owned(),
         or_dash(&entry.reason),
         or_dash(&entry.request_id),
     ]
+}
+
+/// The principal, with a conspicuous mark if the principal held temporary roles.
+fn principal_cell(entry: &Entry) -> String {
+    if entry.temporary_roles.is_empty() {
+        return or_dash(&entry.principal);
+    }
+    let roles: Vec<&str> = entry.temporary_roles.iter().map(|role| role.name.as_str()).collect();
+    format!("{} (EMERGENCY: {})", entry.principal, roles.join(", "))
 }
 
 fn to_json(item: &ListAuditResponse) -> Value {
@@ -180,6 +193,36 @@ fn to_json(item: &ListAuditResponse) -> Value {
         "outcome": outcome(&entry),
         "reason": entry.reason,
         "decided_by": entry.decided_by,
+        "roles": entry.roles,
+        "checks": entry.checks.iter().map(check_json).collect::<Value>(),
+        "approval": entry.approval.as_ref().map(approval_json),
+        "temporary_roles": pairs(&entry.temporary_roles),
+    })
+}
+
+fn check_json(check: &AccessCheck) -> Value {
+    let value_json = |value: &ConditionValue| json!({ "key": value.key, "values": value.values });
+    json!({
+        "action": check.action,
+        "resource": check.resource,
+        "values": check.values.iter().map(value_json).collect::<Value>(),
+        "allowed": check.allowed,
+        "explanation": check.explanation,
+    })
+}
+
+/// Bytes appear in hex, as in an export.
+fn approval_json(approval: &Approval) -> Value {
+    let signature_json = |signed: &ApprovalSignature| {
+        json!({
+            "approver": signed.approver,
+            "certificate": hex::encode(&signed.certificate),
+            "signature": hex::encode(&signed.signature),
+        })
+    };
+    json!({
+        "statement": hex::encode(&approval.statement),
+        "signatures": approval.signatures.iter().map(signature_json).collect::<Value>(),
     })
 }
 
@@ -193,5 +236,18 @@ fn outcome(entry: &Entry) -> &'static str {
         Outcome::Success => "success",
         Outcome::Denied => "denied",
         Outcome::Refused => "refused",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn temporary_roles_stand_out_in_the_table() {
+        let mut entry = Entry { principal: "alice".into(), ..Entry::default() };
+        assert_eq!(principal_cell(&entry), "alice");
+        entry.temporary_roles.push(Pair { name: "key-user".into(), value: "outage".into() });
+        assert_eq!(principal_cell(&entry), "alice (EMERGENCY: key-user)");
     }
 }
