@@ -1,5 +1,6 @@
 //! Parses the SPIFFE identity of a certificate. A certificate must have exactly one URI, in a fixed
-//! format.
+//! format. The subject of a node's certificate may also name the node's region, in the attribute
+//! ST (stateOrProvinceName).
 //!
 //! A parsed identity is trustworthy only after the chain is verified. The TLS verifiers do both
 //! steps.
@@ -10,7 +11,7 @@ use rustls_pki_types::CertificateDer;
 use thiserror::Error;
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
 
-use crate::name::{ClusterName, NameError, NodeName, PrincipalName, truncated};
+use crate::name::{ClusterName, NameError, NodeName, PrincipalName, RegionName, truncated};
 
 /// Whether a certificate belongs to a client or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,6 +42,7 @@ impl fmt::Display for IdentityKind {
 pub struct Identity {
     cluster: ClusterName,
     subject: Subject,
+    region: Option<RegionName>,
     serial: String,
     certificate: Arc<[u8]>,
 }
@@ -56,14 +58,20 @@ impl Identity {
     ///
     /// # Errors
     /// If the certificate is malformed, or does not have exactly one URI SAN (SPIFFE X.509-SVID,
-    /// section 2) in the format `spiffe://<cluster>/(client|node)/<name>`.
+    /// section 2) in the format `spiffe://<cluster>/(client|node)/<name>`, or names an invalid
+    /// region for a node.
     pub fn from_der(certificate: &CertificateDer<'_>) -> Result<Self, IdentityError> {
         Self::from_parsed(&parse(certificate)?)
     }
 
     pub(crate) fn from_parsed(certificate: &X509Certificate<'_>) -> Result<Self, IdentityError> {
         let (cluster, subject) = parse_uri(only_uri(certificate)?)?;
+        let region = match subject {
+            Subject::Node(_) => region(certificate)?,
+            Subject::Client(_) => None,
+        };
         Ok(Self {
+            region,
             cluster,
             subject,
             serial: serial(certificate)?,
@@ -108,6 +116,11 @@ impl Identity {
         }
     }
 
+    /// The node's region. `None` for a client, and for a node certificate without a region.
+    pub fn region(&self) -> Option<&RegionName> {
+        self.region.as_ref()
+    }
+
     /// The certificate's serial number in lower-case hexadecimal, without leading zero bytes.
     pub fn serial(&self) -> &str {
         &self.serial
@@ -124,6 +137,7 @@ impl fmt::Debug for Identity {
         f.debug_struct("Identity")
             .field("cluster", &self.cluster)
             .field("subject", &self.subject)
+            .field("region", &self.region)
             .field("serial", &self.serial)
             .finish_non_exhaustive()
     }
@@ -164,6 +178,12 @@ pub enum IdentityError {
     /// The URI has the right format but contains an invalid name.
     #[error("the certificate's URI contains an invalid name: {0}")]
     Name(#[from] NameError),
+    /// The subject of a node's certificate has an invalid ST attribute, or several.
+    #[error(
+        "the ST attribute in the subject of a node's certificate must be a single region name, \
+         such as eu-west; issue a certificate with `conclave pki issue node NAME --region REGION`"
+    )]
+    Region,
     /// The serial number is negative, zero or longer than 20 bytes (RFC 5280 section 4.1.2.2).
     #[error(
         "the certificate's serial number is not a positive number of at most 20 bytes; {ISSUE_HINT}"
@@ -214,6 +234,17 @@ pub(crate) fn serial(certificate: &X509Certificate<'_>) -> Result<String, Identi
         return Err(IdentityError::Serial);
     }
     Ok(hex::encode(number))
+}
+
+/// Reads the region of a node. An invalid region is an error, because a node without a region
+/// would escape a policy that denies the region.
+fn region(certificate: &X509Certificate<'_>) -> Result<Option<RegionName>, IdentityError> {
+    let mut attributes = certificate.subject().iter_state_or_province();
+    let Some(attribute) = attributes.next() else { return Ok(None) };
+    match (attribute.as_str().map(str::parse), attributes.next()) {
+        (Ok(Ok(region)), None) => Ok(Some(region)),
+        _ => Err(IdentityError::Region),
+    }
 }
 
 fn only_uri<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, IdentityError> {
@@ -337,6 +368,22 @@ mod tests {
             assert_eq!(read(&[node, second]), Err(IdentityError::UriCount(2)));
             assert_eq!(read(&[second, node]), Err(IdentityError::UriCount(2)));
         }
+    }
+
+    #[test]
+    fn only_a_node_has_a_region() {
+        let region = |kind: &str, state: &str| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::StateOrProvinceName, state);
+            let uri = format!("spiffe://c/{kind}/a");
+            params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
+            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            Identity::from_der(certificate.der()).map(|identity| identity.region().cloned())
+        };
+        assert_eq!(region("node", "eu-west"), Ok("eu-west".parse().ok()));
+        assert_eq!(region("node", "New York"), Err(IdentityError::Region));
+        assert_eq!(region("client", "eu-west"), Ok(None));
+        assert_eq!(region("client", "New York"), Ok(None));
     }
 
     #[test]

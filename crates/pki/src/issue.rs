@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use crate::{
     dates::{DAY_SECS, date_time, day, unix_secs},
     identity::{self, IdentityError, IdentityKind},
-    name::{ClusterName, NodeName, PrincipalName, truncated},
+    name::{ClusterName, NodeName, PrincipalName, RegionName, truncated},
 };
 
 /// The maximum validity in days: 20 years, the lifetime of a CA.
@@ -142,12 +142,13 @@ impl CertificateAuthority {
     pub fn issue_node(
         &self,
         name: &NodeName,
+        region: Option<&RegionName>,
         hosts: &[String],
         days: u32,
         now: SystemTime,
     ) -> Result<IssuedCertificate, IssueError> {
         let key = new_key()?;
-        let certificate_pem = self.certify_node(name, hosts, days, now, &*key)?;
+        let certificate_pem = self.certify_node(name, region, hosts, days, now, &*key)?;
         Ok(IssuedCertificate { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
     }
 
@@ -158,17 +159,19 @@ impl CertificateAuthority {
     pub fn sign_node(
         &self,
         name: &NodeName,
+        region: Option<&RegionName>,
         hosts: &[String],
         days: u32,
         now: SystemTime,
         request: &CertificateRequest,
     ) -> Result<String, IssueError> {
-        self.certify_node(name, hosts, days, now, &request.0)
+        self.certify_node(name, region, hosts, days, now, &request.0)
     }
 
     fn certify_node(
         &self,
         name: &NodeName,
+        region: Option<&RegionName>,
         hosts: &[String],
         days: u32,
         now: SystemTime,
@@ -179,7 +182,11 @@ impl CertificateAuthority {
         }
         let hosts = hosts.iter().map(|host| host_name(host)).collect::<Result<Vec<_>, _>>()?;
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let params = self.params(IdentityKind::Node, name.as_ref(), hosts, usages, days, now)?;
+        let mut params =
+            self.params(IdentityKind::Node, name.as_ref(), hosts, usages, days, now)?;
+        if let Some(region) = region {
+            params.distinguished_name.push(DnType::StateOrProvinceName, region.as_ref());
+        }
         self.certify(params, key)
     }
 

@@ -40,5 +40,5 @@ pub use issue::{
     IssuedCertificate, PrivateKeyPem, create_ca, create_request,
 };
 pub use material::{MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem};
-pub use name::{ClusterName, NameError, NodeName, PrincipalName};
+pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
 pub use verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

@@ -194,15 +194,18 @@ impl TlsMaterial {
     /// Checks that the material may replace `old` in a reload.
     ///
     /// # Errors
-    /// If the certificate names a different node or client.
+    /// If the certificate names a different node, client or region.
     pub fn check_replaces(&self, old: &Self) -> Result<(), MaterialError> {
         let subject =
             |name: &Identity| (name.cluster().clone(), name.kind(), name.name().to_owned());
-        if subject(&self.identity) == subject(&old.identity) {
-            return Ok(());
+        let [found, wanted] = [self, old].map(|material| Box::new(material.identity.clone()));
+        if subject(&found) != subject(&wanted) {
+            return Err(MaterialError::IdentityChanged { found, wanted });
         }
-        let (found, wanted) = (self.identity.clone(), old.identity.clone());
-        Err(MaterialError::IdentityChanged { found: Box::new(found), wanted: Box::new(wanted) })
+        if found.region() != wanted.region() {
+            return Err(MaterialError::RegionChanged { found, wanted });
+        }
+        Ok(())
     }
 
     /// Verifies a previously accepted chain again at `now`.
@@ -277,6 +280,14 @@ pub enum MaterialError {
          a name changes only with a restart: put {wanted}'s certificate back"
     )]
     IdentityChanged { found: Box<Identity>, wanted: Box<Identity> },
+    /// A reloaded certificate names a different region.
+    #[error(
+        "the new certificate of {found} has the region {}, but this node has the region {}; {}",
+        region_text(found),
+        region_text(wanted),
+        reissue_hint(wanted)
+    )]
+    RegionChanged { found: Box<Identity>, wanted: Box<Identity> },
     /// The certificate has expired.
     #[error("the certificate of {identity} expired on {day}; {}", reissue_hint(identity))]
     Expired { identity: Box<Identity>, day: String },
@@ -323,8 +334,14 @@ fn opposite_kind(kind: IdentityKind) -> IdentityKind {
     }
 }
 
+fn region_text(identity: &Identity) -> &str {
+    identity.region().map_or("(none)", AsRef::as_ref)
+}
+
 fn reissue_hint(identity: &Identity) -> String {
-    format!("issue a new one with `conclave pki issue {} {}`", identity.kind(), identity.name())
+    let (kind, name) = (identity.kind(), identity.name());
+    let region = identity.region().map(|region| format!(" --region {region}")).unwrap_or_default();
+    format!("issue a new one with `conclave pki issue {kind} {name}{region}`")
 }
 
 fn certificates(

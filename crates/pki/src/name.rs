@@ -1,4 +1,4 @@
-//! The names in certificates: cluster, node and principal.
+//! The names in certificates: cluster, node, principal and region.
 //!
 //! Names are lower case and need no escaping in a URI. Every name therefore has a single spelling,
 //! and names that look different are different.
@@ -31,14 +31,14 @@ macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $what:literal, $others:literal, $rule:literal) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(String);
+        pub struct $name(Box<str>);
 
         impl FromStr for $name {
             type Err = NameError;
 
             fn from_str(text: &str) -> Result<Self, NameError> {
                 if follows_rule(text, $others) {
-                    return Ok(Self(text.to_owned()));
+                    return Ok(Self(text.into()));
                 }
                 Err(NameError { what: $what, rule: $rule, found: truncated(text) })
             }
@@ -78,6 +78,13 @@ name!(
     "principal name",
     b"._-",
     "1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit"
+);
+name!(
+    /// The region of a node, as the node's certificate states the region.
+    RegionName,
+    "region name",
+    b"-",
+    "1 to 63 of a-z, 0-9 and '-', beginning with a letter or digit"
 );
 
 fn follows_rule(text: &str, others: &[u8]) -> bool {

@@ -130,7 +130,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             seal: node.config.seal.kind.as_str().to_owned(),
             api: node.config.api.advertise.clone(),
             peer: node.config.peer.advertise.clone(),
-            region: node.config.region.clone(),
+            region: node.region.clone(),
             zone: node.config.zone.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             detail: "belongs to no domain yet".to_owned(),

@@ -52,7 +52,7 @@ impl Cluster {
             let address = network.address(index);
             let mut node = Node::create(setup, root.path(), index, address)?;
             let issued =
-                ca.issue_node(&node.name.parse()?, &[address.to_string()], 29, yesterday())?;
+                ca.issue_node(&node.name.parse()?, None, &[address.to_string()], 29, yesterday())?;
             save(root.path(), &node.name, &issued)?;
             node.start()?;
             retry(|| node.get("/healthz"))?;

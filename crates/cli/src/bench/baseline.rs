@@ -83,7 +83,7 @@ fn create_certificates(dir: &Path) -> Result<(), CliError> {
     let node: NodeName = "echo".parse()?;
     let client: PrincipalName = "bench".parse()?;
     let issued = [
-        ("echo", issuer.issue_node(&node, &["127.0.0.1".to_owned()], 1, now)?),
+        ("echo", issuer.issue_node(&node, None, &["127.0.0.1".to_owned()], 1, now)?),
         ("bench", issuer.issue_client(&client, 1, now)?),
     ];
     for (name, issued) in issued {

@@ -8,8 +8,8 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_pki::{
     CertificateAuthority, CertificateRequest, CertificateSummary, ClusterName, DAYS_MAX,
-    PrincipalName, PrivateKeyPem, bundle_cas, create_ca, create_request, inspect, write_private,
-    write_public,
+    PrincipalName, PrivateKeyPem, RegionName, bundle_cas, create_ca, create_request, inspect,
+    write_private, write_public,
 };
 use serde_json::{Value, json};
 
@@ -80,6 +80,10 @@ pub(crate) struct IssueArgs {
     /// A DNS name or address that clients reach the node by; repeat for several.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
+    /// The region of the node, for policies, the audit log and the status. A request cannot choose
+    /// the region.
+    #[arg(long)]
+    region: Option<RegionName>,
     /// The validity period of the certificate.
     #[arg(long, default_value_t = 365, value_parser = days())]
     days: u32,
@@ -161,17 +165,22 @@ fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
         Some(file) => Some(CertificateRequest::from_pem(text(&read(file)?)?)?),
         None => None,
     };
-    let (name, hosts, days) = (&args.name, &args.hosts, args.days);
+    let (name, region, hosts, days) = (&args.name, args.region.as_ref(), &args.hosts, args.days);
     let (certificate, key_pem) = match (args.kind, &request) {
         (IssueKind::Node, Some(request)) => {
-            (ca.sign_node(&name.parse()?, hosts, days, now, request)?, None)
+            (ca.sign_node(&name.parse()?, region, hosts, days, now, request)?, None)
         }
         (IssueKind::Node, None) => {
-            let issued = ca.issue_node(&name.parse()?, hosts, days, now)?;
+            let issued = ca.issue_node(&name.parse()?, region, hosts, days, now)?;
             (issued.certificate_pem, Some(issued.key_pem))
         }
         (IssueKind::Client, _) if !hosts.is_empty() => {
             let message = "a client's certificate has no hosts; leave --host out, or issue a node";
+            return Err(CliError::Usage(message.to_owned()));
+        }
+        (IssueKind::Client, _) if region.is_some() => {
+            let message =
+                "a client's certificate has no region; leave --region out, or issue a node";
             return Err(CliError::Usage(message.to_owned()));
         }
         (IssueKind::Client, Some(request)) => {

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use conclave_pki::{
-    CertificateAuthority, ClusterName, NodeName, PrincipalName, create_ca, write_private,
-    write_public,
+    CertificateAuthority, ClusterName, NodeName, PrincipalName, RegionName, create_ca,
+    write_private, write_public,
 };
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -53,10 +53,11 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Writes the certificates and configurations into a new or empty directory.
+    /// Writes the certificates and configurations into a new or empty directory. `regions` has an
+    /// item for each node.
     pub(super) fn create(
         dir: Option<&Path>,
-        nodes: u16,
+        regions: &[RegionName],
         snapshot_entries: Option<u64>,
         seal: DevSeal,
         with_sigv4: bool,
@@ -103,16 +104,16 @@ impl Layout {
             write_private(&pki.join(format!("{name}.key")), issued.key_pem.expose().as_bytes())?;
         }
 
-        let ports = Ports::claim(usize::from(nodes) * 3).map_err(CliError::Runtime)?;
+        let ports = Ports::claim(regions.len() * 3).map_err(CliError::Runtime)?;
         let mut plans = Vec::new();
-        for (number, ports) in (1..=nodes).zip(ports.numbers.chunks_exact(3)) {
+        for ((number, region), ports) in (1..).zip(regions).zip(ports.numbers.chunks_exact(3)) {
             let name = format!("n{number}");
             let node_dir = dir.join(&name);
             fs::create_dir_all(&node_dir)
                 .map_err(|error| file_error("create", &node_dir, error))?;
             let node: NodeName = name.parse()?;
             let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
-            let issued = issuer.issue_node(&node, &hosts, DAYS, now)?;
+            let issued = issuer.issue_node(&node, Some(region), &hosts, DAYS, now)?;
             write_public(&node_dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
             write_public(&node_dir.join("node.pem"), issued.certificate_pem.as_bytes())?;
             write_private(&node_dir.join("node.key"), issued.key_pem.expose().as_bytes())?;
@@ -250,7 +251,7 @@ impl Layout {
 fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     let mut text = format!(
         "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
-         region = \"local\"\nzone = \"{name}\"\nworker_threads = 1\n\n\
+         zone = \"{name}\"\nworker_threads = 1\n\n\
          [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
          [tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n",
         name = plan.name,

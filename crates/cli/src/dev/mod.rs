@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use conclave_pki::RegionName;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::layout::Layout;
@@ -31,6 +32,9 @@ pub(crate) struct DevArgs {
     /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
+    /// The region of each node, such as eu,eu,us. By default, every node has the region local.
+    #[arg(long, value_delimiter = ',', value_name = "REGION,...")]
+    regions: Vec<RegionName>,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
@@ -63,7 +67,7 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let layout = Layout::create(
         args.dir.as_deref(),
-        args.nodes,
+        &node_regions(args)?,
         args.snapshot_entries,
         args.seal,
         args.sigv4,
@@ -76,6 +80,18 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     };
     nodes.stop().await;
     outcome
+}
+
+/// The regions of the nodes, one for each node.
+fn node_regions(args: &DevArgs) -> Result<Vec<RegionName>, CliError> {
+    let nodes = usize::from(args.nodes);
+    match args.regions.len() {
+        0 => Ok(vec!["local".parse()?; nodes]),
+        count if count == nodes => Ok(args.regions.clone()),
+        count => Err(CliError::Usage(format!(
+            "--regions needs one region for each of the {nodes} nodes, but has {count}"
+        ))),
+    }
 }
 
 async fn initialize_and_run(

@@ -44,7 +44,7 @@ fn issued_loaded_inspected() {
     assert_eq!(found.not_after, NOW_SECS as i64 + 100 * 86_400);
 
     let hosts = ["n1.example", "10.0.0.1", "2001:db8::1"].map(str::to_owned);
-    let node = ca.authority.issue_node(&"n1".parse().unwrap(), &hosts, 30, now()).unwrap();
+    let node = ca.authority.issue_node(&"n1".parse().unwrap(), None, &hosts, 30, now()).unwrap();
     let found = summary(&node);
     assert_eq!(found.subject, "CN=n1");
     assert_eq!(found.identity.unwrap().to_string(), "spiffe://prod/node/n1");
@@ -74,7 +74,7 @@ fn what_cannot_be_issued_says_what_to_do() {
     let client = |days, now| ca.authority.issue_client(&"a".parse().unwrap(), days, now);
     let node = |hosts: &[&str]| {
         let hosts: Vec<_> = hosts.iter().map(|host| (*host).to_owned()).collect();
-        ca.authority.issue_node(&"n1".parse().unwrap(), &hosts, 1, now())
+        ca.authority.issue_node(&"n1".parse().unwrap(), None, &hosts, 1, now())
     };
     let says = |result: Result<IssuedCertificate, conclave_pki::IssueError>, words: &str| {
         let error = result.unwrap_err().to_string();

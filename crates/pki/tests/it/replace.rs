@@ -8,7 +8,7 @@ use conclave_pki::{BundleError, IdentityKind, MaterialError, TlsMaterial, bundle
 fn node(ca: &Ca, trusted: &str, days: u32) -> TlsMaterial {
     let hosts = [common::HOST.to_owned()];
     let now = SystemTime::now();
-    let issued = ca.authority.issue_node(&"n1".parse().unwrap(), &hosts, days, now).unwrap();
+    let issued = ca.authority.issue_node(&"n1".parse().unwrap(), None, &hosts, days, now).unwrap();
     TlsMaterial::from_pem(
         trusted.as_bytes(),
         issued.certificate_pem.as_bytes(),
@@ -69,6 +69,24 @@ fn only_the_same_name_replaces_and_only_the_trusted_stay() {
     assert!(!trusted(&node(&new, &new.issued.certificate_pem, 1), now), "its CA was removed");
     assert!(trusted(&n1, now + DAY) && !trusted(&n1, now + 3 * DAY), "it expired");
     assert!(n1.check_still_trusted(&[], now).is_err());
+}
+
+#[test]
+fn a_reload_keeps_the_region() {
+    let (ca, now) = (ca("c"), SystemTime::now());
+    let node = |region: &str| {
+        let (name, hosts) = ("n1".parse().unwrap(), [common::HOST.to_owned()]);
+        let issued = ca.authority.issue_node(&name, region.parse().ok().as_ref(), &hosts, 1, now);
+        ca.material(&issued.unwrap(), now)
+    };
+    node("eu").check_replaces(&node("eu")).unwrap();
+    for (new, old, hint) in
+        [("us", "eu", "n1 --region eu`"), ("", "eu", "n1 --region eu`"), ("eu", "", "n1`")]
+    {
+        let refused = node(new).check_replaces(&node(old)).unwrap_err();
+        assert!(matches!(refused, MaterialError::RegionChanged { .. }), "{refused}");
+        assert!(refused.to_string().ends_with(hint), "{refused}");
+    }
 }
 
 fn der(pem: &str) -> rustls_pki_types::CertificateDer<'static> {

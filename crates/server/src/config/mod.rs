@@ -36,8 +36,8 @@ struct RawConfig {
     start_code_file: Option<PathBuf>,
     domain: Option<String>,
     join_token: Option<PathBuf>,
-    #[serde(default)]
-    region: String,
+    /// Always refused, with an error that names the replacement.
+    region: Option<String>,
     #[serde(default)]
     zone: String,
     worker_threads: Option<u64>,
@@ -143,8 +143,6 @@ pub struct Config {
     pub domain: Option<DomainId>,
     /// The file with the join token, with which a new node joins without a person at the machine.
     pub join_token: Option<PathBuf>,
-    /// The region of the node. Empty: none.
-    pub region: String,
     /// The zone of the node. Empty: none.
     pub zone: String,
     /// Threads that serve requests, 1 to 1,024. The log and RSA keys have threads of their own.
@@ -174,8 +172,8 @@ pub struct Config {
 }
 
 const WORKER_THREADS_MAX: usize = 1_024;
-/// Longest region or zone name, bytes.
-const LOCATION_LEN_MAX: usize = 63;
+/// Longest zone name, bytes.
+const ZONE_LEN_MAX: usize = 63;
 
 impl Config {
     /// Reads and checks a file. Relative paths start at the directory of the file.
@@ -194,6 +192,11 @@ impl Config {
             path: path.to_owned(),
             source: Box::new(source),
         })?;
+        if let Some(value) = raw.region {
+            let expected = "is not a setting: remove the line, and put the region into the node's \
+                            certificate with `conclave pki issue node NAME --region REGION`";
+            return Err(ConfigError::Value { key: "region", value, expected });
+        }
         let raft = RaftTimes {
             heartbeat_ms: check_range(
                 "raft.heartbeat_ms",
@@ -257,8 +260,7 @@ impl Config {
             data_dir,
             domain: raw.domain.map(|text| parse_domain_id(&text)).transpose()?,
             join_token: raw.join_token.map(|path| base_dir.join(path)),
-            region: check_location("region", raw.region)?,
-            zone: check_location("zone", raw.zone)?,
+            zone: check_zone(raw.zone)?,
             worker_threads: worker_threads(raw.worker_threads)?,
             api: parse_listener("api.listen", "api.advertise", raw.api)?,
             peer: parse_listener("peer.listen", "peer.advertise", raw.peer)?,
@@ -307,13 +309,13 @@ fn log_level(level: Option<String>) -> Result<String, ConfigError> {
     }
 }
 
-fn check_location(key: &'static str, value: String) -> Result<String, ConfigError> {
-    let fits = value.len() <= LOCATION_LEN_MAX
+fn check_zone(value: String) -> Result<String, ConfigError> {
+    let fits = value.len() <= ZONE_LEN_MAX
         && value.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
     if fits {
         return Ok(value);
     }
-    Err(ConfigError::Value { key, value, expected: "takes up to 63 of a-z, 0-9 and '-'" })
+    Err(ConfigError::Value { key: "zone", value, expected: "takes up to 63 of a-z, 0-9 and '-'" })
 }
 
 fn parse_listener(
@@ -379,7 +381,7 @@ mod tests {
 
     const GOOD: &str = r#"
         data_dir = "data"
-        region = "eu-west"
+        zone = "eu-west"
         api = { listen = "127.0.0.1:7400" }
         peer = { listen = "0.0.0.0:7401", advertise = "n1.example.test:7401" }
         tls = { ca = "ca.pem", cert = "/etc/n1.pem", key = "n1.key" }
@@ -406,7 +408,8 @@ mod tests {
     #[test]
     fn an_invalid_value_is_refused_with_its_key() {
         for (from, to, names) in [
-            ("region", "regoin", "regoin"),
+            ("zone", "znoe", "znoe"),
+            ("zone", "region", "--region REGION"),
             ("data_dir", "cache_dir = 'data'\ndata_dir", "cache_dir"),
             (
                 "data_dir",
@@ -416,7 +419,7 @@ mod tests {
             ("data_dir", "worker_threads = 0\ndata_dir", "worker_threads"),
             ("127.0.0.1:7400", "0.0.0.0:7400", "api.advertise"),
             ("127.0.0.1:7400", "localhost", "api.listen"),
-            ("eu-west", "EU", "region"),
+            ("eu-west", "EU", "zone"),
         ] {
             let error = parse(&GOOD.replace(from, to)).unwrap_err().to_string();
             assert!(error.contains(names), "{error}");

@@ -74,7 +74,7 @@ pub(crate) struct HostedDomain {
 impl HostedDomain {
     pub(crate) fn new(
         dir: DomainDir,
-        config: &Config,
+        (config, region): (&Config, &str),
         replica: Replica,
         seal: NodeSeal,
         token: Option<HsmToken>,
@@ -86,7 +86,7 @@ impl HostedDomain {
         Self {
             dir,
             name: credentials.name().to_owned(),
-            region: config.region.clone(),
+            region: region.to_owned(),
             keys_max: config.limits.keys,
             replica,
             token,

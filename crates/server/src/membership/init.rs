@@ -210,7 +210,7 @@ pub(crate) async fn commit_init(
     let txn = |now_ms| {
         let first = || precondition("another init came first");
         let (guards, writes) = records.take().ok_or_else(first)?;
-        let entry = event.entry(&node.name, &node.config.region, now_ms);
+        let entry = event.entry(&node.name, &node.region, now_ms);
         let body = TxnBody::new(now_ms, keyring.encrypt_entry(&entry, &mut SystemEntropy));
         Ok(NextStep::Commit(TxnBody { guards, writes, ..body }, ()))
     };

@@ -78,7 +78,24 @@ pub(crate) async fn verify_node(
     if description.feature_level < conclave_store::FEATURE_LEVEL {
         return Err(precondition(format!("{name} runs an older version; upgrade it first")));
     }
+    check_region(node, new, &description.region).await?;
     Ok(VerifiedNode { description, start_key })
+}
+
+/// Refuses a node that claims another region than the region in the node's certificate.
+async fn check_region(node: &Node, new: &InitMember, claimed: &str) -> Result<(), RequestError> {
+    let InitMember { name, peer, .. } = new;
+    let fetched = tokio::time::timeout(CALL_TIMEOUT, node.dialer.fetch_identity(name, peer)).await;
+    let identity = fetched
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .map_err(|error| unavailable(format!("{name} at {peer} does not answer: {error}")))?;
+    let certified = identity.region().map_or("", AsRef::as_ref);
+    if claimed == certified {
+        return Ok(());
+    }
+    Err(precondition(format!(
+        "{name} at {peer} claims another region than {certified:?}, the region in its certificate; check which process answers at that address"
+    )))
 }
 
 /// Describes a failed call without the error text of the unverified machine. Operators would

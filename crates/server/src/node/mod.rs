@@ -77,6 +77,8 @@ type StatusCache = tokio::sync::Mutex<Option<(Instant, StatusResponse)>>;
 pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) name: String,
+    /// The region in the node's certificate. Empty: none.
+    pub(crate) region: String,
     pub(crate) cluster: ClusterName,
     pub(crate) dialer: Dialer,
     pub(crate) credentials: Arc<Credentials>,
@@ -182,6 +184,7 @@ impl Node {
             credentials,
             config,
             name,
+            region: identity.region().map(ToString::to_string).unwrap_or_default(),
             cluster,
             enrolment,
             start_keys: RwLock::new(Arc::new(start_keys)),
@@ -341,7 +344,7 @@ impl Node {
             token.map(|settings| HsmToken::start(settings, domain, raft_id, self.name.clone()));
         let hosted = Arc::new(HostedDomain::new(
             dir,
-            &self.config,
+            (&self.config, &self.region),
             replica,
             seal,
             token,
@@ -420,7 +423,7 @@ impl Node {
             name: self.name.clone(),
             peer: self.config.peer.advertise.clone(),
             api: self.config.api.advertise.clone(),
-            region: self.config.region.clone(),
+            region: self.region.clone(),
             zone: self.config.zone.clone(),
             enrolment_key: self.enrolment.public().as_bytes().to_vec(),
             ..Member::default()

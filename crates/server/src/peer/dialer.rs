@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use conclave_crypto::Key;
-use conclave_pki::{ClusterName, NodeName};
+use conclave_pki::{ClusterName, Identity, NodeName, peer_identity};
 use conclave_replica::PeerDialer;
 use conclave_seal::{DomainId, EpochNumber};
 use conclave_transport::{Certificates, connect_tls, lazy_channel};
@@ -68,6 +68,14 @@ impl Dialer {
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let (dialer, target) = (self.clone(), addr.to_owned());
         lazy_channel(addr, move || dialer.clone().connect(name.clone(), target.clone(), required))
+    }
+
+    /// Connects to the node `name`, and returns the identity in the node's verified certificate.
+    pub(crate) async fn fetch_identity(&self, name: &str, addr: &str) -> io::Result<Identity> {
+        let name = name.parse().map_err(io::Error::other)?;
+        let stream = connect_tls(&self.certificates, &name, addr).await?;
+        peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default())
+            .map_err(io::Error::other)
     }
 
     async fn connect(

@@ -112,7 +112,7 @@ impl Members for MembersApi {
             cluster: node.cluster.to_string(),
             api: node.config.api.advertise.clone(),
             peer: node.config.peer.advertise.clone(),
-            region: node.config.region.clone(),
+            region: node.region.clone(),
             zone: node.config.zone.clone(),
             enrolment_key: node.enrolment.public().as_bytes().to_vec(),
             domain_id: hosted.as_ref().map(|h| h.domain_id().0.to_vec()).unwrap_or_default(),

@@ -215,7 +215,7 @@ fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
     fs::write(
         world.path("conclave.toml"),
         "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
-         region = \"a\"\nzone = \"a\"\n\
+         zone = \"a\"\n\
          [api]\nlisten = \"127.0.0.1:0\"\nadvertise = \"n1.example.test:7400\"\n\
          [peer]\nlisten = \"127.0.0.1:0\"\nadvertise = \"127.0.0.1:7401\"\n\
          [tls]\nca = \"pki/ca.pem\"\ncert = \"pki/n1.pem\"\nkey = \"pki/n1.key\"\n",

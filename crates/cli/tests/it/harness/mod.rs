@@ -463,7 +463,8 @@ pub fn start_code_files(nodes: &[NodeInfo]) -> String {
 pub fn spare_node(pki: &Path, dir: &Path, id: &str) -> NodeInfo {
     std::fs::create_dir_all(dir).unwrap();
     run(conclave()
-        .args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--days", "1", "--dir"])
+        .args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--days", "1"])
+        .args(["--region", "local", "--dir"])
         .arg(pki)
         .arg("--out")
         .arg(dir));
@@ -473,7 +474,7 @@ pub fn spare_node(pki: &Path, dir: &Path, id: &str) -> NodeInfo {
         &config,
         format!(
             "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
-         region = \"local\"\nzone = \"{id}\"\n\n\
+             zone = \"{id}\"\n\n\
              [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
              [tls]\nca = {ca:?}\ncert = \"{id}.pem\"\nkey = \"{id}.key\"\n",
             ca = pki.join("ca.pem"),

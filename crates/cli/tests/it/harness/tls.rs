@@ -79,6 +79,8 @@ impl Ca {
         let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, ca_key).unwrap();
         let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
+        // The region of the nodes of `conclave dev`.
+        params.distinguished_name.push(rcgen::DnType::StateOrProvinceName, "local");
         params.not_before = from.into();
         params.not_after = to.into();
         params.extended_key_usages =

@@ -6,4 +6,5 @@ mod growing;
 mod init;
 mod join_token;
 mod members;
+mod regions;
 mod rolling;

@@ -193,7 +193,8 @@ fn replace(path: &Path, bytes: &[u8], mode: u32) {
 fn renew(node: &NodeInfo, pki: &Path, out: &Path) {
     fs::create_dir_all(out.parent().unwrap()).unwrap();
     run(conclave()
-        .args(["pki", "issue", "node", &node.id, "--host", "127.0.0.1", "--days", "20", "--dir"])
+        .args(["pki", "issue", "node", &node.id, "--host", "127.0.0.1", "--days", "20"])
+        .args(["--region", "local", "--dir"])
         .arg(pki)
         .arg("--out")
         .arg(out));

@@ -58,7 +58,7 @@ impl Cluster {
         let hosts = ["127.0.0.1".to_owned()];
         let issued = self
             .authority()
-            .issue_node(&"n1".parse().unwrap(), &hosts, 1, SystemTime::now())
+            .issue_node(&"n1".parse().unwrap(), None, &hosts, 1, SystemTime::now())
             .unwrap();
         let material = self.material(&self.ca.certificate_pem, &issued, IdentityKind::Node);
         let tls = api_server_config(&material, &self.name.parse().unwrap()).unwrap();

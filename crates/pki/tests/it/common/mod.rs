@@ -43,7 +43,8 @@ impl Ca {
     /// Issues and loads a node certificate as if the time were `now`.
     pub(crate) fn node_at(&self, name: &str, days: u32, now: SystemTime) -> TlsMaterial {
         let hosts = [HOST.to_owned(), "127.0.0.1".to_owned()];
-        let issued = self.authority.issue_node(&name.parse().unwrap(), &hosts, days, now).unwrap();
+        let issued =
+            self.authority.issue_node(&name.parse().unwrap(), None, &hosts, days, now).unwrap();
         self.material(&issued, now)
     }
 

@@ -29,7 +29,7 @@ fn configs() -> Vec<Vec<u8>> {
     let shipped = include_str!("../../../../../docs/conclave.toml");
     let short = r#"
 data_dir = "data"
-region = "eu-west"
+zone = "eu-west-1a"
 api = { listen = "127.0.0.1:7400" }
 peer = { listen = "0.0.0.0:7401", advertise = "n1.example.test:7401" }
 tls = { ca = "ca.pem", cert = "/etc/n1.pem", key = "n1.key" }

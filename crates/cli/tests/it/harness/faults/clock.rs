@@ -54,7 +54,8 @@ pub fn restart_with_fake_clocks(cluster: &mut Cluster) -> Vec<Clock> {
     for id in &ids {
         let dir = cluster.dir.path().join(id);
         let mut issue = conclave();
-        issue.args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--dir"]).arg(&fresh);
+        issue.args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--region", "local"]);
+        issue.arg("--dir").arg(&fresh);
         run(issue.args(days));
         for (from, to) in [("ca.pem", "ca.pem"), (".pem", "node.pem"), (".key", "node.key")] {
             let from = if from == "ca.pem" { from.to_owned() } else { format!("{id}{from}") };
