@@ -1,6 +1,8 @@
 //! A thousand idle and a hundred slow connections. Normal clients must not suffer, and the node
 //! must close every stalled connection within its timeout.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -55,8 +57,14 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
         let opened: Vec<JoinHandle<_>> = (0..200).map(|_| normal.spawn_idle(host)).collect();
         idle.extend(join_all(opened).await.into_iter().map(Result::unwrap));
     }
-    // Stalled connections fall silent before or after the handshake.
+    // A connection that reads nothing is a flood of requests until the kernel's buffers are full.
+    // Floods are the subject of `fairness.rs`, so wait for the stall.
     let mut stalled = Vec::new();
+    for _ in 0..20 {
+        stalled.push(normal.spawn("reads nothing, HTTP/1", STALL, 11, reads_nothing));
+    }
+    normal.wait_until_stalled(11, stalled.len()).await;
+    // The other stalled connections fall silent before or after the handshake.
     for host in [5, 6] {
         for _ in 0..100 {
             stalled.push(normal.spawn("silent", HANDSHAKE, host, silent));
@@ -74,7 +82,6 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
         stalled.push(normal.spawn("slow head, HTTP/2", PINGS, 10, slow_head_2));
         stalled.push(normal.spawn("slow body", BODY, 10, slow_body));
         stalled.push(normal.spawn("takes no response, HTTP/2", STALL, 11, no_window));
-        stalled.push(normal.spawn("reads nothing, HTTP/1", STALL, 11, reads_nothing));
     }
 
     // Wait for all connections except the silent kind, which never completes a handshake.
@@ -94,7 +101,7 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     assert!(turned_away as usize >= 2 * HANDSHAKES_MAX, "{turned_away} turned away");
     drop(flood);
 
-    let mut slowest = std::collections::BTreeMap::new();
+    let mut slowest = BTreeMap::new();
     for waiting in stalled {
         let (what, limit, took) = waiting.await.unwrap();
         assert!(took <= limit + SLACK, "{what}: cut after {took:?}, its limit is {limit:?}");
@@ -157,6 +164,22 @@ impl NormalClient {
         Metrics::read(&self.api, &self.auditor, &self.ca).await
     }
 
+    /// Waits until both ends of `count` connections from `host` have unsent bytes and make no
+    /// progress, although the node still responds to other requests.
+    async fn wait_until_stalled(&self, host: u8, count: usize) {
+        let (began, mut before) = (Instant::now(), BTreeMap::new());
+        loop {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            self.metrics().await;
+            let queues = send_queues(host, self.api.parse().unwrap());
+            if queues.len() == 2 * count && queues == before {
+                return;
+            }
+            assert!(began.elapsed() < harness::LONG, "not stalled: {queues:?}");
+            before = queues;
+        }
+    }
+
     fn peer(&self) -> Peer {
         Peer { api: self.api.clone(), ca: self.ca.clone(), own: self.auditor.clone() }
     }
@@ -191,6 +214,24 @@ impl NormalClient {
             (what, limit, took.unwrap_or_else(|_| panic!("{what}: never cut")))
         })
     }
+}
+
+/// The bytes in the kernel's send queues between 127.0.0.`host` and `api`, by socket. Empty queues
+/// are left out.
+fn send_queues(host: u8, api: SocketAddr) -> BTreeMap<String, u64> {
+    let host = format!("{:08X}:", u32::from_ne_bytes([127, 0, 0, host]));
+    let port = format!(":{:04X}", api.port());
+    let mut queues = BTreeMap::new();
+    for line in std::fs::read_to_string("/proc/net/tcp").unwrap().lines().skip(1) {
+        // The columns: number, local address, remote address, state, send queue:receive queue.
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        let socket = columns[1..3].join(" ");
+        let bytes = u64::from_str_radix(&columns[4][..8], 16).unwrap();
+        if socket.contains(&host) && socket.contains(&port) && bytes > 0 {
+            queues.insert(socket, bytes);
+        }
+    }
+    queues
 }
 
 struct IdleConnection {
@@ -344,7 +385,11 @@ async fn reads_nothing(peer: Peer, host: u8) -> Duration {
     let dial = || async {
         let socket = TcpSocket::new_v4()?;
         socket.set_recv_buffer_size(4_096)?;
-        socket.bind(std::net::SocketAddr::from(([127, 0, 0, host], 0)))?;
+        socket.set_send_buffer_size(4_096)?;
+        // The segment size of Ethernet. With the large segments of the loopback device, the node's
+        // kernel buffers megabytes of responses before the connection stalls.
+        socket2::SockRef::from(&socket).set_tcp_mss(1_460)?;
+        socket.bind(SocketAddr::from(([127, 0, 0, host], 0)))?;
         socket.connect(peer.api.parse().unwrap()).await
     };
     let mut stream = peer.connect_by(b"http/1.1", dial).await;
