@@ -42,7 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".conclave.raft.v1")
         .bytes(".conclave.store.v1.Command")
         .btree_map(".conclave.v1")
-        .skip_debug(SECRET_BEARING);
+        .skip_debug(SECRET_BEARING.iter().copied());
     let out = env::var("OUT_DIR")?;
     let out = Path::new(&out);
     fs::write(out.join("operations.rs"), operations(&set))?;
@@ -105,7 +105,10 @@ fn snake_case(name: &str) -> String {
 
 /// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    let files = set.file.iter().filter(|file| file.name().starts_with("conclave/v1/kms"));
+    // The AWS API has no operation on roles.
+    let has_json =
+        |name: &str| name.starts_with("conclave/v1/kms") && !name.ends_with("_roles.proto");
+    let files = set.file.iter().filter(|file| has_json(file.name()));
     for message in files.flat_map(|file| &file.message_type) {
         let path = format!(".conclave.v1.{}", message.name());
         builder = builder
@@ -159,7 +162,10 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
 }
 
 /// Messages that can hold a secret. `lib.rs` gives these messages a redacted `Debug`.
-const SECRET_BEARING: [&str; 51] = [
+const SECRET_BEARING: &[&str] = &[
+    ".conclave.record.v1.Totp",
+    ".conclave.v1.EnrollMfaResponse",
+    ".conclave.v1.VerifyMfaRequest",
     ".conclave.record.v1.AccessKey",
     ".conclave.v1.CreateAccessKeyResponse",
     ".conclave.v1.AwsRequest",

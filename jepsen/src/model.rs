@@ -44,7 +44,7 @@ pub(crate) enum Op {
         key: usize,
         plaintext: u64,
     },
-    /// Creates or deletes the object's principal.
+    /// Gives or takes the role of the object's principal.
     SetAccess {
         allowed: bool,
     },
@@ -142,8 +142,6 @@ impl State {
             Op::Rotate { key } if self.keys[key].rotations == ROTATIONS_MAX => {
                 "LimitExceededException"
             }
-            Op::SetAccess { allowed: false } if self.revoked => "NotFoundException",
-            Op::SetAccess { allowed: true } if !self.revoked => "AlreadyExistsException",
             _ => return None,
         })
     }

@@ -2,7 +2,7 @@
 
 use std::{
     future::Future,
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
     path::PathBuf,
     sync::Once,
     time::{Duration, SystemTime},
@@ -139,6 +139,50 @@ impl App {
     pub(crate) fn print_note(&self, text: &str) {
         // A failure of stderr cannot be reported anywhere.
         let _ = writeln!(io::stderr(), "{text}");
+    }
+
+    /// Prints a note before an error. JSON output omits the note, because scripts expect a single
+    /// JSON object on stderr.
+    pub(crate) fn print_warning(&self, text: &str) {
+        if self.output() == Format::Table {
+            self.spinners.suspend(|| self.print_note(text));
+        }
+    }
+
+    /// Asks a question on the terminal, and fails unless the user types "yes".
+    pub(crate) fn confirm(&self, question: &str) -> Result<(), CliError> {
+        if !io::stdin().is_terminal() {
+            let message =
+                "cannot confirm without a terminal; review the text above, and give --yes";
+            return Err(CliError::Usage(message.to_owned()));
+        }
+        match self.prompt(&format!("{question} Type yes to continue: "))?.as_str() {
+            "yes" => Ok(()),
+            _ => Err(CliError::NotDone("not confirmed; nothing was changed".to_owned())),
+        }
+    }
+
+    /// Reads a line from standard input. Only a terminal gets the prompt.
+    pub(crate) fn prompt(&self, prompt: &str) -> Result<String, CliError> {
+        let failed =
+            |source| CliError::File { verb: "read", path: "standard input".into(), source };
+        if io::stdin().is_terminal() {
+            write!(io::stderr(), "{prompt}").map_err(failed)?;
+        }
+        let mut line = String::new();
+        io::stdin().read_line(&mut line).map_err(failed)?;
+        Ok(line.trim().to_owned())
+    }
+
+    /// Prints text that the user reviews before a change. With JSON output, the text goes to
+    /// stderr, and only if a question follows.
+    pub(crate) fn show_for_review(&self, text: &str, will_ask: bool) -> Result<(), CliError> {
+        match self.output() {
+            Format::Table => return self.show(&(), |out| write!(out, "{text}")),
+            Format::Json if will_ask && io::stdin().is_terminal() => self.print_note(text),
+            Format::Json => {}
+        }
+        Ok(())
     }
 
     /// Loads the CA certificate, the client certificate and the client key.

@@ -51,7 +51,7 @@ const OPTIONS_POINTER: &str =
 const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  the service refused the request
+  1  the service refused the request, or `policy` or `apply` found a problem
   2  usage: wrong flags, or a local file that cannot be read or written
   3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
   4  outcome unknown: the request was sent and may have been applied
@@ -86,7 +86,7 @@ pub(crate) enum Command {
     /// Create and manage keys; sign and verify.
     #[command(subcommand)]
     Key(commands::key::KeyCommand),
-    /// Manage grants (stored, but not enforced yet).
+    /// Manage grants, which allow a principal or role to use one key.
     #[command(subcommand)]
     Grant(commands::grant::GrantCommand),
     /// Manage the aliases of keys.
@@ -110,6 +110,28 @@ pub(crate) enum Command {
     /// Manage principals and their roles.
     #[command(subcommand)]
     Principal(commands::principal::PrincipalCommand),
+    /// Manage roles: sets of identity policies that principals hold.
+    #[command(subcommand)]
+    Role(commands::access::role::RoleCommand),
+    /// Check policies, and simulate, explain and replay decisions.
+    #[command(subcommand)]
+    Policy(commands::access::policy::PolicyCommand),
+    /// Make roles, principals, keys and access settings match a folder of files.
+    ///
+    /// Prints a plan and asks before the first change. Never deletes a key.
+    Apply(commands::access::apply::ApplyArgs),
+    /// Manage the access settings of the domain, and request a role for a limited time.
+    #[command(subcommand)]
+    Access(commands::access::settings::AccessCommand),
+    /// Manage weekly schedules, for the condition key conclave:Schedules.
+    #[command(subcommand)]
+    Schedule(commands::access::schedule::ScheduleCommand),
+    /// Review, approve and reject requests that need approvals.
+    #[command(subcommand)]
+    Approval(commands::access::approval::ApprovalCommand),
+    /// Enroll and present a second factor (TOTP).
+    #[command(subcommand)]
+    Mfa(commands::access::mfa::MfaCommand),
     /// Manage access keys, for AWS clients without a certificate.
     #[command(subcommand)]
     AccessKey(commands::access_key::AccessKeyCommand),

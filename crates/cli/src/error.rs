@@ -53,6 +53,9 @@ pub(crate) enum CliError {
     /// The audit log is invalid.
     #[error("{0}")]
     Verification(#[from] Finding),
+    /// An approval is forged, or does not match its request.
+    #[error("{0}")]
+    InvalidApproval(String),
     /// Nodes have different audit logs.
     #[error("{0}")]
     Disagreement(String),
@@ -103,7 +106,7 @@ impl CliError {
             | Self::NotDone(_) => 1,
             Self::Client(ClientError::Unreachable { .. }) | Self::NoMajority(_) => 3,
             Self::Client(ClientError::OutcomeUnknown { .. }) => 4,
-            Self::Verification(_) | Self::Disagreement(_) => 5,
+            Self::Verification(_) | Self::InvalidApproval(_) | Self::Disagreement(_) => 5,
             Self::NoQuorum(_) => 6,
             _ => 2,
         }
@@ -119,7 +122,9 @@ impl CliError {
             | Self::Envelope(EnvelopeError::Read(_) | EnvelopeError::Write(_)) => "File",
             Self::Envelope(_) => "InvalidCiphertextException",
             Self::Server(_) | Self::Runtime(_) => "Server",
-            Self::Verification(_) | Self::Disagreement(_) => "VerificationFailed",
+            Self::Verification(_) | Self::InvalidApproval(_) | Self::Disagreement(_) => {
+                "VerificationFailed"
+            }
             Self::NoMajority(_) => "NoMajority",
             Self::NoQuorum(_) => "NoQuorum",
             Self::Protocol(_) => "Protocol",
@@ -171,6 +176,7 @@ fn service_hint(ServiceError { name, message, .. }: &ServiceError) -> Option<&'s
     let subject = |text| message.starts_with(text);
     Some(match name.as_str() {
         "NotFoundException" if subject("Principal") => "See `conclave principal list`.",
+        "NotFoundException" if subject("Role") => "See `conclave role list`.",
         "NotFoundException" if subject("Alias") => "See `conclave alias list`.",
         "NotFoundException" if subject("Grant") => "See `conclave grant list KEY`.",
         "NotFoundException" if subject("Key material") => "See `conclave key rotation list KEY`.",

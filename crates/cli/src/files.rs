@@ -29,6 +29,12 @@ pub(crate) fn read_input(
     Ok(bytes)
 }
 
+/// Reads a UTF-8 file, such as a policy.
+pub(crate) fn read_text(path: &Path) -> Result<String, CliError> {
+    let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
+    fs::read_to_string(path).map_err(failed)
+}
+
 /// Reads up to `len` bytes of a file or of standard input. Also returns the unread rest.
 pub(crate) fn read_start(
     path: Option<&Path>,

@@ -8,6 +8,7 @@ mod agent;
 mod app;
 mod args;
 mod bench;
+mod calls;
 mod commands;
 mod dev;
 mod error;
@@ -28,6 +29,7 @@ use conclave_memory::ProcessHardening;
 use crate::{
     app::App,
     args::{Cli, Command},
+    commands::access,
     error::CliError,
 };
 
@@ -58,6 +60,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     // These commands hold operator shares, the CA's key or the plaintexts of others in memory.
     if let Command::Operator(_)
     | Command::Node(_)
+    | Command::Access(_)
     | Command::Recover(_)
     | Command::Pki(_)
     | Command::Agent(_) = command
@@ -83,6 +86,13 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::DataKey(args) => commands::crypto::data_key::run(app, args).await,
         Command::Random(args) => commands::crypto::random::run(app, args).await,
         Command::Principal(command) => commands::principal::run(app, command).await,
+        Command::Role(command) => access::role::run(app, command).await,
+        Command::Policy(command) => access::policy::run(app, command).await,
+        Command::Apply(args) => access::apply::run(app, &args).await,
+        Command::Access(command) => access::settings::run(app, command).await,
+        Command::Schedule(command) => access::schedule::run(app, command).await,
+        Command::Approval(command) => access::approval::run(app, command).await,
+        Command::Mfa(command) => access::mfa::run(app, command).await,
         Command::AccessKey(command) => commands::access_key::run(app, command).await,
         Command::Audit(command) => commands::audit::run(app, command).await,
         Command::Bench(args) => bench::run(app, &args).await,

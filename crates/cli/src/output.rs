@@ -52,6 +52,25 @@ pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
+/// Escapes control characters and invisible characters, such as a right-to-left override. Unlike
+/// [`printable`], the result shows a reviewer which character the text contains.
+pub(crate) fn escaped(text: &str) -> String {
+    let escape =
+        |c: char| if c.is_ascii_graphic() { c.into() } else { c.escape_debug().to_string() };
+    text.chars().map(escape).collect()
+}
+
+/// Escapes and indents each line of `text`.
+pub(crate) fn indented(text: &str) -> String {
+    text.lines().map(|line| format!("    {}\n", escaped(line))).collect()
+}
+
+/// Formats pairs as `a=1, b=2`, or as a dash.
+pub(crate) fn pair_list<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
+    let pairs: Vec<_> = pairs.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
+    or_dash(&pairs.join(", "))
+}
+
 /// Replaces an empty text with a dash.
 pub(crate) fn or_dash(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { text.to_owned() }
@@ -65,6 +84,7 @@ mod tests {
     fn what_is_shown_cannot_drive_a_terminal() {
         let table = table(["A"], [["x\u{1b}[31m".to_owned()]]).to_string();
         assert!(!table.contains('\u{1b}'), "{table:?}");
+        assert_eq!(escaped("\"é\" \u{1b}\n\u{202e}"), r#""é" \u{1b}\n\u{202e}"#);
         assert_eq!(
             lines([("a", "1".to_owned()), ("long", "2\n".to_owned())]),
             "a:    1\nlong: 2\u{fffd}\n"

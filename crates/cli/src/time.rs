@@ -92,6 +92,27 @@ pub(crate) struct FutureTimeError;
 #[error("write a time as 2026-03-01T12:00:00Z or 2026-03-01 (UTC), or as 90s, 15m, 2h, 7d ago")]
 pub(crate) struct PastTimeError;
 
+/// Parses a duration such as `90s`, `15m`, `2h` or `7d` into seconds.
+pub(crate) fn parse_seconds(text: &str) -> Result<u32, String> {
+    let Some(PastTime::Ago(ms)) = parse_relative(text) else {
+        return Err("write a duration as 90s, 15m, 2h or 7d".to_owned());
+    };
+    u32::try_from(ms / 1000).map_err(|_| "the duration is too long".to_owned())
+}
+
+/// Formats seconds for [`parse_seconds`], in the largest unit that leaves no remainder.
+pub(crate) fn duration(seconds: u32) -> String {
+    let units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')];
+    let (size, unit) =
+        units.into_iter().find(|(size, _)| seconds.is_multiple_of(*size)).unwrap_or((1, 's'));
+    format!("{}{unit}", seconds / size)
+}
+
+/// The time of this machine, in milliseconds since the Unix epoch.
+pub(crate) fn now_ms() -> u64 {
+    PastTime::Ago(0).ms(SystemTime::now())
+}
+
 fn parse_relative(text: &str) -> Option<PastTime> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let unit_ms = match unit {

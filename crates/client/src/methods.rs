@@ -163,6 +163,36 @@ unary! { kms_server::SERVICE_NAME:
     Write CreateAccessKey create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
     /// Deletes an access key.
     Write DeleteAccessKey delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
+    /// Replaces the tags of a principal.
+    Write SetPrincipalTags set_principal_tags(SetPrincipalTagsRequest) -> SetPrincipalTagsResponse;
+    /// Creates a role.
+    Write CreateRole create_role(CreateRoleRequest) -> CreateRoleResponse;
+    /// Attaches and detaches the policies of a role.
+    Write UpdateRole update_role(UpdateRoleRequest) -> UpdateRoleResponse;
+    /// Deletes a role.
+    Write DeleteRole delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
+    /// Lists roles, a page at a time.
+    Read ListRoles list_roles(ListRolesRequest) -> ListRolesResponse;
+    /// Returns the access settings of the domain.
+    Read GetAccessSettings get_access_settings(GetAccessSettingsRequest) -> GetAccessSettingsResponse;
+    /// Replaces the access settings of the domain.
+    Write PutAccessSettings put_access_settings(PutAccessSettingsRequest) -> PutAccessSettingsResponse;
+    /// Lists open approval requests, a page at a time.
+    Read ListApprovals list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
+    /// Approves a request.
+    Write Approve approve(ApproveRequest) -> ApproveResponse;
+    /// Rejects or withdraws an approval request.
+    Write DeleteApproval delete_approval(DeleteApprovalRequest) -> DeleteApprovalResponse;
+    /// Gives the caller a role for a limited time.
+    Write RequestRole request_role(RequestRoleRequest) -> RequestRoleResponse;
+    /// Ends a temporary role.
+    Write EndRole end_role(EndRoleRequest) -> EndRoleResponse;
+    /// Creates the caller's TOTP secret.
+    Write EnrollMfa enroll_mfa(EnrollMfaRequest) -> EnrollMfaResponse;
+    /// Checks a TOTP code.
+    Write VerifyMfa verify_mfa(VerifyMfaRequest) -> VerifyMfaResponse;
+    /// Deletes the TOTP secret of a principal.
+    Write ResetMfa reset_mfa(ResetMfaRequest) -> ResetMfaResponse;
 }
 
 unary! { aws_server::SERVICE_NAME:
@@ -203,6 +233,8 @@ unary! { cluster_server::SERVICE_NAME:
     Procedure DrainNode drain_node(DrainNodeRequest) -> DrainNodeResponse;
     /// Rotates the domain key.
     Write RotateDomainKey rotate_domain_key(RotateDomainKeyRequest) -> RotateDomainKeyResponse;
+    /// Gives the caller a temporary role, with the approvals of k operators.
+    Write GiveRole give_role(GiveRoleRequest) -> GiveRoleResponse;
 }
 
 unary! { audit_server::SERVICE_NAME:

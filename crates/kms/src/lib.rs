@@ -21,7 +21,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `model` | names, specs, key material, records, key states, refusals |
+//! | `model` | names, specs, key material, records, key states, refusals, and [`access`] |
 //! | [`params`] | validated parameters of requests |
 //! | [`ciphertext`] | the ciphertext format |
 //! | `engine` | authorization, guarded reads, the transaction builder, retries |
@@ -45,6 +45,7 @@ pub use engine::reads::{ALIASES_MAX, GRANTS_MAX};
 pub use engine::replay::replay;
 pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};
+pub use model::access;
 pub use model::access_key::AccessKeyId;
 pub use model::action::Action;
 pub use model::algorithm::{

@@ -1,5 +1,6 @@
 //! Errors in policy documents. A `path` locates the invalid element, as in `Statement[0].Action`.
 
+use crate::condition_key::ValueType;
 use crate::limits::POLICY_BYTES_MAX;
 
 /// The reason why a policy is invalid. The messages address the author of the policy.
@@ -49,11 +50,35 @@ pub enum ElementError {
     TooMany { max: usize },
     #[error("'{value}' is not {expected}")]
     Value { value: String, expected: &'static str },
+    #[error(
+        "Conclave never sets the condition key '{key}', so an Allow or a Deny would apply always or \
+         never. {advice}"
+    )]
+    ConditionKey { key: String, advice: &'static str },
+    #[error(
+        "the key has a list of values. Write ForAnyValue:{operator} if one matching value is enough, \
+         or ForAllValues:{operator} if every value must match"
+    )]
+    Quantifier { operator: String },
+    #[error("the key has the type {key_type}. Use an operator for this type instead of {operator}")]
+    OperatorType { operator: &'static str, key_type: ValueType },
+    #[error(
+        "'{action}' matches no action, so the entry would have no effect. Check the spelling; \
+         ReEncrypt needs kms:ReEncryptFrom and kms:ReEncryptTo"
+    )]
+    Action { action: String },
+    /// Valid syntax that is useless or dangerous in this place.
+    #[error("'{value}' is not allowed here. {advice}")]
+    NotAllowed { value: String, advice: &'static str },
 }
 
 impl ElementError {
     pub(crate) fn at(self, path: &str) -> PolicyError {
         PolicyError::Element { path: path.to_owned(), error: self }
+    }
+
+    pub(crate) fn not_allowed(value: &str, advice: &'static str) -> Self {
+        Self::NotAllowed { value: truncated(value), advice }
     }
 
     pub(crate) fn value(value: &str, expected: &'static str) -> Self {

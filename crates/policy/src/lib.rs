@@ -1,30 +1,38 @@
-//! Key policies: AWS IAM policy documents, parsed into checked types.
+//! Access control in the policy language of AWS IAM: key policies, identity policies, grants and
+//! schedules.
 //!
-//! [`Policy::parse`] refuses unknown elements instead of ignoring them, because the author relies
-//! on every element. Evaluation is limited to [`Policy::allows_unconditionally`] so far, which
-//! serves the lockout check: can the caller still change the policy?
+//! [`Policy::parse`] refuses every element that is unknown or could never have an effect, because
+//! the author relies on every element. To decide a request, the caller asks
+//! [`Policies::condition_keys`] for the necessary keys, puts their values into a [`Context`], and
+//! calls [`Policies::evaluate`]. [`Policies::explain`] gives the reasons for a denial.
 //!
-//! The crate has no access to keys or callers; `conclave-kms` authorizes requests. The language is
+//! The crate is pure: `conclave-kms` reads the policies, the clock and the request. The language is
 //! defined in <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements.html>.
-//! Policy variables (`${...}`) are kept as literal text.
 
-mod condition;
-mod document;
-mod element;
+mod action;
+mod condition_key;
+mod context;
+mod decision;
 mod error;
-mod evaluate;
-mod json;
+mod explanation;
+mod grant;
 mod limits;
-mod operator;
-mod pattern;
-mod principal;
+mod schedule;
+mod syntax;
+mod warnings;
 
-pub use condition::{Condition, Network, Values};
-pub use document::{Policy, Statement, StatementEffect, Version};
-pub use element::Selector;
+pub use action::{CONCLAVE_ACTIONS, KMS_ACTIONS};
+pub use condition_key::{ActionScope, ConditionKey, KeyDefinition, ValueType};
+pub use context::{AccessRequest, Context};
+pub use decision::{IdentityPolicy, Layer, Mode, Outcome, Policies, Verdict};
 pub use error::{ElementError, PolicyError};
-pub use evaluate::AccessRequest;
-pub use limits::{POLICY_BYTES_MAX, STATEMENTS_MAX, VALUES_MAX};
-pub use operator::{Comparison, Operator, Quantifier};
-pub use pattern::Pattern;
-pub use principal::{AccountId, Principal, UserArn, is_principal_name};
+pub use explanation::{Explanation, Obstacle, Remedy, StatementLocation};
+pub use grant::Grant;
+pub use limits::{MATCH_STEPS_MAX, POLICY_BYTES_MAX, STATEMENTS_MAX, VALUES_MAX};
+pub use schedule::{Schedule, ScheduleError, time_zone_data_version};
+pub use syntax::condition::{Condition, Network, Values};
+pub use syntax::document::{Policy, PolicyKind, Statement, StatementEffect};
+pub use syntax::element::Selector;
+pub use syntax::operator::{Comparison, Operator, Quantifier};
+pub use syntax::pattern::{Pattern, Version};
+pub use syntax::principal::{AccountId, Principal, UserArn, is_principal_name, is_role_name};

@@ -7,7 +7,7 @@ pub(crate) const KMS: &str = "conclave/v1/kms.proto";
 /// Fields from this number on exist only in the gRPC API.
 const OWN_FIELDS: i32 = 100;
 /// Nor are these operations.
-pub(crate) const OWN_OPERATIONS: [&str; 8] = [
+pub(crate) const OWN_OPERATIONS: &[&str] = &[
     "GetKeyTombstone",
     "CreatePrincipal",
     "SetPrincipalRoles",
@@ -16,6 +16,21 @@ pub(crate) const OWN_OPERATIONS: [&str; 8] = [
     "GetCallerIdentity",
     "CreateAccessKey",
     "DeleteAccessKey",
+    "SetPrincipalTags",
+    "CreateRole",
+    "UpdateRole",
+    "DeleteRole",
+    "ListRoles",
+    "GetAccessSettings",
+    "PutAccessSettings",
+    "ListApprovals",
+    "Approve",
+    "DeleteApproval",
+    "RequestRole",
+    "EndRole",
+    "EnrollMfa",
+    "VerifyMfa",
+    "ResetMfa",
 ];
 
 /// The upper camel case name, or `None` if the AWS API lacks the field.

@@ -74,6 +74,9 @@ macro_rules! redacted {
     )*};
 }
 redacted!(
+    record::Totp,
+    v1::EnrollMfaResponse,
+    v1::VerifyMfaRequest,
     record::AccessKey,
     v1::CreateAccessKeyResponse,
     v1::AwsRequest,

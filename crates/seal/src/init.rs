@@ -186,9 +186,9 @@ fn first_operator(
     let id = keyring.name_id(Kind::Principal, &input.account, &input.creator);
     let principal = record::Principal {
         name: input.creator.clone(),
-        roles: vec![record::Role::Operator.into()],
+        roles: vec!["operator".to_owned()],
         created_ms: input.now_ms,
-        access_keys: Vec::new(),
+        ..Default::default()
     };
     (id, keyring.encrypt_record(&id, &principal.encode_to_vec(), entropy))
 }

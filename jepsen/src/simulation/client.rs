@@ -12,6 +12,7 @@ use super::executor::{Host, OUTSIDE, Shared, now, rng, sleep_ms};
 use super::process::World;
 use crate::history::{Call, Outcome, request_id};
 use crate::model::{Op, Output};
+use crate::workload::{set_access, turn_off_deletion_protection};
 
 pub(super) const OPERATOR: &str = "operator";
 const ADMIN: &str = "admin";
@@ -41,6 +42,8 @@ impl Clients {
                 .1
                 .ok()?;
         }
+        let request = turn_off_deletion_protection().try_into().ok()?;
+        clients.send(hosts, caller(OPERATOR, "settings"), request).await?.1.ok()?;
         for (request_id, alias) in [("first", ALIAS), ("second", "")] {
             let request = v1::CreateKeyRequest {
                 alias: alias.into(),
@@ -136,10 +139,7 @@ impl Clients {
             Op::Decrypt { .. } => {
                 v1::DecryptRequest { ciphertext_blob: payload, ..Default::default() }.try_into()
             }
-            Op::SetAccess { allowed: true } => create_principal(USER, "key-user"),
-            Op::SetAccess { allowed: false } => {
-                v1::DeletePrincipalRequest { name: USER.into() }.try_into()
-            }
+            Op::SetAccess { allowed } => set_access(USER, allowed).try_into(),
         }
     }
 
@@ -172,6 +172,7 @@ pub(super) fn caller(principal: &str, request_id: &str) -> Caller {
     Caller {
         principal: principal.to_owned(),
         certificate_serial: String::new(),
+        certificate: None,
         access_key_id: None,
         source_address: String::new(),
         request_id: RequestId::parse(request_id).expect("a valid request id"),
@@ -181,5 +182,5 @@ pub(super) fn caller(principal: &str, request_id: &str) -> Caller {
 
 fn create_principal(name: &str, roles: &str) -> Result<Request, Refusal> {
     let roles = roles.split(' ').map(str::to_owned).collect();
-    v1::CreatePrincipalRequest { name: name.to_owned(), roles }.try_into()
+    v1::CreatePrincipalRequest { name: name.to_owned(), roles, tags: [].into() }.try_into()
 }

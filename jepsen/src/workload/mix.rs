@@ -12,7 +12,7 @@ pub(crate) enum Workload {
     Register,
     /// Key rotation against encryption and decryption.
     Rotation,
-    /// Disabled keys, scheduled deletions and deleted principals against use.
+    /// Disabled keys, scheduled deletions and revoked roles against use.
     Revocation,
     /// Moving aliases and disabled keys against use and listings.
     Aliases,

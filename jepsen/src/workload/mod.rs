@@ -18,6 +18,7 @@ use self::aws::AwsClient;
 pub(crate) use self::aws::dial;
 pub(crate) use self::mix::Workload;
 use self::object::Object;
+pub(crate) use self::object::{set_access, turn_off_deletion_protection};
 pub(crate) use self::operator::Procedure;
 use crate::cluster::{ADMIN, Cluster, pinned};
 use crate::history::{Call, Outcome, now_ns, request_id};
@@ -53,6 +54,7 @@ struct Shared {
 impl Clients {
     pub(crate) fn start(cluster: &Cluster, workload: Workload, rng: &mut Rng) -> Result<Self> {
         let admin = cluster.client(ADMIN)?;
+        block_on(admin.put_access_settings(turn_off_deletion_protection()))?;
         let objects = (0..OBJECTS).map(|number| block_on(Object::create(cluster, &admin, number)));
         let shared =
             Arc::new(Shared { objects: objects.collect::<Result<_>>()?, ..Shared::default() });

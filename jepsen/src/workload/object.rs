@@ -4,6 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
 use conclave_client::{Client, ClientError, Reply};
+use conclave_kms::access::Settings;
 use conclave_proto::v1;
 
 use crate::cluster::Cluster;
@@ -33,9 +34,9 @@ impl Object {
             );
         }
         let user = cluster.client(&principal)?;
-        let object = Self { keys, alias, principal, user, ciphertexts: Mutex::default() };
-        object.send(admin, Op::SetAccess { allowed: true }, Vec::new()).await?;
-        Ok(object)
+        let (name, roles) = (principal.clone(), vec!["key-user".to_owned()]);
+        admin.create_principal(v1::CreatePrincipalRequest { name, roles, tags: [].into() }).await?;
+        Ok(Self { keys, alias, principal, user, ciphertexts: Mutex::default() })
     }
 
     pub(super) fn ciphertexts(&self) -> MutexGuard<'_, Vec<(Op, Vec<u8>)>> {
@@ -138,16 +139,23 @@ impl Object {
                 let reply = client.decrypt(request).await?;
                 reply.map(|response| plaintext_number(&response.plaintext).map(Output::Plaintext))
             }
-            Op::SetAccess { allowed: true } => {
-                let (name, roles) = (self.principal.clone(), vec!["key-user".to_owned()]);
-                done(client.create_principal(v1::CreatePrincipalRequest { name, roles }).await?)
-            }
-            Op::SetAccess { allowed: false } => {
-                let name = self.principal.clone();
-                done(client.delete_principal(v1::DeletePrincipalRequest { name }).await?)
+            Op::SetAccess { allowed } => {
+                done(client.set_principal_roles(set_access(&self.principal, allowed)).await?)
             }
         })
     }
+}
+
+pub(crate) fn set_access(name: &str, allowed: bool) -> v1::SetPrincipalRolesRequest {
+    let roles = allowed.then(|| "key-user".to_owned()).into_iter().collect();
+    v1::SetPrincipalRolesRequest { name: name.to_owned(), roles }
+}
+
+/// The model has no time, so a recent use must not prevent a deletion.
+pub(crate) fn turn_off_deletion_protection() -> v1::PutAccessSettingsRequest {
+    let defaults = Settings::default().info().clone();
+    let settings = v1::AccessSettings { deletion_protection_days: 0, ..defaults };
+    v1::PutAccessSettingsRequest { settings: Some(settings) }
 }
 
 /// Each plaintext is the number of its `Encrypt` call.

@@ -36,9 +36,7 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     let clients = create_clients(app, args, &client, &key_id).await?;
     let measurement = conclave_load::measure(clients, duration).await;
     if is_temporary_key {
-        let request = v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days: Some(7) };
-        // A failed cleanup does not invalidate the measurement.
-        let _ = client.schedule_key_deletion(request).await;
+        retire_key(app, &client, key_id).await;
     }
     let baseline = match &args.compare {
         Some(echo_program) => Some(baseline::measure(args, echo_program, duration).await?),
@@ -46,6 +44,21 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     };
     let primitive = args.op.primitive_per_second(&args.plaintext())?;
     Report::new(args, &measurement, baseline, primitive).print(app)
+}
+
+/// Schedules the deletion of the temporary key, or disables the key if the domain protects recently
+/// used keys. A failed cleanup does not invalidate the measurement.
+async fn retire_key(app: &App, client: &Client, key_id: String) {
+    let request =
+        v1::ScheduleKeyDeletionRequest { key_id: key_id.clone(), pending_window_in_days: Some(7) };
+    let Err(error) = client.schedule_key_deletion(request).await else { return };
+    let disabled = client.disable_key(v1::DisableKeyRequest { key_id: key_id.clone() }).await;
+    app.print_note(&format!(
+        "The temporary key is {}, but cannot be deleted now ({}). A domain can protect recently used \
+         keys; see `conclave access settings`. Later, run `conclave key schedule-deletion {key_id} --days 7`.",
+        if disabled.is_ok() { "disabled" } else { "still enabled" },
+        error.name(),
+    ));
 }
 
 /// Creates clients with separate connections. Successive clients start at different nodes.

@@ -22,7 +22,7 @@ const PAGE_MAX: i32 = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GrantCommand {
-    /// Create a grant for a key (stored, but not enforced yet).
+    /// Create a grant for a key.
     Create(CreateArgs),
     /// List the grants of a key, or the grants that a principal may retire.
     #[command(group = ArgGroup::new("scope").args(["key", "key_option", "retirable_by"]).required(true))]
@@ -61,7 +61,7 @@ pub(crate) enum GrantCommand {
 pub(crate) struct CreateArgs {
     #[command(flatten)]
     key: KeyArg,
-    /// The name or ARN of the principal that receives the grant.
+    /// The receiver of the grant: a principal's name, role/NAME for all holders of a role, or an ARN.
     #[arg(long, value_name = "PRINCIPAL")]
     grantee: String,
     /// The principal that may retire the grant, in addition to key administrators.

@@ -1,5 +1,6 @@
 //! The client and offline commands, with one module for each command or group of commands.
 
+pub(crate) mod access;
 pub(crate) mod access_key;
 pub(crate) mod alias;
 pub(crate) mod audit;

@@ -1,97 +1,108 @@
 //! `conclave principal`: manages principals and their roles.
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::Subcommand;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{
     CreatePrincipalRequest, DeletePrincipalRequest, ListPrincipalsRequest, PrincipalInfo,
-    SetPrincipalRolesRequest,
+    SetPrincipalRolesRequest, SetPrincipalTagsRequest, TemporaryRoleInfo,
 };
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
     error::CliError,
-    output::{table, with_meta},
+    output::{or_dash, pair_list, table, with_meta},
     time::utc,
+    values::{Pair, context},
 };
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PrincipalCommand {
     /// Create a principal for a client certificate.
-    Create(RolesArgs),
-    /// Replace the roles of a principal. The roles that remain work without interruption.
-    SetRoles(RolesArgs),
+    Create {
+        /// The name in the certificate (`conclave pki issue client NAME`).
+        name: PrincipalName,
+        /// A role from `conclave role list`; repeat for several.
+        ///
+        /// The built-in roles are operator, key-administrator, key-importer, key-user and auditor.
+        #[arg(long = "role", value_name = "ROLE")]
+        roles: Vec<String>,
+        /// A tag, for the condition key aws:PrincipalTag; repeat for several.
+        #[arg(long = "tag", value_name = "NAME=VALUE")]
+        tags: Vec<Pair>,
+    },
+    /// Replace the roles of another principal. The roles that remain work without interruption.
+    SetRoles {
+        /// The name of the principal.
+        name: PrincipalName,
+        /// A role from `conclave role list`; repeat for several.
+        #[arg(long = "role", value_name = "ROLE", required_unless_present = "none")]
+        roles: Vec<String>,
+        /// Remove all roles.
+        #[arg(long, conflicts_with = "roles")]
+        none: bool,
+    },
+    /// Replace the tags of another principal.
+    SetTags {
+        /// The name of the principal.
+        name: PrincipalName,
+        /// A tag; repeat for several.
+        #[arg(long = "tag", value_name = "NAME=VALUE", required_unless_present = "none")]
+        tags: Vec<Pair>,
+        /// Remove all tags.
+        #[arg(long, conflicts_with = "tags")]
+        none: bool,
+    },
     /// List principals.
     List,
-    /// Remove a principal. Takes effect on all nodes at once.
+    /// Remove a principal. Takes effect on all nodes at once, and the name stays taken.
     Remove {
         /// The name of the principal.
         name: PrincipalName,
     },
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct RolesArgs {
-    /// The name in the certificate (`conclave pki issue client NAME`).
-    name: PrincipalName,
-    /// A role of the principal; repeat for several.
-    #[arg(long = "role", value_enum, required = true)]
-    roles: Vec<Role>,
-}
-
-impl RolesArgs {
-    fn role_names(&self) -> Vec<String> {
-        self.roles.iter().map(|role| role.name().to_owned()).collect()
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Role {
-    /// Manages nodes, seals and principals.
-    Operator,
-    /// Manages keys, but cannot use them.
-    KeyAdministrator,
-    /// Uses keys to encrypt, decrypt and sign.
-    KeyUser,
-    /// Reads the audit log.
-    Auditor,
-}
-
-impl Role {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Operator => "operator",
-            Self::KeyAdministrator => "key-administrator",
-            Self::KeyUser => "key-user",
-            Self::Auditor => "auditor",
-        }
-    }
-}
-
 pub(crate) async fn run(app: &App, command: PrincipalCommand) -> Result<(), CliError> {
     match command {
-        PrincipalCommand::Create(args) => create(app, &args).await,
-        PrincipalCommand::SetRoles(args) => set_roles(app, &args).await,
+        PrincipalCommand::Create { name, roles, tags } => {
+            create(
+                app,
+                CreatePrincipalRequest { name: name.to_string(), roles, tags: context(tags) },
+            )
+            .await
+        }
+        PrincipalCommand::SetRoles { name, roles, none: _ } => {
+            set_roles(app, SetPrincipalRolesRequest { name: name.to_string(), roles }).await
+        }
+        PrincipalCommand::SetTags { name, tags, none: _ } => {
+            set_tags(app, SetPrincipalTagsRequest { name: name.to_string(), tags: context(tags) })
+                .await
+        }
         PrincipalCommand::List => list(app).await,
         PrincipalCommand::Remove { name } => remove(app, &name).await,
     }
 }
 
-async fn create(app: &App, args: &RolesArgs) -> Result<(), CliError> {
-    let request = CreatePrincipalRequest { name: args.name.to_string(), roles: args.role_names() };
+async fn create(app: &App, request: CreatePrincipalRequest) -> Result<(), CliError> {
     let reply = app.wait("creating the principal", app.client()?.create_principal(request)).await?;
     let created =
         reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
     app.show(&with_meta(to_json(created), &reply), |out| writeln!(out, "{}", rows([created])))
 }
 
-async fn set_roles(app: &App, args: &RolesArgs) -> Result<(), CliError> {
-    let request =
-        SetPrincipalRolesRequest { name: args.name.to_string(), roles: args.role_names() };
+async fn set_roles(app: &App, request: SetPrincipalRolesRequest) -> Result<(), CliError> {
     let reply = app.wait("setting the roles", app.client()?.set_principal_roles(request)).await?;
     let changed =
         reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
     app.show(&with_meta(to_json(changed), &reply), |out| writeln!(out, "{}", rows([changed])))
+}
+
+async fn set_tags(app: &App, request: SetPrincipalTagsRequest) -> Result<(), CliError> {
+    let SetPrincipalTagsRequest { name, tags } = request.clone();
+    let reply = app.wait("setting the tags", app.client()?.set_principal_tags(request)).await?;
+    app.show(&with_meta(json!({ "name": name, "tags": tags }), &reply), |out| {
+        writeln!(out, "replaced the tags of {name}")
+    })
 }
 
 async fn list(app: &App) -> Result<(), CliError> {
@@ -125,22 +136,36 @@ async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {
     app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
         writeln!(
             out,
-            "{name} is removed. Its certificates become valid again if you create this name again: after a theft, use a new name"
+            "{name} is removed. The name stays taken, so the certificates of {name} never work again"
         )
     })
 }
 
 fn to_json(principal: &PrincipalInfo) -> Value {
+    let temporary = |role: &TemporaryRoleInfo| json!({ "role": role.role, "until_ms": role.until_ms, "reason": role.reason });
     json!({
         "name": principal.name,
         "roles": principal.roles,
+        "temporary_roles": principal.temporary_roles.iter().map(temporary).collect::<Value>(),
+        "tags": principal.tags,
+        "has_mfa": principal.has_mfa,
         "created_ms": principal.created_ms,
     })
 }
 
 fn rows<'a>(principals: impl IntoIterator<Item = &'a PrincipalInfo>) -> comfy_table::Table {
     let rows = principals.into_iter().map(|principal| {
-        [principal.name.clone(), principal.roles.join(", "), utc(principal.created_ms)]
+        let mut roles = principal.roles.clone();
+        for TemporaryRoleInfo { role, until_ms, .. } in &principal.temporary_roles {
+            roles.push(format!("{role} (until {})", utc(*until_ms)));
+        }
+        [
+            principal.name.clone(),
+            or_dash(&roles.join(", ")),
+            pair_list(&principal.tags),
+            if principal.has_mfa { "yes" } else { "no" }.to_owned(),
+            utc(principal.created_ms),
+        ]
     });
-    table(["NAME", "ROLES", "CREATED"], rows)
+    table(["NAME", "ROLES", "TAGS", "MFA", "CREATED"], rows)
 }

@@ -7,6 +7,7 @@
 //! 3. Prepare the init, save the operators' Shamir shares, and commit the init.
 //! 4. Wait until a leader exists and every node is *open* (has the root key and serves).
 //! 5. Create a principal for each role, and a principal with all roles.
+//! 6. Turn off the deletion protection.
 
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
@@ -80,9 +81,18 @@ pub(super) async fn initialize_cluster(layout: &Layout, nodes: &mut Nodes) -> Re
         .chain([(DEV_PRINCIPAL, all)])
     {
         operator
-            .create_principal(v1::CreatePrincipalRequest { name: name.to_owned(), roles })
+            .create_principal(v1::CreatePrincipalRequest {
+                name: name.to_owned(),
+                roles,
+                tags: [].into(),
+            })
             .await?;
     }
+    // The keys are throw-away keys, so a recent use does not prevent a deletion.
+    let defaults = operator.get_access_settings(v1::GetAccessSettingsRequest {}).await?.value;
+    let settings =
+        defaults.settings.map(|it| v1::AccessSettings { deletion_protection_days: 0, ..it });
+    operator.put_access_settings(v1::PutAccessSettingsRequest { settings }).await?;
     Ok(())
 }
 

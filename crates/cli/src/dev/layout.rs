@@ -22,7 +22,8 @@ const CLUSTER: &str = "dev";
 /// The validity period of all certificates.
 const DAYS: u32 = 30;
 /// Each role gets a principal of the same name.
-pub(super) const ROLES: [&str; 4] = ["operator", "key-administrator", "key-user", "auditor"];
+pub(super) const ROLES: [&str; 5] =
+    ["operator", "key-administrator", "key-importer", "key-user", "auditor"];
 /// The principal with all roles, used by `DIR/env`.
 pub(super) const DEV_PRINCIPAL: &str = "dev";
 

@@ -40,7 +40,7 @@ def the_default_policy():
 
 def another_policy():
     key = make_key()["KeyId"]
-    given = policy(Sid="With spaces", Condition={"StringEquals": {"kms:ViaService": ["a", "b"]}})
+    given = policy(Sid="With spaces", Condition={"StringEquals": {"kms:CallerAccount": ["a", "b"]}})
     both = json.loads(given)
     both["Statement"] += json.loads(policy())["Statement"]
     for given in (policy(), json.dumps(both, indent=1)):
@@ -48,10 +48,10 @@ def another_policy():
         expect("as it was put", node().get_key_policy(KeyId=key)["Policy"], given)
     created = make_key(Policy=policy(), Description="with a policy")["KeyId"]
     expect("CreateKey", node().get_key_policy(KeyId=created)["Policy"], policy())
-    # Policies are stored but not enforced, so a denied action succeeds.
     closed = policy(Effect="Deny")
     node().put_key_policy(KeyId=key, Policy=closed, BypassPolicyLockoutSafetyCheck=True)
-    expect_that("roles alone decide", node().encrypt(KeyId=key, Plaintext=b"x")["CiphertextBlob"])
+    code = "AccessDeniedException"
+    refused("a Deny", node().encrypt, code, lambda actual: "explicit deny" in actual, KeyId=key, Plaintext=b"x")
 
 
 def malformed_policies():
@@ -67,6 +67,7 @@ def malformed_policies():
         policy(Principal=foreign): principals,
         policy(Principal={"AWS": "nobody"}): principals,
         policy(Condition={"Foo": {}}): "Statement[0].Condition: 'Foo' is not an IAM condition operator",
+        policy(Condition={"StringEquals": {"kms:ViaService": "a"}}): "Statement[0].Condition",
         policy(Effect="Deny"): LOCKOUT,
         policy(Action="kms:Encrypt"): LOCKOUT,
     }.items():

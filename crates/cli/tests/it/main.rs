@@ -11,6 +11,7 @@
     reason = "a failed helper fails its test, and long tests print their measurements"
 )]
 
+mod access;
 mod attacks;
 mod commands;
 mod common;

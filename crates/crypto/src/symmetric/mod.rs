@@ -5,3 +5,4 @@ pub mod digest;
 pub mod hkdf;
 pub mod hmac;
 pub mod key_wrap;
+pub mod totp;

@@ -4,10 +4,15 @@
 //! `TxnBuilder::finish` then adds the caller and the outcome. If the operation has resolved
 //! resources, such as the key behind an alias, the resolved resources replace all resources given
 //! here.
+//!
+//! Each resource also becomes a *target* of authorization, and the parameters become the values of
+//! condition keys. So an operation describes itself once, for both the policies and the auditors.
 
+use conclave_crypto::sha256;
 use conclave_proto::audit::Pair;
 
 use crate::ciphertext::Envelope;
+use crate::model::access_key::AccessKeyId;
 use crate::model::action::Action;
 use crate::model::key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
 use crate::params::EncryptionContext;
@@ -15,19 +20,71 @@ use crate::params::EncryptionContext;
 /// The resources, parameters and encryption context of a request, without secrets. A resource is an
 /// ARN or a name like `principal/alice`. The order of parameters does not matter.
 pub(crate) struct AuditFields<'a> {
-    domain: &'a DomainInfo,
-    pub(crate) action: Action,
+    pub(crate) domain: &'a DomainInfo,
+    action: Action,
     pub(crate) resources: Vec<String>,
     pub(crate) parameters: Vec<Pair>,
     pub(crate) context: Vec<Pair>,
+    pub(crate) targets: AccessTargets,
+}
+
+/// The permissions that a request needs.
+#[derive(Default)]
+pub(crate) struct AccessTargets {
+    /// Actions as named in policies, each with a resource. If the request's own action is not the
+    /// first, the request also needs its own action on the whole domain.
+    pub(crate) required: Vec<(String, Target)>,
+    /// The policies in the request, for approvers to read.
+    pub(crate) documents: Vec<String>,
+}
+
+/// A resource as named in a request.
+pub(crate) enum Target {
+    /// The resource `*`.
+    Domain,
+    Key(KeyRef),
+    Alias(AliasName),
+    /// The key that has the alias now.
+    KeyOfAlias(AliasName),
+    Caller,
+    Principal(String),
+    /// The owner of the access key.
+    AccessKey(AccessKeyId),
+    Role(String),
 }
 
 impl<'a> AuditFields<'a> {
     pub(crate) fn new(action: Action, domain: &'a DomainInfo) -> Self {
-        let (resources, parameters, context) = Default::default();
-        Self { domain, action, resources, parameters, context }
+        let (resources, parameters, context, targets) = Default::default();
+        Self { domain, action, resources, parameters, context, targets }
     }
 
+    /// Requires the request's own action on `target`.
+    pub(crate) fn require(&mut self, target: Target) {
+        self.require_action(self.action.policy_name(), target);
+    }
+
+    pub(crate) fn require_action(&mut self, action: String, target: Target) {
+        self.targets.required.push((action, target));
+    }
+
+    pub(crate) fn add_principal(&mut self, name: &str) {
+        self.resources.push(format!("principal/{name}"));
+        self.require(Target::Principal(name.to_owned()));
+    }
+
+    pub(crate) fn add_role(&mut self, name: &str) {
+        self.resources.push(format!("role/{name}"));
+        self.require(Target::Role(name.to_owned()));
+    }
+
+    /// Records a policy by SHA-256. The whole text would not fit into an audit entry.
+    pub(crate) fn put_document(&mut self, name: &str, text: &str) {
+        self.put(name, &hex::encode(sha256(&[text.as_bytes()])));
+        self.targets.documents.push(text.to_owned());
+    }
+
+    /// Adds a resource that is not a target.
     pub(crate) fn add_resource(&mut self, name: String) {
         self.resources.push(name);
     }
@@ -40,21 +97,24 @@ impl<'a> AuditFields<'a> {
             self.put("KeyId", &arn);
         }
         self.resources.push(arn);
+        self.require(Target::Key(key.clone()));
     }
 
     /// Adds a key as a resource only, for operations that record the given name in a parameter.
     pub(crate) fn add_key_arn(&mut self, key: &KeyRef) {
         self.resources.push(key.arn(self.domain));
+        self.require(Target::Key(key.clone()));
     }
 
     pub(crate) fn add_key_id(&mut self, id: KeyId) {
-        self.resources.push(self.domain.key_arn(id));
+        self.add_key_arn(&KeyRef::from_id(id));
     }
 
     /// Adds an alias as a resource and as the parameter `AliasName`.
     pub(crate) fn add_alias(&mut self, alias: &AliasName) {
         self.resources.push(self.domain.alias_arn(alias));
         self.put("AliasName", alias.as_str());
+        self.require(Target::Alias(alias.clone()));
     }
 
     /// Records a key as a parameter only.

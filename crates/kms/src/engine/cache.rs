@@ -7,12 +7,17 @@
 
 use std::collections::HashMap;
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use conclave_store::{BlobDigest, RecordId};
+use conclave_crypto::Secret;
+use conclave_proto::record;
+use conclave_store::{BlobDigest, Kind, RecordId};
+use prost::Message;
 
+use crate::model::access::{Role, Settings, default_key_policy};
+use crate::model::key_ref::DomainInfo;
 use crate::model::records::{
-    AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord,
+    AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
 };
 
 /// The capacity of the cache. Ten thousand keys with a few versions take a few megabytes.
@@ -20,7 +25,10 @@ pub const CACHE_ENTRIES_MAX: usize = 10_000;
 
 /// The decoded records of a domain, shared by all decisions of a node.
 #[derive(Debug, Default)]
-pub struct Cache(Mutex<Generations>);
+pub struct Cache {
+    generations: Mutex<Generations>,
+    default_key_policy: OnceLock<Arc<KeyPolicyRecord>>,
+}
 
 /// An approximation of LRU at the cost of a lookup. A full young generation replaces the old
 /// generation, and a hit moves an entry back into the young generation.
@@ -39,6 +47,35 @@ pub(crate) enum CachedRecord {
     Principal(Arc<PrincipalRecord>),
     KeyPolicy(Arc<KeyPolicyRecord>),
     Grant(Arc<GrantRecord>),
+    Role(Arc<Role>),
+    Settings(Arc<Settings>),
+    /// The record of a deleted principal or role, which only keeps the name taken.
+    Deleted,
+}
+
+impl CachedRecord {
+    pub(crate) fn decode(kind: Kind, plaintext: &Secret) -> Result<Self, RecordError> {
+        let invalid = |refusal| RecordError::Access(Box::new(refusal));
+        Ok(match kind {
+            Kind::Key => Self::Key(KeyRecord::decode(plaintext)?.into()),
+            Kind::Alias => Self::Alias(AliasRecord::decode(plaintext)?.into()),
+            Kind::KeyPolicy => Self::KeyPolicy(KeyPolicyRecord::decode(plaintext)?.into()),
+            Kind::Grant => Self::Grant(GrantRecord::decode(plaintext)?.into()),
+            Kind::Principal => match PrincipalRecord::decode(plaintext)? {
+                Some(principal) => Self::Principal(principal.into()),
+                None => Self::Deleted,
+            },
+            Kind::Role => match record::Role::decode(plaintext.expose())? {
+                stored if stored.deleted => Self::Deleted,
+                stored => Self::Role(Role::from_stored(stored).map_err(invalid)?.into()),
+            },
+            Kind::AccessSettings => {
+                let stored = Message::decode(plaintext.expose())?;
+                Self::Settings(Settings::from_stored(stored).map_err(invalid)?.into())
+            }
+            _ => return Err(RecordError::Misplaced),
+        })
+    }
 }
 
 impl Cache {
@@ -66,9 +103,17 @@ impl Cache {
         self.generations().insert(id, (digest, decoded));
     }
 
+    /// The policy of all keys without a stored policy.
+    pub(crate) fn default_key_policy(&self, domain: &DomainInfo) -> Arc<KeyPolicyRecord> {
+        let parse = || {
+            KeyPolicyRecord::parse(default_key_policy(domain)).expect("an account has 12 digits")
+        };
+        Arc::clone(self.default_key_policy.get_or_init(|| parse().into()))
+    }
+
     /// Ignores lock poisoning, because a panic cannot leave a partial entry.
     fn generations(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -92,8 +137,6 @@ fn lookup(
 
 #[cfg(test)]
 mod tests {
-    use conclave_store::Kind;
-
     use super::*;
     use crate::model::key_ref::KeyId;
 

@@ -3,6 +3,8 @@
 //! The server builds a context for each *decision*: one call of `decide`, which turns a request
 //! into a transaction and a reply. A *domain* is one Raft group with its records.
 
+use std::sync::Arc;
+
 use conclave_crypto::Entropy;
 use conclave_proto::audit;
 use conclave_seal::Keyring;
@@ -28,7 +30,7 @@ pub struct RequestContext<'a> {
     pub now_ms: u64,
     /// The node's name, for the audit entry.
     pub node: &'a str,
-    /// The node's region, for the audit entry.
+    /// The region in the node's certificate.
     pub region: &'a str,
     /// The region and account parts of ARNs.
     pub domain: &'a DomainInfo,
@@ -45,6 +47,8 @@ pub struct Caller {
     pub principal: String,
     /// The serial number of the client certificate, in lower-case hex. Empty with an access key.
     pub certificate_serial: String,
+    /// The client certificate in DER, for approvals and second factors. `None` with an access key.
+    pub certificate: Option<Arc<[u8]>>,
     /// The access key that has signed the request. The decision checks that the key still exists.
     pub access_key_id: Option<AccessKeyId>,
     /// The remote `host:port` of the connection.
@@ -61,6 +65,7 @@ impl Caller {
         Self {
             principal: format!("node/{name}"),
             certificate_serial: String::new(),
+            certificate: None,
             access_key_id: None,
             source_address: String::new(),
             request_id: RequestId::random(),

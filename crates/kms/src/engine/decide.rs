@@ -9,19 +9,15 @@
 //! the key's record fails, so the caller never sees the ciphertext. The next decision refuses the
 //! request. A refusal has a plan too, with an audit entry but without writes.
 
-use std::sync::Arc;
-
 use conclave_crypto::Secret;
 
-use super::authorize::{Authorization, authorize, denial_hint};
+use super::authorize::authorize;
 use super::computation::Computation;
 use super::context::RequestContext;
 use super::plan::{DecideError, Plan};
 use super::request::{Request, RequestKind};
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
 use crate::model::access_key::AccessKeyId;
-use crate::model::records::PrincipalRecord;
-use crate::model::refusal::Refusal;
 
 /// The result of [`decide`].
 #[derive(Debug)]
@@ -56,36 +52,13 @@ pub fn decide_blocking(
 /// internal error.
 pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decision, DecideError> {
     let mut txn = TxnBuilder::new(ctx);
-    let mut principal = None;
-    let mut authorization = match request.0 {
-        RequestKind::Scheduled(_) => Authorization::Scheduled,
-        RequestKind::Approved(_) => Authorization::Approved,
-        _ => {
-            principal = authenticated_principal(&mut txn)?;
-            authorize(principal.as_deref(), request.action())
-        }
-    };
-    let result = match &authorization {
-        Authorization::Allowed { .. } | Authorization::Scheduled | Authorization::Approved => {
-            perform(&mut txn, request)
-        }
-        Authorization::Denied { .. } => Err(denied(&txn, request, principal.as_deref()).into()),
-    };
-    let reply = match result {
+    let reply = match admit(&mut txn, request).and_then(|()| perform(&mut txn, request)) {
         Ok(output) => Ok(output),
-        Err(Abort::Refused(refusal)) => {
-            // An operation can deny a caller with the right role, as RetireGrant does.
-            let is_denied = matches!(refusal, Refusal::Denied { .. });
-            if is_denied && matches!(authorization, Authorization::Allowed { .. }) {
-                authorization = Authorization::Denied { principal_exists: true };
-            }
-            Err(refusal)
-        }
+        Err(Abort::Refused(refusal)) => Err(refusal),
         Err(Abort::Failed(error)) => return Err(error),
         Err(Abort::NeedsComputation(computation)) => return Ok(Decision::Compute(computation)),
     };
-    let fields = request.audit_fields(txn.domain);
-    txn.finish(fields, request.fingerprint(), &authorization, reply).map(Decision::Plan)
+    txn.finish(request.fingerprint(), reply).map(Decision::Plan)
 }
 
 /// Checks the caller's roles against the node's own records, for example before the server
@@ -95,9 +68,10 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
 /// # Errors
 /// [`DecideError`] if the principal's record cannot be read.
 pub fn is_authorized(ctx: &mut RequestContext<'_>, request: &Request) -> Result<bool, DecideError> {
-    let mut txn = TxnBuilder::new(ctx);
-    let principal = authenticated_principal(&mut txn)?;
-    Ok(matches!(authorize(principal.as_deref(), request.action()), Authorization::Allowed { .. }))
+    match admit(&mut TxnBuilder::new(ctx), request) {
+        Err(Abort::Failed(error)) => Err(error),
+        admitted => Ok(admitted.is_ok()),
+    }
 }
 
 /// The name of an access key's principal and the key's secret, from the node's own records. The
@@ -115,17 +89,20 @@ pub fn find_access_key(
     Ok(owner.access_key(id).map(|key| (owner.name.clone(), Secret::copy_from(key.secret.expose()))))
 }
 
-/// The caller's record. A caller with a deleted access key counts as unknown.
-fn authenticated_principal(
-    txn: &mut TxnBuilder<'_>,
-) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
-    let (principal, signer) =
-        (txn.reads.principal(&txn.caller.principal)?, txn.caller.access_key_id);
-    Ok(principal.filter(|principal| signer.is_none_or(|id| principal.access_key(id).is_some())))
+/// Describes the request in the audit entry, and authorizes the request.
+fn admit(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<(), Abort> {
+    let targets = txn.describe(request.action(), request.audit_fields(txn.domain));
+    let reason = match request.kind {
+        RequestKind::Scheduled(_) => "schedule",
+        RequestKind::Approved(_) => "approval:operators",
+        _ => return authorize(txn, request, targets),
+    };
+    txn.entry.decided_by = vec![reason.to_owned()];
+    Ok(())
 }
 
 fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutput, Abort> {
-    match &request.0 {
+    match &request.kind {
         RequestKind::Read(operation)
         | RequestKind::List(operation)
         | RequestKind::Scheduled(operation)
@@ -134,19 +111,5 @@ fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutpu
             let outcome = operation.perform(txn)?;
             Ok((operation.response(&outcome, txn.domain), Some(outcome)))
         }
-    }
-}
-
-fn denied(txn: &TxnBuilder<'_>, request: &Request, principal: Option<&PrincipalRecord>) -> Refusal {
-    let hint = match txn.caller.access_key_id {
-        Some(id) if principal.is_none() => format!(" because the access key {id} was deleted"),
-        _ => denial_hint(&txn.caller.principal, principal, request.action()),
-    };
-    let resource = request.audit_fields(txn.domain).resources.into_iter().next();
-    Refusal::Denied {
-        principal: txn.caller.principal.clone(),
-        action: request.action(),
-        resource: resource.unwrap_or_else(|| "*".to_owned()),
-        hint,
     }
 }

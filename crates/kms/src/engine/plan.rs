@@ -40,6 +40,9 @@ pub enum DecideError {
     /// The decision and the keyring saw different versions of a record.
     #[error("record {record} changed between two reads of the same request; try again")]
     InconsistentRead { record: RecordId },
+    /// A bug: an operation has not named a key in `describe`.
+    #[error("the operation has accessed the key {arn} without authorization")]
+    Unauthorized { arn: String },
     /// The domain keys cannot decrypt a record. `source` names the record.
     #[error("cannot decrypt a record: {source}")]
     Decrypt {

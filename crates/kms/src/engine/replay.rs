@@ -27,7 +27,7 @@ pub fn replay(
     let request_id = ctx.caller.request_id.as_str();
     let idempotency_key = ctx.keyring.idempotency_key(&ctx.caller.principal, request_id);
     let stored = IdempotencyRecord::decrypt(ctx.keyring, &idempotency_key, encrypted)?;
-    match &request.0 {
+    match &request.kind {
         RequestKind::Write(operation, fingerprint) if stored.fingerprint == fingerprint => {
             match stored.refusal() {
                 Some(refusal) => Ok(Err(refusal)),

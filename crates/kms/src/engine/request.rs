@@ -53,8 +53,18 @@ pub(crate) trait WriteOperation: Operation {
 }
 
 /// A parsed and validated request. Convert a protocol message with `try_from`.
-#[derive(Debug)]
-pub struct Request(pub(crate) RequestKind);
+pub struct Request {
+    pub(crate) kind: RequestKind,
+    /// SHA-256 of the protocol message, which binds approvals to the exact request. Secret, because
+    /// the message may contain a guessable plaintext.
+    pub(crate) digest: [u8; 32],
+}
+
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.kind.fmt(f)
+    }
+}
 
 #[derive(Debug)]
 pub(crate) enum RequestKind {
@@ -71,15 +81,27 @@ pub(crate) enum RequestKind {
 }
 
 impl Request {
-    pub(crate) fn read(operation: impl ReadOperation + 'static) -> Self {
-        Self(RequestKind::Read(Box::new(operation)))
+    /// A request that the server builds. The audit fields describe the whole request.
+    pub(crate) fn internal(kind: RequestKind) -> Self {
+        Self { kind, digest: [0; 32] }
     }
 
-    pub(crate) fn list(operation: impl ReadOperation + 'static) -> Self {
-        Self(RequestKind::List(Box::new(operation)))
+    pub(crate) fn read<M: Message, O: ReadOperation + 'static>(
+        message: M,
+        parse: fn(M) -> Result<O, Refusal>,
+    ) -> Result<Self, Refusal> {
+        let digest = sha256(&[&message.encode_to_vec()]);
+        Ok(Self { kind: RequestKind::Read(Box::new(parse(message)?)), digest })
     }
 
-    /// Parses a mutation. Takes the unparsed message, because the fingerprint covers the encoding.
+    pub(crate) fn list<M: Message, O: ReadOperation + 'static>(
+        message: M,
+        parse: fn(M) -> Result<O, Refusal>,
+    ) -> Result<Self, Refusal> {
+        let digest = sha256(&[&message.encode_to_vec()]);
+        Ok(Self { kind: RequestKind::List(Box::new(parse(message)?)), digest })
+    }
+
     pub(crate) fn write<M: Message, O: WriteOperation + 'static>(
         message: M,
         parse: fn(M) -> Result<O, Refusal>,
@@ -87,12 +109,13 @@ impl Request {
         let canonical = message.encode_to_vec();
         let operation = parse(message)?;
         let fingerprint = compute_fingerprint(operation.action(), &canonical);
-        Ok(Self(RequestKind::Write(Box::new(operation), fingerprint)))
+        let kind = RequestKind::Write(Box::new(operation), fingerprint);
+        Ok(Self { kind, digest: sha256(&[&canonical]) })
     }
 
     /// The fingerprint of a mutation, or `None` for other requests.
     pub(crate) fn fingerprint(&self) -> Option<[u8; 16]> {
-        match self.0 {
+        match self.kind {
             RequestKind::Write(_, fingerprint) => Some(fingerprint),
             _ => None,
         }
@@ -105,7 +128,7 @@ impl Request {
     }
 
     fn operation(&self) -> &dyn Operation {
-        match &self.0 {
+        match &self.kind {
             RequestKind::Read(operation)
             | RequestKind::List(operation)
             | RequestKind::Scheduled(operation)
@@ -152,13 +175,13 @@ impl Request {
 
     /// Whether the request is a mutation, which takes effect only once per request id.
     pub fn is_mutation(&self) -> bool {
-        matches!(self.0, RequestKind::Write(..))
+        matches!(self.kind, RequestKind::Write(..))
     }
 
     /// Whether the server must wait for a ReadIndex before deciding. Listings need a fresh view,
     /// because the listed records are not guarded.
     pub fn needs_read_index(&self) -> bool {
-        matches!(self.0, RequestKind::List(_))
+        matches!(self.kind, RequestKind::List(_))
     }
 }
 
@@ -180,7 +203,7 @@ mod tests {
     /// Fingerprints are stored, so nodes of all releases must compute equal values.
     #[test]
     fn golden_fingerprints() {
-        let fingerprint_of = |request: Request| match request.0 {
+        let fingerprint_of = |request: Request| match request.kind {
             RequestKind::Write(_, fingerprint) => hex::encode(fingerprint),
             _ => "none".to_owned(),
         };

@@ -20,8 +20,8 @@ use conclave_seal::Keyring;
 use conclave_store::{RecordId, RecordUse, TxnBody, Write};
 use prost::Message;
 
-use super::audit_fields::AuditFields;
-use super::authorize::Authorization;
+use super::audit_fields::{AccessTargets, AuditFields};
+use super::cache::Cache;
 use super::computation::Computation;
 use super::context::{Caller, RequestContext};
 use super::idempotency::{IdempotencyRecord, WriteOutcome};
@@ -48,14 +48,18 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) domain: &'a DomainInfo,
     pub(crate) keys_max: u32,
     pub(crate) caller: &'a Caller,
-    node: &'a str,
-    region: &'a str,
+    pub(crate) cache: &'a Cache,
+    /// The audit entry, without the outcome.
+    pub(crate) entry: audit::Entry,
+    /// The keys whose policies have allowed the request.
+    pub(crate) authorized_keys: Vec<KeyId>,
+    is_principal_unknown: bool,
     /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
     /// in the request.
     resources: Vec<String>,
-    /// Audit parameters that come from the state and not from the request.
-    parameters: Vec<audit::Pair>,
     writes: Vec<Write>,
+    /// The writes that a refusal commits.
+    writes_after_refusal: Vec<Write>,
     /// The uses of keys to record if the request succeeds.
     key_uses: Vec<RecordUse>,
     /// Whether the response holds an import token, encrypted under the domain key.
@@ -72,14 +76,30 @@ impl<'a> TxnBuilder<'a> {
             domain: ctx.domain,
             keys_max: ctx.keys_max,
             caller: ctx.caller,
-            node: ctx.node,
-            region: ctx.region,
+            cache: ctx.cache,
+            entry: ctx.caller.new_audit_entry("", (ctx.node, ctx.region), ctx.now_ms),
+            authorized_keys: Vec::new(),
+            is_principal_unknown: false,
             resources: Vec::new(),
-            parameters: Vec::new(),
             writes: Vec::new(),
+            writes_after_refusal: Vec::new(),
             key_uses: Vec::new(),
             returns_import_token: false,
         }
+    }
+
+    /// Adds the request to the audit entry, and returns the permissions that the request needs.
+    pub(crate) fn describe(&mut self, action: Action, fields: AuditFields<'_>) -> AccessTargets {
+        self.entry.action = action.name().to_owned();
+        self.entry.resources = fields.resources;
+        self.entry.parameters = fields.parameters;
+        self.entry.encryption_context = fields.context;
+        fields.targets
+    }
+
+    pub(crate) fn mark_principal_unknown(&mut self) {
+        self.is_principal_unknown = true;
+        self.entry.decided_by = vec!["principal:unknown".to_owned()];
     }
 
     /// The record of the caller.
@@ -91,6 +111,22 @@ impl<'a> TxnBuilder<'a> {
 
     /// Resolves a key reference and adds the key to the audit entry. Accepts keys in every state.
     pub(crate) fn find_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
+        let key = self.resolve_key(key_ref)?;
+        self.check_authorized(key.id)?;
+        self.add_key_resource(key.id);
+        Ok(key)
+    }
+
+    /// Guards against an operation that forgets a key in `describe`, and so skips the key policy.
+    fn check_authorized(&self, key: KeyId) -> Result<(), DecideError> {
+        if self.authorized_keys.contains(&key) {
+            return Ok(());
+        }
+        Err(DecideError::Unauthorized { arn: self.domain.key_arn(key) })
+    }
+
+    /// Resolves a key reference, without a check of the key policy.
+    pub(crate) fn resolve_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
         self.check_domain(key_ref)?;
         let id = match &key_ref.name {
             KeyName::Id(id) => *id,
@@ -102,12 +138,9 @@ impl<'a> TxnBuilder<'a> {
                 return Err(Refusal::UnknownKey { arn: key_ref.arn(self.domain) }.into());
             }
         };
-        let key = self
-            .reads
+        self.reads
             .key(id)?
-            .ok_or_else(|| Refusal::UnknownKey { arn: self.domain.key_arn(id) })?;
-        self.add_key_resource(key.id);
-        Ok(key)
+            .ok_or_else(|| Refusal::UnknownKey { arn: self.domain.key_arn(id) }.into())
     }
 
     /// Refuses an ARN of a different region or account.
@@ -142,6 +175,7 @@ impl<'a> TxnBuilder<'a> {
         usage: KeyUsage,
         action: Action,
     ) -> Result<(), Abort> {
+        self.check_authorized(key.id)?;
         let arn = self.domain.key_arn(key.id);
         check_usable(key.state, &arn)?;
         if key.usage != usage {
@@ -195,7 +229,7 @@ impl<'a> TxnBuilder<'a> {
 
     /// Adds a parameter to the audit entry.
     pub(crate) fn add_parameter(&mut self, name: &str, value: String) {
-        self.parameters.push(audit::Pair { name: name.to_owned(), value });
+        self.entry.parameters.push(audit::Pair { name: name.to_owned(), value });
     }
 
     /// Writes a new key as a child of the domain.
@@ -228,8 +262,23 @@ impl<'a> TxnBuilder<'a> {
             let record = scheduled_action_record_id(at_ms, id);
             self.reads.guard(record);
             let due = record::ScheduledAction { key_id: id.bytes().to_vec() };
-            self.put(record, &Secret::from_vec(due.encode_to_vec()));
+            self.put_message(record, &due);
         }
+    }
+
+    /// Creates or overwrites a principal.
+    pub(crate) fn put_principal(&mut self, stored: &record::Principal) {
+        self.put_message(self.reads.principal_record_id(&stored.name), stored);
+    }
+
+    /// Encodes, encrypts and writes a record.
+    pub(crate) fn put_message(&mut self, record: RecordId, message: &impl Message) {
+        self.put(record, &Secret::from_vec(message.encode_to_vec()));
+    }
+
+    /// Lets the coming refusal commit the writes so far. A refusal normally has no writes.
+    pub(crate) fn keep_writes_after_refusal(&mut self) {
+        self.writes_after_refusal.clone_from(&self.writes);
     }
 
     /// Encrypts and writes a record.
@@ -280,22 +329,18 @@ impl<'a> TxnBuilder<'a> {
     /// holder could fill the store's table of idempotency records.
     pub(crate) fn finish(
         mut self,
-        fields: AuditFields<'_>,
         fingerprint: Option<[u8; 16]>,
-        authorization: &Authorization,
         reply: Result<OperationOutput, Refusal>,
     ) -> Result<Plan, DecideError> {
         if reply.is_err() {
-            self.writes.clear();
+            self.writes = std::mem::take(&mut self.writes_after_refusal);
             self.key_uses.clear();
             self.returns_import_token = false;
         }
-        let (idempotency_key, idempotency_record) = match (fingerprint, authorization) {
-            (None, _) => (None, Vec::new()),
-            (Some(_), Authorization::Denied { principal_exists: false }) => {
-                (Some(self.idempotency_key()), Vec::new())
-            }
-            (Some(fingerprint), _) => {
+        let (idempotency_key, idempotency_record) = match fingerprint {
+            None => (None, Vec::new()),
+            Some(_) if self.is_principal_unknown => (Some(self.idempotency_key()), Vec::new()),
+            Some(fingerprint) => {
                 let key = self.idempotency_key();
                 let empty = WriteOutcome::empty(self.now_ms);
                 let outcome = reply.as_ref().map(|(_, outcome)| outcome.as_ref().unwrap_or(&empty));
@@ -313,45 +358,26 @@ impl<'a> TxnBuilder<'a> {
             self.reads.add_guards(&RecordGuards::from([self.keyring.domain_keys_guard()]))?;
         }
         // Validate before encrypting: a malformed entry would be unreadable later.
-        let entry = new_entry(self.audit_entry(fields, authorization, reply.as_ref().err()))?;
-        let (guards, child_set_guards, count_limits) = self.reads.into_guards();
-        let body = TxnBody {
-            guards,
-            unchanged_sets: child_set_guards,
-            quotas: count_limits,
+        let entry = new_entry(self.audit_entry(reply.as_ref().err()))?;
+        let body = self.reads.add_to(TxnBody {
             writes: self.writes,
             uses: self.key_uses,
             idempotency_key,
             response: idempotency_record,
             ..TxnBody::new(self.now_ms, self.keyring.encrypt_entry(&entry, self.entropy))
-        };
+        });
         body.validate()?;
         Ok(Plan { body, reply: reply.map(|(response, _)| response) })
     }
 
-    fn audit_entry(
-        &mut self,
-        fields: AuditFields<'_>,
-        authorization: &Authorization,
-        refusal: Option<&Refusal>,
-    ) -> audit::Entry {
-        let mut resources = std::mem::take(&mut self.resources);
-        if resources.is_empty() {
-            resources = fields.resources;
+    fn audit_entry(&mut self, refusal: Option<&Refusal>) -> audit::Entry {
+        let mut entry = std::mem::take(&mut self.entry);
+        if !self.resources.is_empty() {
+            entry.resources = std::mem::take(&mut self.resources);
         }
-        let mut parameters = fields.parameters;
-        parameters.append(&mut self.parameters);
-        let outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome);
-        let node = (self.node, self.region);
-        audit::Entry {
-            resources,
-            parameters,
-            encryption_context: fields.context,
-            outcome: outcome as i32,
-            reason: refusal.map(Refusal::reason).unwrap_or_default(),
-            decided_by: authorization.decided_by(),
-            ..self.caller.new_audit_entry(fields.action.name(), node, self.now_ms)
-        }
+        entry.outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome) as i32;
+        entry.reason = refusal.map(Refusal::reason).unwrap_or_default();
+        entry
     }
 }
 

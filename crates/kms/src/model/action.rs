@@ -1,6 +1,10 @@
 //! The names of all operations, for authorization and audit entries.
 
-/// An operation, named as in AWS KMS where AWS KMS has an equivalent.
+/// The action in policies for the destination key of ReEncrypt.
+pub(crate) const RE_ENCRYPT_TO: &str = "kms:ReEncryptTo";
+
+/// An operation, named as in AWS KMS where AWS KMS has an equivalent. The variants before
+/// `CreateKey` have the prefix `conclave:` in policies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum Action {
@@ -23,6 +27,21 @@ pub enum Action {
     GetCallerIdentity,
     CreateAccessKey,
     DeleteAccessKey,
+    SetPrincipalTags,
+    CreateRole,
+    UpdateRole,
+    DeleteRole,
+    ListRoles,
+    GetAccessSettings,
+    PutAccessSettings,
+    ListApprovals,
+    Approve,
+    DeleteApproval,
+    RequestRole,
+    EndRole,
+    EnrollMfa,
+    VerifyMfa,
+    ResetMfa,
     ListAudit,
     ExportAudit,
     CreateKey,
@@ -109,6 +128,21 @@ impl Action {
         Self::GetCallerIdentity,
         Self::CreateAccessKey,
         Self::DeleteAccessKey,
+        Self::SetPrincipalTags,
+        Self::CreateRole,
+        Self::UpdateRole,
+        Self::DeleteRole,
+        Self::ListRoles,
+        Self::GetAccessSettings,
+        Self::PutAccessSettings,
+        Self::ListApprovals,
+        Self::Approve,
+        Self::DeleteApproval,
+        Self::RequestRole,
+        Self::EndRole,
+        Self::EnrollMfa,
+        Self::VerifyMfa,
+        Self::ResetMfa,
         Self::ListAudit,
         Self::ExportAudit,
         Self::CreateKey,
@@ -194,6 +228,21 @@ impl Action {
             Self::GetCallerIdentity => "GetCallerIdentity",
             Self::CreateAccessKey => "CreateAccessKey",
             Self::DeleteAccessKey => "DeleteAccessKey",
+            Self::SetPrincipalTags => "SetPrincipalTags",
+            Self::CreateRole => "CreateRole",
+            Self::UpdateRole => "UpdateRole",
+            Self::DeleteRole => "DeleteRole",
+            Self::ListRoles => "ListRoles",
+            Self::GetAccessSettings => "GetAccessSettings",
+            Self::PutAccessSettings => "PutAccessSettings",
+            Self::ListApprovals => "ListApprovals",
+            Self::Approve => "Approve",
+            Self::DeleteApproval => "DeleteApproval",
+            Self::RequestRole => "RequestRole",
+            Self::EndRole => "EndRole",
+            Self::EnrollMfa => "EnrollMfa",
+            Self::VerifyMfa => "VerifyMfa",
+            Self::ResetMfa => "ResetMfa",
             Self::ListAudit => "ListAudit",
             Self::ExportAudit => "ExportAudit",
             Self::CreateKey => "CreateKey",
@@ -258,6 +307,13 @@ impl Action {
             Self::UpdateCustomKeyStore => "UpdateCustomKeyStore",
             Self::DeleteCustomKeyStore => "DeleteCustomKeyStore",
         }
+    }
+
+    /// The name in policies. ReEncrypt also needs [`RE_ENCRYPT_TO`] for its destination key.
+    pub fn policy_name(self) -> String {
+        let name = if self == Self::ReEncrypt { "ReEncryptFrom" } else { self.name() };
+        let is_own = (self as u8) < Self::CreateKey as u8;
+        [if is_own { "conclave:" } else { "kms:" }, name].concat()
     }
 
     /// The number that stands for the action in a key's stored last use (see GetKeyLastUsage), or

@@ -45,6 +45,20 @@ impl DomainInfo {
         format!("arn:aws:iam::{}:user/{name}", self.account)
     }
 
+    /// `arn:aws:iam::<account>:role/<name>`.
+    pub fn role_arn(&self, name: &str) -> String {
+        format!("arn:aws:iam::{}:role/{name}", self.account)
+    }
+
+    /// The ARN for a principal's name or `role/<name>`. Leaves an ARN unchanged.
+    pub(crate) fn identity_arn(&self, text: &str) -> String {
+        match text.strip_prefix("role/") {
+            Some(role) => self.role_arn(role),
+            None if text.starts_with("arn:") => text.to_owned(),
+            None => self.principal_arn(text),
+        }
+    }
+
     /// `arn:aws:iam::<account>:root`. The ARN stands for all principals, subject to their roles.
     pub fn root_arn(&self) -> String {
         format!("arn:aws:iam::{}:root", self.account)

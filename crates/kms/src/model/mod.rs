@@ -2,6 +2,7 @@
 //!
 //! The model is the lowest layer, and knows nothing about transactions.
 
+pub mod access;
 pub(crate) mod access_key;
 pub(crate) mod action;
 pub(crate) mod algorithm;

@@ -1,12 +1,14 @@
 //! The names and roles of principals. A principal is a client, identified by the name in its
 //! certificate.
 
-use conclave_policy::is_principal_name;
-use conclave_proto::record;
+use conclave_policy::{is_principal_name, is_role_name};
 
 use crate::model::refusal::Refusal;
 use crate::model::refusal::bounds::{check_len, truncated};
 use crate::model::refusal::invalid::Invalid;
+
+/// The maximum number of roles of a principal. Each role is a guard of every request.
+const ROLES_MAX: usize = 16;
 
 /// The name of a principal. The rules for names in client certificates apply.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,82 +31,39 @@ impl PrincipalName {
     }
 }
 
-/// A set of permissions. `Action::roles` has the full table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
-    /// Manages nodes and principals.
-    Operator,
-    /// Manages keys, but cannot use keys.
-    KeyAdministrator,
-    /// Performs cryptographic operations.
-    KeyUser,
-    /// Reads the audit log and metadata.
-    Auditor,
+/// Checks the name of a role, a policy or a schedule, by the rule of AWS IAM for roles.
+pub(crate) fn check_name(of: &'static str, text: &str) -> Result<(), Invalid> {
+    if is_role_name(text) { Ok(()) } else { Err(Invalid::Name { of, given: truncated(text) }) }
 }
 
-impl Role {
-    /// Every role.
-    pub const ALL: [Self; 4] =
-        [Self::Operator, Self::KeyAdministrator, Self::KeyUser, Self::Auditor];
-
-    /// The name in requests and listings.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Operator => "operator",
-            Self::KeyAdministrator => "key-administrator",
-            Self::KeyUser => "key-user",
-            Self::Auditor => "auditor",
-        }
-    }
-
-    pub(crate) fn to_proto(self) -> record::Role {
-        match self {
-            Self::Operator => record::Role::Operator,
-            Self::KeyAdministrator => record::Role::KeyAdministrator,
-            Self::KeyUser => record::Role::KeyUser,
-            Self::Auditor => record::Role::Auditor,
-        }
-    }
-
-    pub(crate) fn from_proto(role: i32) -> Option<Self> {
-        Self::ALL.into_iter().find(|known| known.to_proto() as i32 == role)
-    }
-}
-
-/// The roles of a principal: sorted, distinct and not empty.
+/// The names of a principal's roles: sorted and distinct.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Roles(Vec<Role>);
+pub struct Roles(Vec<String>);
 
 impl Roles {
-    /// Parses the names of roles.
+    /// Checks the syntax of up to 16 names.
     ///
     /// # Errors
-    /// [`Invalid`] for an unknown name or an empty list.
+    /// [`Invalid`] for an invalid name or too many names.
     pub fn parse(names: &[String]) -> Result<Self, Refusal> {
-        check_len("roles", names.len(), 1, Role::ALL.len(), "")?;
-        let known = |name: &String| {
-            let role = Role::ALL.into_iter().find(|role| role.name() == name);
-            role.ok_or_else(|| Invalid::Role { given: truncated(name) })
-        };
-        Ok(Self::new(names.iter().map(known).collect::<Result<_, _>>()?))
+        check_len("roles", names.len(), 0, ROLES_MAX, "")?;
+        names.iter().try_for_each(|name| check_name("role", name))?;
+        let mut names = names.to_vec();
+        names.sort();
+        names.dedup();
+        Ok(Self(names))
     }
 
-    pub(crate) fn new(mut roles: Vec<Role>) -> Self {
-        roles.sort_unstable();
-        roles.dedup();
-        Self(roles)
-    }
-
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.0.iter().map(|role| role.name().to_owned()).collect()
+    pub(crate) fn names(&self) -> &[String] {
+        &self.0
     }
 
     /// The roles as options of `conclave principal`, for hints in error messages.
     pub(crate) fn to_cli_options(&self) -> String {
-        format!("--role {}", self.names().join(" --role "))
-    }
-
-    pub(crate) fn as_slice(&self) -> &[Role] {
-        &self.0
+        if self.0.is_empty() {
+            "--none".to_owned()
+        } else {
+            format!("--role {}", self.0.join(" --role "))
+        }
     }
 }

@@ -8,6 +8,7 @@
 //! A new operation also needs an entry in `registry.rs`, a variant in `Action` and in `Response`,
 //! and a row in `Action::roles`.
 
+mod access;
 pub(crate) mod admin;
 mod aliases;
 mod encryption;
@@ -18,7 +19,6 @@ pub(crate) mod keys;
 mod metadata;
 mod policies;
 mod prelude;
-mod principals;
 mod registry;
 mod rotation;
 mod scheduled;

@@ -2,7 +2,7 @@
 
 pub(super) use conclave_proto::v1;
 
-pub(super) use crate::engine::audit_fields::AuditFields;
+pub(super) use crate::engine::audit_fields::{AuditFields, Target};
 pub(super) use crate::engine::idempotency::{KeySummary, WriteOutcome};
 pub(super) use crate::engine::plan::DecideError;
 pub(super) use crate::engine::request::{Operation, ReadOperation, WriteOperation};

@@ -2,13 +2,15 @@
 //!
 //! An entry also chooses the kind of request: `read` runs again on a retry, `list` needs a
 //! ReadIndex first, and `write` takes effect once per request id. The entries are written out, so
-//! "go to definition" leads from a message to the operation.
+//! "go to definition" leads from a message to the operation. `access/registry.rs` has the
+//! entries for principals, roles and approvals.
 
 use conclave_proto::v1;
 
+use super::unsupported::ManageCustomKeyStore;
 use super::{
-    admin, aliases, encryption, grants, import, key_agreement, keys, policies, principals,
-    rotation, signing, tags, unsupported,
+    admin, aliases, encryption, grants, import, key_agreement, keys, policies, rotation, signing,
+    tags, unsupported,
 };
 use crate::engine::request::Request;
 use crate::model::action::Action;
@@ -38,7 +40,7 @@ impl TryFrom<v1::DeleteAliasRequest> for Request {
 impl TryFrom<v1::ListAliasesRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ListAliasesRequest) -> Result<Self, Refusal> {
-        aliases::ListAliases::parse(request).map(Self::list)
+        Self::list(request, aliases::ListAliases::parse)
     }
 }
 
@@ -52,56 +54,56 @@ impl TryFrom<v1::UpdateAliasRequest> for Request {
 impl TryFrom<v1::DecryptRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DecryptRequest) -> Result<Self, Refusal> {
-        encryption::Decrypt::parse(request).map(Self::read)
+        Self::read(request, encryption::Decrypt::parse)
     }
 }
 
 impl TryFrom<v1::EncryptRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::EncryptRequest) -> Result<Self, Refusal> {
-        encryption::Encrypt::parse(request).map(Self::read)
+        Self::read(request, encryption::Encrypt::parse)
     }
 }
 
 impl TryFrom<v1::GenerateDataKeyRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GenerateDataKeyRequest) -> Result<Self, Refusal> {
-        encryption::GenerateDataKey::parse(request).map(Self::read)
+        Self::read(request, encryption::GenerateDataKey::parse)
     }
 }
 
 impl TryFrom<v1::GenerateDataKeyPairRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GenerateDataKeyPairRequest) -> Result<Self, Refusal> {
-        encryption::GenerateDataKeyPair::parse(request).map(Self::read)
+        Self::read(request, encryption::GenerateDataKeyPair::parse)
     }
 }
 
 impl TryFrom<v1::GenerateDataKeyPairWithoutPlaintextRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GenerateDataKeyPairWithoutPlaintextRequest) -> Result<Self, Refusal> {
-        encryption::GenerateDataKeyPairWithoutPlaintext::parse(request).map(Self::read)
+        Self::read(request, encryption::GenerateDataKeyPairWithoutPlaintext::parse)
     }
 }
 
 impl TryFrom<v1::GenerateDataKeyWithoutPlaintextRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GenerateDataKeyWithoutPlaintextRequest) -> Result<Self, Refusal> {
-        encryption::GenerateDataKeyWithoutPlaintext::parse(request).map(Self::read)
+        Self::read(request, encryption::GenerateDataKeyWithoutPlaintext::parse)
     }
 }
 
 impl TryFrom<v1::GenerateRandomRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GenerateRandomRequest) -> Result<Self, Refusal> {
-        encryption::GenerateRandom::parse(request).map(Self::read)
+        Self::read(request, encryption::GenerateRandom::parse)
     }
 }
 
 impl TryFrom<v1::ReEncryptRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ReEncryptRequest) -> Result<Self, Refusal> {
-        encryption::ReEncrypt::parse(request).map(Self::read)
+        Self::read(request, encryption::ReEncrypt::parse)
     }
 }
 
@@ -115,14 +117,14 @@ impl TryFrom<v1::CreateGrantRequest> for Request {
 impl TryFrom<v1::ListGrantsRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ListGrantsRequest) -> Result<Self, Refusal> {
-        grants::ListGrants::parse(request).map(Self::list)
+        Self::list(request, grants::ListGrants::parse)
     }
 }
 
 impl TryFrom<v1::ListRetirableGrantsRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ListRetirableGrantsRequest) -> Result<Self, Refusal> {
-        grants::ListRetirableGrants::parse(request).map(Self::list)
+        Self::list(request, grants::ListRetirableGrants::parse)
     }
 }
 
@@ -150,7 +152,7 @@ impl TryFrom<v1::DeleteImportedKeyMaterialRequest> for Request {
 impl TryFrom<v1::GetParametersForImportRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GetParametersForImportRequest) -> Result<Self, Refusal> {
-        import::GetParametersForImport::parse(request).map(Self::read)
+        Self::read(request, import::GetParametersForImport::parse)
     }
 }
 
@@ -164,21 +166,21 @@ impl TryFrom<v1::ImportKeyMaterialRequest> for Request {
 impl TryFrom<v1::DecapsulateRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DecapsulateRequest) -> Result<Self, Refusal> {
-        key_agreement::Decapsulate::parse(request).map(Self::read)
+        Self::read(request, key_agreement::Decapsulate::parse)
     }
 }
 
 impl TryFrom<v1::DeriveSharedSecretRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DeriveSharedSecretRequest) -> Result<Self, Refusal> {
-        key_agreement::DeriveSharedSecret::parse(request).map(Self::read)
+        Self::read(request, key_agreement::DeriveSharedSecret::parse)
     }
 }
 
 impl TryFrom<v1::EncapsulateRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::EncapsulateRequest) -> Result<Self, Refusal> {
-        key_agreement::Encapsulate::parse(request).map(Self::read)
+        Self::read(request, key_agreement::Encapsulate::parse)
     }
 }
 
@@ -199,7 +201,7 @@ impl TryFrom<v1::CreateKeyRequest> for Request {
 impl TryFrom<v1::DescribeKeyRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DescribeKeyRequest) -> Result<Self, Refusal> {
-        keys::DescribeKey::parse(request).map(Self::read)
+        Self::read(request, keys::DescribeKey::parse)
     }
 }
 
@@ -220,28 +222,28 @@ impl TryFrom<v1::EnableKeyRequest> for Request {
 impl TryFrom<v1::GetKeyLastUsageRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GetKeyLastUsageRequest) -> Result<Self, Refusal> {
-        keys::GetKeyLastUsage::parse(request).map(Self::list)
+        Self::list(request, keys::GetKeyLastUsage::parse)
     }
 }
 
 impl TryFrom<v1::GetKeyTombstoneRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GetKeyTombstoneRequest) -> Result<Self, Refusal> {
-        keys::GetKeyTombstone::parse(request).map(Self::read)
+        Self::read(request, keys::GetKeyTombstone::parse)
     }
 }
 
 impl TryFrom<v1::GetPublicKeyRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GetPublicKeyRequest) -> Result<Self, Refusal> {
-        keys::GetPublicKey::parse(request).map(Self::read)
+        Self::read(request, keys::GetPublicKey::parse)
     }
 }
 
 impl TryFrom<v1::ListKeysRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ListKeysRequest) -> Result<Self, Refusal> {
-        keys::ListKeys::parse(request).map(Self::list)
+        Self::list(request, keys::ListKeys::parse)
     }
 }
 
@@ -262,14 +264,14 @@ impl TryFrom<v1::UpdateKeyDescriptionRequest> for Request {
 impl TryFrom<v1::GetKeyPolicyRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GetKeyPolicyRequest) -> Result<Self, Refusal> {
-        policies::GetKeyPolicy::parse(request).map(Self::read)
+        Self::read(request, policies::GetKeyPolicy::parse)
     }
 }
 
 impl TryFrom<v1::ListKeyPoliciesRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ListKeyPoliciesRequest) -> Result<Self, Refusal> {
-        policies::ListKeyPolicies::parse(request).map(Self::read)
+        Self::read(request, policies::ListKeyPolicies::parse)
     }
 }
 
@@ -277,55 +279,6 @@ impl TryFrom<v1::PutKeyPolicyRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::PutKeyPolicyRequest) -> Result<Self, Refusal> {
         Self::write(request, policies::PutKeyPolicy::parse)
-    }
-}
-
-impl TryFrom<v1::CreatePrincipalRequest> for Request {
-    type Error = Refusal;
-    fn try_from(request: v1::CreatePrincipalRequest) -> Result<Self, Refusal> {
-        Self::write(request, principals::CreatePrincipal::parse)
-    }
-}
-
-impl TryFrom<v1::SetPrincipalRolesRequest> for Request {
-    type Error = Refusal;
-    fn try_from(request: v1::SetPrincipalRolesRequest) -> Result<Self, Refusal> {
-        Self::write(request, principals::SetPrincipalRoles::parse)
-    }
-}
-
-impl TryFrom<v1::DeletePrincipalRequest> for Request {
-    type Error = Refusal;
-    fn try_from(request: v1::DeletePrincipalRequest) -> Result<Self, Refusal> {
-        Self::write(request, principals::DeletePrincipal::parse)
-    }
-}
-
-impl TryFrom<v1::ListPrincipalsRequest> for Request {
-    type Error = Refusal;
-    fn try_from(request: v1::ListPrincipalsRequest) -> Result<Self, Refusal> {
-        principals::ListPrincipals::parse(request).map(Self::list)
-    }
-}
-
-impl TryFrom<v1::GetCallerIdentityRequest> for Request {
-    type Error = Refusal;
-    fn try_from(_: v1::GetCallerIdentityRequest) -> Result<Self, Refusal> {
-        Ok(Self::read(principals::GetCallerIdentity))
-    }
-}
-
-impl TryFrom<v1::CreateAccessKeyRequest> for Request {
-    type Error = Refusal;
-    fn try_from(request: v1::CreateAccessKeyRequest) -> Result<Self, Refusal> {
-        Self::write(request, principals::CreateAccessKey::parse)
-    }
-}
-
-impl TryFrom<v1::DeleteAccessKeyRequest> for Request {
-    type Error = Refusal;
-    fn try_from(request: v1::DeleteAccessKeyRequest) -> Result<Self, Refusal> {
-        Self::write(request, principals::DeleteAccessKey::parse)
     }
 }
 
@@ -346,14 +299,14 @@ impl TryFrom<v1::EnableKeyRotationRequest> for Request {
 impl TryFrom<v1::GetKeyRotationStatusRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GetKeyRotationStatusRequest) -> Result<Self, Refusal> {
-        rotation::GetKeyRotationStatus::parse(request).map(Self::read)
+        Self::read(request, rotation::GetKeyRotationStatus::parse)
     }
 }
 
 impl TryFrom<v1::ListKeyRotationsRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ListKeyRotationsRequest) -> Result<Self, Refusal> {
-        rotation::ListKeyRotations::parse(request).map(Self::read)
+        Self::read(request, rotation::ListKeyRotations::parse)
     }
 }
 
@@ -367,35 +320,35 @@ impl TryFrom<v1::RotateKeyOnDemandRequest> for Request {
 impl TryFrom<v1::GenerateMacRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::GenerateMacRequest) -> Result<Self, Refusal> {
-        signing::GenerateMac::parse(request).map(Self::read)
+        Self::read(request, signing::GenerateMac::parse)
     }
 }
 
 impl TryFrom<v1::SignRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::SignRequest) -> Result<Self, Refusal> {
-        signing::Sign::parse(request).map(Self::read)
+        Self::read(request, signing::Sign::parse)
     }
 }
 
 impl TryFrom<v1::VerifyRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::VerifyRequest) -> Result<Self, Refusal> {
-        signing::Verify::parse(request).map(Self::read)
+        Self::read(request, signing::Verify::parse)
     }
 }
 
 impl TryFrom<v1::VerifyMacRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::VerifyMacRequest) -> Result<Self, Refusal> {
-        signing::VerifyMac::parse(request).map(Self::read)
+        Self::read(request, signing::VerifyMac::parse)
     }
 }
 
 impl TryFrom<v1::ListResourceTagsRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ListResourceTagsRequest) -> Result<Self, Refusal> {
-        tags::ListResourceTags::parse(request).map(Self::read)
+        Self::read(request, tags::ListResourceTags::parse)
     }
 }
 
@@ -416,60 +369,63 @@ impl TryFrom<v1::UntagResourceRequest> for Request {
 impl TryFrom<v1::ConnectCustomKeyStoreRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ConnectCustomKeyStoreRequest) -> Result<Self, Refusal> {
-        let id = request.custom_key_store_id;
-        unsupported::ManageCustomKeyStore::parse(Action::ConnectCustomKeyStore, id).map(Self::read)
+        Self::read(request, |it| {
+            ManageCustomKeyStore::parse(Action::ConnectCustomKeyStore, it.custom_key_store_id)
+        })
     }
 }
 
 impl TryFrom<v1::CreateCustomKeyStoreRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::CreateCustomKeyStoreRequest) -> Result<Self, Refusal> {
-        unsupported::CreateCustomKeyStore::parse(request).map(Self::read)
+        Self::read(request, unsupported::CreateCustomKeyStore::parse)
     }
 }
 
 impl TryFrom<v1::DeleteCustomKeyStoreRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DeleteCustomKeyStoreRequest) -> Result<Self, Refusal> {
-        let id = request.custom_key_store_id;
-        unsupported::ManageCustomKeyStore::parse(Action::DeleteCustomKeyStore, id).map(Self::read)
+        Self::read(request, |it| {
+            ManageCustomKeyStore::parse(Action::DeleteCustomKeyStore, it.custom_key_store_id)
+        })
     }
 }
 
 impl TryFrom<v1::DescribeCustomKeyStoresRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DescribeCustomKeyStoresRequest) -> Result<Self, Refusal> {
-        unsupported::DescribeCustomKeyStores::parse(request).map(Self::read)
+        Self::read(request, unsupported::DescribeCustomKeyStores::parse)
     }
 }
 
 impl TryFrom<v1::DisconnectCustomKeyStoreRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DisconnectCustomKeyStoreRequest) -> Result<Self, Refusal> {
-        let id = request.custom_key_store_id;
-        unsupported::ManageCustomKeyStore::parse(Action::DisconnectCustomKeyStore, id)
-            .map(Self::read)
+        Self::read(request, |it| {
+            ManageCustomKeyStore::parse(Action::DisconnectCustomKeyStore, it.custom_key_store_id)
+        })
     }
 }
 
 impl TryFrom<v1::ReplicateKeyRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::ReplicateKeyRequest) -> Result<Self, Refusal> {
-        unsupported::ReplicateKey::parse(request).map(Self::read)
+        Self::read(request, unsupported::ReplicateKey::parse)
     }
 }
 
 impl TryFrom<v1::UpdateCustomKeyStoreRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::UpdateCustomKeyStoreRequest) -> Result<Self, Refusal> {
-        let id = request.custom_key_store_id;
-        unsupported::ManageCustomKeyStore::parse(Action::UpdateCustomKeyStore, id).map(Self::read)
+        Self::read(request, |it| {
+            ManageCustomKeyStore::parse(Action::UpdateCustomKeyStore, it.custom_key_store_id)
+        })
     }
 }
 
 impl TryFrom<v1::UpdatePrimaryRegionRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::UpdatePrimaryRegionRequest) -> Result<Self, Refusal> {
-        unsupported::UpdatePrimaryRegion::parse(request).map(Self::read)
+        Self::read(request, unsupported::UpdatePrimaryRegion::parse)
     }
 }

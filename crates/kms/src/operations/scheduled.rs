@@ -71,7 +71,7 @@ impl Request {
         };
         let Some(kind) = kind else { return Ok(None) };
         let operation = ScheduledAction { key, due, kind, passed_ms };
-        Ok(Some(Self(RequestKind::Scheduled(Box::new(operation)))))
+        Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(operation)))))
     }
 }
 

@@ -6,6 +6,7 @@
 mod grant;
 mod imported;
 mod labels;
+mod marker;
 mod numbers;
 mod payload;
 mod policy;
@@ -19,6 +20,7 @@ pub use imported::{MaterialDescription, MaterialIdText};
 pub use labels::{
     DESCRIPTION_BYTES_MAX, Description, TAGS_BYTES_MAX, TAGS_MAX, TagKey, TagKeys, Tags,
 };
+pub(crate) use marker::{parse_record_marker, record_marker};
 pub use numbers::{DataKeyBytes, DataKeySpec, PageLimit, RANDOM_BYTES_MAX, RandomBytes};
 pub use payload::{
     BinaryParam, CIPHERTEXT_BYTES_MAX, CONTEXT_BYTES_MAX, CONTEXT_NAME_BYTES_MAX,
@@ -32,4 +34,4 @@ pub use unsupported::{KeyStoreName, RegionName};
 
 pub use crate::model::grant::{GrantId, GrantOperation, GrantOperations};
 pub use crate::model::period::{Days, RotationPeriod};
-pub use crate::model::principal::{PrincipalName, Role, Roles};
+pub use crate::model::principal::{PrincipalName, Roles};

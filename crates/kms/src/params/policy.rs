@@ -1,7 +1,6 @@
 //! Key policies in requests.
 
-use conclave_crypto::sha256;
-use conclave_policy::Policy;
+use conclave_policy::{Policy, PolicyKind};
 
 use crate::model::refusal::Refusal;
 use crate::model::refusal::bounds::check_len;
@@ -23,7 +22,7 @@ impl PolicyDocument {
         if text.is_empty() {
             return Err(Invalid::Missing { field: "policy" }.into());
         }
-        let policy = Policy::parse(&text)?;
+        let policy = Policy::parse(&text, PolicyKind::Key)?;
         Ok(Self { text, policy })
     }
 
@@ -33,11 +32,6 @@ impl PolicyDocument {
 
     pub(crate) fn policy(&self) -> &Policy {
         &self.policy
-    }
-
-    /// The SHA-256 hash of the text, in hex. The whole text would not fit into an audit entry.
-    pub(crate) fn digest(&self) -> String {
-        hex::encode(sha256(&[self.text.as_bytes()]))
     }
 }
 

@@ -1,6 +1,6 @@
 //! References to principals (clients, by the names in their certificates), and request ids.
 
-use conclave_policy::{UserArn, is_principal_name};
+use conclave_policy::{AccountId, is_principal_name, is_role_name};
 
 use crate::model::key_ref::DomainInfo;
 use crate::model::refusal::Refusal;
@@ -9,13 +9,9 @@ use crate::model::refusal::invalid::Invalid;
 
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
-/// A principal as named in a request: a bare name or `arn:aws:iam::ACCOUNT:user/NAME`.
+/// A principal or a role as named in a request: `NAME`, `role/NAME`, or the ARN of a user or a role.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PrincipalRef {
-    /// `None` for a bare name.
-    account: Option<String>,
-    name: String,
-}
+pub struct PrincipalRef(String);
 
 impl PrincipalRef {
     /// Parses a name or an ARN.
@@ -26,13 +22,17 @@ impl PrincipalRef {
         if text.is_empty() {
             return Err(Invalid::Missing { field }.into());
         }
-        if is_principal_name(text) {
-            return Ok(Self { account: None, name: text.to_owned() });
+        let is_role = |text: &str| text.strip_prefix("role/").is_some_and(is_role_name);
+        let is_valid = match split_arn(text) {
+            Some((_, name)) => {
+                is_role(name) || name.strip_prefix("user/").is_some_and(is_principal_name)
+            }
+            None => is_role(text) || is_principal_name(text),
+        };
+        if !is_valid {
+            return Err(Refusal::InvalidPrincipal { given: truncated(text) });
         }
-        let arn = UserArn::parse(text);
-        let arn = arn.ok_or_else(|| Refusal::InvalidPrincipal { given: truncated(text) })?;
-        let account = Some(arn.account().as_str().to_owned());
-        Ok(Self { account, name: arn.name().to_owned() })
+        Ok(Self(text.to_owned()))
     }
 
     /// Like [`Self::parse`], but returns `None` for an empty text.
@@ -42,21 +42,24 @@ impl PrincipalRef {
 
     /// The canonical form for records and responses. Refuses a principal of a different account.
     pub(crate) fn arn(&self, domain: &DomainInfo) -> Result<String, Refusal> {
-        match &self.account {
-            Some(account) if *account != domain.account => {
+        match split_arn(&self.0) {
+            Some((account, _)) if account.as_str() != domain.account => {
                 Err(Refusal::InvalidPrincipal { given: self.as_given() })
             }
-            _ => Ok(domain.principal_arn(&self.name)),
+            _ => Ok(domain.identity_arn(&self.0)),
         }
     }
 
     /// The form used in the request.
     pub(crate) fn as_given(&self) -> String {
-        match &self.account {
-            Some(account) => format!("arn:aws:iam::{account}:user/{}", self.name),
-            None => self.name.clone(),
-        }
+        self.0.clone()
     }
+}
+
+/// Splits an ARN of IAM into the account and the resource.
+fn split_arn(text: &str) -> Option<(AccountId, &str)> {
+    let (account, resource) = text.strip_prefix("arn:aws:iam::")?.split_once(':')?;
+    Some((AccountId::parse(account)?, resource))
 }
 
 /// The id shared by all attempts of a request: 1 to 128 visible ASCII characters.

@@ -75,17 +75,13 @@ fn tags_follow_the_rules_of_aws() {
 }
 
 #[test]
-fn roles_are_known_names() {
+fn role_names_are_checked() {
     let parse = |names: &[&str]| {
         Roles::parse(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
     };
-    assert_eq!(parse(&["key-user", "operator", "key-user"]).unwrap().as_slice().len(), 2);
-    assert!(parse(&[]).is_err());
-    assert!(reason(parse(&["root"])).contains("'root' is not a valid role"));
-    for role in Role::ALL {
-        assert_eq!(Role::from_proto(role.to_proto() as i32), Some(role));
-    }
-    assert_eq!(Role::from_proto(0), None);
+    assert_eq!(parse(&["key-user", "operator", "key-user"]).unwrap().names().len(), 2);
+    assert!(parse(&[]).is_ok());
+    assert!(reason(parse(&["a,b"])).contains("'a,b' is not a valid role name"));
 }
 
 /// Callers hold grant tokens, so the format is fixed. An independent implementation computed the

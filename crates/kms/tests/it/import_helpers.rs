@@ -73,7 +73,7 @@ pub(crate) fn import(
     service: &mut Service,
     request: &v1::ImportKeyMaterialRequest,
 ) -> Result<v1::ImportKeyMaterialResponse, String> {
-    send(service, "ada", request.clone())
+    send(service, "ivy", request.clone())
 }
 
 /// The client's parameters for wrapping material.
@@ -86,7 +86,7 @@ pub(crate) struct ImportParams {
 
 impl ImportParams {
     pub(crate) fn new(service: &mut Service, key: &str, algorithm: &'static str) -> Self {
-        let parameters = send(service, "ada", parameters_request(key, algorithm)).unwrap();
+        let parameters = send(service, "ivy", parameters_request(key, algorithm)).unwrap();
         Self { key: key.to_owned(), algorithm, parameters }
     }
 

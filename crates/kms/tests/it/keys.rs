@@ -103,10 +103,11 @@ fn state_by_operation() {
             _ => {}
         }
         for (operation, expected) in operations.iter().zip(row) {
-            let requests = common::every_request(&key, &key, &ciphertext);
+            let requests = crate::every_request::every_request(&key, &key, &ciphertext);
             let request = requests.iter().find(|it| it.action().name() == *operation).unwrap();
             let principal = match request.action().roles()[0].name() {
                 "key-user" => "uma",
+                "key-importer" => "ivy",
                 _ => "ada",
             };
             // The plan is not committed, so the key keeps the state.
@@ -281,7 +282,7 @@ fn keys_are_listed_page_by_page_and_guarded_only_by_the_caller() {
         let caller = service.caller("aud");
         let request = v1::ListKeysRequest { limit: Some(2), marker }.try_into().unwrap();
         let plan = service.decide(&caller, &request);
-        assert_eq!(plan.body.guards.len(), 1);
+        assert_eq!(plan.body.guards.len(), 2, "the caller and the settings");
         let result = service.commit(&caller, &request, plan);
         let page = v1::ListKeysResponse::try_from(result.reply.unwrap()).unwrap();
         assert!(page.read_index > 0 && page.keys.len() <= 2);
@@ -323,7 +324,16 @@ fn an_audit_entry_says_everything_but_the_secret() {
         encryption_context: vec![pair("a", "2"), pair("z", "1")],
         outcome: audit::Outcome::Success as i32,
         reason: String::new(),
-        decided_by: vec!["role:key-user".to_owned()],
+        decided_by: ["key-policy#Enable IAM User Permissions", "role:key-user/built-in#1"]
+            .map(str::to_owned)
+            .into(),
+        roles: vec!["key-user".to_owned()],
+        checks: vec![audit::AccessCheck {
+            action: "kms:Encrypt".to_owned(),
+            resource: format!("arn:aws:kms:eu:000000000001:key/{key}"),
+            allowed: true,
+            ..Default::default()
+        }],
         ..Default::default()
     };
     assert!(result.entry == expected);

@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
-mod access;
-mod access_keys;
+mod authorization;
 mod common;
+mod every_request;
 mod formats;
 mod grants;
 mod import;
@@ -17,6 +17,5 @@ mod matrix;
 mod names;
 mod policies;
 mod retries;
-mod roles;
 mod scheduled;
 mod wycheproof;

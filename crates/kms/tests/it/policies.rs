@@ -1,4 +1,4 @@
-//! Validating, storing and returning key policies. Policies are not enforced yet.
+//! Validating, storing and returning key policies. `authorization/` tests their effect.
 
 use crate::common::{ACCOUNT, CallResult, Service, created};
 use conclave_kms::{KeyId, Request};
@@ -8,11 +8,11 @@ use conclave_store::{ChildSet, Kind, Outcome, RecordId, View};
 const DENY_ALL: &str =
     r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
 
-/// A policy that allows a principal every action.
+/// A policy that allows a principal every action, and lets auditors read the policy.
 fn allow_all(principal: &str) -> String {
     format!(
         r#"{{"Version": "2012-10-17", "Statement": [{{"Effect": "Allow", "Action": "kms:*", "Resource": "*",
-            "Principal": {{"AWS": "arn:aws:iam::{ACCOUNT}:user/{principal}"}}}}]}}"#
+            "Principal": {{"AWS": ["arn:aws:iam::{ACCOUNT}:user/{principal}", "arn:aws:iam::{ACCOUNT}:role/auditor"]}}}}]}}"#
     )
 }
 
@@ -151,8 +151,8 @@ fn the_state_of_the_key_does_not_matter() {
         [
             "key Disabled v1 | DisableKey Success role:key-administrator",
             "ok | PutKeyPolicy Success role:key-administrator",
-            "key PendingDeletion v1 | ScheduleKeyDeletion Success role:key-administrator",
-            "ok | PutKeyPolicy Success role:key-administrator",
+            "key PendingDeletion v1 | ScheduleKeyDeletion Success key-policy#1,role:key-administrator",
+            "ok | PutKeyPolicy Success key-policy#1,role:key-administrator",
         ]
     );
     assert_eq!(get(&mut service, &key), allow_all("ada"));
@@ -182,18 +182,6 @@ fn a_key_can_be_created_with_its_policy() {
     };
     let output = created(service.call("ada", unlocked));
     assert_eq!(get(&mut service, &output.key_id), allow_all("uma"));
-}
-
-/// Documents that policies are only stored. Remove the test when policies are enforced.
-#[test]
-fn roles_alone_decide() {
-    let mut service = Service::new();
-    let key = service.key("");
-    assert!(service.call("ada", bypassing(put(&key, DENY_ALL))).reply.is_ok());
-    service.encrypt(&key, b"x");
-    assert!(service.call("ada", put(&key, &allow_all("ada"))).reply.is_ok());
-    let result = service.call("uma", put(&key, &allow_all("uma")));
-    assert_eq!(result.line(), "AccessDeniedException | PutKeyPolicy Denied default:deny");
 }
 
 #[test]

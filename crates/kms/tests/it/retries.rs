@@ -102,8 +102,11 @@ fn a_retried_mutation_gets_the_first_response() {
 #[test]
 fn retried_principals() {
     let mut service = Service::new();
-    let message =
-        v1::CreatePrincipalRequest { name: "new".to_owned(), roles: vec!["auditor".to_owned()] };
+    let message = v1::CreatePrincipalRequest {
+        name: "new".to_owned(),
+        roles: vec!["auditor".to_owned()],
+        tags: [].into(),
+    };
     let requests: [Request; 2] = [
         message.try_into().unwrap(),
         v1::DeletePrincipalRequest { name: "new".to_owned() }.try_into().unwrap(),

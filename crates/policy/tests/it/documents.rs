@@ -1,13 +1,14 @@
-//! Tables of valid and invalid documents, evaluation, and random input for the parser.
+//! Tables of valid and invalid documents, warnings, and random input for the parser.
 
 use conclave_policy::{
-    AccessRequest, Comparison, POLICY_BYTES_MAX, Policy, Principal, StatementEffect, Values,
-    Version,
+    Comparison, POLICY_BYTES_MAX, Policy, PolicyKind, Principal, StatementEffect, Values, Version,
 };
 use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::case::{UMA, allow, deny, parse};
 
 const ACCOUNT: &str = "000000000001";
-const KEY: &str = "arn:aws:kms:eu:000000000001:key/12345678-1234-4234-9234-123456789012";
 
 const DEFAULT: &str = r#"{"Version": "2012-10-17", "Id": "key-default-1", "Statement": [{
     "Sid": "Enable IAM User Permissions", "Effect": "Allow",
@@ -27,7 +28,7 @@ fn statement(without: &[&str], with: &str) -> String {
 }
 
 fn parse_result(document: &str) -> String {
-    match Policy::parse(document) {
+    match Policy::parse(document, PolicyKind::Key) {
         Ok(_) => "ok".to_owned(),
         Err(error) => error.to_string(),
     }
@@ -35,13 +36,13 @@ fn parse_result(document: &str) -> String {
 
 #[test]
 fn the_default_policy_is_parsed() {
-    let policy = Policy::parse(DEFAULT).expect("it is AWS's own");
+    let policy = Policy::parse(DEFAULT, PolicyKind::Key).expect("it is AWS's own");
     assert_eq!((policy.version, policy.id.as_deref()), (Version::V2012, Some("key-default-1")));
     let [statement] = policy.statements.as_slice() else { panic!("{policy:?}") };
     assert_eq!(statement.sid.as_deref(), Some("Enable IAM User Permissions"));
     assert_eq!(statement.effect, StatementEffect::Allow);
     assert!(
-        matches!(&statement.principals.values[..], [Principal::Account(id)] if id.as_str() == ACCOUNT)
+        matches!(&policy.principals().collect::<Vec<_>>()[..], [Principal::Account(id)] if id.as_str() == ACCOUNT)
     );
     assert_eq!(statement.actions.values[0].as_str(), "kms:*");
     assert!(statement.conditions.is_empty());
@@ -162,12 +163,12 @@ fn every_valid_form_is_accepted() {
     for with in [
         r#""Sid": "With spaces""#,
         r#""Condition": {}"#,
-        r#""Condition": {"StringEquals": {"kms:ViaService": "a"}}"#,
+        r#""Condition": {"StringEquals": {"KMS:customermasterkeyspec": "a"}}"#,
         r#""Condition": {"ForAnyValue:StringLikeIfExists": {"kms:EncryptionContextKeys": ["a*", "b"]}}"#,
-        r#""Condition": {"NumericLessThan": {"a:b": [1, "2.5", -3e2]}}"#,
+        r#""Condition": {"NumericLessThan": {"aws:EpochTime": [1, "2.5", -3e2]}}"#,
         r#""Condition": {"DateGreaterThan": {"aws:CurrentTime": "2026-01-01T00:00:00Z"}}"#,
         r#""Condition": {"DateGreaterThan": {"aws:CurrentTime": ["2026-01-01", 1700000000]}}"#,
-        r#""Condition": {"Bool": {"aws:SecureTransport": true}, "Null": {"a:b": "False"}}"#,
+        r#""Condition": {"Bool": {"aws:SecureTransport": true}, "Null": {"aws:TagKeys": "False"}}"#,
         r#""Condition": {"NotIpAddress": {"aws:SourceIp": ["192.0.2.0/24", "2001:db8::1"]}}"#,
         r#""Condition": {"ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:role/x"}}"#,
         r#""Condition": {"StringEquals": {"aws:ResourceTag/Any Thing\u4e2d": ""}}"#,
@@ -183,28 +184,43 @@ fn every_valid_form_is_accepted() {
         let with = format!(r#""Principal": {{"AWS": {principal}}}"#);
         assert_eq!(parse_result(&statement(&["Principal"], &with)), "ok", "{with}");
     }
-    let old = Policy::parse(&statement(&[], "")).expect("the version is optional");
+    let old = Policy::parse(&statement(&[], ""), PolicyKind::Key).expect("the version is optional");
     assert_eq!(old.version, Version::V2008);
 }
 
 #[test]
 fn condition_values_have_the_type_of_their_operator() {
     for (condition, expected) in [
-        (r#"{"Foo": {"a:b": "c"}}"#, "Condition: 'Foo' is not an IAM condition operator"),
-        (r#"{"NullIfExists": {"a:b": true}}"#, "Condition: 'NullIfExists' is not"),
-        (r#"{"ForSomeValues:Bool": {"a:b": true}}"#, "Condition: 'ForSomeValues:Bool' is not"),
+        (r#"{"Foo": {"kms:ValidTo": "c"}}"#, "Condition: 'Foo' is not an IAM condition operator"),
+        (r#"{"NullIfExists": {"kms:ValidTo": true}}"#, "Condition: 'NullIfExists' is not"),
+        (
+            r#"{"ForSomeValues:Bool": {"kms:ValidTo": true}}"#,
+            "Condition: 'ForSomeValues:Bool' is not",
+        ),
         (r#"{"Bool": true}"#, "Condition.Bool: expected an object, found true or false"),
         (r#"{"Bool": {}}"#, "Condition.Bool: is empty"),
-        (r#"{"Bool": {"a": true}}"#, "Condition.Bool: 'a' is not the name of a condition key"),
-        (r#"{"Bool": {"a:b": []}}"#, "Condition.Bool.a:b: is empty"),
-        (r#"{"Bool": {"a:b": "yes"}}"#, "Condition.Bool.a:b: 'yes' is not true or false"),
-        (r#"{"Bool": {"a:b": null}}"#, "Condition.Bool.a:b: expected a string, found null"),
+        (r#"{"Bool": {"a": true}}"#, "Condition.Bool: Conclave never sets the condition key 'a'"),
+        (r#"{"Bool": {"kms:MultiRegion": []}}"#, "Condition.Bool.kms:MultiRegion: is empty"),
         (
-            r#"{"NumericEquals": {"a:b": "inf"}}"#,
-            "Condition.NumericEquals.a:b: 'inf' is not a number",
+            r#"{"Bool": {"kms:MultiRegion": "yes"}}"#,
+            "Condition.Bool.kms:MultiRegion: 'yes' is not true or false",
         ),
-        (r#"{"DateEquals": {"a:b": "today"}}"#, "Condition.DateEquals.a:b: 'today' is not a date"),
-        (r#"{"IpAddress": {"a:b": "1.2.3.4/33"}}"#, "Condition.IpAddress.a:b: '1.2.3.4/33' is not"),
+        (
+            r#"{"Bool": {"kms:MultiRegion": null}}"#,
+            "Condition.Bool.kms:MultiRegion: expected a string, found null",
+        ),
+        (
+            r#"{"NumericEquals": {"kms:ValidTo": "inf"}}"#,
+            "Condition.NumericEquals.kms:ValidTo: 'inf' is not a number",
+        ),
+        (
+            r#"{"DateEquals": {"kms:ValidTo": "today"}}"#,
+            "Condition.DateEquals.kms:ValidTo: 'today' is not a date",
+        ),
+        (
+            r#"{"IpAddress": {"aws:SourceIp": "1.2.3.4/33"}}"#,
+            "Condition.IpAddress.aws:SourceIp: '1.2.3.4/33' is not",
+        ),
         (r#"[]"#, "Condition: expected an object, found a list"),
     ] {
         let parse_result = parse_result(&statement(&[], &format!(r#""Condition": {condition}"#)));
@@ -213,75 +229,103 @@ fn condition_values_have_the_type_of_their_operator() {
             "{condition}\n{parse_result}"
         );
     }
-    let with = r#""Condition": {"ForAllValues:NumericEqualsIfExists": {"a:b": [1, "2"]}}"#;
-    let policy = Policy::parse(&statement(&[], with)).expect("a valid policy");
+    let with = r#""Condition": {"ForAllValues:NumericEqualsIfExists": {"kms:ValidTo": [1, "2"]}}"#;
+    let policy = Policy::parse(&statement(&[], with), PolicyKind::Key).expect("a valid policy");
     let [condition] = policy.statements[0].conditions.as_slice() else { panic!("{policy:?}") };
     assert_eq!(condition.operator.comparison, Comparison::NumericEquals);
     assert!(condition.operator.if_exists && condition.operator.quantifier.is_some());
     assert_eq!(condition.values, Values::Number(vec![1.0, 2.0]));
 }
 
-/// The lockout check: may `uma` change the key policy, regardless of conditions?
 #[test]
-fn unconditional_access_needs_an_allow_and_no_deny() {
-    let (allow, deny) = (r#""Effect": "Allow""#, r#""Effect": "Deny""#);
-    let (everyone, all) = (r#""Principal": "*""#, r#""Action": "*", "Resource": "*""#);
-    let aws = |who: &str| format!(r#""Principal": {{"AWS": "{who}"}}"#);
-    let (uma, ada) = ("arn:aws:iam::000000000001:user/uma", "arn:aws:iam::000000000001:user/ada");
-    let not = |who: &str| format!(r#""NotPrincipal": {{"AWS": "{who}"}}"#);
-    let on =
-        |action: &str, resource: &str| format!(r#""Action": "{action}", "Resource": "{resource}""#);
-    let when = r#", "Condition": {"Bool": {"aws:SecureTransport": "true"}}"#;
-    let cases: &[(&[String], bool)] = &[
-        (&[format!("{allow}, {everyone}, {all}")], true),
-        (&[format!("{allow}, {}, {all}", aws(uma))], true),
-        (&[format!("{allow}, {}, {all}", aws(ACCOUNT))], true),
-        (&[format!("{allow}, {}, {all}", aws("arn:aws:iam::000000000001:root"))], true),
-        (&[format!("{allow}, {}, {all}", aws(ada))], false),
-        (&[format!("{allow}, {}, {all}", aws("arn:aws:iam::000000000001:role/uma"))], false),
-        (&[format!("{allow}, {}, {all}", aws("arn:aws:iam::000000000002:user/uma"))], false),
-        (&[format!("{allow}, {}, {all}", aws("000000000002"))], false),
-        (&[format!("{allow}, {}, {all}", not(ada))], true),
-        (&[format!("{allow}, {}, {all}", not(uma))], false),
-        (&[format!("{allow}, {everyone}, {}", on("kms:PutKeyPolicy", KEY))], true),
-        (&[format!("{allow}, {everyone}, {}", on("KMS:put*policy", "arn:aws:kms:*:key/*"))], true),
-        (&[format!("{allow}, {everyone}, {}", on("kms:Put?", "*"))], false),
-        (&[format!("{allow}, {everyone}, {}", on("kms:Get*", "*"))], false),
-        (&[format!("{allow}, {everyone}, {}", on("kms:*", "arn:aws:kms:eu:1:key/2"))], false),
-        (&[format!(r#"{allow}, {everyone}, "NotAction": "kms:Encrypt", "Resource": "*""#)], true),
-        (&[format!(r#"{allow}, {everyone}, "NotAction": "kms:Put*", "Resource": "*""#)], false),
-        (&[format!(r#"{allow}, {everyone}, "Action": "*", "NotResource": "{KEY}""#)], false),
-        (&[format!("{allow}, {everyone}, {all}{when}")], false),
+fn elements_that_could_never_work_are_refused_with_advice() {
+    let condition = |json: &str| statement(&[], &format!(r#""Condition": {json}"#));
+    let key = |name: &str| condition(&format!(r#"{{"StringNotEquals": {{"{name}": "a"}}}}"#));
+    let value = |text: &str| {
+        let document = condition(&format!(r#"{{"StringLike": {{"aws:username": "{text}"}}}}"#));
+        document.replacen('{', r#"{"Version": "2012-10-17", "#, 1)
+    };
+    let action = |name: &str| statement(&["Action"], &format!(r#""Action": "{name}""#));
+    for (document, expected) in [
+        (key("kms:ViaService"), "No AWS service calls Conclave"),
+        (key("aws:SourceVpce"), "Name the network with IpAddress"),
+        (key("aws:PrincipalOrgID"), "knows no organizations"),
+        (key("kms:RecipientAttestation:PCR0"), "does not verify attestation"),
+        (key("aws:SourceIpp"), "never sets the condition key 'aws:SourceIpp'"),
+        (key("kms:EncryptionContext:"), "never sets"),
+        (key("aws:ResourceTag/${aws:username}"), "work only in values"),
+        (key("aws:TagKeys"), "Write ForAnyValue:StringNotEquals"),
+        (condition(r#"{"Bool": {"aws:SourceIp": true}}"#), "has the type IP address"),
+        (condition(r#"{"ArnLike": {"aws:username": "*"}}"#), "has the type String"),
+        (condition(r#"{"ArnLike": {"aws:PrincipalArn": "arn:aws:*"}}"#), "six parts"),
+        (condition(r#"{"StringEquals": {"aws:username": "${aws:username}"}}"#), "need \"Version\""),
+        (value("${aws:userid}"), "never sets the condition key 'aws:userid'"),
+        (value("${aws:TagKeys}"), "needs a single value"),
+        (value("${aws:username"), "lacks the }"),
+        (value("${aws:username, x}"), "in single quotes"),
+        (action("kms:Decrpyt"), "matches no action"),
+        (action("kms:ReEncrypt"), "needs kms:ReEncryptFrom"),
+        (action("conclave:AddNodes"), "only kms: actions"),
+        (statement(&["Resource"], r#""Resource": "arn:aws:kms""#), "is not '*' or an ARN"),
+        (statement(&["Principal"], r#""NotPrincipal": "*""#), "Use Principal"),
+    ] {
+        let result = parse_result(&document);
+        assert!(result.contains(expected), "{document}\n{result}");
+    }
+}
+
+#[test]
+fn an_identity_policy_has_no_principal_and_may_name_conclave_actions() {
+    let document = statement(&["Principal", "Action"], r#""Action": "conclave:List*""#);
+    assert_eq!(Policy::parse(&document, PolicyKind::Identity).unwrap().principals().count(), 0);
+    let error = Policy::parse(&statement(&[], ""), PolicyKind::Identity).unwrap_err();
+    assert!(error.to_string().starts_with("Statement[0].Principal: 'Principal' is not allowed"));
+}
+
+#[test]
+fn known_traps_cause_one_warning_each() {
+    let when = |condition: Value| json!({"Principal": "*", "Condition": condition});
+    let keys = "kms:EncryptionContextKeys";
+    for (statement, expected) in [
+        (allow(when(json!({"ForAllValues:StringEquals": {keys: "a"}}))), Some("Add \"Null\"")),
         (
-            &[format!("{allow}, {everyone}, {all}{when}"), format!("{allow}, {}, {all}", aws(uma))],
-            true,
+            allow(when(json!({"ForAllValues:StringEquals": {keys: "a"}, "Null": {keys: false}}))),
+            None,
         ),
-        (&[format!("{allow}, {everyone}, {all}"), format!("{deny}, {}, {all}", aws(uma))], false),
-        (&[format!("{allow}, {everyone}, {all}"), format!("{deny}, {}, {all}", aws(ada))], true),
-        (&[format!("{deny}, {}, {all}", not(uma)), format!("{allow}, {everyone}, {all}")], true),
+        (deny(when(json!({"ForAnyValue:StringNotEquals": {keys: "a"}}))), Some("use ForAllValues")),
         (
-            &[format!("{allow}, {everyone}, {all}"), format!("{deny}, {everyone}, {all}{when}")],
-            false,
+            deny(when(json!({"NumericGreaterThan": {"aws:MultiFactorAuthAge": 9}}))),
+            Some("conclave:MfaAge"),
         ),
-        (&[format!("{deny}, {}, {all}", aws(ada))], false),
-    ];
-    for (statements, expected) in cases {
-        let document = format!(r#"{{"Statement": [{{{}}}]}}"#, statements.join("}, {"));
-        let policy = Policy::parse(&document).expect("a valid policy");
-        let request = AccessRequest {
-            account: ACCOUNT,
-            principal: "uma",
-            action: "kms:PutKeyPolicy",
-            resource: KEY,
-        };
-        assert_eq!(policy.allows_unconditionally(&request), *expected, "{document}");
+        (deny(when(json!({"NumericGreaterThanIfExists": {"aws:MultiFactorAuthAge": 9}}))), None),
+        (allow(when(json!({"StringEquals": {"aws:ResourceTag/a": "a"}}))), Some("kms:TagResource")),
+        (allow(when(json!({"StringEquals": {"kms:RequestAlias": "a"}}))), Some("kms:UpdateAlias")),
+        (
+            allow(when(json!({"StringEquals": {"aws:username": "${aws:PrincipalTag/a}"}}))),
+            Some("SetPrincipalTags"),
+        ),
+        (
+            deny(when(json!({"ForAnyValue:StringEquals": {"conclave:Roles": "a"}}))),
+            Some("always absent"),
+        ),
+        (deny(json!({"NotPrincipal": {"AWS": UMA}})), Some("Deny with NotPrincipal")),
+        (
+            deny(json!({"Principal": {"AWS": "arn:aws:iam::111111111111:role/a/b"}})),
+            Some("matches nobody"),
+        ),
+        (allow(json!({"Principal": "*"})), None),
+    ] {
+        let warnings = parse(std::slice::from_ref(&statement), PolicyKind::Key).warnings();
+        assert_eq!(warnings.len(), expected.iter().len(), "{statement}\n{warnings:?}");
+        assert!(expected.is_none_or(|text| warnings[0].contains(text)), "{warnings:?}");
     }
 }
 
 #[test]
 fn principals_of_other_accounts_are_refused() {
     let with = r#""Principal": {"AWS": ["*", "000000000002"]}"#;
-    let policy = Policy::parse(&statement(&["Principal"], with)).expect("a valid policy");
+    let policy =
+        Policy::parse(&statement(&["Principal"], with), PolicyKind::Key).expect("a valid policy");
     let error = policy.check_account(ACCOUNT).expect_err("the account differs");
     assert_eq!(
         error.to_string(),
@@ -311,7 +355,7 @@ fn json(depth: u32) -> impl Strategy<Value = String> {
         "DateEquals",
         "IpAddress",
         "NumericEquals",
-        "a:b",
+        "kms:ValidTo",
     ];
     let texts = [
         "2012-10-17",
@@ -349,7 +393,7 @@ proptest! {
     /// Any input gives a policy or a short error, never a panic.
     #[test]
     fn no_input_panics(text in any::<String>(), document in json(6), condition in json(3)) {
-        let with = format!(r#""Condition": {{"DateEquals": {{"a:b": {condition}}}}}"#);
+        let with = format!(r#""Condition": {{"DateEquals": {{"kms:ValidTo": {condition}}}}}"#);
         for document in [text, document, statement(&[], &with)] {
             prop_assert!(parse_result(&document).len() < 1024);
         }

@@ -1,5 +1,14 @@
-//! Parsing and evaluation of key policies.
+//! Parsing and evaluation of policies.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
+mod case;
+mod condition_keys;
+mod decisions;
 mod documents;
+mod explanations;
+mod generator;
+mod grants;
+mod properties;
+mod schedules;
+mod simulator;

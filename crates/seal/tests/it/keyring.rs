@@ -36,7 +36,7 @@ fn the_keyring_read_from_the_records_is_the_initial_keyring() {
     let blob = fixture.store.blob(&alice).unwrap().expect("the first operator is a principal");
     let principal =
         record::Principal::decode(opened.decrypt_record(&alice, &blob).unwrap().expose()).unwrap();
-    assert_eq!(principal.roles, [i32::from(record::Role::Operator)]);
+    assert_eq!(principal.roles, ["operator"]);
 
     let encrypted = initial.encrypt_entry(&entry(), &mut entropy());
     assert_eq!(opened.decrypt_entry(&encrypted).unwrap().entry, entry());

@@ -11,7 +11,7 @@ use conclave_proto::seal::ChangeSeal;
 use conclave_proto::v1::ChangeSealRequest;
 use conclave_seal::approval::Action;
 
-use crate::admin::procedure::AdminProcedure;
+use crate::admin::procedure::{AdminProcedure, check_approvals};
 use crate::error::{RequestError, precondition, unavailable};
 use crate::hosted::records::Guards;
 
@@ -36,7 +36,7 @@ pub(crate) async fn approve_seal(
     // Each change needs a restart, so an approval from before the start could undo a later change.
     let uptime_ms = u64::try_from(node.started.elapsed().as_millis()).unwrap_or(u64::MAX);
     let started_ms = procedure.hosted.replica.own_clock_ms().saturating_sub(uptime_ms);
-    let approved_by = match procedure.check_approvals(&action, approvals, started_ms) {
+    let approved_by = match check_approvals(procedure.hosted, &action, approvals, started_ms) {
         Ok(operators) => operators,
         Err(error) => return Err(procedure.audit_refusal(name, error).await),
     };

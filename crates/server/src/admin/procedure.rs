@@ -185,32 +185,6 @@ impl<'a> AdminProcedure<'a> {
         Ok(())
     }
 
-    /// Checks the approvals for `action` signed at `since_ms` or later. Returns the operators'
-    /// numbers for the audit log.
-    ///
-    /// # Errors
-    /// If fewer than k operators approved.
-    pub(crate) fn check_approvals(
-        &self,
-        action: &Action,
-        approvals: &[SignedApproval],
-        since_ms: u64,
-    ) -> Result<String, RequestError> {
-        if approvals.len() > APPROVALS_MAX {
-            return Err(invalid(format!("at most {APPROVALS_MAX} approvals in one request")));
-        }
-        let record = dealing_inputs(self.hosted)?.0.operator;
-        // Use the local clock, because a stolen member may have advanced the cluster time.
-        let now_ms = self.hosted.replica.own_clock_ms();
-        // The removal of a stolen node and a recovery invalidate all earlier approvals.
-        let since_ms = since_ms.max(self.members()?.theft_ms);
-        let domain = self.hosted.domain_id();
-        let approved = approval::check(action, approvals, domain, &record, (since_ms, now_ms));
-        let operators = approved.map_err(|error| precondition(error.to_string()))?;
-        let operators: Vec<String> = operators.iter().map(ToString::to_string).collect();
-        Ok(operators.join(","))
-    }
-
     /// Audits a refusal that concerns the node `name`, and returns `reason`.
     pub(crate) async fn audit_refusal(&self, name: &str, reason: RequestError) -> RequestError {
         let action = conclave_kms::Action::from(self.action).name();
@@ -280,4 +254,31 @@ impl From<StepError> for RequestError {
             StepError::Failed(error) => error,
         }
     }
+}
+
+/// Checks the approvals for `action` signed at `since_ms` or later. Returns the operators'
+/// numbers for the audit log.
+///
+/// # Errors
+/// If fewer than k operators approved.
+pub(crate) fn check_approvals(
+    hosted: &HostedDomain,
+    action: &Action,
+    approvals: &[SignedApproval],
+    since_ms: u64,
+) -> Result<String, RequestError> {
+    if approvals.len() > APPROVALS_MAX {
+        return Err(invalid(format!("at most {APPROVALS_MAX} approvals in one request")));
+    }
+    let record = dealing_inputs(hosted)?.0.operator;
+    // Use the local clock, because a stolen member may have advanced the cluster time.
+    let now_ms = hosted.replica.own_clock_ms();
+    // The removal of a stolen node and a recovery invalidate all earlier approvals.
+    let since_ms = since_ms
+        .max(hosted.members().ok_or_else(|| unavailable("no members known here yet"))?.theft_ms);
+    let domain = hosted.domain_id();
+    let approved = approval::check(action, approvals, domain, &record, (since_ms, now_ms));
+    let operators = approved.map_err(|error| precondition(error.to_string()))?;
+    let operators: Vec<String> = operators.iter().map(ToString::to_string).collect();
+    Ok(operators.join(","))
 }

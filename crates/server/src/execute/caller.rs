@@ -1,5 +1,6 @@
 //! Who sends a request, and whether the sender stays within its rate limit.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -50,6 +51,7 @@ pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
     Caller {
         principal: connection.identity.name().to_owned(),
         certificate_serial: connection.identity.serial().to_owned(),
+        certificate: Some(Arc::clone(connection.identity.certificate())),
         access_key_id: None,
         source_address: connection.remote.to_string(),
         request_id: meta.request_id.clone(),

@@ -35,7 +35,7 @@ use futures::future::try_join_all;
 use tracing::info;
 
 use crate::admin::dealing::DealingChange;
-use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError, check_approvals};
 use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use crate::execute::caller::check_rate;
 use crate::execute::commit::read_barrier;
@@ -79,7 +79,7 @@ pub(crate) async fn add_nodes(
         if former.is_some() && !replace {
             return Err(precondition(format!("{} is a member already", new.name)));
         }
-        match procedure.check_approvals(&add_node_action(new), approvals, 0) {
+        match check_approvals(procedure.hosted, &add_node_action(new), approvals, 0) {
             Ok(operators) => approved_by.push(operators),
             Err(error) => return Err(procedure.audit_refusal(&new.name, error).await),
         }
@@ -279,7 +279,7 @@ pub(crate) async fn add_node_with_token(
     let procedure = AdminProcedure::new(node, hosted, &caller, AdminAction::AddNodes);
     let start_code = find_start_code(name, &approvals).unwrap_or_default();
     let new = InitMember { name: name.to_owned(), peer, start_code };
-    if let Err(error) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
+    if let Err(error) = check_approvals(procedure.hosted, &add_node_action(&new), &approvals, 0) {
         // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the
         // approvals.
         check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;

@@ -20,7 +20,7 @@ use conclave_store::{Kind, RecordId, Revision, View, Write};
 use conclave_transport::call;
 use prost::Message;
 
-use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, check_approvals};
 use crate::error::{RequestError, precondition};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::Guards;
@@ -81,7 +81,7 @@ impl AdminProcedure<'_> {
                 )));
             }
         }
-        self.check_approvals(&add_node_action(new), approvals, since_ms)?;
+        check_approvals(self.hosted, &add_node_action(new), approvals, since_ms)?;
         Ok(guards.into())
     }
 

@@ -25,7 +25,7 @@ use conclave_seal::dealing::NewOperators;
 
 use crate::admin::dealing::DealingChange;
 use crate::admin::domain_key::{domain_key_due, rotate_domain_key_while};
-use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, check_approvals};
 use crate::admin::root_key::members_without_share;
 use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use crate::hosted::HostedDomain;
@@ -50,7 +50,7 @@ pub(crate) async fn prepare_operator_shares(
     let (threshold, shares) = (request.threshold, request.shares);
     let principal = caller.principal.clone();
     let action = Action::DealOperatorShares(DealOperatorShares { threshold, shares, principal });
-    let approved_by = procedure.check_approvals(&action, &request.approvals, 0);
+    let approved_by = check_approvals(procedure.hosted, &action, &request.approvals, 0);
     let outcome = match &approved_by {
         Ok(operators) => operators.clone(),
         Err(error) => error.message.clone(),

@@ -10,11 +10,12 @@ use conclave_proto::v1::{
     AddNodesRequest, AddNodesResponse, ChangeSealRequest, ChangeSealResponse, CommitInitRequest,
     CommitInitResponse, CommitOperatorSharesRequest, CommitOperatorSharesResponse,
     DrainNodeRequest, DrainNodeResponse, ExcludeNodeRequest, ExcludeNodeResponse,
-    GetStartKeysRequest, GetStartKeysResponse, InitPlan, PrepareInitRequest, PrepareInitResponse,
-    PrepareOperatorSharesRequest, PrepareOperatorSharesResponse, RecoverRequest, RecoverResponse,
-    RemoveNodeRequest, RemoveNodeResponse, RotateDomainKeyRequest, RotateDomainKeyResponse,
-    RotateRootRequest, RotateRootResponse, SealRequest, SealResponse, StatusRequest,
-    StatusResponse, UnsealRequest, UnsealResponse,
+    GetStartKeysRequest, GetStartKeysResponse, GiveRoleRequest, GiveRoleResponse, InitPlan,
+    PrepareInitRequest, PrepareInitResponse, PrepareOperatorSharesRequest,
+    PrepareOperatorSharesResponse, RecoverRequest, RecoverResponse, RemoveNodeRequest,
+    RemoveNodeResponse, RotateDomainKeyRequest, RotateDomainKeyResponse, RotateRootRequest,
+    RotateRootResponse, SealRequest, SealResponse, StatusRequest, StatusResponse, UnsealRequest,
+    UnsealResponse,
 };
 use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
@@ -23,6 +24,7 @@ use zeroize::Zeroizing;
 
 use crate::admin::change_seal::approve_seal;
 use crate::admin::drain_command::set_drained;
+use crate::admin::give_role::give_role;
 use crate::admin::procedure::AdminProcedure;
 use crate::admin::root_key::{exclude_node, rotate_root};
 use crate::error::{ErrorKind, RequestError, internal, invalid, precondition};
@@ -310,6 +312,18 @@ impl Cluster for ClusterApi {
         run_to_completion(done).await?;
         let spare_voters = cluster_status(&self.0, false).await.spare_voters;
         Ok(Response::new(DrainNodeResponse { spare_voters }))
+    }
+
+    async fn give_role(
+        &self,
+        request: Request<GiveRoleRequest>,
+    ) -> Result<Response<GiveRoleResponse>, Status> {
+        let meta = CallMeta::parse(request.metadata())?;
+        let caller = caller_of(&client_of(&request)?, &meta);
+        let executed = give_role(&self.0, &caller, request.into_inner()).await?;
+        let mut response = Response::new(GiveRoleResponse {});
+        put_revision(response.metadata_mut(), &executed.domain, executed.revision);
+        Ok(response)
     }
 
     async fn rotate_domain_key(

@@ -161,6 +161,27 @@ pub(crate) fn find_codecs(operation: &str) -> Option<Codecs> {
         }
         "CreateAccessKey" => grpc_only::<v1::CreateAccessKeyRequest, v1::CreateAccessKeyResponse>(),
         "DeleteAccessKey" => grpc_only::<v1::DeleteAccessKeyRequest, v1::DeleteAccessKeyResponse>(),
+        "SetPrincipalTags" => {
+            grpc_only::<v1::SetPrincipalTagsRequest, v1::SetPrincipalTagsResponse>()
+        }
+        "CreateRole" => grpc_only::<v1::CreateRoleRequest, v1::CreateRoleResponse>(),
+        "UpdateRole" => grpc_only::<v1::UpdateRoleRequest, v1::UpdateRoleResponse>(),
+        "DeleteRole" => grpc_only::<v1::DeleteRoleRequest, v1::DeleteRoleResponse>(),
+        "ListRoles" => grpc_only::<v1::ListRolesRequest, v1::ListRolesResponse>(),
+        "GetAccessSettings" => {
+            grpc_only::<v1::GetAccessSettingsRequest, v1::GetAccessSettingsResponse>()
+        }
+        "PutAccessSettings" => {
+            grpc_only::<v1::PutAccessSettingsRequest, v1::PutAccessSettingsResponse>()
+        }
+        "ListApprovals" => grpc_only::<v1::ListApprovalsRequest, v1::ListApprovalsResponse>(),
+        "Approve" => grpc_only::<v1::ApproveRequest, v1::ApproveResponse>(),
+        "DeleteApproval" => grpc_only::<v1::DeleteApprovalRequest, v1::DeleteApprovalResponse>(),
+        "RequestRole" => grpc_only::<v1::RequestRoleRequest, v1::RequestRoleResponse>(),
+        "EndRole" => grpc_only::<v1::EndRoleRequest, v1::EndRoleResponse>(),
+        "EnrollMfa" => grpc_only::<v1::EnrollMfaRequest, v1::EnrollMfaResponse>(),
+        "VerifyMfa" => grpc_only::<v1::VerifyMfaRequest, v1::VerifyMfaResponse>(),
+        "ResetMfa" => grpc_only::<v1::ResetMfaRequest, v1::ResetMfaResponse>(),
         _ => return None,
     })
 }

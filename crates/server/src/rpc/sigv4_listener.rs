@@ -78,6 +78,7 @@ async fn handle_request(
         let caller = Caller {
             principal,
             certificate_serial: String::new(),
+            certificate: None,
             access_key_id: Some(access_key_id),
             source_address: connection.remote.to_string(),
             request_id: meta.request_id.clone(),

@@ -73,6 +73,7 @@ pub(crate) fn caller(principal: &str) -> Caller {
     Caller {
         principal: principal.to_owned(),
         certificate_serial: "0a".to_owned(),
+        certificate: None,
         access_key_id: None,
         source_address: "192.0.2.1:4711".to_owned(),
         request_id: RequestId::parse("request-1").expect("a request id"),

@@ -1,5 +1,6 @@
 //! `conclave audit`: lists, exports and verifies the audit log.
 
+mod approvals;
 mod export;
 mod heads;
 mod list;

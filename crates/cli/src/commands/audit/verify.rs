@@ -3,22 +3,26 @@
 //! The audit log is a hash chain. An *export* consists of a header, all entries, and a
 //! *checkpoint*: a signed statement of the log's size, Merkle root and *head* (the last hash of the
 //! chain). `Verifier` recomputes the hashes, and checks the signature with the key from
-//! `--audit-key`.
+//! `--audit-key`. The signatures of approvers are checked too.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
-    io::Read,
+    io::{BufRead, BufReader, Read},
     path::{Path, PathBuf},
 };
 
 use clap::Args;
-use conclave_audit::{Expectation, Hash, Head, Report, Verifier};
+use conclave_audit::{
+    Expectation, Hash, Head, Report, Verifier, decode_entry,
+    export::{Line, MAX_LINE},
+};
 use conclave_client::Client;
 use conclave_proto::v1::{StatusRequest, export_audit_response::Item};
 use serde_json::{Value, json};
 
 use super::{
+    approvals::ApprovalVerifier,
     heads::{self, HeadComparison, NodeHead},
     stream::ExportStream,
 };
@@ -38,23 +42,33 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
     match &args.input {
         Some(path) => {
-            let report = verify_file(path, verifier)?;
-            show(app, &report, None)
+            let mut approvals = ApprovalVerifier::default();
+            let report = verify_file(path, verifier, &mut approvals)?;
+            show(app, &report, &approvals, None)
         }
         None => verify_cluster(app, verifier).await,
     }
 }
 
-fn verify_file(path: &Path, mut verifier: Verifier) -> Result<Report, CliError> {
+fn verify_file(
+    path: &Path,
+    mut verifier: Verifier,
+    approvals: &mut ApprovalVerifier,
+) -> Result<Report, CliError> {
     let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
-    let mut file = File::open(path).map_err(failed)?;
-    let mut buffer = vec![0; 64 * 1024];
-    loop {
-        match file.read(&mut buffer).map_err(failed)? {
-            0 => return Ok(verifier.finish()?),
-            length => verifier.push(&buffer[..length])?,
+    let mut file = BufReader::new(File::open(path).map_err(failed)?);
+    let mut line = Vec::new();
+    // The verifier refuses a line that reaches the limit.
+    while (&mut file).take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line).map_err(failed)? > 0 {
+        verifier.push(&line)?;
+        match Line::parse(&line) {
+            Ok(Line::Header(header)) => approvals.domain = header.domain,
+            Ok(Line::Entry(exported)) => approvals.verify(exported.index, &exported.entry)?,
+            _ => {}
         }
+        line.clear();
     }
+    Ok(verifier.finish()?)
 }
 
 /// Verifies an export of the cluster, and compares the export with the chain head of every node.
@@ -71,7 +85,9 @@ async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliErro
     heads::check_majority_answers(&node_heads)?;
     let sizes =
         node_heads.iter().filter_map(|node_head| node_head.head.map(|head| head.size)).collect();
-    let mut hashes = app.wait("verifying", verify_export(&client, &mut verifier, &sizes)).await?;
+    let mut approvals = ApprovalVerifier::default();
+    let verified = verify_export(&client, &mut verifier, &mut approvals, &sizes);
+    let mut hashes = app.wait("verifying", verified).await?;
     let report = verifier.finish()?;
 
     // The exporting node may lag. Nodes that are ahead are compared at the size of the export.
@@ -87,7 +103,7 @@ async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliErro
     }
     hashes.insert(size, report.checkpoint.head);
     let comparison = HeadComparison::new(&node_heads, &hashes);
-    show(app, &report, Some((&node_heads, &comparison)))?;
+    show(app, &report, &approvals, Some((&node_heads, &comparison)))?;
     comparison.into_result()
 }
 
@@ -95,10 +111,12 @@ async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliErro
 async fn verify_export(
     client: &Client,
     verifier: &mut Verifier,
+    approvals: &mut ApprovalVerifier,
     sizes: &BTreeSet<u64>,
 ) -> Result<BTreeMap<u64, Hash>, CliError> {
     let mut export = ExportStream::begin(client).await?;
     verifier.push_header(&export.header)?;
+    approvals.domain = export.header.domain;
     let mut hashes = BTreeMap::new();
     hashes.insert(0, Head::genesis(&export.header.domain).hash);
     while let Some(item) = export.next().await? {
@@ -106,6 +124,9 @@ async fn verify_export(
             Item::Header(_) => return Err(CliError::Protocol("a second header")),
             Item::Entry(chain_entry) => {
                 verifier.push_entry(&chain_entry)?;
+                if let Ok(entry) = decode_entry(&chain_entry.entry) {
+                    approvals.verify(chain_entry.index, &entry)?;
+                }
                 // The verifier has just checked the hash of this entry.
                 let size = chain_entry.index + 1;
                 if sizes.contains(&size)
@@ -123,6 +144,7 @@ async fn verify_export(
 fn show(
     app: &App,
     report: &Report,
+    approvals: &ApprovalVerifier,
     online: Option<(&[NodeHead], &HeadComparison)>,
 ) -> Result<(), CliError> {
     let point = &report.checkpoint;
@@ -137,6 +159,7 @@ fn show(
         "first_ms": report.first_ms,
         "last_ms": report.last_ms,
         "expectations_met": report.expectations_met,
+        "approval_signatures": approvals.signatures,
     });
     if let Some((node_heads, comparison)) = online {
         json["nodes"] =
@@ -147,6 +170,9 @@ fn show(
     }
     app.show(&json, |out| {
         writeln!(out, "{report}")?;
+        if approvals.signatures > 0 {
+            writeln!(out, "Valid signatures of approvers: {}.", approvals.signatures)?;
+        }
         if let Some((node_heads, comparison)) = online {
             writeln!(out, "\n{}", heads::to_table(node_heads, comparison))?;
             writeln!(

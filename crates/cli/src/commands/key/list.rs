@@ -1,8 +1,6 @@
 //! `conclave key list`. As in AWS KMS, ListKeys returns only ids, so the details of each key need
 //! a DescribeKey call.
 
-use std::time::{Duration, Instant};
-
 use clap::Args;
 use conclave_client::Client;
 use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
@@ -11,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
+    calls::retry_throttled,
     error::CliError,
     key_arg::describe_key,
     output::{or_dash, table},
@@ -20,7 +19,6 @@ use crate::{
 const PAGE_MAX: i32 = 1000;
 /// Each call waits for the commit of its audit entry, and concurrent calls share a commit.
 const CONCURRENT_CALLS: usize = 16;
-const DELAY_WHEN_THROTTLED: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -75,7 +73,8 @@ async fn describe_all(
     client: &Client,
     keys: &[KeyListEntry],
 ) -> Result<Vec<KeyMetadata>, CliError> {
-    let calls = keys.iter().map(|key| describe_with_retries(client, &key.key_id));
+    let calls =
+        keys.iter().map(|key| retry_throttled(client, || describe_key(client, &key.key_id)));
     let mut results = stream::iter(calls).buffered(CONCURRENT_CALLS);
     let mut described = Vec::new();
     while let Some(result) = results.next().await {
@@ -86,19 +85,6 @@ async fn describe_all(
         }
     }
     Ok(described)
-}
-
-/// Waits out throttling, because a long list can exceed the rate limit of the principal.
-async fn describe_with_retries(client: &Client, key_id: &str) -> Result<KeyMetadata, CliError> {
-    let deadline = Instant::now() + client.timeout();
-    loop {
-        match describe_key(client, key_id).await {
-            Err(error) if error.name() == "ThrottlingException" && Instant::now() < deadline => {
-                tokio::time::sleep(DELAY_WHEN_THROTTLED).await;
-            }
-            result => return result,
-        }
-    }
 }
 
 fn to_row(key: &KeyMetadata) -> [String; 4] {

@@ -15,7 +15,7 @@ const POLICY_BYTES_MAX: usize = 32 << 10;
 pub(crate) enum KeyPolicyCommand {
     /// Show a key's policy.
     Get(KeyArg),
-    /// Replace a key's policy (stored, but not enforced yet).
+    /// Replace a key's policy. Takes effect on all nodes at once.
     Put {
         #[command(flatten)]
         key: KeyArg,

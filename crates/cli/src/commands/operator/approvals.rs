@@ -1,9 +1,11 @@
 //! Operator approvals. An approval is signed with a key derived from an operator share, so the
 //! share never leaves the operator's machine.
 //!
-//! Each operator holds a Shamir share, the *operator share*. Three actions need the approvals of k
-//! operators: adding a node, replacing the operator shares (`deal`), and changing a node's *seal*
-//! (the protection of the node's own share on disk). Each operator runs `conclave operator approve`
+//! Each operator holds a Shamir share, the *operator share*. Four actions need the approvals of k
+//! operators: adding a node, replacing the operator shares (`deal`), changing a node's *seal* (the
+//! protection of the node's own share on disk), and giving a temporary role without approvers.
+//!
+//! Each operator runs `conclave operator approve`
 //! and gives the output to the person who runs the action. That person may also sign with share
 //! files directly.
 //!
@@ -14,7 +16,7 @@ use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
-use conclave_proto::seal::{AddNode, ChangeSeal, DealOperatorShares, SignedApproval};
+use conclave_proto::seal::{AddNode, ChangeSeal, DealOperatorShares, GiveRole, SignedApproval};
 use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
 use conclave_seal::operator_share::OperatorShare;
@@ -25,6 +27,7 @@ use crate::app::App;
 use crate::error::CliError;
 use crate::files;
 use crate::start_codes::StartCodes;
+use crate::time::FutureTime;
 use crate::values::ShareScheme;
 
 /// An approval is one line of text.
@@ -91,9 +94,16 @@ pub(crate) struct ApproveArgs {
     /// Approve replacing the operator shares.
     #[arg(long, value_name = "K-of-M", group = "action", requires = "principal")]
     deal: Option<ShareScheme>,
-    /// The principal that will run `conclave operator deal`, and gets all new shares.
-    #[arg(long, value_name = "PRINCIPAL", requires = "deal")]
+    /// The principal that will run `conclave operator deal`, and gets all new shares. Or the
+    /// principal that gets the role.
+    #[arg(long, value_name = "PRINCIPAL")]
     principal: Option<String>,
+    /// Approve a temporary role, for an emergency without approvers.
+    #[arg(long, value_name = "ROLE", group = "action", requires_all = ["principal", "until"])]
+    give_role: Option<String>,
+    /// The end of the role, such as 2026-03-01T12:00:00Z. All operators must give the same time.
+    #[arg(long, value_name = "TIME", requires = "give_role")]
+    until: Option<FutureTime>,
     /// Approve another kind of seal for this node.
     #[arg(long, value_name = "NAME", group = "action", requires = "to")]
     change_seal: Option<String>,
@@ -116,8 +126,11 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
         ApproveArgs { add_node: Some(name), start_codes, .. } => add_node(name, start_codes)?,
         ApproveArgs { deal: Some(shares), principal: Some(name), .. } => deal(*shares, name),
         ApproveArgs { change_seal: Some(name), to: Some(seal), .. } => change_seal(name, seal),
+        ApproveArgs {
+            give_role: Some(role), principal: Some(name), until: Some(until), ..
+        } => give_role(name, role, until.ms(SystemTime::now())),
         _ => {
-            let problem = "give --add-node, --deal with --principal, or --change-seal with --to";
+            let problem = "give --add-node, --deal, --change-seal or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };
@@ -146,6 +159,11 @@ pub(crate) fn deal(shares: ShareScheme, principal: &str) -> Action {
 /// The action of moving the share of the node `name` to another kind of seal.
 pub(crate) fn change_seal(name: &str, seal: &str) -> Action {
     Action::ChangeSeal(ChangeSeal { name: name.to_owned(), seal: seal.to_owned() })
+}
+
+/// The action of giving `principal` a temporary role until the Unix time.
+pub(crate) fn give_role(principal: &str, role: &str, until_ms: u64) -> Action {
+    Action::GiveRole(GiveRole { principal: principal.to_owned(), role: role.to_owned(), until_ms })
 }
 
 /// Approves an action with the operator share in this file.

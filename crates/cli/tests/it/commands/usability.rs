@@ -55,7 +55,8 @@ fn every_command_names_a_key_in_the_same_ways() {
 
 #[test]
 fn files_are_named_with_options() {
-    for (command, help) in help_texts("") {
+    // `policy check` is a linter: it takes no other argument, and a shell glob must work.
+    for (command, help) in help_texts("").into_iter().filter(|(name, _)| name != " policy check") {
         assert!(!section(&help, "Arguments:").any(|name| name.contains("FILE")), "{command}");
     }
     for command in ["encrypt", "key import", "key policy put", "pki inspect", "pki bundle"] {

@@ -18,15 +18,17 @@ use super::{Cluster, run};
 /// Log index and position.
 pub type Revision = (u64, u32);
 
-/// Creates a client with all four roles and separate connections. The client starts at node index
+/// Creates a client with all built-in roles and separate connections. The client starts at node index
 /// `first` (modulo the number of nodes) and fails over to the following nodes.
 pub fn client(cluster: &Cluster, first: usize, timeout: Duration) -> Client {
-    let env = cluster.env();
-    let files = TlsFiles {
-        ca: env["CONCLAVE_CA_CERT"].clone().into(),
-        cert: env["CONCLAVE_CLIENT_CERT"].clone().into(),
-        key: env["CONCLAVE_CLIENT_KEY"].clone().into(),
-    };
+    client_as(cluster, "dev", first, timeout)
+}
+
+/// Like [`client`], with the certificate of `principal`.
+pub fn client_as(cluster: &Cluster, principal: &str, first: usize, timeout: Duration) -> Client {
+    let file = |extension| cluster.pki().join(format!("{principal}.{extension}"));
+    let ca = cluster.env()["CONCLAVE_CA_CERT"].clone().into();
+    let files = TlsFiles { ca, cert: file("pem"), key: file("key") };
     let tls = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now()).unwrap();
     let mut endpoints: Vec<Endpoint> =
         cluster.nodes.iter().map(|node| node.api.parse().unwrap()).collect();

@@ -141,12 +141,12 @@ impl Cluster {
         self.dir.path().join("pki")
     }
 
-    /// The environment of the client that holds all four roles.
+    /// The environment of the client that holds all built-in roles.
     pub fn env(&self) -> &BTreeMap<String, String> {
         &self.env
     }
 
-    /// A `conclave` command for the client with all four roles, using every endpoint.
+    /// A `conclave` command for the client with all built-in roles, using every endpoint.
     pub fn cli(&self) -> Command {
         let mut command = conclave();
         let start_codes = start_code_files(&self.nodes);

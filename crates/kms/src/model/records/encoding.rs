@@ -3,11 +3,16 @@
 use conclave_proto::record;
 
 use crate::model::key_ref::KeyId;
+use crate::model::refusal::Refusal;
 
 pub(crate) fn stored_tags(tags: &[(String, String)]) -> Vec<record::Tag> {
     let tag =
         |(key, value): &(String, String)| record::Tag { key: key.clone(), value: value.clone() };
     tags.iter().map(tag).collect()
+}
+
+pub(crate) fn tag_pairs(tags: Vec<record::Tag>) -> Vec<(String, String)> {
+    tags.into_iter().map(|tag| (tag.key, tag.value)).collect()
 }
 
 pub(crate) fn decode_key_id(bytes: &[u8]) -> Result<KeyId, RecordError> {
@@ -38,6 +43,7 @@ pub enum RecordError {
     KeyPolicy(#[from] conclave_policy::PolicyError),
     #[error("grant operation {found} is unknown to this version")]
     GrantOperation { found: String },
-    #[error("role {found} is unknown to this version")]
-    Role { found: i32 },
+    /// A role or the access settings.
+    #[error("invalid contents: {0}")]
+    Access(Box<Refusal>),
 }

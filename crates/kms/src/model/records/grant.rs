@@ -4,7 +4,7 @@ use conclave_crypto::Secret;
 use conclave_proto::record;
 use prost::Message;
 
-use super::encoding::{RecordError, decode_key_id, stored_tags};
+use super::encoding::{RecordError, decode_key_id, stored_tags, tag_pairs};
 use crate::model::aws_enum::AwsEnum;
 use crate::model::grant::{GrantId, GrantOperation, GrantOperations};
 use crate::model::key_ref::KeyId;
@@ -45,8 +45,8 @@ impl GrantRecord {
             grantee: stored.grantee,
             retiring: given(stored.retiring),
             operations: GrantOperations::new(operations),
-            context_equals: pairs(stored.context_equals),
-            context_subset: pairs(stored.context_subset),
+            context_equals: tag_pairs(stored.context_equals),
+            context_subset: tag_pairs(stored.context_subset),
             issuer: stored.issuer,
             created_ms: stored.created_ms,
         })
@@ -79,10 +79,6 @@ impl GrantRecord {
             source_arn: String::new(),
         }
     }
-}
-
-fn pairs(tags: Vec<record::Tag>) -> Vec<(String, String)> {
-    tags.into_iter().map(|tag| (tag.key, tag.value)).collect()
 }
 
 #[cfg(test)]

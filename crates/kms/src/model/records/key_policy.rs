@@ -1,7 +1,7 @@
 //! The record of a key policy, a child of the key's record. The record id reuses the key id.
 
 use conclave_crypto::Secret;
-use conclave_policy::Policy;
+use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::record;
 use prost::Message;
 
@@ -11,15 +11,16 @@ use super::encoding::RecordError;
 pub(crate) struct KeyPolicyRecord {
     /// The original text.
     pub(crate) text: String,
-    /// Not enforced yet.
-    #[expect(dead_code, reason = "not enforced yet, but parsing detects damage")]
     pub(crate) policy: Policy,
 }
 
 impl KeyPolicyRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let text = record::KeyPolicy::decode(plaintext.expose())?.policy;
-        Ok(Self { policy: Policy::parse(&text)?, text })
+        Self::parse(record::KeyPolicy::decode(plaintext.expose())?.policy)
+    }
+
+    pub(crate) fn parse(text: String) -> Result<Self, RecordError> {
+        Ok(Self { policy: Policy::parse(&text, PolicyKind::Key)?, text })
     }
 
     pub(crate) fn encode(text: &str) -> Secret {

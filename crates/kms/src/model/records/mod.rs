@@ -4,6 +4,7 @@
 //! are internal errors, never refusals.
 
 mod alias;
+mod approval;
 mod encoding;
 mod grant;
 mod key;
@@ -11,11 +12,12 @@ mod key_policy;
 mod principal;
 
 pub(crate) use alias::AliasRecord;
+pub(crate) use approval::ApprovalRecord;
 pub use encoding::RecordError;
 pub(crate) use encoding::stored_tags;
 pub(crate) use grant::GrantRecord;
 pub use key::VERSIONS_MAX;
 pub(crate) use key::{BackingKey, KeyRecord, Rotation, StoredKey, new_version};
 pub(crate) use key_policy::KeyPolicyRecord;
-pub(crate) use principal::PrincipalRecord;
 pub use principal::encode_principal;
+pub(crate) use principal::{PrincipalRecord, stored_access_key};

@@ -4,78 +4,113 @@ use conclave_crypto::Secret;
 use conclave_proto::{record, v1};
 use prost::Message;
 
-use super::encoding::RecordError;
+use super::encoding::{RecordError, stored_tags, tag_pairs};
 use crate::model::access_key::{AccessKey, AccessKeyId};
-use crate::model::principal::{PrincipalName, Role, Roles};
+use crate::model::principal::{PrincipalName, Roles};
 
-/// The roles and the access keys for the name in a client certificate.
+/// The roles, tags and credentials for the name in a client certificate.
 #[derive(Debug)]
 pub(crate) struct PrincipalRecord {
     pub(crate) name: String,
-    pub(crate) roles: Roles,
+    /// The permanent roles, sorted. The list can name deleted roles.
+    pub(crate) roles: Vec<String>,
+    /// Sorted by key.
+    pub(crate) tags: Vec<(String, String)>,
     pub(crate) created_ms: u64,
     pub(crate) access_keys: Vec<AccessKey>,
+    /// Includes expired and ended roles.
+    temporary_roles: Vec<record::TemporaryRole>,
+    /// The secret, and the state without the secret.
+    pub(crate) totp: Option<(Secret, record::Totp)>,
 }
 
 impl PrincipalRecord {
-    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+    /// Returns `None` for the record of a deleted principal.
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Option<Self>, RecordError> {
         let stored = record::Principal::decode(plaintext.expose())?;
-        let role = |role: &i32| Role::from_proto(*role).ok_or(RecordError::Role { found: *role });
         let mut access_keys = Vec::new();
         for record::AccessKey { id, secret, created_ms } in stored.access_keys {
             let id = AccessKeyId(id.try_into().map_err(|_| RecordError::Id)?);
             access_keys.push(AccessKey { id, secret: Secret::from_vec(secret), created_ms });
         }
-        Ok(Self {
+        let split =
+            |mut totp: record::Totp| (Secret::from_vec(std::mem::take(&mut totp.secret)), totp);
+        Ok((!stored.deleted).then(|| Self {
             name: stored.name,
-            roles: Roles::new(stored.roles.iter().map(role).collect::<Result<_, _>>()?),
+            roles: stored.roles,
+            tags: tag_pairs(stored.tags),
             created_ms: stored.created_ms,
             access_keys,
-        })
+            temporary_roles: stored.temporary_roles,
+            totp: stored.totp.map(split),
+        }))
     }
 
-    /// Encodes the record with other roles or access keys.
-    pub(crate) fn encode_with<'a>(
-        &self,
-        roles: &Roles,
-        access_keys: impl IntoIterator<Item = &'a AccessKey>,
-    ) -> Secret {
-        let stored_key = |key: &AccessKey| record::AccessKey {
-            id: key.id.0.to_vec(),
-            secret: key.secret.expose().to_vec(),
-            created_ms: key.created_ms,
+    /// Creates a copy for editing and writing back.
+    pub(crate) fn to_stored(&self) -> record::Principal {
+        let join = |(secret, totp): &(Secret, record::Totp)| record::Totp {
+            secret: secret.expose().to_vec(),
+            ..totp.clone()
         };
-        let access_keys = access_keys.into_iter().map(stored_key).collect();
-        let stored =
-            record::Principal { access_keys, ..stored(&self.name, roles, self.created_ms) };
-        Secret::from_vec(stored.encode_to_vec())
+        record::Principal {
+            name: self.name.clone(),
+            roles: self.roles.clone(),
+            tags: stored_tags(&self.tags),
+            created_ms: self.created_ms,
+            access_keys: self.access_keys.iter().map(stored_access_key).collect(),
+            temporary_roles: self.temporary_roles.clone(),
+            totp: self.totp.as_ref().map(join),
+            deleted: false,
+        }
     }
 
     pub(crate) fn access_key(&self, id: AccessKeyId) -> Option<&AccessKey> {
         self.access_keys.iter().find(|key| key.id == id)
     }
 
+    /// The temporary roles in force at the Unix time.
+    pub(crate) fn temporary_roles(
+        &self,
+        now_ms: u64,
+    ) -> impl Iterator<Item = &record::TemporaryRole> {
+        self.temporary_roles.iter().filter(move |role| !role.ended && now_ms < role.until_ms)
+    }
+
+    /// Whether the principal has proved a TOTP code once.
+    pub(crate) fn has_mfa(&self) -> bool {
+        self.totp.as_ref().is_some_and(|(_, totp)| totp.last_step != 0)
+    }
+
     /// The description for responses, without secrets.
-    pub(crate) fn info(&self) -> v1::PrincipalInfo {
+    pub(crate) fn info(&self, now_ms: u64) -> v1::PrincipalInfo {
         let key_info = |key: &AccessKey| v1::AccessKeyInfo {
             access_key_id: key.id.to_string(),
             created_ms: key.created_ms,
         };
+        let role_info = |role: &record::TemporaryRole| v1::TemporaryRoleInfo {
+            role: role.role.clone(),
+            until_ms: role.until_ms,
+            reason: role.reason.clone(),
+        };
         v1::PrincipalInfo {
             name: self.name.clone(),
-            roles: self.roles.names(),
+            roles: self.roles.clone(),
             created_ms: self.created_ms,
             access_keys: self.access_keys.iter().map(key_info).collect(),
+            tags: self.tags.iter().cloned().collect(),
+            temporary_roles: self.temporary_roles(now_ms).map(role_info).collect(),
+            has_mfa: self.has_mfa(),
         }
     }
 }
 
-/// Encodes the record of a new principal. Initialization writes this format too.
-pub fn encode_principal(name: &PrincipalName, roles: &Roles, created_ms: u64) -> Vec<u8> {
-    stored(name.as_str(), roles, created_ms).encode_to_vec()
+pub(crate) fn stored_access_key(key: &AccessKey) -> record::AccessKey {
+    let (id, secret) = (key.id.0.to_vec(), key.secret.expose().to_vec());
+    record::AccessKey { id, secret, created_ms: key.created_ms }
 }
 
-fn stored(name: &str, roles: &Roles, created_ms: u64) -> record::Principal {
-    let roles = roles.as_slice().iter().map(|role| role.to_proto() as i32).collect();
-    record::Principal { name: name.to_owned(), roles, created_ms, access_keys: Vec::new() }
+/// Encodes the record of a new principal. Initialization writes this format too.
+pub fn encode_principal(name: &PrincipalName, roles: &Roles, created_ms: u64) -> Vec<u8> {
+    let (name, roles) = (name.as_str().to_owned(), roles.names().to_vec());
+    record::Principal { name, roles, created_ms, ..Default::default() }.encode_to_vec()
 }

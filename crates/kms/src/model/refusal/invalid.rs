@@ -128,8 +128,18 @@ pub enum Invalid {
          beginning with a letter or digit"
     )]
     PrincipalName { given: String },
-    #[error("'{given}' is not a valid role: use operator, key-administrator, key-user or auditor")]
-    Role { given: String },
+    #[error("'{given}' is not a valid {of} name: use 1 to 64 of A-Z, a-z, 0-9 and +=.@_-")]
+    Name { of: &'static str, given: String },
+    #[error("schedule '{name}': {reason}")]
+    Schedule { name: String, reason: String },
+    #[error("an approval id has 32 hex digits; see `conclave approval list`")]
+    ApprovalId,
+    #[error("the signature does not match the approval request and the caller's certificate")]
+    ApprovalSignature,
+    #[error("the threshold needs your own approval, but a requester never counts; add an approver")]
+    UnreachableThreshold,
+    #[error("a TOTP code has 6 digits")]
+    MfaCode,
     #[error("an access key id is CK and 48 hex digits; see `conclave access-key list`")]
     AccessKeyId,
     /// The request id is not safe for an HTTP header.

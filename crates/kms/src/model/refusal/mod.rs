@@ -64,27 +64,59 @@ pub enum Refusal {
          `conclave principal set-roles {name} {role_options}`"
     )]
     PrincipalExists { name: String, role_options: String },
-    #[error("Principal '{principal}' is not authorized to perform: kms:{} on resource: {resource}{hint}", .action.name())]
+    #[error(
+        "Principal '{principal}' is not authorized to perform: {action} on resource: {resource} {hint}"
+    )]
     Denied {
         principal: String,
-        action: Action,
-        /// `*` if the action has no specific resource.
+        /// As in policies, such as `kms:Decrypt`.
+        action: String,
+        /// As named in the request. `*` if the action has no specific resource.
         resource: String,
-        /// Advice to append to the message. Empty unless the role check failed.
+        /// The cause and the next step.
         hint: String,
     },
-    /// Operators cannot change their own roles.
-    #[error(
-        "Principal '{principal}' is not authorized to change its own roles; another operator can"
-    )]
-    OwnRoles { principal: String },
+    /// Nobody can extend their own rights.
+    #[error("Principal '{principal}' is not authorized to change {what}; another operator can")]
+    OwnRights { principal: String, what: &'static str },
     /// Operators cannot delete themselves, so at least one operator remains.
     #[error("Principal '{principal}' is not authorized to delete itself; another operator can")]
     OwnPrincipal { principal: String },
+    /// Key policies, grants and certificates may still contain a deleted name.
     #[error(
-        "Principal '{principal}' is not authorized to delete the access keys of others; an operator can"
+        "The name '{name}' was deleted and stays taken, so old rights cannot return; choose a new name"
     )]
-    ForeignAccessKey { principal: String },
+    NameTaken { name: String },
+    #[error("Role '{name}' does not exist; see `conclave role list`")]
+    UnknownRole { name: String },
+    #[error("Role '{name}' already exists; change the role with `conclave role attach-policy`")]
+    RoleExists { name: String },
+    #[error("Role '{name}' is built in and cannot be changed; create a role of your own")]
+    BuiltInRole { name: String },
+    #[error("Role '{role}' has no policy '{name}'; see `conclave role show {role}`")]
+    UnknownRolePolicy { role: String, name: String },
+    #[error("Principal '{principal}' does not hold the temporary role '{role}'")]
+    UnknownTemporaryRole { principal: String, role: String },
+    #[error("A principal has at most {max} temporary roles; wait until a role expires")]
+    TemporaryRoleLimit { max: usize },
+    #[error(
+        "The signed role has ended, or ends in more than 12 hours; let the operators sign again"
+    )]
+    StaleRoleSignatures,
+    #[error("Approval request {id} does not exist or has expired; see `conclave approval list`")]
+    UnknownApproval { id: String },
+    #[error("Principal '{principal}' is not authorized to decide this approval request: {reason}")]
+    NotApprover { principal: String, reason: &'static str },
+    #[error("The principal has a second factor already; an operator can run `conclave mfa reset`")]
+    MfaExists,
+    #[error("The principal has no second factor; first run `conclave mfa enroll`")]
+    NoMfa,
+    #[error("The TOTP code is wrong or was used already; wait for the next code")]
+    WrongMfaCode,
+    #[error(
+        "Too many wrong TOTP codes; wait {seconds} s, or ask an operator for `conclave mfa reset`"
+    )]
+    MfaLocked { seconds: u64 },
     #[error("Access key {id} does not exist; see `conclave access-key list`")]
     UnknownAccessKey { id: AccessKeyId },
     #[error(
@@ -162,8 +194,8 @@ pub enum Refusal {
     #[error("No such policy exists: a key's only policy is named 'default'")]
     UnknownPolicy,
     #[error(
-        "ARN does not refer to a valid principal: '{given}'; give a principal's name or \
-         arn:aws:iam::ACCOUNT:user/NAME"
+        "ARN does not refer to a valid principal: '{given}'; give a principal's name, \
+         role/NAME, or the ARN of a user or a role"
     )]
     InvalidPrincipal { given: String },
     #[error("Invalid grant token: pass the token returned by CreateGrant")]
@@ -174,6 +206,8 @@ pub enum Refusal {
     UnknownGrant { id: String, arn: String },
     #[error("You have reached the limit of {max} grants for {arn}")]
     GrantLimit { arn: String, max: u32 },
+    #[error("A grantee has at most {max} grants for {arn}; retire or revoke a grant first")]
+    GranteeLimit { arn: String, max: usize },
     /// The signature does not match the message and key.
     #[error("")]
     InvalidSignature,
@@ -197,7 +231,8 @@ pub enum Refusal {
          with `conclave node exclude`"
     )]
     ShareEpochPending,
-    /// A record has changed since the server prepared an administrative step.
+    /// A record has changed since the server prepared an administrative step, or since the caller
+    /// read the access settings.
     #[error("the cluster's state changed during the operation; run the command again")]
     Conflict,
     #[error(
@@ -236,6 +271,11 @@ impl Refusal {
             | Self::NotDestroyed { .. }
             | Self::UnknownPrincipal { .. }
             | Self::UnknownAccessKey { .. }
+            | Self::UnknownRole { .. }
+            | Self::UnknownRolePolicy { .. }
+            | Self::UnknownTemporaryRole { .. }
+            | Self::UnknownApproval { .. }
+            | Self::NoMfa
             | Self::UnknownKeyMaterial { .. }
             | Self::UnknownPolicy
             | Self::UnknownGrant { .. } => Exception::NotFound,
@@ -246,13 +286,19 @@ impl Refusal {
             Self::InvalidPrincipal { .. } => Exception::InvalidArn,
             Self::InvalidGrantToken => Exception::InvalidGrantToken,
             Self::InvalidGrantId { .. } => Exception::InvalidGrantId,
-            Self::AliasExists { .. } | Self::KeyExists { .. } | Self::PrincipalExists { .. } => {
-                Exception::AlreadyExists
-            }
+            Self::AliasExists { .. }
+            | Self::KeyExists { .. }
+            | Self::PrincipalExists { .. }
+            | Self::NameTaken { .. }
+            | Self::RoleExists { .. }
+            | Self::MfaExists => Exception::AlreadyExists,
             Self::Denied { .. }
-            | Self::OwnRoles { .. }
+            | Self::OwnRights { .. }
             | Self::OwnPrincipal { .. }
-            | Self::ForeignAccessKey { .. } => Exception::AccessDenied,
+            | Self::StaleRoleSignatures
+            | Self::NotApprover { .. }
+            | Self::WrongMfaCode
+            | Self::MfaLocked { .. } => Exception::AccessDenied,
             Self::Disabled { .. } => Exception::Disabled,
             Self::PendingDeletion { .. }
             | Self::PendingImport { .. }
@@ -266,6 +312,8 @@ impl Refusal {
             | Self::TooManyDomainKeys { .. }
             | Self::KeyLimit { .. }
             | Self::AccessKeyLimit
+            | Self::TemporaryRoleLimit { .. }
+            | Self::GranteeLimit { .. }
             | Self::AliasLimit { .. } => Exception::LimitExceeded,
             Self::InvalidCiphertext | Self::MaterialError(_) => Exception::InvalidCiphertext,
             Self::IncorrectKey => Exception::IncorrectKey,
@@ -274,6 +322,7 @@ impl Refusal {
             }
             Self::NotRotatable
             | Self::NotPrimary { .. }
+            | Self::BuiltInRole { .. }
             | Self::Unsupported { .. }
             | Self::Origin { .. }
             | Self::IncompatibleWrapping { .. }

@@ -1,6 +1,6 @@
 //! ListAudit and ExportAudit: authorize a read of the audit log.
 
-use crate::engine::request::Request;
+use crate::engine::request::{Request, RequestKind};
 use crate::operations::prelude::*;
 
 /// A request to read the audit log. The server streams the entries after authorization.
@@ -14,7 +14,7 @@ pub struct ReadAudit {
 
 impl From<ReadAudit> for Request {
     fn from(read: ReadAudit) -> Self {
-        Self::list(read)
+        Self::internal(RequestKind::List(Box::new(read)))
     }
 }
 

@@ -69,7 +69,7 @@ impl Request {
     /// Wraps a step approved by enough holders of Shamir shares of the operator key. The request
     /// bypasses the role check, so verify the approval first.
     pub fn approved(step: AdminStep) -> Self {
-        Self(RequestKind::Approved(Box::new(step)))
+        Self::internal(RequestKind::Approved(Box::new(step)))
     }
 
     /// Wraps a step that commits once per request id. A retry gets the log position of the first
@@ -77,13 +77,13 @@ impl Request {
     /// epoch is the number of the newest root key.
     pub fn idempotent(step: AdminStep, share_epoch: u64) -> Self {
         let fingerprint = compute_fingerprint(step.action(), step.resources.join("\0").as_bytes());
-        Self(RequestKind::Write(Box::new(FirstStep { step, share_epoch }), fingerprint))
+        Self::internal(RequestKind::Write(Box::new(FirstStep { step, share_epoch }), fingerprint))
     }
 }
 
 impl From<AdminStep> for Request {
     fn from(step: AdminStep) -> Self {
-        Self::read(step)
+        Self::internal(RequestKind::Read(Box::new(step)))
     }
 }
 

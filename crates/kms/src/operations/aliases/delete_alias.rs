@@ -22,11 +22,12 @@ impl Operation for DeleteAlias {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         audit.add_alias(&self.alias);
+        audit.require(Target::KeyOfAlias(self.alias.clone()));
     }
 }
 
 impl WriteOperation for DeleteAlias {
-    /// The key's state does not matter, so the key is not read.
+    /// The key's state does not matter.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let (record, stored) = find_alias(txn, &self.alias)?;
         txn.add_key_resource(stored.key);

@@ -4,6 +4,7 @@ use conclave_store::{Kind, RecordId};
 
 use crate::model::records::AliasRecord;
 use crate::operations::prelude::*;
+use crate::params::{parse_record_marker, record_marker};
 
 #[derive(Debug)]
 pub(crate) struct ListAliases {
@@ -15,14 +16,7 @@ pub(crate) struct ListAliases {
 
 impl ListAliases {
     pub(crate) fn parse(request: v1::ListAliasesRequest) -> Result<Self, Refusal> {
-        // The marker is a record id, formatted like a key id.
-        let after = match request.marker.as_str() {
-            "" => None,
-            marker => {
-                let id = KeyId::parse(marker).ok_or(Refusal::InvalidMarker)?;
-                Some(RecordId::new(Kind::Alias, *id.bytes()))
-            }
-        };
+        let after = parse_record_marker(Kind::Alias, &request.marker)?;
         let key = match request.key_id.as_str() {
             "" => None,
             key => Some(KeyRef::parse_id(key)?),
@@ -38,7 +32,8 @@ impl Operation for ListAliases {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         if let Some(key) = &self.key {
-            audit.add_key(key);
+            // As in AWS KMS, the key is only a filter, and the key policy has no say.
+            audit.add_resource(key.arn(audit.domain));
         }
         audit.put("Limit", &self.limit.get().to_string());
     }
@@ -52,7 +47,7 @@ impl ReadOperation for ListAliases {
         let (page, truncated) = match &self.key {
             None => txn.reads.unguarded_page(Kind::Alias, after, limit),
             Some(key) => {
-                let key = txn.find_key(key)?;
+                let key = txn.resolve_key(key)?;
                 txn.reads.unguarded_page_of_aliases(key.id, after, limit)
             }
         };
@@ -63,7 +58,7 @@ impl ReadOperation for ListAliases {
         let last = page.last().filter(|_| truncated);
         Ok(Response::ListAliases(v1::ListAliasesResponse {
             aliases,
-            next_marker: last.map(|record| KeyId::new(*record.id()).to_string()),
+            next_marker: last.map(record_marker),
             truncated,
             read_index: txn.reads.read_index(),
         }))

@@ -22,6 +22,7 @@ impl Operation for UpdateAlias {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         self.0.describe(audit);
+        audit.require(Target::KeyOfAlias(self.0.alias.clone()));
     }
 }
 

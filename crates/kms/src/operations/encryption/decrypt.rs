@@ -130,10 +130,12 @@ pub(crate) fn decrypt(
     let envelope = Envelope::parse(params.ciphertext.bytes());
     let envelope = envelope.ok_or(Refusal::InvalidCiphertext)?;
     let id = envelope.header.key;
-    if let Some(key_ref) = &params.key
-        && txn.find_key(key_ref)?.id != id
-    {
-        return Err(Refusal::IncorrectKey.into());
+    if let Some(key_ref) = &params.key {
+        let named = txn.resolve_key(key_ref)?.id;
+        txn.add_key_resource(named);
+        if named != id {
+            return Err(Refusal::IncorrectKey.into());
+        }
     }
     let key = txn.reads.key(id)?.ok_or(Refusal::InvalidCiphertext)?;
     txn.add_key_resource(id);

@@ -3,6 +3,7 @@
 
 use super::decrypt::{DecryptParams, decrypt};
 use super::encrypt::{EncryptParams, encrypt, parse_encryption_algorithm};
+use crate::model::action::RE_ENCRYPT_TO;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -44,6 +45,7 @@ impl Operation for ReEncrypt {
             audit.put_key_arn("SourceKeyId", key);
         }
         audit.put("SourceEncryptionAlgorithm", self.source.algorithm());
+        audit.require_action(RE_ENCRYPT_TO.to_owned(), Target::Key(self.destination.key.clone()));
         audit.put_key_arn("DestinationKeyId", &self.destination.key);
         audit.put("DestinationEncryptionAlgorithm", self.destination.algorithm.name());
         let context = self.destination.context.pairs();

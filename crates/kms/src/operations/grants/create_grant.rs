@@ -10,6 +10,9 @@ use crate::model::records::GrantRecord;
 use crate::operations::prelude::*;
 use crate::params::{GrantConstraints, GrantName, GrantToken, PrincipalRef};
 
+/// The limit for one grantee and one key. A decision may have to read all these grants.
+const GRANTS_PER_GRANTEE_MAX: usize = 500;
+
 #[derive(Debug)]
 pub(crate) struct CreateGrant {
     key: KeyRef,
@@ -95,6 +98,12 @@ impl WriteOperation for CreateGrant {
                 if !txn.reads.has_room_for_grant(key.id) {
                     return Err(Refusal::GrantLimit { arn, max: GRANTS_MAX }.into());
                 }
+                // Concurrent requests can exceed this limit a little, without harm.
+                if txn.reads.unguarded_grants_for(key.id, &grant.grantee).len()
+                    >= GRANTS_PER_GRANTEE_MAX
+                {
+                    return Err(Refusal::GranteeLimit { arn, max: GRANTS_PER_GRANTEE_MAX }.into());
+                }
                 txn.check_dry_run(self.dry_run)?;
                 let record = grant_record_id(grant.id);
                 txn.put_child(key_record_id(key.id), record, &grant.encode());
@@ -137,11 +146,12 @@ impl CreateGrant {
     }
 
     fn id(&self, txn: &TxnBuilder<'_>, grant: &GrantRecord) -> GrantId {
-        if self.name.is_none() {
-            return GrantId::new(txn.keyring.derived_grant_id(&txn.idempotency_key()));
-        }
-        let digest = hex::encode(sha256(&[&grant.encode_parameters()]));
-        let record = txn.keyring.name_id(Kind::Grant, &txn.domain.account, &digest);
-        GrantId::new(*record.id())
+        let unique = if self.name.is_none() {
+            txn.keyring.derived_grant_id(&txn.idempotency_key())
+        } else {
+            let digest = hex::encode(sha256(&[&grant.encode_parameters()]));
+            *txn.keyring.name_id(Kind::Grant, &txn.domain.account, &digest).id()
+        };
+        txn.reads.grant_id(grant.key, &grant.grantee, unique)
     }
 }

@@ -1,7 +1,6 @@
 //! Grants: permissions on a single key, stored as children of the key.
 //!
-//! Grants are validated, stored and listed, but not enforced yet. A grant only determines who may
-//! retire the grant.
+//! `engine/authorize/check.rs` decides which requests a grant allows.
 
 mod create_grant;
 mod list_grants;

@@ -55,5 +55,6 @@ fn list_entry(grant: &GrantRecord, domain: &DomainInfo) -> v1::GrantListEntry {
         issuing_account: domain.root_arn(),
         operations: grant.operations.names(),
         constraints,
+        issuer: grant.issuer.clone(),
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::engine::authorize::may_retire;
 use crate::engine::reads::grant_record_id;
 use crate::model::records::GrantRecord;
 use crate::operations::prelude::*;
@@ -47,18 +46,6 @@ impl Operation for RetireGrant {
 impl WriteOperation for RetireGrant {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let grant = find_grant(txn, &self.key, self.grant)?;
-        let caller = txn.caller.principal.clone();
-        let principal = txn.reads.principal(&caller)?;
-        let arn = txn.domain.principal_arn(&caller);
-        if !principal.is_some_and(|principal| may_retire(&principal, &arn, &grant)) {
-            return Err(Refusal::Denied {
-                principal: caller,
-                action: Action::RetireGrant,
-                resource: txn.domain.key_arn(grant.key),
-                hint: String::new(),
-            }
-            .into());
-        }
         txn.check_dry_run(self.dry_run)?;
         txn.delete(grant_record_id(grant.id));
         Ok(WriteOutcome::empty(txn.now_ms))

@@ -89,6 +89,15 @@ impl Operation for CreateKey {
         audit.put_non_empty("Alias", self.alias.as_ref().map_or("", AliasName::as_str));
         audit.put_non_empty("Description", self.description.as_str());
         audit.put_all("Tag.", self.tags.pairs());
+        if self.properties.multi_region {
+            audit.put("MultiRegion", "true");
+        }
+        if !self.tags.pairs().is_empty() {
+            audit.require_action(Action::TagResource.policy_name(), Target::Domain);
+        }
+        if let Some(alias) = &self.alias {
+            audit.require_action(Action::CreateAlias.policy_name(), Target::Alias(alias.clone()));
+        }
         if let Some(policy) = &self.policy {
             describe_policy(audit, policy, self.bypass_lockout_check);
         }

@@ -1,7 +1,4 @@
 //! Key policies. Every key has a single policy, named `default`.
-//!
-//! Policies are validated and stored, but not enforced yet. Roles alone decide, as under the
-//! default policy.
 
 mod get_key_policy;
 mod list_key_policies;

@@ -1,7 +1,6 @@
 //! PutKeyPolicy: replaces the policy of a key. CreateKey shares the checks.
 
-use conclave_policy::AccessRequest;
-
+use crate::engine::authorize::allows_policy_change;
 use crate::engine::reads::{key_policy_record_id, key_record_id};
 use crate::model::records::KeyPolicyRecord;
 use crate::operations::prelude::*;
@@ -61,30 +60,20 @@ pub(crate) fn put_policy(
 ) -> Result<(), Abort> {
     let policy = document.policy();
     policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
-    let access_request = AccessRequest {
-        account: &txn.domain.account,
-        principal: &txn.caller.principal,
-        action: "kms:PutKeyPolicy",
-        resource: &txn.domain.key_arn(key),
-    };
-    if !bypass_lockout_check && !policy.allows_unconditionally(&access_request) {
+    if !bypass_lockout_check && !allows_policy_change(txn, key, policy)? {
         return Err(Refusal::PolicyLockout.into());
     }
-    // The result is unused. The read makes the commit fail if the policy changes concurrently, and
-    // the server then runs the request again.
-    txn.reads.key_policy(key)?;
     let record = key_policy_record_id(key);
     txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
     Ok(())
 }
 
-/// Audits a policy by digest. The whole text would not fit into an audit entry.
 pub(crate) fn describe_policy(
     audit: &mut AuditFields<'_>,
     document: &PolicyDocument,
     bypassed: bool,
 ) {
-    audit.put("PolicySha256", &document.digest());
+    audit.put_document("PolicySha256", document.text());
     if bypassed {
         audit.put("BypassPolicyLockoutSafetyCheck", "true");
     }

@@ -12,13 +12,21 @@ use conclave_kms::{
 use conclave_proto::{audit, record, v1};
 use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, init_domain};
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write};
+use prost::Message;
 
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 pub(crate) const ACCOUNT: &str = "000000000001";
 
+const DEFAULT_KEY_STATEMENT: &str = "key-policy#Enable IAM User Permissions";
+
 /// A principal for every role. Tests also use `nobody`, a name without a record.
-pub(crate) const PRINCIPALS: [(&str, &str); 4] =
-    [("olga", "operator"), ("ada", "key-administrator"), ("uma", "key-user"), ("aud", "auditor")];
+pub(crate) const PRINCIPALS: [(&str, &str); 5] = [
+    ("olga", "operator"),
+    ("ada", "key-administrator"),
+    ("ivy", "key-importer"),
+    ("uma", "key-user"),
+    ("aud", "auditor"),
+];
 
 pub(crate) struct Service {
     pub(crate) store: MemoryStore,
@@ -38,7 +46,19 @@ pub(crate) struct CallResult {
 }
 
 impl Service {
+    /// A service without the deletion protection, so tests can use a key and then delete the key.
     pub(crate) fn new() -> Self {
+        let mut service = Self::with_default_settings();
+        let (mode, id) = ("strict".to_owned(), RecordId::singleton(Kind::AccessSettings));
+        let stored =
+            record::AccessSettings { mode, approval_lifetime_seconds: 1, ..Default::default() };
+        let blob =
+            service.keyring.encrypt_record(&id, &stored.encode_to_vec(), &mut service.entropy);
+        service.store.write(vec![Write::put(id, blob)]);
+        service
+    }
+
+    pub(crate) fn with_default_settings() -> Self {
         let mut entropy = SeededEntropy::from_number(1);
         let enrolment = HpkePrivateKey::generate(&mut entropy).public().as_bytes().to_vec();
         let input = DomainInitInput {
@@ -196,7 +216,8 @@ impl Service {
 }
 
 impl CallResult {
-    /// Summarizes the reply and the audit entry in a line, without key ids.
+    /// Summarizes the reply and the audit entry in a line, without key ids and without the
+    /// default key policy.
     pub(crate) fn line(&self) -> String {
         let result = match &self.reply {
             Ok(Response::CreateKey(output)) => metadata_line(&output.key_metadata),
@@ -216,7 +237,9 @@ impl CallResult {
             Err(refusal) => refusal.name().to_owned(),
         };
         let outcome = audit::Outcome::try_from(self.entry.outcome).unwrap();
-        format!("{result} | {} {outcome:?} {}", self.entry.action, self.entry.decided_by.join(","))
+        let reasons = self.entry.decided_by.iter().filter(|it| *it != DEFAULT_KEY_STATEMENT);
+        let reasons: Vec<_> = reasons.map(|it| it.trim_end_matches("/built-in#1")).collect();
+        format!("{result} | {} {outcome:?} {}", self.entry.action, reasons.join(","))
     }
 }
 
@@ -234,6 +257,7 @@ pub(crate) fn caller(principal: &str, request_id: &str) -> Caller {
     Caller {
         principal: principal.to_owned(),
         certificate_serial: "0a".to_owned(),
+        certificate: None,
         access_key_id: None,
         source_address: "192.0.2.1:4711".to_owned(),
         request_id: RequestId::parse(request_id).unwrap(),
@@ -259,213 +283,6 @@ pub(crate) fn encrypt(key: &str, plaintext: &[u8]) -> v1::EncryptRequest {
 
 pub(crate) fn decrypt(ciphertext: &[u8]) -> v1::DecryptRequest {
     v1::DecryptRequest { ciphertext_blob: ciphertext.to_vec(), ..Default::default() }
-}
-
-/// Builds a request for every action. `key` is a key id, and `alias` is used wherever aliases are
-/// allowed.
-pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Request> {
-    use conclave_kms::{AdminAction, AdminStep, ReadAudit};
-    let key = key.to_owned();
-    let alias_name = if alias.starts_with("alias/") { alias } else { "alias/none" }.to_owned();
-    let alias = alias.to_owned();
-    let ciphertext = ciphertext.to_vec();
-    let mut requests: Vec<Request> = Vec::new();
-    for action in [
-        AdminAction::AddNodes,
-        AdminAction::RemoveNode,
-        AdminAction::SealNode,
-        AdminAction::ChangeSeal,
-        AdminAction::DrainNode,
-        AdminAction::UndrainNode,
-        AdminAction::RotateRoot,
-        AdminAction::ExcludeNode,
-        AdminAction::DealOperatorShares,
-    ] {
-        requests.push(Request::from(AdminStep {
-            action,
-            resources: vec!["node/node-2".to_owned()],
-            parameters: Vec::new(),
-            guards: Default::default(),
-            writes: Vec::new(),
-        }));
-    }
-    let roles = vec!["key-user".to_owned()];
-    macro_rules! add {
-        ($($message:expr),* $(,)?) => { $(requests.push($message.try_into().unwrap());)* };
-    }
-    add![
-        v1::SetPrincipalRolesRequest { name: "aud".to_owned(), roles: roles.clone() },
-        v1::CreatePrincipalRequest { name: "new".to_owned(), roles },
-        v1::DeletePrincipalRequest { name: "aud".to_owned() },
-        v1::ListPrincipalsRequest::default(),
-        v1::GetCallerIdentityRequest {},
-        v1::CreateAccessKeyRequest { nonce: vec![1; 16] },
-        v1::DeleteAccessKeyRequest { access_key_id: format!("CK{}", "0".repeat(48)) },
-        v1::CreateKeyRequest { alias: "alias/new".to_owned(), ..Default::default() },
-        v1::DescribeKeyRequest { key_id: alias.clone(), ..Default::default() },
-        v1::ListKeysRequest::default(),
-        v1::EnableKeyRotationRequest { key_id: key.clone(), rotation_period_in_days: None },
-        v1::DisableKeyRotationRequest { key_id: key.clone() },
-        v1::GetKeyRotationStatusRequest { key_id: key.clone() },
-        v1::ListKeyRotationsRequest { key_id: key.clone(), ..Default::default() },
-        v1::GetKeyTombstoneRequest { key_id: key.clone() },
-        v1::EnableKeyRequest { key_id: key.clone() },
-        v1::DisableKeyRequest { key_id: key.clone() },
-        v1::RotateKeyOnDemandRequest { key_id: key.clone() },
-        v1::ScheduleKeyDeletionRequest { key_id: key.clone(), pending_window_in_days: Some(7) },
-        v1::CancelKeyDeletionRequest { key_id: key.clone() },
-        v1::GetParametersForImportRequest {
-            key_id: key.clone(),
-            wrapping_algorithm: "RSAES_OAEP_SHA_256".to_owned(),
-            wrapping_key_spec: "RSA_2048".to_owned(),
-        },
-        v1::ImportKeyMaterialRequest {
-            key_id: key.clone(),
-            import_token: b"import token".to_vec(),
-            encrypted_key_material: b"key material".to_vec(),
-            expiration_model: "KEY_MATERIAL_DOES_NOT_EXPIRE".to_owned(),
-            ..Default::default()
-        },
-        v1::DeleteImportedKeyMaterialRequest { key_id: key.clone(), ..Default::default() },
-        encrypt(&alias, b"plaintext"),
-        decrypt(&ciphertext),
-        v1::ReEncryptRequest {
-            ciphertext_blob: ciphertext.clone(),
-            destination_key_id: alias.clone(),
-            ..Default::default()
-        },
-        v1::GenerateDataKeyRequest {
-            key_id: alias.clone(),
-            number_of_bytes: Some(32),
-            ..Default::default()
-        },
-        v1::GenerateDataKeyWithoutPlaintextRequest {
-            key_id: alias.clone(),
-            number_of_bytes: Some(32),
-            ..Default::default()
-        },
-        v1::GenerateRandomRequest { number_of_bytes: Some(16), ..Default::default() },
-        v1::RotateDomainKeyRequest {},
-        v1::GetPublicKeyRequest { key_id: alias.clone(), ..Default::default() },
-        v1::GetKeyLastUsageRequest { key_id: key.clone() },
-        v1::GenerateDataKeyPairRequest {
-            key_id: alias.clone(),
-            key_pair_spec: "ECC_NIST_P256".to_owned(),
-            ..Default::default()
-        },
-        v1::GenerateDataKeyPairWithoutPlaintextRequest {
-            key_id: alias.clone(),
-            key_pair_spec: "ECC_NIST_P256".to_owned(),
-            ..Default::default()
-        },
-        v1::SignRequest {
-            key_id: alias.clone(),
-            message: b"message".to_vec(),
-            signing_algorithm: "ECDSA_SHA_256".to_owned(),
-            ..Default::default()
-        },
-        v1::VerifyRequest {
-            key_id: alias.clone(),
-            message: b"message".to_vec(),
-            signature: b"signature".to_vec(),
-            signing_algorithm: "ECDSA_SHA_256".to_owned(),
-            ..Default::default()
-        },
-        v1::GenerateMacRequest {
-            key_id: alias.clone(),
-            message: b"message".to_vec(),
-            mac_algorithm: "HMAC_SHA_256".to_owned(),
-            ..Default::default()
-        },
-        v1::VerifyMacRequest {
-            key_id: alias.clone(),
-            message: b"message".to_vec(),
-            mac: b"mac".to_vec(),
-            mac_algorithm: "HMAC_SHA_256".to_owned(),
-            ..Default::default()
-        },
-        v1::DeriveSharedSecretRequest {
-            key_id: alias.clone(),
-            key_agreement_algorithm: "ECDH".to_owned(),
-            public_key: b"public key".to_vec(),
-            ..Default::default()
-        },
-        v1::EncapsulateRequest {
-            key_id: alias.clone(),
-            encapsulation_algorithm: "ML_KEM".to_owned(),
-            ..Default::default()
-        },
-        v1::DecapsulateRequest {
-            key_id: alias,
-            encapsulation_algorithm: "ML_KEM".to_owned(),
-            shared_secret_ciphertext_blob: b"ciphertext".to_vec(),
-            ..Default::default()
-        },
-    ];
-    let grantee = "uma".to_owned();
-    let operations = vec!["Encrypt".to_owned()];
-    let grant_id = "0123456789abcdef0123456789abcdef".to_owned();
-    add![
-        v1::GetKeyPolicyRequest { key_id: key.clone(), ..Default::default() },
-        v1::PutKeyPolicyRequest {
-            key_id: key.clone(),
-            policy: r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}}"#
-                .to_owned(),
-            ..Default::default()
-        },
-        v1::ListKeyPoliciesRequest { key_id: key.clone(), ..Default::default() },
-        v1::CreateGrantRequest {
-            key_id: key.clone(),
-            grantee_principal: grantee.clone(),
-            operations,
-            ..Default::default()
-        },
-        v1::ListGrantsRequest { key_id: key.clone(), ..Default::default() },
-        v1::ListRetirableGrantsRequest { retiring_principal: grantee, ..Default::default() },
-        v1::RetireGrantRequest {
-            key_id: key.clone(),
-            grant_id: grant_id.clone(),
-            ..Default::default()
-        },
-        v1::RevokeGrantRequest { key_id: key.clone(), grant_id, ..Default::default() },
-    ];
-    add_names(&mut requests, &key, &alias_name);
-    for export in [false, true] {
-        requests.push(Request::from(ReadAudit { export, parameters: Vec::new() }));
-    }
-    requests
-}
-
-/// Adds the requests for aliases, tags, descriptions and unsupported features.
-fn add_names(requests: &mut Vec<Request>, key: &str, alias: &str) {
-    let (key_id, alias_name) = (key.to_owned(), alias.to_owned());
-    let store = "cks-1".to_owned();
-    macro_rules! add {
-        ($($message:expr),* $(,)?) => { $(requests.push($message.try_into().unwrap());)* };
-    }
-    add![
-        create_alias("alias/other", key),
-        update_alias(alias, key),
-        v1::DeleteAliasRequest { alias_name },
-        v1::ListAliasesRequest::default(),
-        v1::ListAliasesRequest { key_id: key_id.clone(), ..Default::default() },
-        v1::TagResourceRequest { key_id: key_id.clone(), tags: tags(&[("a", "b")]) },
-        v1::UntagResourceRequest { key_id: key_id.clone(), tag_keys: vec!["a".to_owned()] },
-        v1::ListResourceTagsRequest { key_id: key_id.clone(), ..Default::default() },
-        v1::UpdateKeyDescriptionRequest { key_id: key_id.clone(), description: "d".to_owned() },
-        v1::ReplicateKeyRequest {
-            key_id: key_id.clone(),
-            replica_region: "us".to_owned(),
-            ..Default::default()
-        },
-        v1::UpdatePrimaryRegionRequest { key_id, primary_region: "us".to_owned() },
-        v1::CreateCustomKeyStoreRequest { custom_key_store_name: "store".to_owned() },
-        v1::DescribeCustomKeyStoresRequest::default(),
-        v1::ConnectCustomKeyStoreRequest { custom_key_store_id: store.clone() },
-        v1::DisconnectCustomKeyStoreRequest { custom_key_store_id: store.clone() },
-        v1::UpdateCustomKeyStoreRequest { custom_key_store_id: store.clone() },
-        v1::DeleteCustomKeyStoreRequest { custom_key_store_id: store },
-    ];
 }
 
 pub(crate) fn create_alias(alias: &str, key: &str) -> v1::CreateAliasRequest {

@@ -118,6 +118,7 @@ fn a_grant_is_listed_as_it_was_created() {
         issuing_account: format!("arn:aws:iam::{ACCOUNT}:root"),
         operations: names(&["Decrypt", "Encrypt"]),
         constraints: request.constraints,
+        issuer: arn("ada"),
     };
     assert_eq!(page.grants, [shown]);
     // The grant is a child of the key, with a separate id.
@@ -204,8 +205,8 @@ fn who_may_retire_a_grant() {
         ("ulf", "ulf", &["Encrypt"], true),
         ("ulf", "", &["RetireGrant"], false),
         ("ada", "", &["Encrypt"], true),
-        // The role check comes first.
-        ("aud", "aud", &["Encrypt"], false),
+        // The retiring principal needs no role for the action.
+        ("aud", "aud", &["Encrypt"], true),
     ];
     for (caller, retiring, operations, may) in cases {
         let output = service.grant(with(retiring, operations));
@@ -347,16 +348,17 @@ fn a_grant_ends_once() {
     assert!(matches!(service.store.commit(other.body, service.now_ms), Outcome::Conflict { .. }));
 }
 
-/// Grant tokens are only validated. Roles alone authorize a request.
+/// Grant tokens are only validated: a grant works without its token, and a token gives no rights.
 #[test]
-fn a_grant_lets_nobody_in_yet() {
+fn a_grant_token_changes_no_decision() {
     let mut service = Service::new();
     service.set_principal("op", "operator");
     let key = service.key("");
     let output = service.grant(create(&key, "op", &["Encrypt"]));
     let with =
         |token: &str| v1::EncryptRequest { grant_tokens: names(&[token]), ..encrypt(&key, b"x") };
-    let result = service.reply_text("op", with(&output.grant_token));
+    assert_eq!(service.reply_text("op", encrypt(&key, b"x")), "ok");
+    let result = service.reply_text("aud", with(&output.grant_token));
     assert!(result.starts_with("AccessDeniedException: "), "{result}");
     assert_eq!(service.reply_text("uma", with(&output.grant_token)), "ok");
     assert!(service.reply_text("uma", with("t")).starts_with("InvalidGrantTokenException: "));

@@ -74,7 +74,7 @@ fn invalid_grants_are_refused_with_the_reason() {
             create(&key, &arn("uma").replace("00001", "00002"), &["Encrypt"]),
             "InvalidArnException: ",
         ),
-        (create(&key, &arn("uma").replace("user", "role"), &["Encrypt"]), "InvalidArnException: "),
+        (create(&key, &arn("uma").replace("user", "group"), &["Encrypt"]), "InvalidArnException: "),
         (
             v1::CreateGrantRequest { retiring_principal: "a b".to_owned(), ..good() },
             "InvalidArnException: ",

@@ -302,7 +302,7 @@ fn a_retry_gets_the_first_reply() {
         deletion.try_into().unwrap(),
         wrapped.request(&[8; 32]).try_into().unwrap(),
     ];
-    let callers: Vec<_> = requests.iter().map(|_| service.caller("ada")).collect();
+    let callers: Vec<_> = ["ivy", "ada", "ivy"].map(|name| service.caller(name)).into();
     let mut first = Vec::new();
     for (request, caller) in requests.iter().zip(&callers) {
         let result = service.call_as(caller, request).reply;
@@ -348,7 +348,7 @@ fn import_and_deletion_follow_the_key_state() {
     assert_eq!(import(&mut service, &whole).unwrap_err(), expected_text);
     let parameters_request = import_helpers::parameters_request(&key, AES);
     let refused =
-        send::<v1::GetParametersForImportResponse>(&mut service, "ada", parameters_request);
+        send::<v1::GetParametersForImportResponse>(&mut service, "ivy", parameters_request);
     assert_eq!(refused.unwrap_err(), expected_text);
     delete(&mut service, &key, "").unwrap();
     assert_eq!(state(&mut service, &key), "PendingDeletion");
@@ -373,7 +373,7 @@ fn incompatible_parameters_are_refused_as_in_aws() {
             wrapping_key_spec: spec.to_owned(),
             ..import_helpers::parameters_request(key, algorithm)
         };
-        send::<v1::GetParametersForImportResponse>(service, "ada", request).map(|_| ())
+        send::<v1::GetParametersForImportResponse>(service, "ivy", request).map(|_| ())
     };
     assert_eq!(get_parameters(&mut service, &generated_key, AES, "RSA_2048"), Err(origin.clone()));
     assert_eq!(delete(&mut service, &generated_key, "").unwrap_err(), origin);
@@ -445,7 +445,7 @@ fn material_is_unwrapped_outside_the_decision() {
     let bad = wrapped.request(&[7; 31]);
     for (sent, is_material) in [(bad, false), (good, true)] {
         let request: Request = sent.try_into().unwrap();
-        let (caller, store) = (service.caller("ada"), service.store.clone());
+        let (caller, store) = (service.caller("ivy"), service.store.clone());
         let first = decide(&mut service.ctx(&store, &caller), &request).unwrap();
         let Decision::Compute(computation) = first else { panic!("{first:?}") };
         computation.run();

@@ -43,7 +43,7 @@ fn a_token_lasts_as_long_as_its_domain_key() {
     let mut service = Service::new();
     let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
     let wrapped = ImportParams::new(&mut service, &key, AES);
-    let caller = service.caller("ada");
+    let caller = service.caller("ivy");
     let request = import_helpers::parameters_request(&key, AES).try_into().unwrap();
     let plan = service.decide(&caller, &request);
     assert!(plan.reply.is_ok());

@@ -39,7 +39,7 @@ impl Fixture {
         let initial_store = service.store.clone();
         // A clock far in the future yields import parameters that outlast every test case. The plan
         // needs no commit.
-        let caller = service.caller("ada");
+        let caller = service.caller("ivy");
         service.now_ms += 100 * 365 * DAY_MS;
         let request = parameters_request(&key, AES).try_into().unwrap();
         let response = service.decide(&caller, &request).reply.unwrap();

@@ -272,5 +272,5 @@ fn aliases_are_listed_page_by_page_and_guarded_only_by_the_caller() {
     let plan = service.decide(&caller, &request);
     let page = v1::ListAliasesResponse::try_from(plan.reply.unwrap()).unwrap();
     assert_eq!((page.aliases.len(), page.truncated), (50, true), "fifty by default");
-    assert_eq!((plan.body.guards.len(), plan.body.unchanged_sets.len()), (1, 0));
+    assert_eq!((plan.body.guards.len(), plan.body.unchanged_sets.len()), (2, 0));
 }

@@ -1,6 +1,6 @@
 //! The target for key policies.
 
-use conclave_policy::{AccessRequest, Policy};
+use conclave_policy::{AccessRequest, Context, Mode, Policies, Policy, PolicyKind};
 
 use crate::Target;
 use crate::fixture::ACCOUNT;
@@ -15,10 +15,10 @@ pub(super) const DOCUMENT: &str = r#"{
     {"Sid": "all", "Effect": "Allow", "Principal": {"AWS": "arn:aws:iam::000000000001:root"},
      "Action": "kms:*", "Resource": "*"},
     {"Effect": "Deny", "NotPrincipal": {"AWS": ["000000000001", "arn:aws:iam::000000000001:user/ada"]},
-     "NotAction": ["kms:De?crypt", "kms:Describe*"], "NotResource": "arn:aws:kms:*:*:key/*",
+     "NotAction": ["kms:De?rypt", "kms:Describe*"], "NotResource": "arn:aws:kms:*:*:key/*",
      "Condition": {
        "ForAnyValue:StringLikeIfExists": {"kms:EncryptionContextKeys": ["a*", "b"]},
-       "NumericLessThan": {"a:b": 1.5}, "Bool": {"aws:SecureTransport": true},
+       "NumericLessThan": {"conclave:MfaAge": 1.5}, "Bool": {"aws:SecureTransport": true},
        "DateLessThan": {"aws:CurrentTime": ["2026-01-01T00:00:00Z", 1700000000, "2026-01-01"]},
        "IpAddress": {"aws:SourceIp": ["192.0.2.0/24", "2001:db8::/32"]}}}
   ]
@@ -27,14 +27,22 @@ pub(super) const DOCUMENT: &str = r#"{
 /// Parses and evaluates a policy. Errors must be short.
 fn key_policy(input: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(input) else { return false };
-    match Policy::parse(text) {
+    match Policy::parse(text, PolicyKind::Key) {
         Ok(policy) => {
             assert!(!policy.statements.is_empty());
             let _ = policy.check_account(ACCOUNT);
             let (principal, action) = ("ada", "kms:PutKeyPolicy");
             let resource = "arn:aws:kms:eu:000000000001:key/12345678-1234-4234-9234-123456789012";
-            let request = AccessRequest { account: ACCOUNT, principal, action, resource };
-            let _ = policy.allows_unconditionally(&request);
+            let (account, resource_account, roles) = (ACCOUNT, ACCOUNT, &[]);
+            let request =
+                AccessRequest { account, principal, roles, action, resource, resource_account };
+            let policies = Policies { mode: Mode::Aws, key_policy: Some(&policy), identity: &[] };
+            let mut context = Context::default();
+            for key in policies.all_condition_keys().into_iter().step_by(2) {
+                context.insert(key.clone(), vec!["1".to_owned()]);
+            }
+            let _ = (policy.warnings(), policies.evaluate(&request, &context, None));
+            assert!(policies.explain(&request, &context).to_string().len() <= 2_000);
             true
         }
         Err(error) => {

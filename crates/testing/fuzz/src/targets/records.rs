@@ -146,13 +146,14 @@ fn encrypted_records() -> Vec<Vec<u8>> {
     };
     let principal = record::Principal {
         name: "eve".to_owned(),
-        roles: vec![record::Role::KeyUser.into()],
+        roles: vec!["key-user".to_owned()],
         created_ms: NOW_MS,
         access_keys: vec![record::AccessKey {
             id: vec![1; 24],
             secret: vec![2; 40],
             created_ms: NOW_MS,
         }],
+        ..Default::default()
     };
     let response = keyring.encrypt_idempotency_record(&[1; 32], b"answer", &mut entropy());
     let entry = keyring.encrypt_entry(&audit_entry(), &mut entropy());

@@ -1,0 +1,123 @@
+//! Reads the access configuration of the cluster into a [`Model`].
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use conclave_client::Client;
+use conclave_kms::{
+    DomainInfo,
+    access::{Role, Settings},
+};
+use conclave_policy::{Policy, PolicyKind};
+use conclave_proto::v1;
+
+use super::{
+    manifest::Manifest,
+    model::{Key, Kinds, Model},
+    role::all_roles,
+    settings,
+};
+use crate::{
+    calls::{all_pages, retry_throttled},
+    error::CliError,
+    key_arg::describe_key,
+};
+
+pub(super) const ACCESS_DENIED: &str = "AccessDeniedException";
+pub(super) const NOT_FOUND: &str = "NotFoundException";
+
+/// Reads the `required` parts, the other parts if the caller's roles allow, and the folder's keys.
+pub(super) async fn load(
+    client: &Client,
+    required: Kinds,
+    manifest: &Manifest,
+) -> Result<Model, CliError> {
+    let identity = client.get_caller_identity(v1::GetCallerIdentityRequest {}).await?.value;
+    let caller = identity.principal.ok_or(CliError::Protocol("the principal is missing"))?;
+    let status = client.only_open().status(v1::StatusRequest { local_only: true }).await?.value;
+    let node = status.nodes.into_iter().find(|node| node.id == status.answered_by);
+    let mut model = Model {
+        domain: DomainInfo { name: status.domain, account: identity.account },
+        caller: caller.name.clone(),
+        node_region: node.unwrap_or_default().region,
+        known: Kinds::default(),
+        settings: Arc::default(),
+        roles: BTreeMap::new(),
+        principals: [(caller.name.clone(), caller)].into(),
+        keys: BTreeMap::new(),
+    };
+    if let Some(roles) = read(&model, required.roles, "ListRoles", all_roles(client)).await? {
+        for info in roles.into_iter().filter(|info| !info.built_in) {
+            let role = Role::parse(info).map_err(|_| CliError::Protocol("a role is invalid"))?;
+            model.roles.insert(role.info().name.clone(), Arc::new(role));
+        }
+        model.known.roles = true;
+    }
+    let call = settings::get(client);
+    if let Some(info) = read(&model, required.settings, "GetAccessSettings", call).await? {
+        let parsed = Settings::parse(info).map_err(|_| CliError::Protocol("invalid settings"))?;
+        (model.settings, model.known.settings) = (Arc::new(parsed), true);
+    }
+    let call = all_pages(client, async |marker| {
+        let request = v1::ListPrincipalsRequest { limit: Some(1000), marker };
+        let page = client.list_principals(request).await?.value;
+        Ok((page.principals, page.next_marker))
+    });
+    if let Some(all) = read(&model, required.principals, "ListPrincipals", call).await? {
+        model.principals.extend(all.into_iter().map(|info| (info.name.clone(), info)));
+        model.known.principals = true;
+    }
+    for alias in manifest.aliases() {
+        if model.key(alias).is_none()
+            && let Some(mut key) = except(NOT_FOUND, load_key(client, alias).await)?
+        {
+            let request = v1::GetKeyRotationStatusRequest { key_id: key.metadata.arn.clone() };
+            let call = || client.get_key_rotation_status(request.clone());
+            key.rotation_days = retry_throttled(client, call).await?.value.rotation_period_in_days;
+            model.keys.insert(key.metadata.arn.clone(), key);
+        }
+    }
+    Ok(model)
+}
+
+/// Reads a key with its policy, and with its grants if the caller may list the grants.
+pub(super) async fn load_key(client: &Client, name: &str) -> Result<Key, CliError> {
+    let metadata = retry_throttled(client, || describe_key(client, name)).await?;
+    let request = v1::GetKeyPolicyRequest { key_id: metadata.arn.clone(), ..Default::default() };
+    let policy_text =
+        retry_throttled(client, || client.get_key_policy(request.clone())).await?.value.policy;
+    let policy = Policy::parse(&policy_text, PolicyKind::Key)
+        .map_err(|_| CliError::Protocol("a key policy is invalid"))?;
+    let grants = all_pages(client, async |marker| {
+        let key_id = metadata.arn.clone();
+        let request =
+            v1::ListGrantsRequest { key_id, marker, limit: Some(100), ..Default::default() };
+        let page = client.list_grants(request).await?.value;
+        Ok((page.grants, page.next_marker))
+    });
+    let grants = except(ACCESS_DENIED, grants.await)?.unwrap_or_default();
+    Ok(Key { metadata, policy_text, policy: Arc::new(policy), grants, rotation_days: None })
+}
+
+/// Turns the error with the given name into `None`.
+pub(super) fn except<T>(name: &str, result: Result<T, CliError>) -> Result<Option<T>, CliError> {
+    match result {
+        Err(error) if error.name() == name => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Skips an optional call that is certain to be denied, to keep the denial out of the audit log.
+async fn read<T>(
+    model: &Model,
+    is_required: bool,
+    operation: &str,
+    call: impl Future<Output = Result<T, CliError>>,
+) -> Result<Option<T>, CliError> {
+    if is_required {
+        return call.await.map(Some);
+    }
+    match model.denial_of_caller(&format!("conclave:{operation}"), "*") {
+        Some(_) => Ok(None),
+        None => except(ACCESS_DENIED, call.await),
+    }
+}

@@ -1,0 +1,207 @@
+//! Reads and validates a folder of TOML files that describe settings, roles, principals and keys.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use conclave_kms::access::{Role, Settings, built_in_role};
+use conclave_policy::{Policy, PolicyKind};
+use conclave_proto::v1;
+use serde::Deserialize;
+
+use super::{model::Kinds, role::read_policies, schedule::ScheduleArgs};
+use crate::{error::CliError, files::read_text, key_arg::parse_alias, time::parse_seconds};
+
+/// The desired configuration: the merged content of all files in a folder.
+#[derive(Default)]
+pub(super) struct Manifest {
+    /// The kinds that have a table in a file. `--prune` deletes objects of these kinds only.
+    pub(super) kinds: Kinds,
+    pub(super) settings: Option<Arc<Settings>>,
+    pub(super) roles: BTreeMap<String, Arc<Role>>,
+    pub(super) principals: BTreeMap<String, PrincipalTable>,
+    /// By the identifying alias, with `alias/`.
+    pub(super) keys: BTreeMap<String, KeyTable>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TomlFile {
+    settings: Option<SettingsTable>,
+    roles: Option<BTreeMap<String, RoleTable>>,
+    principals: Option<BTreeMap<String, PrincipalTable>>,
+    keys: Option<BTreeMap<String, KeyTable>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct SettingsTable {
+    mode: Option<String>,
+    deletion_protection_days: Option<u32>,
+    approvers: Vec<String>,
+    threshold: u32,
+    approval_lifetime: Option<String>,
+    schedules: BTreeMap<String, ScheduleArgs>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct RoleTable {
+    description: String,
+    policies: Vec<PathBuf>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct PrincipalTable {
+    pub(super) roles: BTreeSet<String>,
+    pub(super) tags: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct KeyTable {
+    pub(super) spec: Option<String>,
+    pub(super) usage: Option<String>,
+    pub(super) description: String,
+    pub(super) tags: BTreeMap<String, String>,
+    pub(super) rotation_days: Option<i32>,
+    /// Without the identifying alias.
+    pub(super) aliases: Vec<String>,
+    policy: Option<PathBuf>,
+    /// The content of the file `policy`.
+    #[serde(skip)]
+    pub(super) policy_text: Option<String>,
+}
+
+impl Manifest {
+    pub(super) fn read(dir: &Path) -> Result<Self, CliError> {
+        let files = find_files(dir, "toml")?;
+        if files.is_empty() {
+            return Err(invalid(dir, "no .toml files; see docs/guides/policies-as-files.md"));
+        }
+        let mut manifest = Self::default();
+        for file in files {
+            manifest.add(&file)?;
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(alias) = manifest.aliases().find(|alias| !seen.insert(*alias)) {
+            return Err(invalid(dir, format!("{alias} appears twice")));
+        }
+        Ok(manifest)
+    }
+
+    /// All aliases of all keys.
+    pub(super) fn aliases(&self) -> impl Iterator<Item = &String> {
+        self.keys.iter().flat_map(|(alias, key)| [alias].into_iter().chain(&key.aliases))
+    }
+
+    fn add(&mut self, path: &Path) -> Result<(), CliError> {
+        let file: TomlFile =
+            toml::from_str(&read_text(path)?).map_err(|error| invalid(path, error))?;
+        let dir = path.parent().unwrap_or(path);
+        let once = |is_new: bool, name: &str| match is_new {
+            true => Ok(()),
+            false => Err(invalid(path, format!("{name} is defined twice"))),
+        };
+        self.kinds.settings |= file.settings.is_some();
+        self.kinds.roles |= file.roles.is_some();
+        self.kinds.principals |= file.principals.is_some();
+        if let Some(table) = file.settings {
+            let settings = table.parse().map_err(|error| invalid(path, error))?;
+            once(self.settings.replace(Arc::new(settings)).is_none(), "[settings]")?;
+        }
+        for (name, RoleTable { description, policies }) in file.roles.unwrap_or_default() {
+            if built_in_role(&name).is_some() {
+                return Err(invalid(
+                    path,
+                    format!("the role {name} is built in; choose another name"),
+                ));
+            }
+            let files: Vec<PathBuf> = policies.iter().map(|file| dir.join(file)).collect();
+            for file in &files {
+                read_policy(file, PolicyKind::Identity)?;
+            }
+            let policies = read_policies(files)?;
+            let role = Role::parse(v1::RoleInfo {
+                name: name.clone(),
+                description,
+                policies,
+                built_in: false,
+            });
+            let role = role.map_err(|error| invalid(path, format!("role {name}: {error}")))?;
+            once(self.roles.insert(name.clone(), Arc::new(role)).is_none(), &name)?;
+        }
+        for (name, principal) in file.principals.unwrap_or_default() {
+            once(self.principals.insert(name.clone(), principal).is_none(), &name)?;
+        }
+        for (mut name, mut key) in file.keys.unwrap_or_default() {
+            for alias in key.aliases.iter_mut().chain([&mut name]) {
+                *alias = parse_alias(alias)
+                    .map_err(|error| invalid(path, format!("{alias}: {error}")))?;
+            }
+            if let Some(file) = &key.policy {
+                key.policy_text = Some(read_policy(&dir.join(file), PolicyKind::Key)?);
+            }
+            once(self.keys.insert(name.clone(), key).is_none(), &name)?;
+        }
+        Ok(())
+    }
+}
+
+impl SettingsTable {
+    fn parse(self) -> Result<Settings, String> {
+        let default = Settings::default().info().clone();
+        let lifetime = self.approval_lifetime.as_deref().map(parse_seconds).transpose()?;
+        let mut schedules = BTreeMap::new();
+        for (name, schedule) in self.schedules {
+            schedules.insert(name, schedule.to_proto()?);
+        }
+        let settings = Settings::parse(v1::AccessSettings {
+            version: 0,
+            mode: self.mode.unwrap_or(default.mode),
+            deletion_protection_days: self
+                .deletion_protection_days
+                .unwrap_or(default.deletion_protection_days),
+            schedules,
+            approvers: self.approvers,
+            approval_threshold: self.threshold,
+            approval_lifetime_seconds: lifetime.unwrap_or(default.approval_lifetime_seconds),
+        });
+        settings.map_err(|error| error.to_string())
+    }
+}
+
+/// The files with an extension in a folder and its subfolders, sorted. Skips hidden names.
+pub(super) fn find_files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, CliError> {
+    let failed = |source| CliError::File { verb: "list", path: dir.to_owned(), source };
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir).map_err(failed)? {
+        let entry = entry.map_err(failed)?;
+        let path = entry.path();
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        } else if path.is_dir() {
+            files.extend(find_files(&path, extension)?);
+        } else if path.extension().is_some_and(|found| found == extension) {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Returns the text of a valid policy.
+fn read_policy(path: &Path, kind: PolicyKind) -> Result<String, CliError> {
+    let text = read_text(path)?;
+    Policy::parse(&text, kind).map_err(|error| invalid(path, error))?;
+    Ok(text)
+}
+
+fn invalid(path: &Path, reason: impl Display) -> CliError {
+    CliError::Usage(format!("{}: {reason}", path.display()))
+}

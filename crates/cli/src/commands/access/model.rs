@@ -1,0 +1,261 @@
+//! A copy of a domain's access configuration, which decides requests like a node.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
+
+use conclave_kms::{
+    DomainInfo,
+    access::{Facts, KeyFacts, Role, Settings, built_in_role},
+};
+use conclave_policy::{
+    AccessRequest, ActionScope, ConditionKey, Context, Grant, Outcome, Policies, Policy,
+};
+use conclave_proto::{
+    audit::Entry,
+    v1::{GrantListEntry, KeyMetadata, PrincipalInfo, RoleInfo},
+};
+
+use crate::time::now_ms;
+
+pub(super) const DAY_MS: u64 = 86_400_000;
+
+/// The settings, roles and principals of a domain, and the keys that a command needs.
+#[derive(Clone)]
+pub(super) struct Model {
+    pub(super) domain: DomainInfo,
+    /// The principal who runs the command.
+    pub(super) caller: String,
+    /// The region of the node that answered.
+    pub(super) node_region: String,
+    /// The parts that the caller could read. Otherwise, the model has the default settings, no
+    /// roles, and only the caller's principal.
+    pub(super) known: Kinds,
+    pub(super) settings: Arc<Settings>,
+    /// Without the built-in roles.
+    pub(super) roles: BTreeMap<String, Arc<Role>>,
+    pub(super) principals: BTreeMap<String, PrincipalInfo>,
+    /// By ARN.
+    pub(super) keys: BTreeMap<String, Key>,
+}
+
+/// A selection among the parts of a [`Model`].
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Kinds {
+    pub(super) settings: bool,
+    pub(super) roles: bool,
+    pub(super) principals: bool,
+}
+
+impl Kinds {
+    pub(super) const ALL: Self = Self { settings: true, roles: true, principals: true };
+}
+
+#[derive(Clone)]
+pub(super) struct Key {
+    pub(super) metadata: KeyMetadata,
+    pub(super) policy_text: String,
+    pub(super) policy: Arc<Policy>,
+    pub(super) grants: Vec<GrantListEntry>,
+    /// Read only for the keys in a folder.
+    pub(super) rotation_days: Option<i32>,
+}
+
+/// One evaluation of the policies, for a past or an imagined request.
+#[derive(Clone, Copy)]
+pub(super) struct Check<'a> {
+    /// The principal with temporary roles, the time, the address and the parameters.
+    pub(super) entry: &'a Entry,
+    pub(super) action: &'a str,
+    pub(super) resource: &'a str,
+    pub(super) approvals: u32,
+    pub(super) mfa_age_seconds: Option<u64>,
+    pub(super) days_since_use: Option<u64>,
+    /// Condition values that replace the derived values.
+    pub(super) values: &'a Context,
+}
+
+#[derive(Default)]
+pub(super) struct Decision {
+    pub(super) allowed: bool,
+    pub(super) decided_by: Vec<String>,
+    /// The condition keys that the policies have read, with the values. An absent key has no value.
+    pub(super) values: Vec<(ConditionKey, Vec<String>)>,
+    /// Only for a denial, and only from [`Model::explain`].
+    pub(super) explanation: String,
+}
+
+/// Stands in for a role that the caller holds, but cannot read.
+static UNREADABLE_ROLE: LazyLock<Arc<Role>> = LazyLock::new(|| {
+    let policy = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
+    let policies = [("assumed".to_owned(), policy.to_owned())].into();
+    let role = Role::parse(RoleInfo { name: "unreadable".into(), policies, ..Default::default() });
+    Arc::new(role.expect("the policy is a valid constant"))
+});
+
+impl Model {
+    pub(super) fn allows(&self, check: &Check<'_>) -> bool {
+        self.decide(check, false).allowed
+    }
+
+    /// Decides, and explains a denial. The explanation costs many evaluations.
+    pub(super) fn explain(&self, check: &Check<'_>) -> Decision {
+        self.decide(check, true)
+    }
+
+    /// Explains why a node would certainly deny an action of the caller. Approvals and a second
+    /// factor count as present. A denial is uncertain if a condition tests the network, the node,
+    /// the time of day or a parameter of the request.
+    pub(super) fn denial_of_caller(&self, action: &str, resource: &str) -> Option<String> {
+        let entry = self.new_entry(&self.caller);
+        let decision = self.explain(&Check {
+            entry: &entry,
+            action,
+            resource,
+            approvals: u32::MAX,
+            mfa_age_seconds: Some(0),
+            days_since_use: None,
+            values: &Context::default(),
+        });
+        let is_uncertain = decision.values.iter().any(|(key, _)| {
+            matches!(
+                key,
+                ConditionKey::SourceIp | ConditionKey::NodeRegion | ConditionKey::Schedules
+            ) || matches!(key.definition().actions, ActionScope::Only(_))
+        });
+        (!decision.allowed && !is_uncertain).then_some(decision.explanation)
+    }
+
+    /// The audit entry of a request that `principal` sends now.
+    pub(super) fn new_entry(&self, principal: &str) -> Entry {
+        let (principal, time_ms) = (principal.to_owned(), now_ms());
+        let held = self.principals.get(&principal).into_iter().flat_map(|it| &it.temporary_roles);
+        let temporary_roles = held
+            .map(|held| conclave_proto::audit::Pair {
+                name: held.role.clone(),
+                value: held.reason.clone(),
+            })
+            .collect();
+        let region = self.node_region.clone();
+        Entry { time_ms, principal, region, temporary_roles, ..Entry::default() }
+    }
+
+    pub(super) fn role(&self, name: &str) -> Option<&Arc<Role>> {
+        let stand_in = || (!self.known.roles).then_some(&*UNREADABLE_ROLE);
+        self.roles.get(name).or_else(|| built_in_role(name)).or_else(stand_in)
+    }
+
+    /// Finds a loaded key by ARN, id or alias.
+    pub(super) fn key(&self, name: &str) -> Option<&Key> {
+        self.keys.values().find(|Key { metadata, .. }| {
+            [&metadata.arn, &metadata.key_id]
+                .into_iter()
+                .chain(&metadata.aliases)
+                .any(|it| it == name)
+        })
+    }
+
+    fn decide(&self, check: &Check<'_>, explains: bool) -> Decision {
+        let Check { entry, action, resource, .. } = *check;
+        let Some(principal) = self.principals.get(&entry.principal) else {
+            let explanation = format!("No principal is named {}.", entry.principal);
+            return Decision { explanation, ..Decision::default() };
+        };
+        let mut roles = principal.roles.clone();
+        roles.extend(entry.temporary_roles.iter().map(|role| role.name.clone()));
+        roles.retain(|name| self.role(name).is_some());
+        let held = roles.iter().filter_map(|name| self.role(name));
+        let mut identity: Vec<_> = held.flat_map(|role| role.identity_policies()).collect();
+        identity.push(self.settings.identity_policy());
+
+        let key = self.keys.get(resource).filter(|_| action != "kms:CreateKey");
+        let tags = key.into_iter().flat_map(|key| &key.metadata.tags);
+        let tags: Vec<_> = tags.map(|tag| (tag.tag_key.clone(), tag.tag_value.clone())).collect();
+        let facts = Facts {
+            domain: &self.domain,
+            entry,
+            action,
+            principal_tags: &to_pairs(&principal.tags),
+            key: key.map(|Key { metadata, .. }| KeyFacts {
+                spec: &metadata.key_spec,
+                usage: &metadata.key_usage,
+                origin: &metadata.origin,
+                multi_region: metadata.multi_region,
+                tags: &tags,
+                aliases: &metadata.aliases,
+                age_days: entry.time_ms.saturating_sub(metadata.creation_date_ms) / DAY_MS,
+                days_since_use: check.days_since_use,
+            }),
+            settings: &self.settings,
+            approvals: check.approvals,
+            mfa_age_seconds: check.mfa_age_seconds,
+        };
+        let account = &self.domain.account;
+        let request = AccessRequest {
+            account,
+            principal: &principal.name,
+            roles: &roles,
+            action,
+            resource,
+            resource_account: account,
+        };
+        let key_policy = key.map(|key| &*key.policy);
+        let policies = Policies { mode: self.settings.mode, key_policy, identity: &identity };
+        let read = policies.condition_keys(&request);
+        let mut context = if explains {
+            facts.context(&policies.all_condition_keys())
+        } else {
+            facts.context(&read)
+        };
+        for (key, values) in check.values.iter() {
+            context.insert(key.clone(), values.to_vec());
+        }
+        let mut grants = key.into_iter().flat_map(|key| &key.grants);
+        let grant = grants.find(|grant| covers(grant, &request, &facts));
+        let verdict = policies.evaluate(&request, &context, grant.map(|it| it.grant_id.as_str()));
+        let allowed = verdict.outcome == Outcome::Allow;
+        Decision {
+            allowed,
+            decided_by: verdict.decided_by,
+            values: read.into_iter().map(|key| (key.clone(), context.get(key).to_vec())).collect(),
+            explanation: match explains && !allowed {
+                true => policies.explain(&request, &context).to_string(),
+                false => String::new(),
+            },
+        }
+    }
+}
+
+/// Whether a grant allows the request.
+fn covers(grant: &GrantListEntry, request: &AccessRequest<'_>, facts: &Facts<'_>) -> bool {
+    let caller = facts.domain.principal_arn(request.principal);
+    let is_caller = |arn: &String| {
+        *arn == caller || request.roles.iter().any(|role| facts.domain.role_arn(role) == *arn)
+    };
+    if request.action == "kms:RetireGrant" && grant.retiring_principal.iter().any(is_caller) {
+        return true;
+    }
+    if !is_caller(&grant.grantee_principal) || grant.issuer == caller {
+        return false;
+    }
+    let constraints = grant.constraints.clone().unwrap_or_default();
+    let rights = Grant {
+        operations: &grant.operations,
+        context_equals: &to_pairs(&constraints.encryption_context_equals),
+        context_subset: &to_pairs(&constraints.encryption_context_subset),
+    };
+    match request.action.strip_prefix("kms:") {
+        Some("CreateGrant") => rights.allows_delegation(&Grant {
+            operations: &facts.list("Operations"),
+            context_equals: &facts.parameters("EncryptionContextEquals."),
+            context_subset: &facts.parameters("EncryptionContextSubset."),
+        }),
+        Some(operation) => rights.allows(operation, &facts.encryption_context()),
+        None => false,
+    }
+}
+
+fn to_pairs(map: &BTreeMap<String, String>) -> Vec<(String, String)> {
+    map.clone().into_iter().collect()
+}

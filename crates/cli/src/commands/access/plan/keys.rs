@@ -1,0 +1,242 @@
+//! The steps of a plan that create and change keys. A key's policy changes after the key's other
+//! properties, because the new policy may forbid those changes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use conclave_kms::{KeyId, access::default_key_policy};
+use conclave_policy::{Policy, PolicyKind};
+use conclave_proto::v1;
+use uuid::Uuid;
+
+use super::{Plan, description_text, invalid, missing_from, tags_text};
+use crate::{
+    commands::access::{
+        manifest::{KeyTable, Manifest},
+        model::Key,
+        step::{Call, canonical},
+    },
+    error::CliError,
+    time::now_ms,
+};
+
+impl Plan {
+    pub(super) fn put_key(
+        &mut self,
+        alias: &str,
+        table: &KeyTable,
+        manifest: &Manifest,
+    ) -> Result<(), CliError> {
+        let subject = &format!("key {alias}");
+        let new = self.new_key(alias, table).map_err(|reason| invalid(subject, reason))?;
+        let old = match self.model.key(alias) {
+            Some(old) => old.clone(),
+            None => self.create_key(subject, table, new.clone())?,
+        };
+        check_change(&old, &new.metadata, table, manifest)
+            .map_err(|reason| invalid(subject, reason))?;
+        let (arn, key_id) = (&old.metadata.arn, || old.metadata.arn.clone());
+        if old.metadata.description != table.description {
+            let request = v1::UpdateKeyDescriptionRequest {
+                key_id: key_id(),
+                description: table.description.clone(),
+            };
+            self.push(
+                subject,
+                arn,
+                Call::UpdateKeyDescription(request),
+                &old.metadata.description,
+                &table.description,
+            )?;
+        }
+        if old.rotation_days != table.rotation_days {
+            let call = match table.rotation_days {
+                None => {
+                    Call::DisableKeyRotation(v1::DisableKeyRotationRequest { key_id: key_id() })
+                }
+                days => Call::EnableKeyRotation(v1::EnableKeyRotationRequest {
+                    key_id: key_id(),
+                    rotation_period_in_days: days,
+                }),
+            };
+            let text = |days: Option<i32>| {
+                days.map(|days| format!("every {days} days")).unwrap_or_default()
+            };
+            self.push(subject, arn, call, &text(old.rotation_days), &text(table.rotation_days))?;
+        }
+        for alias in table.aliases.iter().filter(|alias| !old.metadata.aliases.contains(alias)) {
+            self.point_alias(subject, alias, arn)?;
+        }
+        self.put_tags(subject, &old.metadata, &table.tags)?;
+        let (old_policy, new_policy) = (canonical(&old.policy_text), canonical(&new.policy_text));
+        if old_policy != new_policy {
+            let request = v1::PutKeyPolicyRequest {
+                key_id: key_id(),
+                policy: new.policy_text,
+                ..Default::default()
+            };
+            self.push(subject, arn, Call::PutKeyPolicy(request), &old_policy, &new_policy)?;
+            self.key_mut(arn).policy = new.policy;
+        }
+        Ok(())
+    }
+
+    /// The key as CreateKey would create the key, with a made-up id.
+    fn new_key(&self, alias: &str, table: &KeyTable) -> Result<Key, String> {
+        let domain = &self.model.domain;
+        let policy_text = table.policy_text.clone().unwrap_or_else(|| default_key_policy(domain));
+        let policy = Policy::parse(&policy_text, PolicyKind::Key)
+            .and_then(|policy| policy.check_account(&domain.account).map(|()| Arc::new(policy)))
+            .map_err(|error| error.to_string())?;
+        let metadata = v1::KeyMetadata {
+            arn: domain.key_arn(KeyId::new(Uuid::new_v4().into_bytes())),
+            key_spec: table.spec.as_deref().unwrap_or("SYMMETRIC_DEFAULT").to_owned(),
+            key_usage: table.usage.as_deref().unwrap_or("ENCRYPT_DECRYPT").to_owned(),
+            key_state: "Enabled".to_owned(),
+            origin: "AWS_KMS".to_owned(),
+            creation_date_ms: now_ms(),
+            description: table.description.clone(),
+            tags: to_tags(&table.tags),
+            aliases: vec![alias.to_owned()],
+            ..Default::default()
+        };
+        Ok(Key { metadata, policy_text, policy, grants: Vec::new(), rotation_days: None })
+    }
+
+    fn create_key(&mut self, subject: &str, table: &KeyTable, key: Key) -> Result<Key, CliError> {
+        let v1::KeyMetadata { arn, key_spec, key_usage, description, tags, aliases, .. } =
+            key.metadata.clone();
+        let policy = table.policy_text.clone().unwrap_or_default();
+        let text = [
+            format!("{key_spec} {key_usage}\n"),
+            description_text(&description),
+            tags_text(&table.tags),
+            canonical(&policy),
+        ];
+        let alias = aliases.concat();
+        let request = v1::CreateKeyRequest {
+            alias,
+            key_spec,
+            key_usage,
+            description,
+            tags,
+            policy,
+            ..Default::default()
+        };
+        self.push(subject, "*", Call::CreateKey(request), "", &text.concat())?;
+        // `apply` replaces this ARN in the later steps.
+        self.steps.last_mut().expect("just pushed").1.resource.clone_from(&arn);
+        self.model.keys.insert(arn, key.clone());
+        Ok(key)
+    }
+
+    fn point_alias(&mut self, subject: &str, alias: &str, arn: &str) -> Result<(), CliError> {
+        let (alias_name, target_key_id) = (alias.to_owned(), arn.to_owned());
+        match self.model.key(alias).map(|key| key.metadata.arn.clone()) {
+            None => {
+                let call = Call::CreateAlias(v1::CreateAliasRequest { alias_name, target_key_id });
+                self.push(subject, arn, call, "", alias)?;
+            }
+            Some(old) => {
+                let call = Call::UpdateAlias(v1::UpdateAliasRequest { alias_name, target_key_id });
+                self.push(subject, arn, call, &format!("{alias} of {old}"), alias)?;
+                self.key_mut(&old).metadata.aliases.retain(|name| name != alias);
+            }
+        }
+        self.key_mut(arn).metadata.aliases.push(alias.to_owned());
+        Ok(())
+    }
+
+    fn put_tags(
+        &mut self,
+        subject: &str,
+        key: &v1::KeyMetadata,
+        new: &BTreeMap<String, String>,
+    ) -> Result<(), CliError> {
+        let old: BTreeMap<_, _> =
+            key.tags.iter().map(|tag| (tag.tag_key.clone(), tag.tag_value.clone())).collect();
+        let mut merged = old.clone();
+        merged.extend(new.clone());
+        if merged != old {
+            let mut tags = to_tags(new);
+            tags.retain(|tag| !key.tags.contains(tag));
+            let call = Call::TagResource(v1::TagResourceRequest { key_id: key.arn.clone(), tags });
+            self.push(subject, &key.arn, call, &tags_text(&old), &tags_text(&merged))?;
+            self.key_mut(&key.arn).metadata.tags = to_tags(&merged);
+        }
+        if merged != *new {
+            let request = v1::UntagResourceRequest {
+                key_id: key.arn.clone(),
+                tag_keys: missing_from(new, &old),
+            };
+            self.push(
+                subject,
+                &key.arn,
+                Call::UntagResource(request),
+                &tags_text(&merged),
+                &tags_text(new),
+            )?;
+            self.key_mut(&key.arn).metadata.tags = to_tags(new);
+        }
+        Ok(())
+    }
+
+    pub(super) fn prune_aliases(&mut self, manifest: &Manifest) -> Result<(), CliError> {
+        let listed: BTreeSet<&String> = manifest.aliases().collect();
+        for name in manifest.keys.keys() {
+            let key = self
+                .model
+                .key(name)
+                .expect("`put_key` has found or added the key")
+                .metadata
+                .clone();
+            for alias in key.aliases.iter().filter(|alias| !listed.contains(alias)) {
+                let call = Call::DeleteAlias(v1::DeleteAliasRequest { alias_name: alias.clone() });
+                self.push(&format!("key {name}"), &key.arn, call, alias, "")?;
+                self.key_mut(&key.arn).metadata.aliases.retain(|name| name != alias);
+            }
+        }
+        Ok(())
+    }
+
+    fn key_mut(&mut self, arn: &str) -> &mut Key {
+        self.model.keys.get_mut(arn).expect("the ARN comes from the model")
+    }
+}
+
+/// Checks that an existing key can get the properties in `table`.
+fn check_change(
+    old: &Key,
+    new: &v1::KeyMetadata,
+    table: &KeyTable,
+    manifest: &Manifest,
+) -> Result<(), String> {
+    let v1::KeyMetadata { key_spec, key_usage, key_state, origin, aliases, .. } = &old.metadata;
+    if (key_spec, key_usage) != (&new.key_spec, &new.key_usage) {
+        return Err(format!(
+            "the key is {key_spec} for {key_usage} and cannot change; use a new alias for a new key"
+        ));
+    }
+    if aliases.iter().filter(|alias| manifest.keys.contains_key(*alias)).count() > 1 {
+        return Err(format!("{} name the same key; describe the key once", aliases.join(" and ")));
+    }
+    if key_state == "PendingDeletion" {
+        return Err(
+            "the key is pending deletion; remove the key from the files, or cancel the deletion"
+                .to_owned(),
+        );
+    }
+    let can_rotate = [key_spec, origin, key_state] == ["SYMMETRIC_DEFAULT", "AWS_KMS", "Enabled"];
+    if old.rotation_days != table.rotation_days && !can_rotate {
+        return Err(
+            "only an enabled, generated SYMMETRIC_DEFAULT key can change rotation_days".to_owned()
+        );
+    }
+    Ok(())
+}
+
+fn to_tags(tags: &BTreeMap<String, String>) -> Vec<v1::Tag> {
+    tags.clone().into_iter().map(|(tag_key, tag_value)| v1::Tag { tag_key, tag_value }).collect()
+}

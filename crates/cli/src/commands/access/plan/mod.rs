@@ -1,0 +1,286 @@
+//! Derives the changes that make the cluster match a folder.
+//!
+//! Each step needs only earlier steps: roles, principals, settings (with approvers and schedules),
+//! keys, and deletions last.
+
+mod keys;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use conclave_kms::access::{Role, Settings};
+use conclave_proto::v1;
+
+use super::{
+    manifest::{Manifest, PrincipalTable},
+    model::Model,
+    settings,
+    step::{Call, Step, canonical, diff},
+};
+use crate::error::CliError;
+
+/// The actions on a key without which the caller could not apply the folder again.
+const NEEDED_ON_KEYS: [&str; 4] =
+    ["kms:PutKeyPolicy", "kms:DescribeKey", "kms:GetKeyPolicy", "kms:GetKeyRotationStatus"];
+
+pub(super) struct Plan {
+    /// Each step with the name of its operation.
+    pub(super) steps: Vec<(&'static str, Step)>,
+    /// The configuration after the changes.
+    pub(super) model: Model,
+    /// The reasons why the caller cannot apply the plan, or could not apply the next plan.
+    pub(super) obstacles: Vec<String>,
+}
+
+impl Plan {
+    /// Fails if no caller could apply the folder.
+    pub(super) fn new(current: &Model, manifest: &Manifest, prune: bool) -> Result<Self, CliError> {
+        let mut plan = Self { steps: Vec::new(), model: current.clone(), obstacles: Vec::new() };
+        for role in manifest.roles.values() {
+            plan.put_role(role)?;
+        }
+        for (name, table) in &manifest.principals {
+            if prune
+                && manifest.kinds.roles
+                && let Some(role) = table.roles.iter().find(|role| {
+                    current.roles.contains_key(*role) && !manifest.roles.contains_key(*role)
+                })
+            {
+                return Err(invalid(
+                    &format!("principal {name}"),
+                    format!("--prune would delete the role {role}"),
+                ));
+            }
+            plan.put_principal(name, table)?;
+        }
+        if let Some(settings) = &manifest.settings {
+            plan.put_settings(settings)?;
+        }
+        for (alias, table) in &manifest.keys {
+            plan.put_key(alias, table, manifest)?;
+        }
+        if prune {
+            plan.prune(manifest)?;
+        }
+        plan.check_lockout(current, manifest);
+        Ok(plan)
+    }
+
+    /// Adds a step, and checks the step against the configuration after the earlier steps.
+    fn push(
+        &mut self,
+        subject: &str,
+        resource: &str,
+        call: Call,
+        old: &str,
+        new: &str,
+    ) -> Result<(), CliError> {
+        let action =
+            call.validate().map_err(|refusal| invalid(subject, refusal.to_string()))?.action();
+        if let Some(denial) = self.model.denial_of_caller(&action.policy_name(), resource) {
+            self.obstacles.push(format!("{subject}: you may not call {}. {denial}", action.name()));
+        }
+        let (subject, resource) = (subject.to_owned(), resource.to_owned());
+        self.steps.push((action.name(), Step { call, subject, resource, diff: diff(old, new) }));
+        Ok(())
+    }
+
+    fn put_role(&mut self, role: &Arc<Role>) -> Result<(), CliError> {
+        let v1::RoleInfo { name, description, policies, .. } = role.info().clone();
+        let old = self.model.roles.get(&name).map(|old| old.info());
+        let (old_text, new_text) = (old.map(role_text).unwrap_or_default(), role_text(role.info()));
+        let call = match old {
+            None => Call::CreateRole(v1::CreateRoleRequest {
+                name: name.clone(),
+                description,
+                policies,
+            }),
+            Some(_) if old_text == new_text => return Ok(()),
+            Some(old) => Call::UpdateRole(v1::UpdateRoleRequest {
+                name: name.clone(),
+                description: Some(description),
+                detach: missing_from(&policies, &old.policies),
+                attach: policies,
+            }),
+        };
+        self.push_role(&name, call, &old_text, &new_text)?;
+        self.model.roles.insert(name, Arc::clone(role));
+        Ok(())
+    }
+
+    fn push_role(&mut self, name: &str, call: Call, old: &str, new: &str) -> Result<(), CliError> {
+        let holds = |caller: &v1::PrincipalInfo| {
+            let temporary = caller.temporary_roles.iter().map(|held| &held.role);
+            caller.roles.iter().chain(temporary).any(|held| held == name)
+        };
+        if self.model.principals.get(&self.model.caller).is_some_and(holds) {
+            self.obstacles.push(format!(
+                "role {name}: you hold this role; another operator must change the role."
+            ));
+        }
+        self.push(&format!("role {name}"), &self.model.domain.role_arn(name), call, old, new)
+    }
+
+    fn put_principal(&mut self, name: &str, table: &PrincipalTable) -> Result<(), CliError> {
+        if let Some(role) = table.roles.iter().find(|role| self.model.role(role).is_none()) {
+            return Err(invalid(&format!("principal {name}"), format!("no role is named {role}")));
+        }
+        let (roles, tags) = (Vec::from_iter(table.roles.clone()), table.tags.clone());
+        let new = [list_text("role", &roles), tags_text(&tags)];
+        let principal = v1::PrincipalInfo {
+            name: name.to_owned(),
+            roles: roles.clone(),
+            tags: tags.clone(),
+            ..Default::default()
+        };
+        let Some(old) = self.model.principals.get(name).cloned() else {
+            let call = Call::CreatePrincipal(v1::CreatePrincipalRequest {
+                name: name.to_owned(),
+                roles,
+                tags,
+            });
+            self.push_principal(name, call, "", &new.concat())?;
+            self.model.principals.insert(name.to_owned(), principal);
+            return Ok(());
+        };
+        if old.tags != tags {
+            let call =
+                Call::SetPrincipalTags(v1::SetPrincipalTagsRequest { name: name.to_owned(), tags });
+            self.push_principal(name, call, &tags_text(&old.tags), &new[1])?;
+        }
+        if BTreeSet::from_iter(old.roles.clone()) != table.roles {
+            let call = Call::SetPrincipalRoles(v1::SetPrincipalRolesRequest {
+                name: name.to_owned(),
+                roles,
+            });
+            self.push_principal(name, call, &list_text("role", &old.roles), &new[0])?;
+        }
+        let temporary_roles = old.temporary_roles;
+        self.model
+            .principals
+            .insert(name.to_owned(), v1::PrincipalInfo { temporary_roles, ..principal });
+        Ok(())
+    }
+
+    fn push_principal(
+        &mut self,
+        name: &str,
+        call: Call,
+        old: &str,
+        new: &str,
+    ) -> Result<(), CliError> {
+        if name == self.model.caller {
+            self.obstacles.push(format!(
+                "principal {name}: this is your own principal. List the principal with the current roles and tags, or ask another operator."
+            ));
+        }
+        self.push(
+            &format!("principal {name}"),
+            &self.model.domain.principal_arn(name),
+            call,
+            old,
+            new,
+        )
+    }
+
+    fn put_settings(&mut self, new: &Arc<Settings>) -> Result<(), CliError> {
+        let old = self.model.settings.info().clone();
+        let info = v1::AccessSettings { version: old.version, ..new.info().clone() };
+        if info != old {
+            let (old, text) = (settings::to_text(&old), settings::to_text(&info));
+            let call =
+                Call::PutAccessSettings(v1::PutAccessSettingsRequest { settings: Some(info) });
+            self.push("settings", "*", call, &old, &text)?;
+            self.model.settings = Arc::clone(new);
+        }
+        Ok(())
+    }
+
+    /// Deletes the aliases of the folder's keys, the principals and the roles that no file lists.
+    fn prune(&mut self, manifest: &Manifest) -> Result<(), CliError> {
+        self.prune_aliases(manifest)?;
+        if manifest.kinds.principals {
+            for name in missing_from(&manifest.principals, &self.model.principals) {
+                let old = list_text("role", &self.model.principals[&name].roles);
+                let call = Call::DeletePrincipal(v1::DeletePrincipalRequest { name: name.clone() });
+                self.push_principal(&name, call, &old, "")?;
+                self.model.principals.remove(&name);
+            }
+        }
+        if manifest.kinds.roles {
+            for name in missing_from(&manifest.roles, &self.model.roles) {
+                let old = role_text(self.model.roles[&name].info());
+                self.push_role(
+                    &name,
+                    Call::DeleteRole(v1::DeleteRoleRequest { name: name.clone() }),
+                    &old,
+                    "",
+                )?;
+                self.model.roles.remove(&name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the rights that the caller would lose. The caller's own roles never change.
+    fn check_lockout(&mut self, current: &Model, manifest: &Manifest) {
+        let after = &self.model;
+        for (alias, key) in
+            manifest.keys.keys().filter_map(|alias| Some((alias, after.key(alias)?)))
+        {
+            let arn = &key.metadata.arn;
+            let had = |action: &&str| {
+                !current.keys.contains_key(arn) || current.denial_of_caller(action, arn).is_none()
+            };
+            let mut needed = NEEDED_ON_KEYS.into_iter().filter(had);
+            if let Some((action, denial)) =
+                needed.find_map(|action| Some((action, after.denial_of_caller(action, arn)?)))
+            {
+                self.obstacles.push(format!(
+                    "key {alias}: the plan would lock you out of {action}. {denial}"
+                ));
+            }
+        }
+        let lacks_approvers = |model: &Model| {
+            let v1::AccessSettings { approvers, approval_threshold, .. } = model.settings.info();
+            let exists =
+                |name: &String| !model.known.principals || model.principals.contains_key(name);
+            let others = approvers.iter().filter(|name| **name != model.caller && exists(name));
+            others.count() < *approval_threshold as usize
+        };
+        if lacks_approvers(after) && !lacks_approvers(current) {
+            self.obstacles.push(
+                "settings: the plan would lock you out, with too few approvers besides you. Add approvers, or lower the threshold.".to_owned(),
+            );
+        }
+    }
+}
+
+/// The names in `old` that `new` lacks.
+fn missing_from<A, B>(new: &BTreeMap<String, A>, old: &BTreeMap<String, B>) -> Vec<String> {
+    old.keys().filter(|name| !new.contains_key(*name)).cloned().collect()
+}
+
+fn role_text(role: &v1::RoleInfo) -> String {
+    let policies =
+        role.policies.iter().map(|(name, text)| format!("policy {name}: {}", canonical(text)));
+    description_text(&role.description) + &policies.collect::<String>()
+}
+
+fn description_text(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("description {text:?}\n") }
+}
+
+fn tags_text(tags: &BTreeMap<String, String>) -> String {
+    tags.iter().map(|(name, value)| format!("tag {name}={value}\n")).collect()
+}
+
+fn list_text(label: &str, items: &[String]) -> String {
+    items.iter().map(|item| format!("{label} {item}\n")).collect()
+}
+
+fn invalid(subject: &str, reason: String) -> CliError {
+    CliError::Usage(format!("{subject}: {reason}"))
+}

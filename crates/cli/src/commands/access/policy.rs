@@ -1,0 +1,182 @@
+//! `conclave policy`: checks policy files, and explains past decisions.
+
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use conclave_client::Client;
+use conclave_policy::{Policy, PolicyKind};
+use conclave_proto::{audit::Entry, v1::ListAuditRequest};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{
+    manifest::{Manifest, find_files},
+    replay::{self, ReplayArgs},
+    simulate::{self, SimulateArgs, check_json, check_text, decided_by_text},
+};
+use crate::{
+    app::App,
+    error::CliError,
+    files::read_text,
+    output::{indented, lines, or_dash},
+    time::utc,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PolicyCommand {
+    /// Find errors and traps in key policies and identity policies, without a cluster.
+    Check {
+        /// A policy in JSON, or a folder with policies and the TOML files of `conclave apply`.
+        #[arg(value_name = "FILE|DIR", required = true)]
+        paths: Vec<PathBuf>,
+    },
+    /// Decide a request without sending the request. Exits with 1 for a denial.
+    Simulate(Box<SimulateArgs>),
+    /// Explain the decision about a past request, from the audit log.
+    Explain {
+        /// The request id, from the error message or from `conclave audit list`.
+        #[arg(value_name = "REQUEST-ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        id: String,
+    },
+    /// List the past requests that a folder of files would decide differently.
+    ///
+    /// Exits with 1 if the files would deny a request that has succeeded.
+    Replay(ReplayArgs),
+}
+
+pub(crate) async fn run(app: &App, command: PolicyCommand) -> Result<(), CliError> {
+    match command {
+        PolicyCommand::Check { paths } => check(app, paths),
+        PolicyCommand::Simulate(args) => simulate::run(app, &args).await,
+        PolicyCommand::Explain { id } => explain(app, &id).await,
+        PolicyCommand::Replay(args) => replay::run(app, &args).await,
+    }
+}
+
+/// The findings for one policy, or for the TOML files of a folder.
+#[derive(Serialize)]
+struct CheckedFile {
+    path: String,
+    kind: &'static str,
+    error: Option<String>,
+    warnings: Vec<String>,
+}
+
+fn check(app: &App, paths: Vec<PathBuf>) -> Result<(), CliError> {
+    let mut files = Vec::new();
+    for path in paths {
+        if !path.is_dir() {
+            files.push(check_policy(&path)?);
+            continue;
+        }
+        let (policies, has_toml) =
+            (find_files(&path, "json")?, !find_files(&path, "toml")?.is_empty());
+        for file in &policies {
+            files.push(check_policy(file)?);
+        }
+        if has_toml || policies.is_empty() {
+            let error = Manifest::read(&path).err().map(|error| error.to_string());
+            let path = path.display().to_string();
+            files.push(CheckedFile { path, kind: "folder", error, warnings: Vec::new() });
+        }
+    }
+    app.show(&json!({ "files": files }), |out| {
+        for CheckedFile { path, kind, error, warnings } in &files {
+            writeln!(out, "{path}: {} {kind}", if error.is_some() { "invalid" } else { "valid" })?;
+            let errors = error.iter().map(|error| format!("error: {error}"));
+            for finding in errors.chain(warnings.iter().map(|text| format!("warning: {text}"))) {
+                write!(out, "{}", indented(&finding))?;
+            }
+        }
+        Ok(())
+    })?;
+    match files.iter().filter(|file| file.error.is_some()).count() {
+        0 => Ok(()),
+        invalid => Err(CliError::NotDone(format!("{invalid} of {} checks failed", files.len()))),
+    }
+}
+
+/// Takes a policy for a key policy if a statement names principals.
+fn check_policy(path: &Path) -> Result<CheckedFile, CliError> {
+    let text = read_text(path)?;
+    let json: Value = serde_json::from_str(&text).unwrap_or_default();
+    let statements = match &json["Statement"] {
+        Value::Array(statements) => statements.as_slice(),
+        single => std::slice::from_ref(single),
+    };
+    let names_principals = |it: &Value| it.get("Principal").or(it.get("NotPrincipal")).is_some();
+    let (kind, label) = match statements.iter().any(names_principals) {
+        true => (PolicyKind::Key, "key policy"),
+        false if json.is_null() => (PolicyKind::Identity, "policy"),
+        false => (PolicyKind::Identity, "identity policy"),
+    };
+    let (error, warnings) = match Policy::parse(&text, kind) {
+        Ok(policy) => (None, policy.warnings()),
+        Err(error) => (Some(error.to_string()), Vec::new()),
+    };
+    Ok(CheckedFile { path: path.display().to_string(), kind: label, error, warnings })
+}
+
+/// Shows every entry with the request id, because clients choose the ids.
+async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
+    let client = app.client_without_request_id()?;
+    let entries = app.wait("reading the log", find_entries(&client, request_id)).await?;
+    if entries.is_empty() {
+        return Err(CliError::NotDone(format!(
+            "the audit log has no request {request_id}; see `conclave audit list --outcome denied`"
+        )));
+    }
+    app.show(&json!({ "entries": entries.iter().map(entry_json).collect::<Value>() }), |out| {
+        write!(out, "{}", entries.iter().map(entry_text).collect::<Vec<_>>().join("\n"))
+    })
+}
+
+async fn find_entries(client: &Client, request_id: &str) -> Result<Vec<Entry>, CliError> {
+    let request = ListAuditRequest { request_id: request_id.to_owned(), ..Default::default() };
+    let mut stream = client.list_audit(request).await?.value;
+    let mut entries = Vec::new();
+    while let Some(item) = stream.next().await? {
+        entries.extend(item.entry);
+    }
+    Ok(entries)
+}
+
+fn entry_text(entry: &Entry) -> String {
+    // The message of a denial by policies only refers to this command.
+    let is_explained = entry.checks.iter().any(|check| !check.explanation.is_empty());
+    let reason = if is_explained { "" } else { &entry.reason };
+    let head = lines([
+        ("principal", entry.principal.clone()),
+        ("roles", or_dash(&entry.roles.join(", "))),
+        (
+            "request",
+            format!(
+                "{} at {} from {}",
+                entry.action,
+                utc(entry.time_ms),
+                or_dash(&entry.source_address)
+            ),
+        ),
+        ("outcome", format!("{} {reason}", outcome(entry)).trim_end().to_owned()),
+    ]);
+    head + &entry.checks.iter().map(check_text).collect::<String>()
+        + &decided_by_text(&entry.decided_by)
+}
+
+fn entry_json(entry: &Entry) -> Value {
+    json!({
+        "principal": entry.principal,
+        "roles": entry.roles,
+        "action": entry.action,
+        "time_ms": entry.time_ms,
+        "source_address": entry.source_address,
+        "outcome": outcome(entry),
+        "reason": entry.reason,
+        "checks": entry.checks.iter().map(check_json).collect::<Value>(),
+        "decided_by": entry.decided_by,
+    })
+}
+
+fn outcome(entry: &Entry) -> String {
+    entry.outcome().as_str_name().trim_start_matches("OUTCOME_").to_lowercase()
+}

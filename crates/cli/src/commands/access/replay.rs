@@ -1,0 +1,231 @@
+//! `conclave policy replay`: finds the past requests that a folder of files would decide differently.
+//!
+//! Each request is decided twice: with the current configuration, and with the configuration after
+//! `apply`. The past outcome is not the baseline, because earlier changes are not the files' fault.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    time::SystemTime,
+};
+
+use clap::Args;
+use conclave_client::Client;
+use conclave_policy::{ConditionKey, Context};
+use conclave_proto::{
+    audit::{AccessCheck, Entry, Outcome},
+    v1::ListAuditRequest,
+};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{
+    load::{ACCESS_DENIED, NOT_FOUND, except, load, load_key},
+    manifest::Manifest,
+    model::{Check, Kinds, Model},
+    plan::Plan,
+};
+use crate::{
+    app::App,
+    error::CliError,
+    output::{escaped, indented},
+    time::{PastTime, utc},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct ReplayArgs {
+    /// The folder for `conclave apply`.
+    #[arg(short = 'f', long = "files", value_name = "DIR")]
+    dir: PathBuf,
+    /// The time of the oldest request: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.
+    #[arg(long, value_name = "TIME", default_value = "90d")]
+    since: PastTime,
+    /// Include the deletions of `conclave apply --prune`.
+    #[arg(long)]
+    prune: bool,
+}
+
+pub(super) async fn run(app: &App, args: &ReplayArgs) -> Result<(), CliError> {
+    let manifest = Manifest::read(&args.dir)?;
+    let client = app.client_without_request_id()?;
+    let current = app.wait("reading the cluster", load(&client, Kinds::ALL, &manifest)).await?;
+    let planned = Plan::new(&current, &manifest, args.prune)?.model;
+    let since_ms = args.since.ms(SystemTime::now());
+    let report = app.wait("replaying", replay(&client, current, planned, since_ms)).await?;
+    app.show(&report.to_json(), |out| write!(out, "{}", report.to_text()))?;
+    report.breakage().map_or(Ok(()), |breakage| Err(CliError::NotDone(breakage)))
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    replayed: u64,
+    /// By the new decision (denials first), principal, action and resource.
+    flips: BTreeMap<(bool, String, String, String), Flip>,
+    /// The requests for these keys were not replayed.
+    unreadable_keys: BTreeSet<String>,
+}
+
+/// A group of requests whose decision changes. The details are those of the last request, or of the
+/// last successful request.
+#[derive(Default, Serialize)]
+struct Flip {
+    principal: String,
+    action: String,
+    resource: String,
+    alias: Option<String>,
+    /// The decision with the files.
+    allowed: bool,
+    requests: u64,
+    /// The number of the requests that had succeeded.
+    successes: u64,
+    request_id: String,
+    time_ms: u64,
+    decided_by: Vec<String>,
+    explanation: String,
+}
+
+/// Streams the audit log, and reads each key when the key first appears.
+pub(super) async fn replay(
+    client: &Client,
+    mut current: Model,
+    mut planned: Model,
+    since_ms: u64,
+) -> Result<Report, CliError> {
+    let mut report = Report::default();
+    let mut seen_keys: BTreeSet<String> = current.keys.keys().cloned().collect();
+    // An entry of each group, to explain only one request of the group.
+    let mut examples = BTreeMap::new();
+    let request = ListAuditRequest { since_ms, ..Default::default() };
+    let mut stream = client.list_audit(request).await?.value;
+    while let Some(item) = stream.next().await? {
+        let Some(entry) = item.entry.filter(|entry| !entry.checks.is_empty()) else { continue };
+        let is_success = entry.outcome() == Outcome::Success;
+        let arns =
+            || entry.checks.iter().map(|check| &check.resource).filter(|arn| arn.contains(":key/"));
+        for arn in arns() {
+            if seen_keys.insert(arn.clone()) {
+                match except(ACCESS_DENIED, except(NOT_FOUND, load_key(client, arn).await))? {
+                    Some(Some(key)) => {
+                        current.keys.insert(arn.clone(), key.clone());
+                        planned.keys.insert(arn.clone(), key);
+                    }
+                    Some(None) => {} // Destroyed keys have no future requests.
+                    None => drop(report.unreadable_keys.insert(arn.clone())),
+                }
+            }
+        }
+        if !arns().all(|arn| current.keys.contains_key(arn)) {
+            continue;
+        }
+        report.replayed += 1;
+        let first_denial = |model: &Model| {
+            entry.checks.iter().position(|past| !with_check(&entry, past, |it| model.allows(it)))
+        };
+        let (allowed, index) = match (first_denial(&current), first_denial(&planned)) {
+            (None, Some(index)) => (false, index),
+            (Some(index), None) => (true, index),
+            _ => continue,
+        };
+        let past = &entry.checks[index];
+        let group = (allowed, entry.principal.clone(), past.action.clone(), past.resource.clone());
+        let flip = report.flips.entry(group.clone()).or_default();
+        flip.requests += 1;
+        flip.successes += u64::from(is_success);
+        if is_success || flip.successes == 0 {
+            examples.insert(group, (entry, index));
+        }
+    }
+    for (flip, (entry, index)) in report.flips.values_mut().zip(examples.into_values()) {
+        let past = &entry.checks[index];
+        let decision = with_check(&entry, past, |check| planned.explain(check));
+        let key = planned.keys.get(&past.resource);
+        *flip = Flip {
+            action: past.action.clone(),
+            resource: past.resource.clone(),
+            alias: key.and_then(|key| key.metadata.aliases.first().cloned()),
+            principal: entry.principal,
+            request_id: entry.request_id,
+            time_ms: entry.time_ms,
+            allowed: decision.allowed,
+            decided_by: decision.decided_by,
+            explanation: decision.explanation,
+            ..*flip
+        };
+    }
+    Ok(report)
+}
+
+/// Calls `decide` with a past check. The second factor and the key's last use are past state
+/// outside the request, and come from the recorded condition values.
+fn with_check<T>(entry: &Entry, past: &AccessCheck, decide: impl FnOnce(&Check<'_>) -> T) -> T {
+    let recorded = |key: ConditionKey| {
+        let value = past.values.iter().find(|value| value.key == key.definition().name)?;
+        value.values.first()?.parse::<u64>().ok()
+    };
+    decide(&Check {
+        entry,
+        action: &past.action,
+        resource: &past.resource,
+        approvals: entry.approval.as_ref().map_or(0, |approval| approval.signatures.len() as u32),
+        mfa_age_seconds: recorded(ConditionKey::MfaAge).filter(|age| *age != u64::from(u32::MAX)),
+        days_since_use: recorded(ConditionKey::DaysSinceLastUse)
+            .or_else(|| recorded(ConditionKey::TrailingDaysWithoutKeyUsage)),
+        values: &Context::default(),
+    })
+}
+
+impl Report {
+    /// Describes the past successes that the files would deny.
+    pub(super) fn breakage(&self) -> Option<String> {
+        let broken = self.broken();
+        (broken > 0)
+            .then(|| format!("the files would deny {broken} of the requests that have succeeded"))
+    }
+
+    fn broken(&self) -> u64 {
+        self.flips.values().filter(|flip| !flip.allowed).map(|flip| flip.successes).sum()
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        json!({
+            "replayed": self.replayed,
+            "broken": self.broken(),
+            "flips": self.flips.values().collect::<Vec<_>>(),
+            "unreadable_keys": self.unreadable_keys,
+        })
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        let mut text = String::new();
+        for flip in self.flips.values() {
+            let Flip { principal, action, requests, successes, request_id, .. } = flip;
+            let label = if flip.allowed { "newly allowed" } else { "newly DENIED" };
+            let resource = flip.alias.as_ref().unwrap_or(&flip.resource);
+            let reason = if flip.allowed {
+                format!("Allowed by {}.", flip.decided_by.join(" and "))
+            } else {
+                flip.explanation.clone()
+            };
+            let details = format!(
+                "requests: {requests}, succeeded: {successes}, last: {request_id} at {}\n{reason}",
+                utc(flip.time_ms)
+            );
+            text += &format!(
+                "{label}: {}\n{}\n",
+                escaped(&format!("{principal} {action} {resource}")),
+                indented(&details)
+            );
+        }
+        for arn in &self.unreadable_keys {
+            text += &format!(
+                "warning: you may not read {}, so the key's requests were not replayed.\n",
+                escaped(arn)
+            );
+        }
+        let flipped: u64 = self.flips.values().map(|flip| flip.requests).sum();
+        text + &format!(
+            "Replayed {} requests; the files change the decision for {flipped}.\n",
+            self.replayed
+        )
+    }
+}

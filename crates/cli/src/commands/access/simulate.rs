@@ -1,0 +1,230 @@
+//! `conclave policy simulate`: decides an imagined request on this machine.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    time::SystemTime,
+};
+
+use clap::Args;
+use conclave_client::Client;
+use conclave_policy::{CONCLAVE_ACTIONS, ConditionKey, Context, KMS_ACTIONS};
+use conclave_proto::{
+    audit::{self, AccessCheck, ConditionValue, Entry},
+    v1::GetKeyLastUsageRequest,
+};
+use serde_json::{Value, json};
+
+use super::{
+    load::{load, load_key},
+    manifest::Manifest,
+    model::{Check, DAY_MS, Kinds, Model},
+    plan::Plan,
+};
+use crate::{
+    app::App,
+    error::CliError,
+    key_arg::{OptionalKeyArg, is_alias},
+    output::{escaped, indented},
+    time::{FutureTime, parse_seconds},
+    values::Pair,
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct SimulateArgs {
+    /// The principal who sends the request.
+    #[arg(long, value_name = "NAME")]
+    principal: String,
+    /// The action as in a policy, such as kms:Decrypt or conclave:CreateRole.
+    #[arg(long, value_parser = parse_action)]
+    action: &'static str,
+    #[command(flatten)]
+    key: OptionalKeyArg,
+    /// The ARN of a resource other than a key; * by default.
+    #[arg(long, value_name = "ARN", conflicts_with = "any_key")]
+    resource: Option<String>,
+    /// A pair of the encryption context; repeat for several.
+    #[arg(long, value_name = "NAME=VALUE")]
+    context: Vec<Pair>,
+    /// The address of the client; absent by default.
+    #[arg(long, value_name = "ADDRESS")]
+    source_ip: Option<IpAddr>,
+    /// The time of the request: 2026-03-01T12:00:00Z, 2026-03-01, or 2h, 7d from now.
+    #[arg(long, value_name = "TIME")]
+    at: Option<FutureTime>,
+    /// The region of the deciding node; by default the region of the node that answers.
+    #[arg(long, value_name = "REGION")]
+    node_region: Option<String>,
+    /// The number of approvals.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    approvals: u32,
+    /// The time since the last `conclave mfa verify`, such as 5m; no second factor by default.
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
+    mfa_age: Option<u32>,
+    /// The value of any condition key, such as kms:SigningAlgorithm=ECDSA_SHA_256; repeat for
+    /// several keys or for a list.
+    #[arg(long = "value", value_name = "KEY=VALUE")]
+    values: Vec<Pair>,
+    /// Decide as if this folder were applied.
+    #[arg(short = 'f', long = "files", value_name = "DIR")]
+    dir: Option<PathBuf>,
+}
+
+pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> {
+    let values = args.condition_values()?;
+    let manifest = args.dir.as_deref().map(Manifest::read).transpose()?.unwrap_or_default();
+    let client = app.client_without_request_id()?;
+    let current = app.wait("reading the cluster", load(&client, Kinds::ALL, &manifest)).await?;
+    let mut model = Plan::new(&current, &manifest, false)?.model;
+    let key = args.key.clone().name();
+    let resource = match key.as_ref().or(args.resource.as_ref().filter(|arn| arn.contains(":key/")))
+    {
+        Some(name) => find_key(&client, &mut model, name).await?,
+        None if args.action != "kms:CreateKey"
+            && ConditionKey::KeySpec.applies_to(args.action)
+            && args.resource.is_none() =>
+        {
+            return Err(CliError::Usage(format!("{} needs a key; give --key", args.action)));
+        }
+        None => args.resource.clone().unwrap_or_else(|| "*".to_owned()),
+    };
+    let entry = args.to_entry(&model);
+    let mut days_since_use = None;
+    let is_planned = manifest.keys.keys().any(|alias| {
+        current.key(alias).is_none()
+            && model.key(alias).is_some_and(|key| key.metadata.arn == resource)
+    });
+    if ConditionKey::TrailingDaysWithoutKeyUsage.applies_to(args.action) && !is_planned {
+        let request = GetKeyLastUsageRequest { key_id: resource.clone() };
+        let last = client.get_key_last_usage(request).await?.value.key_last_usage;
+        days_since_use = last.map(|last| entry.time_ms.saturating_sub(last.timestamp_ms) / DAY_MS);
+    }
+    let decision = model.explain(&Check {
+        entry: &entry,
+        action: args.action,
+        resource: &resource,
+        approvals: args.approvals,
+        mfa_age_seconds: args.mfa_age.map(u64::from),
+        days_since_use,
+        values: &values,
+    });
+    let values = decision.values.into_iter();
+    let check = AccessCheck {
+        action: args.action.to_owned(),
+        resource,
+        values: values
+            .map(|(key, values)| ConditionValue { key: key.to_string(), values })
+            .collect(),
+        allowed: decision.allowed,
+        explanation: decision.explanation,
+    };
+    let mut json = check_json(&check);
+    json["decided_by"] = json!(decision.decided_by);
+    app.show(&json, |out| {
+        write!(out, "{}{}", check_text(&check), decided_by_text(&decision.decided_by))
+    })?;
+    match check.allowed {
+        true => Ok(()),
+        false => Err(CliError::NotDone("the request would be denied".to_owned())),
+    }
+}
+
+impl SimulateArgs {
+    fn condition_values(&self) -> Result<Context, CliError> {
+        let mut context = Context::default();
+        for Pair { name, value } in &self.values {
+            let unknown = || format!("{name} is not a condition key; see docs/condition-keys.md");
+            let key = ConditionKey::parse(name).ok_or_else(|| CliError::Usage(unknown()))?;
+            let values = [context.get(&key), std::slice::from_ref(value)].concat();
+            context.insert(key, values);
+        }
+        Ok(context)
+    }
+
+    /// The audit entry that a node would write for the request.
+    fn to_entry(&self, model: &Model) -> Entry {
+        let mut entry = model.new_entry(&self.principal);
+        if let Some(at) = self.at {
+            entry.time_ms = at.ms(SystemTime::now());
+            let held =
+                model.principals.get(&self.principal).map_or(&[][..], |it| &it.temporary_roles);
+            entry.temporary_roles.retain(|role| {
+                held.iter().any(|it| it.role == role.name && entry.time_ms < it.until_ms)
+            });
+        }
+        entry.region = self.node_region.clone().unwrap_or(entry.region);
+        entry.source_address =
+            self.source_ip.map(|ip| SocketAddr::new(ip, 0).to_string()).unwrap_or_default();
+        let side = match self.action {
+            "kms:ReEncryptFrom" => "Source",
+            "kms:ReEncryptTo" => "Destination",
+            _ => "",
+        };
+        for Pair { name, value } in self.context.clone() {
+            match side {
+                "Destination" => entry
+                    .parameters
+                    .push(audit::Pair { name: format!("{side}EncryptionContext.{name}"), value }),
+                _ => entry.encryption_context.push(audit::Pair { name, value }),
+            }
+        }
+        if let Some(alias) = self.key.clone().name().filter(|key| is_alias(key)) {
+            let value = format!(":{alias}");
+            entry.parameters.push(audit::Pair { name: format!("{side}KeyId"), value });
+        }
+        entry
+    }
+}
+
+/// Returns the ARN of a key, and loads the key unless the model has the key.
+async fn find_key(client: &Client, model: &mut Model, name: &str) -> Result<String, CliError> {
+    if let Some(key) = model.key(name) {
+        return Ok(key.metadata.arn.clone());
+    }
+    let key = load_key(client, name).await?;
+    let arn = key.metadata.arn.clone();
+    model.keys.entry(arn.clone()).or_insert(key);
+    Ok(arn)
+}
+
+/// Accepts any case, and a missing prefix.
+fn parse_action(text: &str) -> Result<&'static str, &'static str> {
+    let is_named = |action: &&str| {
+        action.eq_ignore_ascii_case(text)
+            || action.split_once(':').is_some_and(|(_, name)| name.eq_ignore_ascii_case(text))
+    };
+    let found = KMS_ACTIONS.iter().chain(CONCLAVE_ACTIONS).copied().find(is_named);
+    found.ok_or("unknown action; write an action as in a policy, such as kms:Decrypt")
+}
+
+/// A simulated or recorded check, with the condition values and the explanation.
+pub(super) fn check_text(check: &AccessCheck) -> String {
+    let verdict = if check.allowed { "allow" } else { "deny" };
+    let mut text = escaped(&format!("{verdict}: {} on {}", check.action, check.resource)) + "\n";
+    for ConditionValue { key, values } in &check.values {
+        let values = if values.is_empty() {
+            "is absent".to_owned()
+        } else {
+            format!("= {}", values.join(", "))
+        };
+        text += &indented(&escaped(&format!("{key} {values}")));
+    }
+    text + &indented(&check.explanation)
+}
+
+pub(super) fn check_json(check: &AccessCheck) -> Value {
+    json!({
+        "action": check.action,
+        "resource": check.resource,
+        "allowed": check.allowed,
+        "values": check.values.iter().map(|it| (&it.key, it.values.clone())).collect::<Value>(),
+        "explanation": check.explanation,
+    })
+}
+
+pub(super) fn decided_by_text(statements: &[String]) -> String {
+    match statements {
+        [] => "decided by: no statement\n".to_owned(),
+        _ => format!("decided by: {}\n", escaped(&statements.join(", "))),
+    }
+}

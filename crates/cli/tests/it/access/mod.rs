@@ -1,0 +1,8 @@
+//! Access control: roles, policies, approvals, and the commands that manage and explain them.
+
+mod apply;
+mod commands;
+mod explain;
+mod revocation;
+mod shell;
+mod situations;

@@ -1,0 +1,153 @@
+//! Approvals: m of n approvers sign the exact request.
+//!
+//! 1. A request is denied only for lack of approvals. The denial opens an *approval request*: a
+//!    record whose id is a MAC of the requester and the whole request.
+//! 2. Approvers sign the record's *statement* (`operations/access/approvals.rs`).
+//! 3. The requester sends the same request again, so every client can use approvals unchanged. The
+//!    decision verifies the signatures, and the transaction deletes the record.
+//!
+//! The statement contains the versions of all policies and of the settings. After a change, the
+//! record is void, and the next attempt opens a new approval request.
+
+use conclave_crypto::sha256;
+use conclave_proto::audit::{Approval, ApprovalStatement};
+use conclave_store::{Kind, RecordId};
+use prost::Message;
+
+use super::check::{Check, Evaluation, evaluate_all};
+use super::subject::Subject;
+use crate::engine::plan::DecideError;
+use crate::engine::request::Request;
+use crate::engine::txn_builder::TxnBuilder;
+use crate::model::access::verify_approval;
+use crate::model::records::ApprovalRecord;
+
+/// The maximum number of open approval requests per principal.
+pub(crate) const APPROVALS_MAX: usize = 16;
+/// The statement must fit into a record and into an audit entry, beside all signatures.
+const STATEMENT_BYTES_MAX: usize = 8 << 10;
+
+/// Evaluates the checks with the approvals of the request. If further approvals would allow the
+/// request, also returns the advice for the denial's message.
+pub(super) fn evaluate(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    checks: &[Check],
+    request: &Request,
+    documents: Vec<String>,
+) -> Result<(Vec<Evaluation>, Option<String>), DecideError> {
+    let (id, statement) = new_statement(txn, subject, checks, request);
+    let is_valid = |open: &ApprovalRecord| {
+        !open.is_expired(txn.now_ms) && open.statement.policies_digest == statement.policies_digest
+    };
+    let open = txn.reads.approval(id)?.filter(is_valid);
+    let is_open = open.is_some();
+    let approval =
+        valid_signatures(txn, subject, open.map(|open| open.approval).unwrap_or_default())?;
+    let count = approval.signatures.len() as u32;
+    let evaluations = evaluate_all(txn, subject, checks, count)?;
+    if evaluations.iter().all(Evaluation::is_allowed) {
+        txn.delete(id);
+        txn.entry.approval = Some(approval);
+        return Ok((evaluations, None));
+    }
+    for needed in count + 1..=subject.approvals_max() {
+        if !evaluate_all(txn, subject, checks, needed)?.iter().all(Evaluation::is_allowed) {
+            continue;
+        }
+        let approval = Approval { statement: statement.encode_to_vec(), signatures: Vec::new() };
+        let record = ApprovalRecord { statement, approval, documents, needed };
+        let opened = if is_open { Ok(()) } else { open_request(txn, id, record)? };
+        let (id, approvers) = (hex::encode(id.id()), subject.settings.info().approvers.join(", "));
+        let next_step = match opened {
+            Ok(()) => format!(
+                "Approvers ({approvers}) can run `conclave approval approve {id}`. Then send the same request again"
+            ),
+            Err(obstacle) => obstacle.to_owned(),
+        };
+        let hint = format!("because the request has {count} of {needed} approvals. {next_step}");
+        return Ok((evaluations, Some(hint)));
+    }
+    Ok((evaluations, None))
+}
+
+/// The id and the statement for a new approval request.
+fn new_statement(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    checks: &[Check],
+    request: &Request,
+) -> (RecordId, ApprovalStatement) {
+    let mut statement = ApprovalStatement {
+        domain_id: txn.keyring.domain().0.to_vec(),
+        account: txn.domain.account.clone(),
+        requester: subject.principal.name.clone(),
+        action: txn.entry.action.clone(),
+        resources: checks.iter().map(|check| check.resource.clone()).collect(),
+        parameters: txn.entry.parameters.clone(),
+        encryption_context: txn.entry.encryption_context.clone(),
+        ..Default::default()
+    };
+    // A plain hash would let approvers and auditors guess a plaintext in the request.
+    let digest = hex::encode(sha256(&[&request.digest, &statement.encode_to_vec()]));
+    let id = txn.keyring.name_id(Kind::Approval, &txn.domain.account, &digest);
+    statement.request_mac = id.id().to_vec();
+    let roles = subject.role_names.join(",");
+    statement.policies_digest = sha256(&[&txn.reads.policies_digest(), roles.as_bytes()]).to_vec();
+    let lifetime_ms = u64::from(subject.settings.info().approval_lifetime_seconds) * 1000;
+    statement.expires_ms = txn.now_ms + lifetime_ms;
+    statement.nonce = vec![0; 16];
+    txn.entropy.fill(&mut statement.nonce);
+    (id, statement)
+}
+
+/// Keeps only the signatures that count now. An approver may have been deleted since signing.
+fn valid_signatures(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    Approval { statement, signatures: all }: Approval,
+) -> Result<Approval, DecideError> {
+    let mut signatures = Vec::new();
+    for signed in all {
+        if subject.settings.is_approver(&signed.approver)
+            && signed.approver != subject.principal.name
+            && txn.reads.principal(&signed.approver)?.is_some()
+            && verify_approval(&statement, &signed)
+        {
+            signatures.push(signed);
+        }
+    }
+    Ok(Approval { statement, signatures })
+}
+
+/// Stores a new approval request, and deletes the caller's expired requests. The inner error is a
+/// sentence for the caller.
+fn open_request(
+    txn: &mut TxnBuilder<'_>,
+    id: RecordId,
+    record: ApprovalRecord,
+) -> Result<Result<(), &'static str>, DecideError> {
+    if record.approval.statement.len() > STATEMENT_BYTES_MAX {
+        return Ok(Err("The parameters are too long for an approval; shorten them"));
+    }
+    let mut others = 0;
+    for other in txn.reads.approvals_of(&txn.caller.principal, APPROVALS_MAX) {
+        if other == id {
+            continue;
+        }
+        match txn.reads.unguarded_approval(other)? {
+            Some(open) if open.is_expired(txn.now_ms) => txn.delete(other),
+            _ => others += 1,
+        }
+    }
+    if others >= APPROVALS_MAX {
+        return Ok(Err(
+            "You have too many open approval requests; first run `conclave approval reject ID`",
+        ));
+    }
+    let requester = txn.reads.principal_record_id(&txn.caller.principal);
+    txn.put_child(requester, id, &record.encode());
+    txn.keep_writes_after_refusal();
+    txn.add_parameter("OpenedApproval", hex::encode(id.id()));
+    Ok(Ok(()))
+}

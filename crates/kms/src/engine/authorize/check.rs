@@ -1,0 +1,345 @@
+//! A check: one action on one resource. A request is allowed if all its checks are allowed.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+
+use conclave_policy::{
+    AccessRequest, ConditionKey, Context, Grant, IdentityPolicy, Mode, Outcome, Policies, Policy,
+    PolicyKind, Verdict,
+};
+use conclave_proto::audit::{AccessCheck, ConditionValue};
+
+use super::subject::Subject;
+use crate::engine::audit_fields::Target;
+use crate::engine::plan::DecideError;
+use crate::engine::txn_builder::{Abort, TxnBuilder};
+use crate::model::access::{Facts, KeyFacts};
+use crate::model::action::Action;
+use crate::model::aws_enum::AwsEnum;
+use crate::model::grant::{GrantId, GrantOperation};
+use crate::model::key_ref::KeyId;
+use crate::model::records::{GrantRecord, KeyPolicyRecord, KeyRecord};
+
+const DAY_MS: u64 = 86_400_000;
+
+pub(super) struct Check {
+    pub(super) action: String,
+    /// An ARN or `*`.
+    pub(super) resource: String,
+    /// The resource for a denial's message, if the caller has not named `resource`. A denial must
+    /// not reveal the key behind an alias.
+    pub(super) named: Option<String>,
+    /// Without a key, the identity policies decide alone.
+    key: Option<(Arc<KeyRecord>, Arc<KeyPolicyRecord>)>,
+}
+
+/// The verdict on a check, with the inputs.
+pub(super) struct Evaluation {
+    pub(super) verdict: Verdict,
+    context: Context,
+    approvals: u32,
+}
+
+impl Check {
+    /// Resolves the targets of a request. The first check always has the request's own action.
+    pub(super) fn resolve_all(
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        action: Action,
+        targets: Vec<(String, Target)>,
+    ) -> Result<Vec<Self>, Abort> {
+        let (domain, mut checks) = (txn.domain, Vec::new());
+        for (name, target) in targets {
+            let check = match target {
+                Target::Domain => Self::new(name, "*".to_owned()),
+                Target::Key(key_ref) => match txn.resolve_key(&key_ref) {
+                    Ok(key) => {
+                        let named = key_ref.is_alias().then(|| key_ref.arn(domain));
+                        Self { named, ..Self::of_key(txn, subject, name, key)? }
+                    }
+                    // The operation reports the missing key, if the caller may know.
+                    Err(Abort::Refused(_)) => Self::new(name, key_ref.arn(domain)),
+                    Err(failure) => return Err(failure),
+                },
+                Target::Alias(alias) => Self::new(name, domain.alias_arn(&alias)),
+                Target::KeyOfAlias(alias) => {
+                    let Some(stored) = txn.reads.alias(&alias)? else { continue };
+                    let Some(key) = txn.reads.key(stored.key)? else { continue };
+                    let named = Some(format!("the key of {alias}"));
+                    Self { named, ..Self::of_key(txn, subject, name, key)? }
+                }
+                Target::Caller => Self::new(name, domain.principal_arn(&txn.caller.principal)),
+                Target::Principal(principal) => Self::new(name, domain.principal_arn(&principal)),
+                Target::AccessKey(id) => {
+                    let owner = txn.reads.principal_at(id.principal_record())?;
+                    let arn = owner.map_or("*".to_owned(), |it| domain.principal_arn(&it.name));
+                    Self { named: Some(id.to_string()), ..Self::new(name, arn) }
+                }
+                Target::Role(role) => {
+                    // With the guard, a change of the role voids the approvals for the role.
+                    txn.reads.role(&role)?;
+                    Self::new(name, domain.role_arn(&role))
+                }
+            };
+            checks.push(check);
+        }
+        let own = action.policy_name();
+        if checks.first().is_none_or(|first| first.action != own) {
+            checks.insert(0, Self::new(own, "*".to_owned()));
+        }
+        Ok(checks)
+    }
+
+    fn new(action: String, resource: String) -> Self {
+        Self { action, resource, named: None, key: None }
+    }
+
+    fn of_key(
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        action: String,
+        key: Arc<KeyRecord>,
+    ) -> Result<Self, DecideError> {
+        let is_repair = subject.is_backed_by_operators
+            && matches!(action.as_str(), "kms:GetKeyPolicy" | "kms:PutKeyPolicy");
+        let stored = txn.reads.key_policy(key.id)?.filter(|_| !is_repair);
+        let policy = stored.unwrap_or_else(|| txn.cache.default_key_policy(txn.domain));
+        let resource = txn.domain.key_arn(key.id);
+        Ok(Self { key: Some((key, policy)), ..Self::new(action, resource) })
+    }
+
+    pub(super) fn key_id(&self) -> Option<KeyId> {
+        self.key.as_ref().map(|(key, _)| key.id)
+    }
+
+    pub(super) fn to_audit(&self) -> AccessCheck {
+        let (action, resource) = (self.action.clone(), self.resource.clone());
+        AccessCheck { action, resource, ..Default::default() }
+    }
+
+    /// Explains a denial. Adds the values that the explanation has read to `evaluation`.
+    pub(super) fn explain(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        evaluation: &mut Evaluation,
+    ) -> Result<String, DecideError> {
+        let identity = subject.identity_policies();
+        let policies = self.policies(subject, &identity);
+        let keys = policies.all_condition_keys();
+        evaluation.context = self.context(txn, subject, keys, evaluation.approvals)?;
+        let request = self.request(&txn.domain.account, subject);
+        Ok(policies.explain(&request, &evaluation.context).to_string())
+    }
+
+    fn evaluate(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        policies: Policies<'_>,
+        approvals: u32,
+    ) -> Result<Evaluation, DecideError> {
+        let request = self.request(&txn.domain.account, subject);
+        let context = self.context(txn, subject, policies.condition_keys(&request), approvals)?;
+        let mut verdict = policies.evaluate(&request, &context, None);
+        if matches!(verdict.outcome, Outcome::ImplicitDeny(_))
+            && let Some(grant) = self.find_grant(txn, subject)?
+        {
+            verdict = policies.evaluate(&request, &context, Some(&grant.to_string()));
+        }
+        Ok(Evaluation { verdict, context, approvals })
+    }
+
+    fn request<'a>(&'a self, account: &'a str, subject: &'a Subject) -> AccessRequest<'a> {
+        AccessRequest {
+            account,
+            principal: &subject.principal.name,
+            roles: &subject.role_names,
+            action: &self.action,
+            resource: &self.resource,
+            resource_account: account,
+        }
+    }
+
+    fn policies<'a>(
+        &'a self,
+        subject: &Subject,
+        identity: &'a [IdentityPolicy<'a>],
+    ) -> Policies<'a> {
+        let key_policy = self.key.as_ref().map(|(_, stored)| &stored.policy);
+        Policies { mode: subject.settings.mode, key_policy, identity }
+    }
+
+    /// Resolves the condition keys. Reads and guards a key's aliases and last use only if a policy
+    /// asks for them.
+    fn context(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        mut keys: BTreeSet<&ConditionKey>,
+        mut approvals: u32,
+    ) -> Result<Context, DecideError> {
+        if subject.mfa_age_seconds.is_some() {
+            // For a replay of the request under other policies.
+            keys.insert(&ConditionKey::MfaAge);
+        }
+        if keys.is_empty() {
+            return Ok(Context::default());
+        }
+        if subject.is_backed_by_operators && self.action == "conclave:PutAccessSettings" {
+            approvals = subject.settings.info().approval_threshold;
+        }
+        let is_read = |key: ConditionKey| keys.contains(&key) && key.applies_to(&self.action);
+        let (mut aliases, mut days_since_use) = (Vec::new(), None);
+        if let Some(key) = self.key_id() {
+            if is_read(ConditionKey::ResourceAliases) {
+                aliases = txn.reads.aliases_of(key)?;
+            }
+            if is_read(ConditionKey::DaysSinceLastUse)
+                || is_read(ConditionKey::TrailingDaysWithoutKeyUsage)
+            {
+                let last = txn.reads.unguarded_last_use(key);
+                days_since_use =
+                    last.as_ref().map(|last| txn.now_ms.saturating_sub(last.time.0) / DAY_MS);
+                // A further use leaves the value 0 unchanged, and a busy key would fail every guard.
+                if days_since_use != Some(0) {
+                    txn.reads.guard_last_use(key, last.as_ref());
+                }
+            }
+        }
+        let key = self.key.as_ref().map(|(key, _)| KeyFacts {
+            spec: key.spec.name(),
+            usage: key.usage.name(),
+            origin: if key.external { "EXTERNAL" } else { "AWS_KMS" },
+            multi_region: key.multi_region,
+            tags: &key.tags,
+            aliases: &aliases,
+            age_days: txn.now_ms.saturating_sub(key.created_ms) / DAY_MS,
+            days_since_use,
+        });
+        Ok(Facts { key, approvals, ..self.facts(txn, subject) }.context(&keys))
+    }
+
+    fn facts<'a>(&'a self, txn: &'a TxnBuilder<'_>, subject: &'a Subject) -> Facts<'a> {
+        Facts {
+            domain: txn.domain,
+            entry: &txn.entry,
+            action: &self.action,
+            principal_tags: &subject.principal.tags,
+            key: None,
+            settings: &subject.settings,
+            approvals: 0,
+            mfa_age_seconds: subject.mfa_age_seconds,
+        }
+    }
+
+    /// Finds a grant that covers the check. A grant allows nothing for its own issuer. Otherwise,
+    /// every key administrator could use every key.
+    fn find_grant(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+    ) -> Result<Option<GrantId>, DecideError> {
+        let name = self.action.strip_prefix("kms:");
+        let operation = GrantOperation::ALL.iter().find(|known| Some(known.name()) == name);
+        let (Some(key), Some(operation)) = (self.key_id(), operation) else { return Ok(None) };
+        let caller = txn.domain.principal_arn(&subject.principal.name);
+        let roles = subject.role_names.iter().map(|role| txn.domain.role_arn(role));
+        let identities: Vec<String> = [caller.clone()].into_iter().chain(roles).collect();
+        let facts = self.facts(txn, subject);
+        if *operation == GrantOperation::RetireGrant {
+            let Some(Ok(id)) = facts.list("GrantId").first().map(|id| GrantId::parse(id)) else {
+                return Ok(None);
+            };
+            let grant =
+                txn.reads.grant(id)?.filter(|it| it.key == key && may_retire(it, &identities));
+            return Ok(grant.map(|grant| grant.id));
+        }
+        let context = facts.encryption_context();
+        let child = Grant {
+            operations: &facts.list("Operations"),
+            context_equals: &facts.parameters("EncryptionContextEquals."),
+            context_subset: &facts.parameters("EncryptionContextSubset."),
+        };
+        txn.reads.find_grant(key, &identities, |stored| {
+            let grant = Grant {
+                operations: &stored.operations.names(),
+                context_equals: &stored.context_equals,
+                context_subset: &stored.context_subset,
+            };
+            stored.issuer != caller
+                && match operation {
+                    GrantOperation::CreateGrant => grant.allows_delegation(&child),
+                    _ => grant.allows(operation.name(), &context),
+                }
+        })
+    }
+}
+
+impl Evaluation {
+    pub(super) fn is_allowed(&self) -> bool {
+        self.verdict.outcome == Outcome::Allow
+    }
+
+    pub(super) fn reads_approvals(&self) -> bool {
+        !self.context.get(&ConditionKey::Approvals).is_empty()
+    }
+
+    pub(super) fn audit_values(&self) -> Vec<ConditionValue> {
+        let values = self.context.iter();
+        values
+            .map(|(key, values)| ConditionValue { key: key.to_string(), values: values.to_vec() })
+            .collect()
+    }
+
+    /// The statements that decided, for the audit entry.
+    pub(super) fn into_reasons(self) -> Vec<String> {
+        match self.verdict.outcome {
+            Outcome::ImplicitDeny(_) => vec!["default:deny".to_owned()],
+            Outcome::Allow | Outcome::ExplicitDeny(_) => self.verdict.decided_by,
+        }
+    }
+}
+
+/// Evaluates all checks as if the request had this number of approvals.
+pub(super) fn evaluate_all(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    checks: &[Check],
+    approvals: u32,
+) -> Result<Vec<Evaluation>, DecideError> {
+    let identity = subject.identity_policies();
+    let evaluate =
+        |it: &Check| it.evaluate(txn, subject, it.policies(subject, &identity), approvals);
+    checks.iter().map(evaluate).collect()
+}
+
+/// The lockout check: whether the new policy of `key` lets the caller replace the policy again, with
+/// all possible approvals. Ignores the identity policies, which an operator can repair.
+pub(crate) fn allows_policy_change(
+    txn: &mut TxnBuilder<'_>,
+    key: KeyId,
+    policy: &Policy,
+) -> Result<bool, DecideError> {
+    static ALLOW_ALL: LazyLock<Policy> = LazyLock::new(|| {
+        let text = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
+        Policy::parse(text, PolicyKind::Identity).expect("the policy is valid")
+    });
+    let Some(mut subject) = Subject::read(txn)? else { return Ok(false) };
+    subject.role_names.retain(|role| subject.principal.roles.contains(role));
+    let action = Action::PutKeyPolicy.policy_name();
+    let check = match txn.reads.key(key)? {
+        Some(key) => Check::of_key(txn, &subject, action, key)?,
+        None => Check::new(action, txn.domain.key_arn(key)),
+    };
+    let identity = &[IdentityPolicy { role: "", name: "", policy: &ALLOW_ALL }];
+    let policies = Policies { mode: Mode::Strict, key_policy: Some(policy), identity };
+    Ok(check.evaluate(txn, &subject, policies, subject.approvals_max())?.is_allowed())
+}
+
+/// The retiring principal may retire a grant, and the grantee may if the grant says so.
+fn may_retire(grant: &GrantRecord, identities: &[String]) -> bool {
+    grant.retiring.as_ref().is_some_and(|retiring| identities.contains(retiring))
+        || identities.contains(&grant.grantee)
+            && grant.operations.contains(GrantOperation::RetireGrant)
+}

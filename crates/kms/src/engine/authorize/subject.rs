@@ -1,0 +1,91 @@
+//! The caller of a request, with everything that gives the caller rights.
+
+use std::sync::Arc;
+
+use conclave_crypto::sha256;
+use conclave_policy::IdentityPolicy;
+use conclave_proto::audit::{Entry, Pair};
+
+use crate::engine::plan::DecideError;
+use crate::engine::txn_builder::TxnBuilder;
+use crate::model::access::{Role, Settings};
+use crate::model::records::PrincipalRecord;
+
+/// How long a TOTP code counts as a second factor. Policies can demand a shorter time.
+pub(crate) const MFA_SESSION_MS: u64 = 3_600_000;
+
+pub(super) struct Subject {
+    pub(super) principal: Arc<PrincipalRecord>,
+    pub(super) settings: Arc<Settings>,
+    /// The names of `roles`.
+    pub(super) role_names: Vec<String>,
+    /// The permanent and the temporary roles, without deleted roles.
+    roles: Vec<Arc<Role>>,
+    pub(super) mfa_age_seconds: Option<u64>,
+    /// Whether the caller has a temporary role from k operators. These operators could rebuild the
+    /// root key, so neither missing approvers nor a key policy can lock them out.
+    pub(super) is_backed_by_operators: bool,
+}
+
+impl Subject {
+    /// Reads the caller. A caller with a deleted access key counts as unknown.
+    pub(super) fn read(txn: &mut TxnBuilder<'_>) -> Result<Option<Self>, DecideError> {
+        let signer = txn.caller.access_key_id;
+        let principal = txn.reads.principal(&txn.caller.principal)?;
+        let Some(principal) =
+            principal.filter(|it| signer.is_none_or(|id| it.access_key(id).is_some()))
+        else {
+            return Ok(None);
+        };
+        let mut names: Vec<&String> = principal.roles.iter().collect();
+        let mut is_backed_by_operators = false;
+        for temporary in principal.temporary_roles(txn.now_ms) {
+            names.push(&temporary.role);
+            is_backed_by_operators |= temporary.by_operators;
+        }
+        names.sort();
+        names.dedup();
+        let mut roles = Vec::new();
+        for name in names {
+            roles.extend(txn.reads.role(name)?);
+        }
+        let role_names: Vec<_> = roles.iter().map(|role| role.info().name.clone()).collect();
+        Ok(Some(Self {
+            mfa_age_seconds: mfa_age_seconds(txn, &principal),
+            settings: txn.reads.settings()?,
+            principal,
+            role_names,
+            roles,
+            is_backed_by_operators,
+        }))
+    }
+
+    /// Adds the caller's roles to the audit entry.
+    pub(super) fn describe(&self, entry: &mut Entry) {
+        entry.roles.clone_from(&self.role_names);
+        for temporary in self.principal.temporary_roles(entry.time_ms) {
+            let (name, value) = (temporary.role.clone(), temporary.reason.clone());
+            entry.temporary_roles.push(Pair { name, value });
+        }
+    }
+
+    /// The number of approvers other than the caller.
+    pub(super) fn approvals_max(&self) -> u32 {
+        let approvers = self.settings.info().approvers.iter();
+        approvers.filter(|name| **name != self.principal.name).count() as u32
+    }
+
+    pub(super) fn identity_policies(&self) -> Vec<IdentityPolicy<'_>> {
+        let of_roles = self.roles.iter().flat_map(|role| role.identity_policies());
+        of_roles.chain([self.settings.identity_policy()]).collect()
+    }
+}
+
+/// The time since the caller proved a TOTP code with the certificate of this request.
+fn mfa_age_seconds(txn: &TxnBuilder<'_>, principal: &PrincipalRecord) -> Option<u64> {
+    let (_, totp) = principal.totp.as_ref()?;
+    let certificate = sha256(&[txn.caller.certificate.as_ref()?]);
+    let session = totp.sessions.iter().find(|it| it.certificate_sha256 == certificate)?;
+    let age_ms = txn.now_ms.saturating_sub(session.verified_ms);
+    (age_ms < MFA_SESSION_MS).then_some(age_ms / 1000)
+}

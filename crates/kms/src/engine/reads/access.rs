@@ -1,0 +1,141 @@
+//! Reads of the records that authorize a request: roles, settings, grants and approvals.
+
+use std::sync::{Arc, LazyLock};
+
+use conclave_crypto::sha256;
+use conclave_store::{ChildSet, Kind, LastUse, RecordId};
+
+use super::{ACCESS_SETTINGS, Reads, grant_record_id, grant_set, key_record_id, misplaced};
+use crate::engine::cache::CachedRecord;
+use crate::engine::plan::DecideError;
+use crate::model::access::{Role, Settings, built_in_role};
+use crate::model::grant::GrantId;
+use crate::model::key_ref::KeyId;
+use crate::model::records::{ApprovalRecord, GrantRecord};
+
+/// The grants of one key for one grantee have ids with a common prefix of this length. A decision
+/// therefore finds the caller's grants without an index.
+const GRANTEE_PREFIX_BYTES: usize = 6;
+/// The page size of a search for grants.
+const GRANTS_PER_PAGE: usize = 16;
+
+impl Reads<'_> {
+    pub(crate) fn settings(&mut self) -> Result<Arc<Settings>, DecideError> {
+        static DEFAULT: LazyLock<Arc<Settings>> = LazyLock::new(Arc::default);
+        match self.read_cached(ACCESS_SETTINGS)? {
+            None => Ok(Arc::clone(&DEFAULT)),
+            Some(CachedRecord::Settings(settings)) => Ok(settings),
+            Some(_) => Err(misplaced(ACCESS_SETTINGS)),
+        }
+    }
+
+    /// A built-in role or a stored role. `None` for a deleted role too.
+    pub(crate) fn role(&mut self, name: &str) -> Result<Option<Arc<Role>>, DecideError> {
+        if let Some(role) = built_in_role(name) {
+            return Ok(Some(Arc::clone(role)));
+        }
+        let record = self.role_record_id(name);
+        self.guard(record);
+        self.unguarded_role(record)
+    }
+
+    pub(crate) fn unguarded_role(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<Arc<Role>>, DecideError> {
+        match self.unguarded(record)? {
+            None | Some((_, CachedRecord::Deleted)) => Ok(None),
+            Some((_, CachedRecord::Role(role))) => Ok(Some(role)),
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    pub(crate) fn role_record_id(&self, name: &str) -> RecordId {
+        self.keyring.name_id(Kind::Role, self.account, name)
+    }
+
+    pub(crate) fn approval(
+        &mut self,
+        record: RecordId,
+    ) -> Result<Option<ApprovalRecord>, DecideError> {
+        self.guard(record);
+        self.unguarded_approval(record)
+    }
+
+    pub(crate) fn unguarded_approval(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<ApprovalRecord>, DecideError> {
+        let Some(blob) = self.view.blob(&record)? else { return Ok(None) };
+        let decoded = ApprovalRecord::decode(&self.keyring.decrypt_record(&record, &blob)?);
+        decoded.map(Some).map_err(|source| DecideError::Record { record, source })
+    }
+
+    /// The first `limit` approval requests of a principal.
+    pub(crate) fn approvals_of(&mut self, principal: &str, limit: usize) -> Vec<RecordId> {
+        self.children(ChildSet::new(self.principal_record_id(principal), Kind::Approval), limit)
+    }
+
+    /// A digest over the versions of the settings and of all key policies and roles read so far.
+    pub(crate) fn policies_digest(&self) -> [u8; 32] {
+        let mut versions = Vec::new();
+        for (record, guard) in &self.guards {
+            if matches!(record.kind(), Kind::AccessSettings | Kind::KeyPolicy | Kind::Role) {
+                versions.extend(record.to_bytes());
+                versions.extend(guard.map_or([0; 16], |guard| guard.0));
+            }
+        }
+        sha256(&[&versions])
+    }
+
+    /// Turns unique bytes into the id of a grant for `grantee`, an ARN.
+    pub(crate) fn grant_id(&self, key: KeyId, grantee: &str, mut unique: [u8; 16]) -> GrantId {
+        let prefix = self.keyring.name_id(Kind::Grant, self.account, &format!("{key} {grantee}"));
+        unique[..GRANTEE_PREFIX_BYTES].copy_from_slice(&prefix.id()[..GRANTEE_PREFIX_BYTES]);
+        GrantId::new(unique)
+    }
+
+    /// The records that can be grants of `key` for `grantee`.
+    pub(crate) fn unguarded_grants_for(&self, key: KeyId, grantee: &str) -> Vec<RecordId> {
+        let first = grant_record_id(self.grant_id(key, grantee, [0; 16]));
+        let last = grant_record_id(self.grant_id(key, grantee, [0xff; 16]));
+        let mut found = Vec::new();
+        loop {
+            let after = *found.last().unwrap_or(&first);
+            let page = self.view.children(&grant_set(key), Some(&after), GRANTS_PER_PAGE);
+            let before = found.len();
+            found.extend(page.into_iter().filter(|record| *record <= last));
+            if found.len() - before < GRANTS_PER_PAGE {
+                return found;
+            }
+        }
+    }
+
+    /// Finds a grant of `key` for one of the `grantees`. Guards the grant, or else the absence of
+    /// new grants.
+    pub(crate) fn find_grant(
+        &mut self,
+        key: KeyId,
+        grantees: &[String],
+        is_wanted: impl Fn(&GrantRecord) -> bool,
+    ) -> Result<Option<GrantId>, DecideError> {
+        for grantee in grantees {
+            for record in self.unguarded_grants_for(key, grantee) {
+                let Some((guard, CachedRecord::Grant(grant))) = self.unguarded(record)? else {
+                    return Err(misplaced(record));
+                };
+                if grant.key == key && grant.grantee == *grantee && is_wanted(&grant) {
+                    self.guards.insert(record, Some(guard));
+                    return Ok(Some(grant.id));
+                }
+            }
+        }
+        self.guard_members(grant_set(key));
+        Ok(None)
+    }
+
+    /// Makes the transaction conflict if the key has a use after `last`.
+    pub(crate) fn guard_last_use(&mut self, key: KeyId, last: Option<&LastUse>) {
+        self.use_guards.insert(key_record_id(key), last.map(|last| last.audit_index));
+    }
+}

@@ -1,0 +1,17 @@
+//! The inputs of policy evaluation: roles, the domain's settings, and the values of condition keys.
+//!
+//! The engine and the command line share this module, so `conclave policy replay` decides a past
+//! request in the same way as a node.
+
+mod approval;
+mod built_in;
+mod facts;
+mod role;
+mod settings;
+
+pub use approval::{approval_message, verify_approval};
+pub use built_in::{BuiltInRole, built_in_role, default_key_policy};
+pub use facts::{Facts, KeyFacts};
+pub use role::Role;
+pub use settings::Settings;
+pub(crate) use settings::{DELETION_PROTECTION, EMERGENCY_APPROVAL};

@@ -1,0 +1,39 @@
+//! The record of an open approval request, a child of the requester's principal.
+
+use conclave_crypto::Secret;
+use conclave_proto::audit::{Approval, ApprovalStatement};
+use conclave_proto::record;
+use prost::Message;
+
+use super::encoding::RecordError;
+
+#[derive(Debug, Clone)]
+pub(crate) struct ApprovalRecord {
+    /// The decoded form of `approval.statement`.
+    pub(crate) statement: ApprovalStatement,
+    pub(crate) approval: Approval,
+    /// The policies that the statement names by SHA-256.
+    pub(crate) documents: Vec<String>,
+    /// The number of approvals that the request needed when the record was created.
+    pub(crate) needed: u32,
+}
+
+impl ApprovalRecord {
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let record::ApprovalRequest { approval, documents, needed } =
+            Message::decode(plaintext.expose())?;
+        let approval = approval.unwrap_or_default();
+        let statement = Message::decode(approval.statement.as_slice())?;
+        Ok(Self { statement, approval, documents, needed })
+    }
+
+    pub(crate) fn encode(self) -> Secret {
+        let Self { approval, documents, needed, .. } = self;
+        let stored = record::ApprovalRequest { approval: Some(approval), documents, needed };
+        Secret::from_vec(stored.encode_to_vec())
+    }
+
+    pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
+        self.statement.expires_ms <= now_ms
+    }
+}

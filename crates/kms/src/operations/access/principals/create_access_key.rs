@@ -1,0 +1,60 @@
+//! CreateAccessKey: gives the caller an access key.
+//!
+//! Nobody can create an access key for another principal. Otherwise a single operator could act in
+//! every principal's name, without the CA. The AWS API lacks the operation, so a stolen access key
+//! cannot create its own successor.
+
+use zeroize::Zeroizing;
+
+use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKey, AccessKeyId};
+use crate::model::records::stored_access_key;
+use crate::model::refusal::bounds::check_len;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct CreateAccessKey;
+
+impl CreateAccessKey {
+    /// A retry gets the stored secret without a new audit entry, and the request id is no secret.
+    /// The nonce makes the request's fingerprint unguessable, so only the first caller can retry.
+    pub(crate) fn parse(request: v1::CreateAccessKeyRequest) -> Result<Self, Refusal> {
+        check_len("nonce", request.nonce.len(), 16, 64, "")?;
+        Ok(Self)
+    }
+}
+
+impl Operation for CreateAccessKey {
+    fn action(&self) -> Action {
+        Action::CreateAccessKey
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.require(Target::Caller);
+    }
+}
+
+impl WriteOperation for CreateAccessKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let principal = txn.own_principal()?;
+        txn.add_resource(format!("principal/{}", principal.name));
+        if principal.access_keys.len() >= ACCESS_KEYS_MAX {
+            return Err(Refusal::AccessKeyLimit.into());
+        }
+        let record = txn.reads.principal_record_id(&principal.name);
+        let key = AccessKey::generate(record, txn.now_ms, txn.entropy);
+        txn.add_parameter("AccessKeyId", key.id.to_string());
+        let mut stored = principal.to_stored();
+        stored.access_keys.push(stored_access_key(&key));
+        txn.put_principal(&stored);
+        let secret = Zeroizing::new(key.secret.expose().to_vec());
+        Ok(WriteOutcome { item_id: key.id.0.to_vec(), secret, ..WriteOutcome::empty(txn.now_ms) })
+    }
+
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        let Ok(id) = outcome.item_id.as_slice().try_into() else { return Response::Done };
+        Response::CreateAccessKey(v1::CreateAccessKeyResponse {
+            access_key_id: AccessKeyId(id).to_string(),
+            secret_access_key: String::from_utf8_lossy(&outcome.secret).into_owned(),
+        })
+    }
+}

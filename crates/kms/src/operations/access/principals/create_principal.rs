@@ -1,0 +1,79 @@
+//! CreatePrincipal: gives roles to a new principal, the name in a client certificate.
+
+use conclave_proto::record;
+
+use super::common::{check_roles_exist, parse_principal_tags};
+use crate::model::principal::{PrincipalName, Roles};
+use crate::model::records::stored_tags;
+use crate::operations::prelude::*;
+use crate::params::Tags;
+
+#[derive(Debug)]
+pub(crate) struct CreatePrincipal {
+    name: PrincipalName,
+    roles: Roles,
+    tags: Tags,
+}
+
+impl CreatePrincipal {
+    pub(crate) fn parse(request: v1::CreatePrincipalRequest) -> Result<Self, Refusal> {
+        Ok(Self {
+            name: PrincipalName::parse(&request.name)?,
+            roles: Roles::parse(&request.roles)?,
+            tags: parse_principal_tags(request.tags)?,
+        })
+    }
+}
+
+impl Operation for CreatePrincipal {
+    fn action(&self) -> Action {
+        Action::CreatePrincipal
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_principal(self.name.as_str());
+        audit.put_all("Tag.", self.tags.pairs());
+        if !self.tags.pairs().is_empty() {
+            audit.require_action(
+                Action::SetPrincipalTags.policy_name(),
+                Target::Principal(self.name.as_str().to_owned()),
+            );
+        }
+        audit.put("Roles", &self.roles.names().join(","));
+    }
+}
+
+impl WriteOperation for CreatePrincipal {
+    /// Operators cannot give themselves roles with this operation: the caller's own principal
+    /// already exists, so the request is refused.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let name = self.name.as_str();
+        if txn.reads.principal(name)?.is_some() {
+            let role_options = self.roles.to_cli_options();
+            return Err(Refusal::PrincipalExists { name: name.to_owned(), role_options }.into());
+        }
+        if txn.reads.guard(txn.reads.principal_record_id(name)).is_some() {
+            return Err(Refusal::NameTaken { name: name.to_owned() }.into());
+        }
+        check_roles_exist(txn, &self.roles)?;
+        txn.put_principal(&record::Principal {
+            name: name.to_owned(),
+            roles: self.roles.names().to_vec(),
+            tags: stored_tags(self.tags.pairs()),
+            created_ms: txn.now_ms,
+            ..Default::default()
+        });
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        let principal = v1::PrincipalInfo {
+            name: self.name.as_str().to_owned(),
+            roles: self.roles.names().to_vec(),
+            created_ms: outcome.now_ms,
+            tags: self.tags.pairs().iter().cloned().collect(),
+            ..Default::default()
+        };
+        Response::CreatePrincipal(v1::CreatePrincipalResponse { principal: Some(principal) })
+    }
+}

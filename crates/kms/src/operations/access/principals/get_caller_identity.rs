@@ -1,0 +1,25 @@
+//! GetCallerIdentity: describes the caller's principal. Terraform asks for the account in this way.
+
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct GetCallerIdentity;
+
+impl Operation for GetCallerIdentity {
+    fn action(&self) -> Action {
+        Action::GetCallerIdentity
+    }
+
+    fn describe(&self, _: &mut AuditFields<'_>) {}
+}
+
+impl ReadOperation for GetCallerIdentity {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let principal = txn.own_principal()?;
+        Ok(Response::GetCallerIdentity(v1::GetCallerIdentityResponse {
+            account: txn.domain.account.clone(),
+            arn: txn.domain.principal_arn(&principal.name),
+            principal: Some(principal.info(txn.now_ms)),
+        }))
+    }
+}

@@ -1,0 +1,207 @@
+//! CreateRole, UpdateRole, DeleteRole and ListRoles.
+
+use std::sync::Arc;
+
+use conclave_proto::record;
+use conclave_store::{Kind, RecordId};
+
+use crate::model::access::{BuiltInRole, Role, built_in_role};
+use crate::model::principal::check_name;
+use crate::model::refusal::bounds::check_len;
+use crate::operations::prelude::*;
+use crate::params::{parse_record_marker, record_marker};
+
+#[derive(Debug)]
+pub(crate) struct CreateRole {
+    role: Role,
+}
+
+impl CreateRole {
+    pub(crate) fn parse(request: v1::CreateRoleRequest) -> Result<Self, Refusal> {
+        let v1::CreateRoleRequest { name, description, policies } = request;
+        Ok(Self {
+            role: Role::parse(v1::RoleInfo { name, description, policies, built_in: false })?,
+        })
+    }
+}
+
+impl Operation for CreateRole {
+    fn action(&self) -> Action {
+        Action::CreateRole
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        describe_role(audit, self.role.info());
+    }
+}
+
+impl WriteOperation for CreateRole {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let name = self.role.info().name.clone();
+        if txn.reads.role(&name)?.is_some() {
+            return Err(Refusal::RoleExists { name }.into());
+        }
+        let record = txn.reads.role_record_id(&name);
+        if txn.reads.guard(record).is_some() {
+            return Err(Refusal::NameTaken { name }.into());
+        }
+        txn.put_message(record, &self.role.to_stored());
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::CreateRole(v1::CreateRoleResponse {})
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct UpdateRole {
+    /// The name, the new description and the policies to attach.
+    change: Role,
+    has_description: bool,
+    detach: Vec<String>,
+}
+
+impl UpdateRole {
+    pub(crate) fn parse(request: v1::UpdateRoleRequest) -> Result<Self, Refusal> {
+        let v1::UpdateRoleRequest { name, description, attach: policies, detach } = request;
+        check_len("detach", detach.len(), 0, 10, "")?;
+        detach.iter().try_for_each(|name| check_name("policy", name))?;
+        let (has_description, description) =
+            (description.is_some(), description.unwrap_or_default());
+        let change = Role::parse(v1::RoleInfo { name, description, policies, built_in: false })?;
+        Ok(Self { change, has_description, detach })
+    }
+}
+
+impl Operation for UpdateRole {
+    fn action(&self) -> Action {
+        Action::UpdateRole
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        describe_role(audit, self.change.info());
+        audit.put_non_empty("Detach", &self.detach.join(","));
+    }
+}
+
+impl WriteOperation for UpdateRole {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let change = self.change.info();
+        let mut info = find_changeable_role(txn, &change.name)?.info().clone();
+        for name in &self.detach {
+            let unknown =
+                || Refusal::UnknownRolePolicy { role: change.name.clone(), name: name.clone() };
+            info.policies.remove(name).ok_or_else(unknown)?;
+        }
+        info.policies.extend(change.policies.clone());
+        if self.has_description {
+            info.description.clone_from(&change.description);
+        }
+        txn.put_message(txn.reads.role_record_id(&change.name), &Role::parse(info)?.to_stored());
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::UpdateRole(v1::UpdateRoleResponse {})
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct DeleteRole {
+    name: String,
+}
+
+impl DeleteRole {
+    pub(crate) fn parse(request: v1::DeleteRoleRequest) -> Result<Self, Refusal> {
+        check_name("role", &request.name)?;
+        Ok(Self { name: request.name })
+    }
+}
+
+impl Operation for DeleteRole {
+    fn action(&self) -> Action {
+        Action::DeleteRole
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_role(&self.name);
+    }
+}
+
+impl WriteOperation for DeleteRole {
+    /// The name stays taken, because principals, key policies and grants may still contain the name.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        find_changeable_role(txn, &self.name)?;
+        let deleted = record::Role { name: self.name.clone(), deleted: true, ..Default::default() };
+        txn.put_message(txn.reads.role_record_id(&self.name), &deleted);
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::DeleteRole(v1::DeleteRoleResponse {})
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct ListRoles {
+    limit: PageLimit,
+    after: Option<RecordId>,
+}
+
+impl ListRoles {
+    pub(crate) fn parse(request: v1::ListRolesRequest) -> Result<Self, Refusal> {
+        let after = parse_record_marker(Kind::Role, &request.marker)?;
+        Ok(Self { limit: PageLimit::parse(request.limit, 20, 20)?, after })
+    }
+}
+
+impl Operation for ListRoles {
+    fn action(&self) -> Action {
+        Action::ListRoles
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("Limit", &self.limit.get().to_string());
+    }
+}
+
+impl ReadOperation for ListRoles {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let mut roles = Vec::new();
+        if self.after.is_none() {
+            let built_in =
+                BuiltInRole::ALL.into_iter().filter_map(|role| built_in_role(role.name()));
+            roles.extend(built_in.map(|role| role.info().clone()));
+        }
+        let (page, truncated) =
+            txn.reads.unguarded_page(Kind::Role, self.after.as_ref(), self.limit.get());
+        for record in &page {
+            roles.extend(txn.reads.unguarded_role(*record)?.map(|role| role.info().clone()));
+        }
+        let next_marker = page.last().filter(|_| truncated).map(record_marker);
+        Ok(Response::ListRoles(v1::ListRolesResponse { roles, next_marker, truncated }))
+    }
+}
+
+fn describe_role(audit: &mut AuditFields<'_>, role: &v1::RoleInfo) {
+    audit.add_role(&role.name);
+    audit.put_non_empty("Description", &role.description);
+    for (name, text) in &role.policies {
+        audit.put_document(&format!("PolicySha256.{name}"), text);
+    }
+}
+
+/// Refuses a role of the caller, because nobody may extend their own rights.
+fn find_changeable_role(txn: &mut TxnBuilder<'_>, name: &str) -> Result<Arc<Role>, Abort> {
+    let name = name.to_owned();
+    match txn.reads.role(&name)? {
+        None => Err(Refusal::UnknownRole { name }.into()),
+        Some(role) if role.info().built_in => Err(Refusal::BuiltInRole { name }.into()),
+        Some(_) if txn.entry.roles.contains(&name) => {
+            let principal = txn.caller.principal.clone();
+            Err(Refusal::OwnRights { principal, what: "a role that it holds" }.into())
+        }
+        Some(role) => Ok(role),
+    }
+}

@@ -1,0 +1,89 @@
+//! GetAccessSettings and PutAccessSettings.
+
+use conclave_proto::record;
+
+use super::principals::common::find_principal;
+use crate::engine::reads::ACCESS_SETTINGS;
+use crate::model::access::Settings;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct GetAccessSettings;
+
+impl GetAccessSettings {
+    pub(crate) fn parse(_: v1::GetAccessSettingsRequest) -> Result<Self, Refusal> {
+        Ok(Self)
+    }
+}
+
+impl Operation for GetAccessSettings {
+    fn action(&self) -> Action {
+        Action::GetAccessSettings
+    }
+
+    fn describe(&self, _: &mut AuditFields<'_>) {}
+}
+
+impl ReadOperation for GetAccessSettings {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let settings = Some(txn.reads.settings()?.info().clone());
+        Ok(Response::GetAccessSettings(v1::GetAccessSettingsResponse { settings }))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct PutAccessSettings {
+    settings: Settings,
+}
+
+impl PutAccessSettings {
+    pub(crate) fn parse(request: v1::PutAccessSettingsRequest) -> Result<Self, Refusal> {
+        let settings = request.settings.ok_or(Invalid::Missing { field: "settings" })?;
+        Ok(Self { settings: Settings::parse(settings)? })
+    }
+}
+
+impl Operation for PutAccessSettings {
+    fn action(&self) -> Action {
+        Action::PutAccessSettings
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        let info = self.settings.info();
+        audit.put("Version", &info.version.to_string());
+        audit.put("Mode", &info.mode);
+        audit.put("DeletionProtectionDays", &info.deletion_protection_days.to_string());
+        audit.put("Approvers", &info.approvers.join(","));
+        audit.put("ApprovalThreshold", &info.approval_threshold.to_string());
+        audit.put("ApprovalLifetimeSeconds", &info.approval_lifetime_seconds.to_string());
+        for (name, v1::Schedule { days, opens, minutes, time_zone }) in &info.schedules {
+            let text = format!("{} {opens} {time_zone}, {minutes} minutes", days.join(","));
+            audit.put(&format!("Schedule.{name}"), &text);
+        }
+    }
+}
+
+impl WriteOperation for PutAccessSettings {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let info = self.settings.info();
+        if txn.reads.settings()?.info().version != info.version {
+            return Err(Refusal::Conflict.into());
+        }
+        for approver in &info.approvers {
+            find_principal(txn, approver)?;
+        }
+        // The caller never counts as an approver, and must be able to change the settings again.
+        let others = info.approvers.iter().filter(|name| **name != txn.caller.principal).count();
+        if others < info.approval_threshold as usize {
+            return Err(Invalid::UnreachableThreshold.into());
+        }
+        let stored =
+            record::AccessSettings { version: info.version + 1, ..self.settings.to_stored() };
+        txn.put_message(ACCESS_SETTINGS, &stored);
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::PutAccessSettings(v1::PutAccessSettingsResponse {})
+    }
+}

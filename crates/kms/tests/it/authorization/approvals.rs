@@ -1,0 +1,190 @@
+//! An approval is for one exact request, works once, expires, and is void after a change.
+
+use conclave_kms::Caller;
+use conclave_kms::access::{approval_message, verify_approval};
+use conclave_store::Outcome;
+use rcgen::{CertifiedKey, SigningKey, generate_simple_self_signed};
+
+use super::*;
+use crate::common::{CallResult, decrypt, encrypt};
+
+/// A domain with three approvers and a key whose Decrypt needs two approvals, and a ciphertext.
+fn with_approvers() -> (Service, String, v1::DecryptRequest) {
+    let mut service = Service::with_default_settings();
+    let key = service.key("");
+    service.add_principal("amy", &[]);
+    service.add_principal("bob", &[]);
+    service.must("olga", approvers(0, &["amy", "bob", "uma"], 2));
+    service.must("ada", needs_approvals(&key));
+    let request = decrypt(&service.encrypt(&key, b"secret"));
+    (service, key, request)
+}
+
+fn approvers(version: u64, names: &[&str], threshold: u32) -> v1::PutAccessSettingsRequest {
+    settings(|it| {
+        (it.version, it.approvers, it.approval_threshold) = (version, strings(names), threshold)
+    })
+}
+
+fn needs_approvals(key: &str) -> v1::PutKeyPolicyRequest {
+    key_policy(
+        key,
+        "Deny",
+        "kms:Decrypt",
+        json!({ "NumericLessThan": { "conclave:Approvals": 2 } }),
+    )
+}
+
+impl Service {
+    fn approval(&mut self, denial: CallResult) -> v1::ApprovalRequestInfo {
+        let message = denial.reply.unwrap_err().message();
+        let id = message.split_once("approval approve ").expect(&message).1[..32].to_owned();
+        let listed = self.call("amy", v1::ListApprovalsRequest { id, marker: String::new() });
+        v1::ListApprovalsResponse::try_from(listed.reply.unwrap()).unwrap().requests.remove(0)
+    }
+
+    fn approve(&mut self, approver: &str, open: &v1::ApprovalRequestInfo) -> Result<(), Refusal> {
+        let CertifiedKey { cert, signing_key } = generate_simple_self_signed([]).unwrap();
+        let signature = signing_key.sign(&approval_message(&open.statement)).unwrap();
+        let caller =
+            Caller { certificate: Some(cert.der().to_vec().into()), ..self.caller(approver) };
+        let request = v1::ApproveRequest { id: open.id.clone(), signature };
+        self.call_as(&caller, &request.try_into().unwrap()).reply.map(drop)
+    }
+
+    /// Sends a request that lacks approvals, and lets amy and bob approve.
+    fn get_approved(
+        &mut self,
+        principal: &str,
+        request: impl TryInto<Request, Error = Refusal>,
+    ) -> v1::ApprovalRequestInfo {
+        let denial = self.call(principal, request);
+        let open = self.approval(denial);
+        self.approve("amy", &open).unwrap();
+        self.approve("bob", &open).unwrap();
+        open
+    }
+}
+
+#[test]
+fn two_other_approvers_allow_the_exact_request_once() {
+    let (mut service, key, request) = with_approvers();
+    let denial = service.call("uma", request.clone());
+    let open = service.approval(denial);
+    assert_eq!(open.needed, 2);
+    assert_eq!(service.approve("uma", &open).unwrap_err().name(), DENIED, "the requester");
+    assert_eq!(service.approve("olga", &open).unwrap_err().name(), DENIED, "not an approver");
+    service.approve("amy", &open).unwrap();
+    service.approve("amy", &open).unwrap();
+    let message = service.call("uma", request.clone()).reply.unwrap_err().message();
+    assert!(message.contains("has 1 of 2 approvals"), "{message}");
+    service.approve("bob", &open).unwrap();
+
+    let other_ciphertext = decrypt(&service.encrypt(&key, b"secret"));
+    assert_eq!(service.outcome("uma", other_ciphertext), DENIED);
+    service.add_principal("ulf", &["key-user"]);
+    assert_eq!(service.outcome("ulf", request.clone()), DENIED);
+
+    let caller = service.caller("uma");
+    let concurrent = service.decide(&caller, &request.clone().try_into().unwrap());
+    let used = service.call("uma", request.clone());
+    assert!(used.reply.is_ok() && concurrent.reply.is_ok());
+    let kept = used.entry.approval.unwrap();
+    assert_eq!(kept.signatures.iter().filter(|it| verify_approval(&kept.statement, it)).count(), 2);
+    assert!(matches!(
+        service.store.commit(concurrent.body, service.now_ms),
+        Outcome::Conflict { .. }
+    ));
+    assert_eq!(service.outcome("uma", request), DENIED);
+    assert_eq!(
+        service.approve("amy", &open).unwrap_err().name(),
+        "ValidationException",
+        "an old statement"
+    );
+}
+
+#[test]
+fn an_approval_is_void_after_a_change_and_expires() {
+    let changes: [fn(&mut Service, &str); 6] = [
+        |it, _| it.now_ms += DAY_MS,
+        |it, key| it.must("ada", needs_approvals(key)),
+        |it, _| it.must("olga", v1::DeletePrincipalRequest { name: "bob".to_owned() }),
+        |it, _| {
+            it.must(
+                "olga",
+                v1::SetPrincipalRolesRequest {
+                    name: "uma".to_owned(),
+                    roles: strings(&["key-user", "auditor"]),
+                },
+            )
+        },
+        |it, _| {
+            it.get_approved("olga", approvers(1, &["amy", "bob"], 2));
+            it.must("olga", approvers(1, &["amy", "bob"], 2));
+        },
+        |it, _| {
+            it.get_approved("olga", approvers(1, &["amy", "bob", "uma"], 1));
+            it.must("olga", approvers(1, &["amy", "bob", "uma"], 1));
+        },
+    ];
+    for change in changes {
+        let (mut service, key, request) = with_approvers();
+        service.get_approved("uma", request.clone());
+        change(&mut service, &key);
+        assert_eq!(service.outcome("uma", request), DENIED);
+    }
+}
+
+#[test]
+fn open_requests_are_limited_private_and_cleaned_up() {
+    let (mut service, key, _) = with_approvers();
+    let open_one = |service: &mut Service| {
+        let request = decrypt(&service.encrypt(&key, b"x"));
+        service.call("uma", request).reply.unwrap_err().message()
+    };
+    assert!((0..16).all(|_| open_one(&mut service).contains("approval approve")));
+    assert!(open_one(&mut service).contains("too many open approval requests"));
+    let listed = service.call("ada", v1::ListApprovalsRequest::default()).reply.unwrap();
+    assert_eq!(v1::ListApprovalsResponse::try_from(listed).unwrap().requests, []);
+    service.now_ms += DAY_MS;
+    assert!(open_one(&mut service).contains("approval approve"));
+}
+
+#[test]
+fn a_temporary_role_needs_approvals_stands_out_and_ends() {
+    let (mut service, key, _) = with_approvers();
+    let (role, reason) = ("key-user".to_owned(), "outage".to_owned());
+    let request = v1::RequestRoleRequest { role, duration_seconds: 3600, reason };
+    service.get_approved("aud", request.clone());
+    assert_eq!(service.outcome("aud", encrypt(&key, b"x")), DENIED);
+    service.must("aud", request);
+    service.now_ms += 3_599_999;
+    let used = service.call("aud", encrypt(&key, b"x"));
+    assert!(used.reply.is_ok());
+    assert_eq!(used.entry.temporary_roles[0].value, "outage");
+    service.now_ms += 1;
+    assert_eq!(service.outcome("aud", encrypt(&key, b"x")), DENIED);
+}
+
+/// The operators' signatures work once, even after the role has ended early.
+#[test]
+fn operators_repair_missing_approvers_and_a_locked_key() {
+    let (mut service, key, _) = with_approvers();
+    let lock = key_policy(&key, "Deny", "*", json!({ "Null": { "aws:username": false } }));
+    service
+        .must("ada", v1::PutKeyPolicyRequest { bypass_policy_lockout_safety_check: true, ..lock });
+    assert_eq!(service.outcome("ada", needs_approvals(&key)), DENIED);
+    assert_eq!(service.outcome("olga", approvers(1, &[], 0)), DENIED);
+
+    let (role, reason) = ("key-administrator".to_owned(), "repair".to_owned());
+    let until_ms = service.now_ms + 60_000;
+    let signed =
+        Request::role_from_operators(role.clone(), reason, until_ms, "1".to_owned()).unwrap();
+    let caller = service.caller("olga");
+    service.call_as(&caller, &signed).reply.unwrap();
+    service.must("olga", approvers(1, &[], 0));
+    service.must("olga", needs_approvals(&key));
+    service.must("olga", v1::EndRoleRequest { principal: String::new(), role });
+    assert_eq!(service.call_as(&caller, &signed).reply.unwrap_err().name(), DENIED);
+    assert_eq!(service.outcome("olga", needs_approvals(&key)), DENIED);
+}

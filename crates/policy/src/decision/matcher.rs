@@ -1,0 +1,199 @@
+//! Compares the elements of statements with a request.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use super::truth::Truth;
+use crate::condition_key::ValueType;
+use crate::context::{AccessRequest, Context};
+use crate::limits::MATCH_STEPS_MAX;
+use crate::syntax::condition::{Condition, Values, parse_bool, parse_number};
+use crate::syntax::document::Statement;
+use crate::syntax::operator::{Comparison, Quantifier};
+use crate::syntax::pattern::Pattern;
+use crate::syntax::wildcard::{self, BYTES_PER_STEP, Budget, Token};
+
+/// The fixed cost of a comparison of strings, an allocation or a search in the context.
+const OVERHEAD_STEPS: usize = 8;
+/// The cost of converting a character to lower case.
+const LOWERCASE_STEPS: usize = 8;
+/// Limits the memory for substituted variables to less than 2 MiB.
+const COPIED_BYTES_PER_STEP: usize = 4;
+
+impl Statement {
+    pub(crate) fn matches_principal(&self, request: &AccessRequest<'_>) -> bool {
+        let principals = self.principals.as_ref();
+        principals.is_none_or(|named| named.matches(|principal| principal.matches(request)))
+    }
+
+    pub(crate) fn matches_action(&self, lowercase_action: &str) -> bool {
+        self.actions.matches(|pattern| pattern.matches_lowercase_action(lowercase_action))
+    }
+}
+
+/// Compares the resources and conditions of a single policy with a request.
+pub(crate) struct Matcher<'a> {
+    context: &'a Context,
+    budget: Budget,
+}
+
+impl<'a> Matcher<'a> {
+    pub(crate) fn new(context: &'a Context) -> Self {
+        Self { context, budget: Budget::new(MATCH_STEPS_MAX) }
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.budget.is_exhausted()
+    }
+
+    /// Whether the resource and all conditions match.
+    pub(crate) fn applies(&self, statement: &Statement, resource: &str) -> bool {
+        let effect = statement.effect;
+        self.resource(statement, resource).satisfies(effect)
+            && statement.conditions.iter().all(|c| self.condition(c).satisfies(effect))
+    }
+
+    pub(crate) fn resource(&self, statement: &Statement, resource: &str) -> Truth {
+        let matches = |pattern| self.text(pattern, Comparison::StringLike, resource);
+        self.any(&statement.resources.values, matches).negate_if(statement.resources.negated)
+    }
+
+    pub(crate) fn condition(&self, condition: &Condition) -> Truth {
+        let operator = condition.operator;
+        let negated = operator.comparison.is_negated();
+        let values = self.context.get(&condition.key);
+        if let (Comparison::Null, Values::Bool(listed)) = (operator.comparison, &condition.values) {
+            return listed.contains(&values.is_empty()).into();
+        }
+        if values.is_empty() {
+            return Truth::from(match operator.quantifier {
+                _ if operator.if_exists => true,
+                Some(Quantifier::All) => true,
+                Some(Quantifier::Any) => false,
+                None => negated,
+            });
+        }
+        let holds = |value: &String| self.is_listed(condition, value).negate_if(negated);
+        match (condition.key.definition().multivalued, operator.quantifier) {
+            (true, Some(Quantifier::Any)) => self.any(values, holds),
+            (true, _) => !self.any(values, |value| !holds(value)),
+            // A single-valued key has several values if names in the request differ only in case.
+            (false, _) => {
+                let first = holds(&values[0]);
+                let agree =
+                    first != Truth::Unknown && values[1..].iter().all(|v| holds(v) == first);
+                if agree { first } else { Truth::Unknown }
+            }
+        }
+    }
+
+    /// Whether a value of the request matches any value of the condition, ignoring a negation.
+    fn is_listed(&self, condition: &Condition, value: &str) -> Truth {
+        let comparison = condition.operator.comparison;
+        let number = || self.budget.spend(value.len()).and_then(|()| parse_number(value));
+        let result = match &condition.values {
+            Values::Text(listed) => Some(self.any(listed, |p| self.text(p, comparison, value))),
+            Values::Number(listed) => number()
+                .map(|number| self.any(listed, |&limit| compare(comparison, number, limit).into())),
+            Values::Date(listed) => number().map(|seconds| {
+                self.any(listed, |date| {
+                    let limit = date.unix_timestamp() as f64 + f64::from(date.millisecond()) / 1e3;
+                    compare(comparison, seconds, limit).into()
+                })
+            }),
+            Values::Bool(listed) => parse_bool(value).map(|value| listed.contains(&value).into()),
+            Values::Network(listed) => value.parse().ok().map(|address: IpAddr| {
+                self.any(listed, |network| network.contains(address.to_canonical()).into())
+            }),
+        };
+        result.unwrap_or(Truth::Unknown)
+    }
+
+    fn text(&self, pattern: &Pattern, comparison: Comparison, value: &str) -> Truth {
+        if self.budget.spend(OVERHEAD_STEPS).is_none() {
+            return Truth::Unknown;
+        }
+        let tokens = match self.substitute(pattern) {
+            Ok(tokens) => tokens,
+            Err(result) => return result,
+        };
+        Truth::from(match comparison {
+            Comparison::StringEqualsIgnoreCase | Comparison::StringNotEqualsIgnoreCase => {
+                self.equals_ignore_case(&tokens, value)
+            }
+            _ if comparison.value_type() == ValueType::Arn => self.arn(&tokens, value),
+            _ => wildcard::matches(&tokens, value, 0, &self.budget),
+        })
+    }
+
+    /// Replaces the variables by plain text. The error is the result of every comparison: a variable
+    /// without a value matches nothing, and a variable with different values is ambiguous.
+    fn substitute<'p>(&self, pattern: &'p Pattern) -> Result<Cow<'p, [Token]>, Truth> {
+        let mut tokens = Cow::Borrowed(pattern.tokens.as_slice());
+        if !pattern.variables.is_empty() {
+            self.budget
+                .spend(OVERHEAD_STEPS * tokens.len() + pattern.as_str().len())
+                .ok_or(Truth::Unknown)?;
+        }
+        for variable in &pattern.variables {
+            let values = self.context.get(&variable.key);
+            let value = values.first().or(variable.default.as_ref()).ok_or(Truth::False)?;
+            let steps = values.len() * (1 + value.len() / COPIED_BYTES_PER_STEP);
+            if self.budget.spend(steps).is_none() || values.iter().any(|other| other != value) {
+                return Err(Truth::Unknown);
+            }
+            tokens.to_mut()[variable.index] = Token::Text(value.clone());
+        }
+        Ok(tokens)
+    }
+
+    fn equals_ignore_case(&self, tokens: &[Token], value: &str) -> Option<bool> {
+        let mut found = value.chars().flat_map(char::to_lowercase);
+        for token in tokens {
+            let Token::Text(text) = token else { return None };
+            for expected in text.chars().flat_map(char::to_lowercase) {
+                self.budget.spend(LOWERCASE_STEPS)?;
+                if found.next() != Some(expected) {
+                    return Some(false);
+                }
+            }
+        }
+        Some(found.next().is_none())
+    }
+
+    /// Compares each of the six parts of an ARN separately.
+    fn arn(&self, tokens: &[Token], value: &str) -> Option<bool> {
+        self.budget.spend(OVERHEAD_STEPS + value.len() / BYTES_PER_STEP)?;
+        match value.match_indices(':').nth(4) {
+            None => Some(false),
+            Some(_) if tokens == [Token::Star] => Some(true),
+            Some((colon, _)) => wildcard::matches(tokens, value, colon + 1, &self.budget),
+        }
+    }
+
+    /// The logical OR of `test` over the items.
+    fn any<'i, T>(&self, items: &'i [T], test: impl Fn(&'i T) -> Truth) -> Truth {
+        let mut result = Truth::False;
+        for item in items {
+            if self.budget.spend(1).is_none() {
+                return Truth::Unknown;
+            }
+            result = result.max(test(item));
+            if result == Truth::True {
+                break;
+            }
+        }
+        result
+    }
+}
+
+fn compare(comparison: Comparison, value: f64, limit: f64) -> bool {
+    use Comparison::*;
+    match comparison {
+        NumericLessThan | DateLessThan => value < limit,
+        NumericLessThanEquals | DateLessThanEquals => value <= limit,
+        NumericGreaterThan | DateGreaterThan => value > limit,
+        NumericGreaterThanEquals | DateGreaterThanEquals => value >= limit,
+        _ => value == limit,
+    }
+}

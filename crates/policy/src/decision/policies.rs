@@ -1,0 +1,222 @@
+//! The rule that combines the two layers of policies and a grant.
+
+use std::collections::BTreeSet;
+
+use super::matcher::Matcher;
+use crate::condition_key::ConditionKey;
+use crate::context::{AccessRequest, Context};
+use crate::syntax::document::{Policy, Statement, StatementEffect};
+use crate::syntax::principal::Principal;
+
+/// All policies that govern a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Policies<'a> {
+    /// The mode of the domain.
+    pub mode: Mode,
+    /// `None` if the resource is not a key. The identity policies then decide alone.
+    pub key_policy: Option<&'a Policy>,
+    /// The policies of the caller's roles.
+    pub identity: &'a [IdentityPolicy<'a>],
+}
+
+/// A policy of a role that the caller holds.
+#[derive(Debug, Clone, Copy)]
+pub struct IdentityPolicy<'a> {
+    /// The name of the role.
+    pub role: &'a str,
+    /// The name of the policy within the role.
+    pub name: &'a str,
+    /// A policy of the kind [`Identity`](crate::PolicyKind::Identity).
+    pub policy: &'a Policy,
+}
+
+/// Determines whether a key policy can allow a request without an identity policy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// Both layers must allow, as for a caller from another account in AWS.
+    #[default]
+    Strict,
+    /// Within an account, a key policy that names the caller, a role of the caller or `*` is enough.
+    Aws,
+}
+
+/// The result of an evaluation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verdict {
+    /// Whether the request is allowed.
+    pub outcome: Outcome,
+    /// The first deciding statement of each layer, as `key-policy#SID` or `role:ROLE/POLICY#SID`. Names
+    /// `grant:ID` only if the policies alone do not allow the request. Empty for an implicit deny.
+    pub decided_by: Vec<String>,
+}
+
+/// The decision about a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// The policies or a grant allow the request, and no Deny applies.
+    Allow,
+    /// A Deny applies. Names the key policy if both layers deny.
+    ExplicitDeny(Layer),
+    /// A layer lacks an Allow. Names the identity policies if both layers lack an Allow.
+    ImplicitDeny(Layer),
+}
+
+/// A layer of policies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Layer {
+    /// The policy of the key.
+    KeyPolicy,
+    /// The policies of the caller's roles.
+    Identity,
+}
+
+impl Mode {
+    /// The name in settings and audit entries.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Strict => "strict",
+            Self::Aws => "aws",
+        }
+    }
+
+    /// The inverse of [`Self::name`].
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Strict, Self::Aws].into_iter().find(|mode| mode.name() == name)
+    }
+}
+
+impl<'a> Policies<'a> {
+    /// The keys that [`Self::evaluate`] may read for the request: the keys of the conditions and
+    /// variables in the statements whose principal and action match.
+    pub fn condition_keys(&self, request: &AccessRequest<'_>) -> BTreeSet<&'a ConditionKey> {
+        let action = request.action.to_ascii_lowercase();
+        let mut keys = BTreeSet::new();
+        for statement in self.statements() {
+            if statement.matches_principal(request) && statement.matches_action(&action) {
+                keys.extend(statement.condition_keys());
+            }
+        }
+        keys
+    }
+
+    /// The keys of all statements, which [`Self::explain`] may read.
+    pub fn all_condition_keys(&self) -> BTreeSet<&'a ConditionKey> {
+        self.statements().flat_map(Statement::condition_keys).collect()
+    }
+
+    /// Decides a request. `grant` is the id of a grant that covers the request. A grant counts as an
+    /// Allow in both layers, so a Deny still wins.
+    pub fn evaluate(
+        &self,
+        request: &AccessRequest<'_>,
+        context: &Context,
+        grant: Option<&str>,
+    ) -> Verdict {
+        let action = request.action.to_ascii_lowercase();
+        let (mut key, mut identity) = (Findings::default(), Findings::default());
+        if let Some(policy) = self.key_policy {
+            key.add(None, policy, request, &action, context);
+        }
+        for owner in self.identity {
+            identity.add(Some(owner), owner.policy, request, &action, context);
+        }
+        let verdict = |outcome, statements: &[Option<Located<'_>>]| Verdict {
+            outcome,
+            decided_by: statements.iter().flatten().map(Located::name).collect(),
+        };
+        if key.deny.is_some() || identity.deny.is_some() {
+            let layer = if key.deny.is_some() { Layer::KeyPolicy } else { Layer::Identity };
+            return verdict(Outcome::ExplicitDeny(layer), &[key.deny, identity.deny]);
+        }
+        if self.key_policy_can_suffice(request) && key.direct_allow.is_some() {
+            return verdict(Outcome::Allow, &[key.direct_allow]);
+        }
+        let lacking = match (key.allow, identity.allow) {
+            (_, None) => Layer::Identity,
+            (None, _) if self.key_policy.is_some() => Layer::KeyPolicy,
+            _ => return verdict(Outcome::Allow, &[key.allow, identity.allow]),
+        };
+        match grant {
+            Some(id) => {
+                Verdict { outcome: Outcome::Allow, decided_by: vec![format!("grant:{id}")] }
+            }
+            None => verdict(Outcome::ImplicitDeny(lacking), &[]),
+        }
+    }
+
+    /// Whether AWS's rule for a caller in the key's account applies.
+    pub(crate) fn key_policy_can_suffice(&self, request: &AccessRequest<'_>) -> bool {
+        self.mode == Mode::Aws && request.account == request.resource_account
+    }
+
+    pub(crate) fn statements(&self) -> impl Iterator<Item = &'a Statement> {
+        let identity = self.identity.iter().map(|owner| owner.policy);
+        self.key_policy.into_iter().chain(identity).flat_map(|policy| &policy.statements)
+    }
+}
+
+/// The first applying statements of a layer.
+#[derive(Default)]
+struct Findings<'a> {
+    deny: Option<Located<'a>>,
+    allow: Option<Located<'a>>,
+    /// An Allow that names the caller, and not only the caller's account.
+    direct_allow: Option<Located<'a>>,
+}
+
+impl<'a> Findings<'a> {
+    fn add(
+        &mut self,
+        owner: Option<&'a IdentityPolicy<'a>>,
+        policy: &'a Policy,
+        request: &AccessRequest<'_>,
+        lowercase_action: &str,
+        context: &Context,
+    ) {
+        let matcher = Matcher::new(context);
+        for (index, statement) in policy.statements.iter().enumerate() {
+            let applies = statement.matches_principal(request)
+                && statement.matches_action(lowercase_action)
+                && matcher.applies(statement, request.resource);
+            if !applies {
+                continue;
+            }
+            let found = Located { owner, index, statement };
+            if statement.effect == StatementEffect::Deny {
+                self.deny.get_or_insert(found);
+                return;
+            }
+            self.allow.get_or_insert(found);
+            if statement.names_caller(request) {
+                self.direct_allow.get_or_insert(found);
+            }
+        }
+    }
+}
+
+impl Statement {
+    /// Whether a principal other than the caller's account includes the caller.
+    pub(crate) fn names_caller(&self, request: &AccessRequest<'_>) -> bool {
+        let mut principals = self.principals.iter().flat_map(|selector| &selector.values);
+        principals.any(|named| !matches!(named, Principal::Account(_)) && named.matches(request))
+    }
+}
+
+/// A statement and its place.
+#[derive(Clone, Copy)]
+pub(crate) struct Located<'a> {
+    /// `None` for the key policy.
+    pub(crate) owner: Option<&'a IdentityPolicy<'a>>,
+    pub(crate) index: usize,
+    pub(crate) statement: &'a Statement,
+}
+
+impl Located<'_> {
+    pub(crate) fn name(&self) -> String {
+        let label = self.statement.label(self.index);
+        match self.owner {
+            None => ["key-policy#", &label].concat(),
+            Some(owner) => ["role:", owner.role, "/", owner.name, "#", &label].concat(),
+        }
+    }
+}

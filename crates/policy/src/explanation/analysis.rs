@@ -1,0 +1,249 @@
+//! Finds every Deny that applies, and the nearest Allow of each layer.
+
+use super::remedy::{Remedy, key_name, quote, user_arn};
+use super::report::{Explanation, Obstacle, StatementLocation};
+use super::request_change::find_request_change;
+use crate::context::{AccessRequest, Context};
+use crate::decision::matcher::Matcher;
+use crate::decision::truth::Truth;
+use crate::decision::{Layer, Located, Outcome, Policies};
+use crate::syntax::condition::Condition;
+use crate::syntax::document::{Statement, StatementEffect};
+
+/// With more mismatches, a new statement is a smaller change than edits.
+const EDITS_MAX: usize = 2;
+
+impl Policies<'_> {
+    /// Explains a denied request. `context` needs the values of [`Self::all_condition_keys`].
+    pub fn explain(&self, request: &AccessRequest<'_>, context: &Context) -> Explanation {
+        if self.evaluate(request, context, None).outcome == Outcome::Allow {
+            return Explanation { obstacles: Vec::new(), request_change: None };
+        }
+        let key = self.compare(Layer::KeyPolicy, request, context);
+        let identity = self.compare(Layer::Identity, request, context);
+        let denies =
+            key.iter().chain(&identity).filter(|c| !c.is_allow() && c.mismatches.is_empty());
+        let mut obstacles: Vec<_> = denies.map(|deny| deny.as_deny(request, context)).collect();
+
+        let mut needs_identity = true;
+        if self.key_policy.is_some() {
+            let nearest = nearest_allow(&key, request);
+            let obstacle = missing_allow(Layer::KeyPolicy, nearest, request, context);
+            let names_only_account = nearest.is_some_and(|allow| {
+                allow.is_editable()
+                    && !allow.mismatches.contains(&Mismatch::Principal)
+                    && !allow.statement.names_caller(request)
+            });
+            needs_identity = names_only_account || !self.key_policy_can_suffice(request);
+            obstacles.extend(obstacle);
+        }
+        if needs_identity {
+            let nearest = nearest_allow(&identity, request);
+            obstacles.extend(missing_allow(Layer::Identity, nearest, request, context));
+        }
+        Explanation { obstacles, request_change: find_request_change(self, request, context) }
+    }
+
+    /// Compares every statement of a layer with the request.
+    fn compare(
+        &self,
+        layer: Layer,
+        request: &AccessRequest<'_>,
+        context: &Context,
+    ) -> Vec<Candidate<'_>> {
+        let policies: Vec<_> = match layer {
+            Layer::KeyPolicy => self.key_policy.iter().map(|policy| (None, *policy)).collect(),
+            Layer::Identity => {
+                self.identity.iter().map(|owner| (Some(owner), owner.policy)).collect()
+            }
+        };
+        let action = request.action.to_ascii_lowercase();
+        let mut candidates = Vec::new();
+        for (policy_index, (owner, policy)) in policies.into_iter().enumerate() {
+            // `deciding` spends its budget exactly as in `evaluate`, so both find the same statements.
+            let (deciding, diagnosing) = (Matcher::new(context), Matcher::new(context));
+            for (index, statement) in policy.statements.iter().enumerate() {
+                let mut mismatches = Vec::new();
+                if !statement.matches_principal(request) {
+                    mismatches.push(Mismatch::Principal);
+                }
+                if !statement.matches_action(&action) {
+                    mismatches.push(Mismatch::Action);
+                }
+                if !(mismatches.is_empty() && deciding.applies(statement, request.resource)) {
+                    mismatches.extend(other_mismatches(statement, request, &diagnosing));
+                    if mismatches.is_empty() || diagnosing.is_exhausted() {
+                        mismatches.push(Mismatch::Cost);
+                    }
+                }
+                let name = Located { owner, index, statement }.name();
+                let location = StatementLocation { name, policy: policy_index, index };
+                let is_too_expensive = deciding.is_exhausted();
+                candidates.push(Candidate {
+                    layer,
+                    location,
+                    statement,
+                    mismatches,
+                    is_too_expensive,
+                });
+            }
+        }
+        candidates
+    }
+}
+
+/// A statement, compared with the request.
+struct Candidate<'a> {
+    layer: Layer,
+    location: StatementLocation,
+    statement: &'a Statement,
+    /// Empty if the statement applies.
+    mismatches: Vec<Mismatch<'a>>,
+    is_too_expensive: bool,
+}
+
+#[derive(PartialEq)]
+enum Mismatch<'a> {
+    Principal,
+    Action,
+    Resource,
+    Condition(&'a Condition),
+    /// The comparison exceeds the limit on work.
+    Cost,
+}
+
+const TOO_EXPENSIVE: &str = "Comparing the policy with this request takes too long, which counts \
+    against the caller. Use fewer wildcards or shorter values";
+
+fn other_mismatches<'a>(
+    statement: &'a Statement,
+    request: &AccessRequest<'_>,
+    matcher: &Matcher<'_>,
+) -> Vec<Mismatch<'a>> {
+    let fails = |truth: Truth| !truth.satisfies(statement.effect);
+    let resource =
+        fails(matcher.resource(statement, request.resource)).then_some(Mismatch::Resource);
+    let conditions = statement.conditions.iter().filter(|c| fails(matcher.condition(c)));
+    resource.into_iter().chain(conditions.map(Mismatch::Condition)).collect()
+}
+
+/// The Allow with the fewest mismatches. A statement for other callers and other actions is unrelated.
+/// Among equals, a statement for the caller wins, because an edit then affects fewer permissions.
+fn nearest_allow<'c, 'a>(
+    candidates: &'c [Candidate<'a>],
+    request: &AccessRequest<'_>,
+) -> Option<&'c Candidate<'a>> {
+    let is_unrelated =
+        |c: &Candidate<'_>| c.mismatches.starts_with(&[Mismatch::Principal, Mismatch::Action]);
+    candidates.iter().filter(|c| c.is_allow() && !is_unrelated(c)).min_by_key(|c| {
+        (
+            c.mismatches.len(),
+            !c.statement.names_caller(request),
+            c.mismatches.contains(&Mismatch::Principal),
+        )
+    })
+}
+
+/// Returns `None` if the nearest Allow applies.
+fn missing_allow(
+    layer: Layer,
+    nearest: Option<&Candidate<'_>>,
+    request: &AccessRequest<'_>,
+    context: &Context,
+) -> Option<Obstacle> {
+    let remedies = vec![Remedy::new_statement(layer, request)];
+    let mut obstacle =
+        Obstacle { layer, is_explicit: false, statement: None, details: Vec::new(), remedies };
+    let Some(nearest) = nearest else { return Some(obstacle) };
+    if nearest.mismatches.is_empty() {
+        return None;
+    }
+    obstacle.statement = Some(nearest.location.clone());
+    let (details, edits): (_, Vec<_>) =
+        nearest.mismatches.iter().map(|m| nearest.diagnose(m, request, context)).unzip();
+    obstacle.details = details;
+    if nearest.is_editable() {
+        obstacle.remedies = edits.into_iter().flatten().collect();
+    }
+    Some(obstacle)
+}
+
+impl Candidate<'_> {
+    fn is_allow(&self) -> bool {
+        self.statement.effect == StatementEffect::Allow
+    }
+
+    /// Removing an entry from `NotAction` or `NotResource` may allow far more than the request.
+    fn is_editable(&self) -> bool {
+        let has_edit = |mismatch: &Mismatch<'_>| match mismatch {
+            Mismatch::Principal | Mismatch::Condition(_) => true,
+            Mismatch::Action => !self.statement.actions.negated,
+            Mismatch::Resource => !self.statement.resources.negated,
+            Mismatch::Cost => false,
+        };
+        self.mismatches.len() <= EDITS_MAX && self.mismatches.iter().all(has_edit)
+    }
+
+    /// The description of a mismatch of an Allow, and the edit that removes the mismatch.
+    fn diagnose(
+        &self,
+        mismatch: &Mismatch<'_>,
+        request: &AccessRequest<'_>,
+        context: &Context,
+    ) -> (String, Option<Remedy>) {
+        let (element, negated, entry) = match mismatch {
+            Mismatch::Principal => ("Principal", false, user_arn(request)),
+            Mismatch::Action => {
+                ("Action", self.statement.actions.negated, request.action.to_owned())
+            }
+            Mismatch::Resource => {
+                ("Resource", self.statement.resources.negated, request.resource.to_owned())
+            }
+            Mismatch::Condition(condition) => {
+                return (
+                    describe(condition, "fails", context),
+                    Some(Remedy::satisfy(condition, context)),
+                );
+            }
+            Mismatch::Cost => return (TOO_EXPENSIVE.to_owned(), None),
+        };
+        if negated {
+            return (format!("Not{element} excludes {entry}"), None);
+        }
+        (format!("{element} does not include {entry}"), Some(Remedy::AddEntry { element, entry }))
+    }
+
+    fn as_deny(&self, request: &AccessRequest<'_>, context: &Context) -> Obstacle {
+        let conditions = self.statement.conditions.iter();
+        let (details, remedy) = if self.is_too_expensive {
+            (vec![TOO_EXPENSIVE.to_owned()], Remedy::RemoveStatement)
+        } else {
+            let details = conditions.map(|condition| describe(condition, "holds", context));
+            (details.collect(), Remedy::exempt(self.statement, request, context))
+        };
+        let statement = Some(self.location.clone());
+        Obstacle {
+            layer: self.layer,
+            is_explicit: true,
+            statement,
+            details,
+            remedies: vec![remedy],
+        }
+    }
+}
+
+fn describe(condition: &Condition, result: &str, context: &Context) -> String {
+    let Condition { operator, key, written, .. } = condition;
+    let actual = match context.get(key) {
+        [] => "lacks the key".to_owned(),
+        values if values.len() > 1 && !key.definition().multivalued => {
+            format!("has {} under names that differ only in case", quote(values))
+        }
+        values => format!("has {}", quote(values)),
+    };
+    format!(
+        "The condition {operator} {} {} {result}: the request {actual}",
+        key_name(key),
+        quote(written)
+    )
+}

@@ -1,0 +1,128 @@
+//! An explanation as data and as text.
+
+use std::fmt;
+
+use super::remedy::{Remedy, key_name, quote};
+use crate::condition_key::ConditionKey;
+use crate::decision::Layer;
+
+const TEXT_BYTES_MAX: usize = 2000;
+const LINE_BYTES_MAX: usize = 500;
+const OMISSION: &str = "\nFurther lines are omitted.";
+
+/// The reasons for a denial. The text has at most 2,000 bytes, and no control characters except line
+/// ends. The text quotes the policies, so only a reader of the policies should see the text.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Explanation {
+    /// Every Deny that applies, and then every layer that lacks an Allow. The remedies of all
+    /// obstacles together allow the request. Empty if the policies allow the request.
+    pub obstacles: Vec<Obstacle>,
+    /// Values for a single condition key that would allow the request under the unchanged policies.
+    /// An empty list means a request without the key.
+    pub request_change: Option<(ConditionKey, Vec<String>)>,
+}
+
+/// A Deny that applies, or a layer without an Allow.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Obstacle {
+    /// The layer that refuses the request.
+    pub layer: Layer,
+    /// True for a Deny, and false for a missing Allow.
+    pub is_explicit: bool,
+    /// The Deny, or the nearest Allow. `None` if no Allow is near.
+    pub statement: Option<StatementLocation>,
+    /// The conditions that make the Deny apply, or the elements of the Allow that do not match.
+    pub details: Vec<String>,
+    /// The edits that together remove the obstacle.
+    pub remedies: Vec<Remedy>,
+}
+
+/// Identifies a statement within a layer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StatementLocation {
+    /// The name as in [`Verdict::decided_by`](crate::Verdict::decided_by).
+    pub name: String,
+    /// The index in [`Policies::identity`](crate::Policies::identity), or 0 for the key policy.
+    pub policy: usize,
+    /// The index of the statement in the policy.
+    pub index: usize,
+}
+
+impl Explanation {
+    fn lines(&self) -> Vec<String> {
+        if self.obstacles.is_empty() {
+            return vec!["The policies allow the request.".to_owned()];
+        }
+        let mut lines: Vec<_> = self.obstacles.iter().flat_map(Obstacle::lines).collect();
+        if let Some((key, values)) = &self.request_change {
+            let change = match values.as_slice() {
+                [] => format!("without {}", key_name(key)),
+                _ => format!("with {} = {}", key_name(key), quote(values)),
+            };
+            lines.push(format!("Or keep the policies, and send the request {change}."));
+        }
+        lines
+    }
+}
+
+impl Obstacle {
+    fn lines(&self) -> Vec<String> {
+        let (denies, lacks, policy) = match self.layer {
+            Layer::KeyPolicy => {
+                ("The key policy", "The key policy does not allow", "the key policy")
+            }
+            Layer::Identity => {
+                ("An identity policy", "No identity policy allows", "a role of the caller")
+            }
+        };
+        let mut lines = vec![match &self.statement {
+            Some(StatementLocation { name, .. }) if self.is_explicit => {
+                format!("{denies} denies the request in statement {name}.")
+            }
+            Some(StatementLocation { name, .. }) => {
+                format!("{lacks} the request. The nearest statement is {name}.")
+            }
+            None => format!("{lacks} the request."),
+        }];
+        lines.extend(self.details.iter().map(|detail| format!("  {detail}.")));
+        for remedy in &self.remedies {
+            let place = match (&self.statement, remedy) {
+                (None, _) | (_, Remedy::AddStatement(_)) => policy,
+                (Some(statement), _) => &statement.name,
+            };
+            lines.push(format!("  To allow the request: in {place}, {remedy}."));
+        }
+        lines
+    }
+}
+
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut bytes = 0;
+        for line in self.lines() {
+            let separator = if bytes == 0 { "" } else { "\n" };
+            let line = printable(&line);
+            bytes += separator.len() + line.len();
+            if bytes + OMISSION.len() > TEXT_BYTES_MAX {
+                return f.write_str(OMISSION);
+            }
+            write!(f, "{separator}{line}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Escapes invisible characters, so that a value cannot forge a line or control a terminal.
+fn printable(line: &str) -> String {
+    let mut printed = String::new();
+    for character in line.chars() {
+        if printed.len() >= LINE_BYTES_MAX {
+            return printed + "...";
+        }
+        match character {
+            '"' | '\'' | '\\' => printed.push(character),
+            _ => printed.extend(character.escape_debug()),
+        }
+    }
+    printed
+}

@@ -1,0 +1,10 @@
+//! The policy language: checked types for all elements, and the parser.
+
+pub(crate) mod condition;
+pub(crate) mod document;
+pub(crate) mod element;
+mod json;
+pub(crate) mod operator;
+pub(crate) mod pattern;
+pub(crate) mod principal;
+pub(crate) mod wildcard;

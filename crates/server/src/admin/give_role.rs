@@ -1,0 +1,41 @@
+//! `conclave access request --share-file`: k operators give a principal a temporary role. This is
+//! the way back in if approvers are missing, or if a key policy locks everybody out.
+
+use std::time::{Duration, Instant};
+
+use conclave_kms::{Action, Caller, Request};
+use conclave_proto::seal::GiveRole;
+use conclave_proto::v1::GiveRoleRequest;
+use conclave_seal::approval;
+
+use crate::admin::procedure::check_approvals;
+use crate::error::RequestError;
+use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
+use crate::execute::request::{ExecutedRequest, execute_request};
+use crate::execute::system_events::{SystemEvent, record_or_defer_event};
+use crate::node::Node;
+
+/// Verifies the operators' approvals, and gives the role to the caller.
+pub(crate) async fn give_role(
+    node: &Node,
+    caller: &Caller,
+    GiveRoleRequest { role, until_ms, reason, approvals }: GiveRoleRequest,
+) -> Result<ExecutedRequest, RequestError> {
+    let hosted = node.require_quorum()?;
+    // A lagging node would accept the approvals of replaced operator shares.
+    read_barrier(&hosted, Instant::now() + COMMIT_TIMEOUT).await?;
+    let given = GiveRole { principal: caller.principal.clone(), role: role.clone(), until_ms };
+    match check_approvals(&hosted, &approval::Action::GiveRole(given), &approvals, 0) {
+        Ok(operators) => {
+            let request = Request::role_from_operators(role, reason, until_ms, operators)?;
+            execute_request(node, caller, Duration::ZERO, request).await
+        }
+        Err(error) => {
+            let event =
+                SystemEvent::by(caller, Action::RequestRole.name(), vec![format!("role/{role}")]);
+            record_or_defer_event(&hosted, SystemEvent { refused: error.message.clone(), ..event })
+                .await;
+            Err(error)
+        }
+    }
+}
