@@ -30,6 +30,11 @@ pub(crate) trait Operation: fmt::Debug + Send + Sync {
     /// Adds the request's resources and parameters to the audit entry. Never add a secret.
     fn describe(&self, audit: &mut AuditFields<'_>);
 
+    /// The ciphertext or message that the request processes. Approvers see the SHA-256 hash.
+    fn payload(&self) -> Option<&[u8]> {
+        None
+    }
+
     /// The key material for [`Request::prepare`] to generate.
     fn material_to_generate(&self) -> Option<&LazyMaterial> {
         None
@@ -56,8 +61,9 @@ pub(crate) trait WriteOperation: Operation {
 pub struct Request {
     pub(crate) kind: RequestKind,
     /// SHA-256 of the protocol message, which binds approvals to the exact request. Secret, because
-    /// the message may contain a guessable plaintext.
-    pub(crate) digest: [u8; 32],
+    /// the message may contain a guessable plaintext. `None` for a request that the server builds,
+    /// such as one step of a node command. Approvals cannot allow such a request.
+    pub(crate) digest: Option<[u8; 32]>,
 }
 
 impl fmt::Debug for Request {
@@ -81,16 +87,16 @@ pub(crate) enum RequestKind {
 }
 
 impl Request {
-    /// A request that the server builds. The audit fields describe the whole request.
+    /// A request that the server builds.
     pub(crate) fn internal(kind: RequestKind) -> Self {
-        Self { kind, digest: [0; 32] }
+        Self { kind, digest: None }
     }
 
     pub(crate) fn read<M: Message, O: ReadOperation + 'static>(
         message: M,
         parse: fn(M) -> Result<O, Refusal>,
     ) -> Result<Self, Refusal> {
-        let digest = sha256(&[&message.encode_to_vec()]);
+        let digest = Some(sha256(&[&message.encode_to_vec()]));
         Ok(Self { kind: RequestKind::Read(Box::new(parse(message)?)), digest })
     }
 
@@ -98,7 +104,7 @@ impl Request {
         message: M,
         parse: fn(M) -> Result<O, Refusal>,
     ) -> Result<Self, Refusal> {
-        let digest = sha256(&[&message.encode_to_vec()]);
+        let digest = Some(sha256(&[&message.encode_to_vec()]));
         Ok(Self { kind: RequestKind::List(Box::new(parse(message)?)), digest })
     }
 
@@ -110,7 +116,7 @@ impl Request {
         let operation = parse(message)?;
         let fingerprint = compute_fingerprint(operation.action(), &canonical);
         let kind = RequestKind::Write(Box::new(operation), fingerprint);
-        Ok(Self { kind, digest: sha256(&[&canonical]) })
+        Ok(Self { kind, digest: Some(sha256(&[&canonical])) })
     }
 
     /// The fingerprint of a mutation, or `None` for other requests.
@@ -127,7 +133,7 @@ impl Request {
         fields
     }
 
-    fn operation(&self) -> &dyn Operation {
+    pub(crate) fn operation(&self) -> &dyn Operation {
         match &self.kind {
             RequestKind::Read(operation)
             | RequestKind::List(operation)

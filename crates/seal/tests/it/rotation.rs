@@ -302,8 +302,14 @@ fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Resu
                     Some(scan) if !scan.is_finished() => scan,
                     scan => scan.insert(RecordScan::new(&store).unwrap().unwrap()),
                 };
-                let page = scan.read_page(&store).unwrap();
+                let mut page = scan.read_page(&store).unwrap();
+                let before = scan.scanned();
                 scan.advance(&page);
+                // Skip the kinds without records, so the number of kinds does not thin out the races.
+                while scan.scanned() == before && !scan.is_finished() {
+                    page = scan.read_page(&store).unwrap();
+                    scan.advance(&page);
+                }
                 node.proof = scan.no_stale_records().or(node.proof);
                 guards.extend(page.stale.iter().map(|it| (it.id, it.guard)));
                 // A stale keyring may fail to decrypt newer records, and then proposes no txn.

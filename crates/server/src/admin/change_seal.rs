@@ -23,7 +23,10 @@ pub(crate) async fn approve_seal(
     let node = procedure.node;
     if *name != node.name {
         // The client goes on to its next endpoint.
-        return Err(unavailable(format!("this is {}; give the endpoint of {name}", node.name)));
+        return Err(unavailable(format!(
+            "this is {}; give the endpoint of the named node",
+            node.name
+        )));
     }
     let _admin_lock = procedure.lock_and_refresh().await?;
     let configured = node.config.seal.kind.as_str();

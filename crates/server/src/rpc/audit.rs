@@ -372,10 +372,17 @@ impl Filter {
     fn matches(&self, time_ms: u64, entry: &Entry) -> bool {
         let is = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
         let is_emergency = !entry.temporary_roles.is_empty() || entry.action == "RequestRole";
+        // The checks have the key behind an alias, also for a denial. A key id stands for its ARN.
+        let checked = entry.checks.iter().map(|check| &check.resource);
+        let is_wanted = |found: &String| {
+            found
+                .strip_suffix(&self.resource)
+                .is_some_and(|rest| rest.is_empty() || rest.ends_with(":key/"))
+        };
         is(&self.principal, &entry.principal)
             && is(&self.action, &entry.action)
             && is(&self.request_id, &entry.request_id)
-            && (self.resource.is_empty() || entry.resources.contains(&self.resource))
+            && (self.resource.is_empty() || entry.resources.iter().chain(checked).any(is_wanted))
             && self.outcome.is_none_or(|outcome| outcome == entry.outcome())
             && (!self.emergency || is_emergency)
             && (self.since_ms..=self.until_ms).contains(&time_ms)

@@ -114,6 +114,9 @@ fn to_text(plan: &Plan, report: Option<&Report>) -> String {
     for (operation, Step { subject, diff, .. }) in &plan.steps {
         text += &format!("{subject}: {operation}\n{}\n", indented(diff));
     }
+    for warning in &plan.warnings {
+        text += &format!("warning: {warning}\n");
+    }
     match report {
         Some(report) => text + &report.to_text(),
         None if plan.obstacles.is_empty() => {
@@ -130,6 +133,7 @@ fn to_json(plan: &Plan, report: Option<&Report>, is_applied: bool) -> Value {
     json!({
         "changes": changes.collect::<Value>(),
         "obstacles": plan.obstacles,
+        "warnings": plan.warnings,
         "replay": report.map(Report::to_json),
         "applied": is_applied,
     })

@@ -114,14 +114,18 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns the ARNs of a key and of its current aliases. A denied request is logged under the
-/// alias that the caller used, so the key's ARN alone would miss denials.
+/// Returns the ARNs of a key and of its current aliases. The request of an unknown principal is
+/// logged only under the alias that the caller used.
 async fn key_resources(client: &Client, key: String) -> Result<Vec<String>, CliError> {
     let metadata = match describe_key(client, &key).await {
         // The history of a key outlives the key.
         Err(error) if error.name() == "NotFoundException" && !is_alias(&key) => {
             let request = GetKeyTombstoneRequest { key_id: key };
             return Ok(vec![client.get_key_tombstone(request).await?.value.key_id]);
+        }
+        // A key policy must not hide the key's history from auditors.
+        Err(error) if error.name() == "AccessDeniedException" && !is_alias(&key) => {
+            return Ok(vec![key]);
         }
         result => result?,
     };

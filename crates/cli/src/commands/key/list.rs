@@ -77,10 +77,17 @@ async fn describe_all(
         keys.iter().map(|key| retry_throttled(client, || describe_key(client, &key.key_id)));
     let mut results = stream::iter(calls).buffered(CONCURRENT_CALLS);
     let mut described = Vec::new();
-    while let Some(result) = results.next().await {
+    for KeyListEntry { key_id, key_arn } in keys {
+        let Some(result) = results.next().await else { break };
         match result {
             // The key was destroyed after the listing.
             Err(error) if error.name() == "NotFoundException" => {}
+            // One key policy that excludes the caller must not hide all other keys.
+            Err(error) if error.name() == "AccessDeniedException" => {
+                let (key_id, arn, key_state) =
+                    (key_id.clone(), key_arn.clone(), "AccessDenied".into());
+                described.push(KeyMetadata { key_id, arn, key_state, ..Default::default() });
+            }
             result => described.push(result?),
         }
     }

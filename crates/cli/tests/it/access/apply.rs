@@ -102,10 +102,26 @@ fn apply_plans_asks_changes_and_then_finds_nothing_to_change() {
     );
     assert_eq!(
         operations(&shell.json(0, "dev", &format!("{allowed} --prune --yes"))),
-        "SetPrincipalRoles DeleteAlias DeletePrincipal DeleteRole"
+        "DeletePrincipal SetPrincipalRoles DeleteAlias DeleteRole"
     );
     assert_eq!(shell.text(0, "dev", "apply -f all --prune"), "no changes\n");
     assert_eq!(shell.json(0, "dev", "key describe invoices")["state"], "Enabled");
+}
+
+#[test]
+fn a_principal_leaves_a_role_before_the_role_grows_and_a_plan_shows_grants() {
+    let shell = start();
+    shell.text(0, "dev", "apply -f all --yes");
+    shell.text(0, "dev", "grant create invoices --grantee shop --operation Decrypt");
+    shell.write("all/use.json", policy([rule("Use", "Allow", &["kms:*"])]));
+    shell.write(
+        "all/people.toml",
+        PEOPLE.replace("[principals.shop]\nroles = [\"app\"]", "[principals.shop]"),
+    );
+    shell.write("all/keys/invoices.json", policy([administration()]));
+    let plan = shell.json(0, "dev", "apply -f all --plan");
+    assert_eq!(operations(&plan), "SetPrincipalRoles UpdateRole PutKeyPolicy");
+    assert_contains(&plan["warnings"].to_string(), &["still allows Decrypt", "user/shop"]);
 }
 
 #[test]

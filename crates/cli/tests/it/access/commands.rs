@@ -138,3 +138,19 @@ fn decode_base32(text: &str) -> Vec<u8> {
     let bits: String = text.chars().map(|letter| format!("{:05b}", value(letter))).collect();
     (0..bits.len() / 8).map(|byte| u8::from_str_radix(&bits[byte * 8..][..8], 2).unwrap()).collect()
 }
+
+#[test]
+fn a_key_policy_hides_neither_other_keys_nor_the_history_of_its_key() {
+    let shell = Shell::start(&[]);
+    shell.text(0, "dev", "key create --alias alias/open");
+    let key = shell.json(0, "dev", "key create --alias alias/private");
+    shell.write("own.json", policy([key_rule("Own", "Allow", &["user/dev"], &["kms:*"])]));
+    shell.text(0, "dev", "key policy put alias/private --in own.json");
+    shell.text(1, "key-user", "encrypt alias/private --in plain");
+    assert_contains(&shell.text(0, "auditor", "key list"), &["alias/open", "AccessDenied"]);
+    for name in ["key_id", "arn"] {
+        let history =
+            shell.text(0, "auditor", &format!("audit list {}", key[name].as_str().unwrap()));
+        assert_contains(&history, &["PutKeyPolicy", "key-user"]);
+    }
+}

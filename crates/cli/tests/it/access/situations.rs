@@ -90,7 +90,7 @@ fn only_the_loan_service_decrypts_the_records_of_a_bank() {
     shell.text(0, "storage", "key create --alias alias/own");
     for line in [
         DECRYPT,
-        "re-encrypt alias/own --in sealed --out moved",
+        "re-encrypt --to alias/own --in sealed --out moved",
         "key policy put alias/data --in key.json",
         "grant create alias/data --grantee storage --operation Decrypt",
         "alias update alias/data alias/own",
@@ -126,7 +126,10 @@ fn the_keys_of_a_hospital_work_only_from_its_network_in_working_hours() {
     open_at(hour + 3);
     assert_contains(&shell.data_key_from(20, "key-user"), &["explicit deny in the key policy"]);
     let audit = shell.text(0, "auditor", "--output json audit list --action GenerateDataKey");
-    assert_contains(&audit, &["key-policy#Network", "127.0.0.30", "key-policy#Hours"]);
+    assert_contains(
+        &audit,
+        &["key-policy#Network", "127.0.0.30", "key-policy#Hours", "time zone data"],
+    );
 }
 
 #[test]

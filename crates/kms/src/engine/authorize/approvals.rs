@@ -10,7 +10,7 @@
 //! record is void, and the next attempt opens a new approval request.
 
 use conclave_crypto::sha256;
-use conclave_proto::audit::{Approval, ApprovalStatement};
+use conclave_proto::audit::{Approval, ApprovalStatement, Pair};
 use conclave_store::{Kind, RecordId};
 use prost::Message;
 
@@ -36,7 +36,11 @@ pub(super) fn evaluate(
     request: &Request,
     documents: Vec<String>,
 ) -> Result<(Vec<Evaluation>, Option<String>), DecideError> {
-    let (id, statement) = new_statement(txn, subject, checks, request);
+    let Some(digest) = &request.digest else {
+        return Ok((evaluate_all(txn, subject, checks, 0)?, None));
+    };
+    let (id, statement) =
+        new_statement(txn, subject, checks, digest, request.operation().payload());
     let is_valid = |open: &ApprovalRecord| {
         !open.is_expired(txn.now_ms) && open.statement.policies_digest == statement.policies_digest
     };
@@ -76,7 +80,8 @@ fn new_statement(
     txn: &mut TxnBuilder<'_>,
     subject: &Subject,
     checks: &[Check],
-    request: &Request,
+    request_digest: &[u8; 32],
+    payload: Option<&[u8]>,
 ) -> (RecordId, ApprovalStatement) {
     let mut statement = ApprovalStatement {
         domain_id: txn.keyring.domain().0.to_vec(),
@@ -88,11 +93,15 @@ fn new_statement(
         encryption_context: txn.entry.encryption_context.clone(),
         ..Default::default()
     };
+    if let Some(payload) = payload {
+        let (name, value) = ("PayloadSha256".to_owned(), hex::encode(sha256(&[payload])));
+        statement.parameters.push(Pair { name, value });
+    }
     // A plain hash would let approvers and auditors guess a plaintext in the request.
-    let digest = hex::encode(sha256(&[&request.digest, &statement.encode_to_vec()]));
+    let digest = hex::encode(sha256(&[request_digest, &statement.encode_to_vec()]));
     let id = txn.keyring.name_id(Kind::Approval, &txn.domain.account, &digest);
     statement.request_mac = id.id().to_vec();
-    let roles = subject.role_names.join(",");
+    let roles = format!("{} {}", subject.principal.rights_version, subject.role_names.join(","));
     statement.policies_digest = sha256(&[&txn.reads.policies_digest(), roles.as_bytes()]).to_vec();
     let lifetime_ms = u64::from(subject.settings.info().approval_lifetime_seconds) * 1000;
     statement.expires_ms = txn.now_ms + lifetime_ms;

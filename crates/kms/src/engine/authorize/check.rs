@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use conclave_policy::{
     AccessRequest, ConditionKey, Context, Grant, IdentityPolicy, Mode, Outcome, Policies, Policy,
-    PolicyKind, Verdict,
+    PolicyKind, Verdict, time_zone_data_version,
 };
 use conclave_proto::audit::{AccessCheck, ConditionValue};
 
@@ -38,6 +38,7 @@ pub(super) struct Evaluation {
     pub(super) verdict: Verdict,
     context: Context,
     approvals: u32,
+    reads_schedules: bool,
 }
 
 impl Check {
@@ -140,14 +141,16 @@ impl Check {
         approvals: u32,
     ) -> Result<Evaluation, DecideError> {
         let request = self.request(&txn.domain.account, subject);
-        let context = self.context(txn, subject, policies.condition_keys(&request), approvals)?;
+        let keys = policies.condition_keys(&request);
+        let reads_schedules = keys.contains(&ConditionKey::Schedules);
+        let context = self.context(txn, subject, keys, approvals)?;
         let mut verdict = policies.evaluate(&request, &context, None);
         if matches!(verdict.outcome, Outcome::ImplicitDeny(_))
             && let Some(grant) = self.find_grant(txn, subject)?
         {
             verdict = policies.evaluate(&request, &context, Some(&grant.to_string()));
         }
-        Ok(Evaluation { verdict, context, approvals })
+        Ok(Evaluation { verdict, context, approvals, reads_schedules })
     }
 
     fn request<'a>(&'a self, account: &'a str, subject: &'a Subject) -> AccessRequest<'a> {
@@ -286,10 +289,16 @@ impl Evaluation {
     }
 
     pub(super) fn audit_values(&self) -> Vec<ConditionValue> {
-        let values = self.context.iter();
-        values
-            .map(|(key, values)| ConditionValue { key: key.to_string(), values: values.to_vec() })
-            .collect()
+        let mut kept = Vec::new();
+        for (key, values) in self.context.iter() {
+            kept.push(ConditionValue { key: key.to_string(), values: values.to_vec() });
+        }
+        if self.reads_schedules {
+            // During an upgrade, nodes can have different time zone rules.
+            let values = vec![time_zone_data_version().to_owned()];
+            kept.push(ConditionValue { key: "(time zone data)".to_owned(), values });
+        }
+        kept
     }
 
     /// The statements that decided, for the audit entry.

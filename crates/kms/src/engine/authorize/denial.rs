@@ -36,7 +36,11 @@ pub(super) fn denied(
 ) -> Refusal {
     let (principal, roles) = (subject.principal.name.clone(), &subject.principal.roles);
     let explain = |cause: &str| {
-        let request_id = txn.caller.request_id.as_str();
+        // The caller chooses the id, and an auditor may paste the command into a shell.
+        let id = txn.caller.request_id.as_str();
+        let is_plain = !id.starts_with('-')
+            && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        let request_id = if is_plain { id } else { "REQUEST-ID" };
         format!("{cause}. An auditor can run `conclave policy explain {request_id}`")
     };
     // A built-in role is a good suggestion only for a principal who relies on built-in roles.

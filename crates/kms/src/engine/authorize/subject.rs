@@ -38,11 +38,7 @@ impl Subject {
             return Ok(None);
         };
         let mut names: Vec<&String> = principal.roles.iter().collect();
-        let mut is_backed_by_operators = false;
-        for temporary in principal.temporary_roles(txn.now_ms) {
-            names.push(&temporary.role);
-            is_backed_by_operators |= temporary.by_operators;
-        }
+        names.extend(principal.temporary_roles(txn.now_ms).map(|held| &held.role));
         names.sort();
         names.dedup();
         let mut roles = Vec::new();
@@ -50,6 +46,9 @@ impl Subject {
             roles.extend(txn.reads.role(name)?);
         }
         let role_names: Vec<_> = roles.iter().map(|role| role.info().name.clone()).collect();
+        let is_backed_by_operators = principal
+            .temporary_roles(txn.now_ms)
+            .any(|held| held.by_operators && role_names.contains(&held.role));
         Ok(Some(Self {
             mfa_age_seconds: mfa_age_seconds(txn, &principal),
             settings: txn.reads.settings()?,

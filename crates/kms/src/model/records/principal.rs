@@ -16,6 +16,8 @@ pub(crate) struct PrincipalRecord {
     pub(crate) roles: Vec<String>,
     /// Sorted by key.
     pub(crate) tags: Vec<(String, String)>,
+    /// Grows with each change of the roles or the tags. A change voids the principal's approvals.
+    pub(crate) rights_version: u64,
     pub(crate) created_ms: u64,
     pub(crate) access_keys: Vec<AccessKey>,
     /// Includes expired and ended roles.
@@ -39,6 +41,7 @@ impl PrincipalRecord {
             name: stored.name,
             roles: stored.roles,
             tags: tag_pairs(stored.tags),
+            rights_version: stored.rights_version,
             created_ms: stored.created_ms,
             access_keys,
             temporary_roles: stored.temporary_roles,
@@ -56,6 +59,7 @@ impl PrincipalRecord {
             name: self.name.clone(),
             roles: self.roles.clone(),
             tags: stored_tags(&self.tags),
+            rights_version: self.rights_version,
             created_ms: self.created_ms,
             access_keys: self.access_keys.iter().map(stored_access_key).collect(),
             temporary_roles: self.temporary_roles.clone(),

@@ -48,6 +48,10 @@ impl Operation for Decrypt {
         audit.put_dry_run(self.dry_run);
         audit.set_context(&self.params.context);
     }
+
+    fn payload(&self) -> Option<&[u8]> {
+        Some(self.params.ciphertext.bytes())
+    }
 }
 
 impl ReadOperation for Decrypt {
@@ -66,7 +70,7 @@ impl ReadOperation for Decrypt {
 /// A ciphertext with the parameters for decryption.
 #[derive(Debug)]
 pub(crate) struct DecryptParams {
-    ciphertext: CiphertextBlob,
+    pub(crate) ciphertext: CiphertextBlob,
     algorithm: EncryptionAlgorithm,
     pub(crate) context: EncryptionContext,
     /// Optional for symmetric keys, where the ciphertext's header names the key.

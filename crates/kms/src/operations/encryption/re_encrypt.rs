@@ -53,6 +53,10 @@ impl Operation for ReEncrypt {
         audit.put_dry_run(self.dry_run);
         audit.set_context(&self.source.context);
     }
+
+    fn payload(&self) -> Option<&[u8]> {
+        Some(self.source.ciphertext.bytes())
+    }
 }
 
 impl ReadOperation for ReEncrypt {

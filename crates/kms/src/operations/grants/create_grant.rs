@@ -12,6 +12,8 @@ use crate::params::{GrantConstraints, GrantName, GrantToken, PrincipalRef};
 
 /// The limit for one grantee and one key. A decision may have to read all these grants.
 const GRANTS_PER_GRANTEE_MAX: usize = 500;
+/// A grantee who passes a grant on can use up only a part of the limit.
+const DELEGATED_GRANTS_MAX: usize = 400;
 
 #[derive(Debug)]
 pub(crate) struct CreateGrant {
@@ -99,10 +101,10 @@ impl WriteOperation for CreateGrant {
                     return Err(Refusal::GrantLimit { arn, max: GRANTS_MAX }.into());
                 }
                 // Concurrent requests can exceed this limit a little, without harm.
-                if txn.reads.unguarded_grants_for(key.id, &grant.grantee).len()
-                    >= GRANTS_PER_GRANTEE_MAX
-                {
-                    return Err(Refusal::GranteeLimit { arn, max: GRANTS_PER_GRANTEE_MAX }.into());
+                let is_delegated = txn.entry.decided_by.iter().any(|it| it.starts_with("grant:"));
+                let max = if is_delegated { DELEGATED_GRANTS_MAX } else { GRANTS_PER_GRANTEE_MAX };
+                if txn.reads.unguarded_grants_for(key.id, &grant.grantee).len() >= max {
+                    return Err(Refusal::GranteeLimit { arn, max }.into());
                 }
                 txn.check_dry_run(self.dry_run)?;
                 let record = grant_record_id(grant.id);

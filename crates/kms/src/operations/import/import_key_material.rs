@@ -91,6 +91,10 @@ impl Operation for ImportKeyMaterial {
             self.material_id.as_ref().map_or("", MaterialIdText::as_str),
         );
     }
+
+    fn payload(&self) -> Option<&[u8]> {
+        Some(self.wrapped.bytes())
+    }
 }
 
 impl WriteOperation for ImportKeyMaterial {

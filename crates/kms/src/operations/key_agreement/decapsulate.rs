@@ -33,6 +33,10 @@ impl Operation for Decapsulate {
         audit.add_key(&self.key);
         audit.put_dry_run(self.dry_run);
     }
+
+    fn payload(&self) -> Option<&[u8]> {
+        Some(self.ciphertext.bytes())
+    }
 }
 
 impl ReadOperation for Decapsulate {

@@ -43,6 +43,10 @@ impl Operation for DeriveSharedSecret {
         audit.put("KeyAgreementAlgorithm", KeyAgreementAlgorithm::Ecdh.name());
         audit.put_dry_run(self.dry_run);
     }
+
+    fn payload(&self) -> Option<&[u8]> {
+        Some(&self.public_key)
+    }
 }
 
 impl ReadOperation for DeriveSharedSecret {

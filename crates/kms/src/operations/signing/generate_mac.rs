@@ -22,6 +22,10 @@ impl Operation for GenerateMac {
     fn describe(&self, audit: &mut AuditFields<'_>) {
         self.0.describe(audit);
     }
+
+    fn payload(&self) -> Option<&[u8]> {
+        Some(self.0.message.bytes())
+    }
 }
 
 impl ReadOperation for GenerateMac {

@@ -38,6 +38,10 @@ impl Operation for Sign {
     fn describe(&self, audit: &mut AuditFields<'_>) {
         self.params.describe(audit);
     }
+
+    fn payload(&self) -> Option<&[u8]> {
+        Some(self.params.message.bytes())
+    }
 }
 
 impl ReadOperation for Sign {

@@ -34,7 +34,7 @@ impl AwsEnum for MessageType {
 #[derive(Debug)]
 pub(super) struct SignatureParams {
     key: KeyRef,
-    message: SignedMessage,
+    pub(super) message: SignedMessage,
     message_type: MessageType,
     pub(super) algorithm: SigningAlgorithm,
     pub(super) dry_run: bool,

@@ -1,8 +1,11 @@
 //! An approval is for one exact request, works once, expires, and is void after a change.
 
-use conclave_kms::Caller;
+use conclave_crypto::sha256;
 use conclave_kms::access::{approval_message, verify_approval};
+use conclave_kms::{AdminAction, AdminStep, Caller};
+use conclave_proto::audit::ApprovalStatement;
 use conclave_store::Outcome;
+use prost::Message;
 use rcgen::{CertifiedKey, SigningKey, generate_simple_self_signed};
 
 use super::*;
@@ -105,8 +108,13 @@ fn two_other_approvers_allow_the_exact_request_once() {
 
 #[test]
 fn an_approval_is_void_after_a_change_and_expires() {
-    let changes: [fn(&mut Service, &str); 6] = [
+    let changes: [fn(&mut Service, &str); 7] = [
         |it, _| it.now_ms += DAY_MS,
+        |it, _| {
+            for roles in [strings(&[]), strings(&["key-user"])] {
+                it.must("olga", v1::SetPrincipalRolesRequest { name: "uma".to_owned(), roles });
+            }
+        },
         |it, key| it.must("ada", needs_approvals(key)),
         |it, _| it.must("olga", v1::DeletePrincipalRequest { name: "bob".to_owned() }),
         |it, _| {
@@ -133,6 +141,32 @@ fn an_approval_is_void_after_a_change_and_expires() {
         change(&mut service, &key);
         assert_eq!(service.outcome("uma", request), DENIED);
     }
+}
+
+/// Otherwise a requester could present the id for a secret as the id for a harmless ciphertext.
+#[test]
+fn an_approver_sees_the_hash_of_the_ciphertext() {
+    let (mut service, _, request) = with_approvers();
+    let open = service.get_approved("uma", request.clone());
+    let shown = ApprovalStatement::decode(open.statement.as_slice()).unwrap().parameters;
+    let hash = hex::encode(sha256(&[&request.ciphertext_blob]));
+    assert!(shown.iter().any(|pair| pair.name == "PayloadSha256" && pair.value == hash));
+}
+
+/// The first step of a node command does not name the node, so an approval would fit every node.
+#[test]
+fn a_step_of_a_node_command_opens_no_approval_request() {
+    let (mut service, ..) = with_approvers();
+    let condition = json!({ "NumericGreaterThan": { "conclave:Approvals": 1 } });
+    service.add_holder(
+        "drainer",
+        json!({ "Effect": "Allow", "Action": "*", "Resource": "*", "Condition": condition }),
+    );
+    let (resources, parameters, guards, writes) = Default::default();
+    let step = AdminStep { action: AdminAction::DrainNode, resources, parameters, guards, writes };
+    let caller = service.caller("drainer");
+    let plan = service.decide(&caller, &step.into());
+    assert!(plan.reply.is_err() && plan.body.writes.is_empty());
 }
 
 #[test]
@@ -187,4 +221,18 @@ fn operators_repair_missing_approvers_and_a_locked_key() {
     service.must("olga", v1::EndRoleRequest { principal: String::new(), role });
     assert_eq!(service.call_as(&caller, &signed).reply.unwrap_err().name(), DENIED);
     assert_eq!(service.outcome("olga", needs_approvals(&key)), DENIED);
+}
+
+#[test]
+fn the_power_to_repair_ends_with_the_deletion_of_the_role() {
+    let (mut service, ..) = with_approvers();
+    let name = || "rescue".to_owned();
+    service.must("olga", v1::CreateRoleRequest { name: name(), ..Default::default() });
+    service.add_principal("oskar", &["operator"]);
+    let signed =
+        Request::role_from_operators(name(), name(), service.now_ms + 60_000, "1".to_owned());
+    let caller = service.caller("oskar");
+    service.call_as(&caller, &signed.unwrap()).reply.unwrap();
+    service.must("olga", v1::DeleteRoleRequest { name: name() });
+    assert_eq!(service.outcome("oskar", approvers(1, &[], 0)), DENIED);
 }

@@ -78,6 +78,20 @@ fn a_grantee_passes_on_no_more_than_the_grant() {
     assert_eq!(service.outcome("job", grant(&key, "app", &["Encrypt"], &tenant)), DENIED);
 }
 
+#[test]
+fn a_grantee_cannot_use_up_the_grants_of_another_principal() {
+    let mut service = Service::new();
+    let key = service.key("");
+    service.add_principal("app", &[]);
+    service.must("ada", grant(&key, "app", &["CreateGrant", "Encrypt"], &[]));
+    let mut fill = |issuer| {
+        (0..)
+            .take_while(|_| service.outcome(issuer, grant(&key, "uma", &["Encrypt"], &[])) == "ok")
+            .count()
+    };
+    assert_eq!((fill("app"), fill("ada")), (400, 100));
+}
+
 /// P2, for a use and for a denial.
 #[test]
 fn a_decision_does_not_outlive_a_change_of_the_grants() {

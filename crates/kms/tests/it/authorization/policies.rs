@@ -6,7 +6,7 @@ use conclave_policy::{CONCLAVE_ACTIONS, KMS_ACTIONS};
 use conclave_store::Outcome;
 
 use super::*;
-use crate::common::{create_alias, decrypt, encrypt, pairs, tags, update_alias};
+use crate::common::{caller, create_alias, decrypt, encrypt, pairs, tags, update_alias};
 use crate::every_request::every_request;
 
 #[test]
@@ -178,6 +178,15 @@ fn a_name_in_the_request_does_not_replace_the_key_of_the_ciphertext() {
 }
 
 #[test]
+fn a_request_id_cannot_plant_a_shell_command_in_a_denial() {
+    let mut service = Service::new();
+    service.add_principal("app", &[]);
+    let request = v1::ListKeysRequest::default().try_into().unwrap();
+    let result = service.call_as(&caller("app", "x;reboot"), &request);
+    assert!(result.entry.reason.ends_with("policy explain REQUEST-ID`"), "{}", result.entry.reason);
+}
+
+#[test]
 fn a_new_key_gets_tags_and_an_alias_only_with_these_permissions() {
     let mut service = Service::new();
     service.add_holder(
@@ -262,6 +271,9 @@ fn nobody_deletes_a_key_that_was_used_in_the_last_30_days() {
     service.now_ms += 30 * DAY_MS - 1;
     let message = service.call("ada", delete(&key)).reply.unwrap_err().message();
     assert!(message.contains("used in the last 30 days"), "{message}");
+    let material =
+        v1::DeleteImportedKeyMaterialRequest { key_id: key.clone(), ..Default::default() };
+    assert_eq!(service.outcome("ada", material), DENIED);
 
     service.now_ms += 1;
     let caller = service.caller("ada");

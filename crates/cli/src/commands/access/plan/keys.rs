@@ -72,6 +72,10 @@ impl Plan {
         self.put_tags(subject, &old.metadata, &table.tags)?;
         let (old_policy, new_policy) = (canonical(&old.policy_text), canonical(&new.policy_text));
         if old_policy != new_policy {
+            for v1::GrantListEntry { grantee_principal, operations, issuer, .. } in &old.grants {
+                let operations = operations.join(", ");
+                self.warnings.push(format!("{subject}: a grant from {issuer} still allows {operations} to {grantee_principal}"));
+            }
             let request = v1::PutKeyPolicyRequest {
                 key_id: key_id(),
                 policy: new.policy_text,

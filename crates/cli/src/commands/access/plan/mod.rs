@@ -1,7 +1,8 @@
 //! Derives the changes that make the cluster match a folder.
 //!
 //! Each step needs only earlier steps: roles, principals, settings (with approvers and schedules),
-//! keys, and deletions last.
+//! keys, and deletions last. A plan is not one transaction, so principals leave before a role gains
+//! rights.
 
 mod keys;
 
@@ -32,12 +33,26 @@ pub(super) struct Plan {
     pub(super) model: Model,
     /// The reasons why the caller cannot apply the plan, or could not apply the next plan.
     pub(super) obstacles: Vec<String>,
+    /// The rights that the files do not control.
+    pub(super) warnings: Vec<String>,
 }
 
 impl Plan {
     /// Fails if no caller could apply the folder.
     pub(super) fn new(current: &Model, manifest: &Manifest, prune: bool) -> Result<Self, CliError> {
-        let mut plan = Self { steps: Vec::new(), model: current.clone(), obstacles: Vec::new() };
+        let mut plan = Self {
+            steps: Vec::new(),
+            model: current.clone(),
+            obstacles: Vec::new(),
+            warnings: Vec::new(),
+        };
+        if prune {
+            // The approvers must still approve the new settings.
+            plan.prune_principals(manifest, &current.settings.info().approvers)?;
+        }
+        for (name, table) in &manifest.principals {
+            plan.leave_changing_roles(name, table, manifest)?;
+        }
         for role in manifest.roles.values() {
             plan.put_role(role)?;
         }
@@ -164,6 +179,28 @@ impl Plan {
         Ok(())
     }
 
+    /// Takes away the roles that the principal loses and that the plan also changes.
+    fn leave_changing_roles(
+        &mut self,
+        name: &str,
+        table: &PrincipalTable,
+        manifest: &Manifest,
+    ) -> Result<(), CliError> {
+        let Some(old) = self.model.principals.get(name) else { return Ok(()) };
+        let changes = |role: &String| {
+            let versions = self.model.roles.get(role).zip(manifest.roles.get(role));
+            versions.is_some_and(|(old, new)| role_text(old.info()) != role_text(new.info()))
+        };
+        let stays = |role: &&String| {
+            table.roles.contains(*role) || self.model.role(role).is_some() && !changes(role)
+        };
+        if !old.roles.iter().any(|role| !table.roles.contains(role) && changes(role)) {
+            return Ok(());
+        }
+        let roles = old.roles.iter().filter(stays).cloned().collect();
+        self.put_principal(name, &PrincipalTable { roles, tags: old.tags.clone() })
+    }
+
     fn push_principal(
         &mut self,
         name: &str,
@@ -201,14 +238,7 @@ impl Plan {
     /// Deletes the aliases of the folder's keys, the principals and the roles that no file lists.
     fn prune(&mut self, manifest: &Manifest) -> Result<(), CliError> {
         self.prune_aliases(manifest)?;
-        if manifest.kinds.principals {
-            for name in missing_from(&manifest.principals, &self.model.principals) {
-                let old = list_text("role", &self.model.principals[&name].roles);
-                let call = Call::DeletePrincipal(v1::DeletePrincipalRequest { name: name.clone() });
-                self.push_principal(&name, call, &old, "")?;
-                self.model.principals.remove(&name);
-            }
-        }
+        self.prune_principals(manifest, &[])?;
         if manifest.kinds.roles {
             for name in missing_from(&manifest.roles, &self.model.roles) {
                 let old = role_text(self.model.roles[&name].info());
@@ -219,6 +249,18 @@ impl Plan {
                     "",
                 )?;
                 self.model.roles.remove(&name);
+            }
+        }
+        Ok(())
+    }
+
+    fn prune_principals(&mut self, manifest: &Manifest, spared: &[String]) -> Result<(), CliError> {
+        for name in missing_from(&manifest.principals, &self.model.principals) {
+            if manifest.kinds.principals && !spared.contains(&name) {
+                let old = list_text("role", &self.model.principals[&name].roles);
+                let call = Call::DeletePrincipal(v1::DeletePrincipalRequest { name: name.clone() });
+                self.push_principal(&name, call, &old, "")?;
+                self.model.principals.remove(&name);
             }
         }
         Ok(())

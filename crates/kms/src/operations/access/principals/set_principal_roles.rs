@@ -49,6 +49,7 @@ impl WriteOperation for SetPrincipalRoles {
         if principal.roles != self.roles.names() {
             txn.put_principal(&record::Principal {
                 roles: self.roles.names().to_vec(),
+                rights_version: principal.rights_version + 1,
                 ..principal.to_stored()
             });
         }

@@ -38,7 +38,11 @@ impl WriteOperation for SetPrincipalTags {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let principal = find_other_principal(txn, &self.name, "its own tags")?;
         let tags = stored_tags(self.tags.pairs());
-        txn.put_principal(&record::Principal { tags, ..principal.to_stored() });
+        txn.put_principal(&record::Principal {
+            tags,
+            rights_version: principal.rights_version + 1,
+            ..principal.to_stored()
+        });
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 
