@@ -47,9 +47,12 @@ pub(crate) fn lines<const N: usize>(pairs: [(&str, String); N]) -> String {
         .concat()
 }
 
-/// Replaces control characters, so that untrusted text cannot control the terminal.
+/// Replaces control characters and changes of the text direction, so that untrusted text cannot control the terminal.
 pub(crate) fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
+    let reorders = |c| matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.chars()
+        .map(|c| if c.is_control() || reorders(c) { char::REPLACEMENT_CHARACTER } else { c })
+        .collect()
 }
 
 /// Escapes control characters and invisible characters, such as a right-to-left override. Unlike

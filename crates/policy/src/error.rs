@@ -28,6 +28,11 @@ pub enum PolicyError {
          so the statement could never match. Remove the principal, or name a user under AWS"
     )]
     PrincipalType { path: String, kind: &'static str },
+    #[error(
+        "{path} exempts the whole account, so the Deny could never apply. Unlike in AWS, list only \
+         the exempt users and roles"
+    )]
+    DeniesNobody { path: String },
     #[error("{path}: {error}")]
     Element { path: String, error: ElementError },
 }

@@ -40,8 +40,8 @@ fn statement_warnings(statement: &Statement, actions: &[&str]) -> Vec<String> {
     let mut warnings = Vec::new();
     if statement.principals.as_ref().is_some_and(|principals| principals.negated) {
         warnings.push(
-            "Deny with NotPrincipal exempts every caller who is named by user, role or account. AWS \
-             may also deny a named user, so check the statement before you copy the policy to AWS"
+            "Deny with NotPrincipal exempts every caller who is named by user or role, and a \
+             node refuses the account in the list. AWS needs the account in the list"
                 .to_owned(),
         );
     }
@@ -49,6 +49,12 @@ fn statement_warnings(statement: &Statement, actions: &[&str]) -> Vec<String> {
         if matches!(principal, Principal::Role { name, .. } if !is_role_name(name)) {
             warnings.push(format!("{principal} matches nobody. Name a role without a path"));
         }
+    }
+    let names_alias = statement.resources.values.iter().any(|it| it.as_str().contains(":alias/"));
+    if statement.principals.is_some() && names_alias {
+        warnings.push(
+            "the resource of a key policy is never an alias. Use kms:ResourceAliases".to_owned(),
+        );
     }
     if actions.is_empty() {
         warnings.push("NotAction excludes every action, so the statement has no effect".to_owned());
@@ -75,6 +81,11 @@ fn operator_warning(statement: &Statement, condition: &Condition) -> Option<Stri
             && other.values == Values::Bool(vec![false])
     };
     match operator.quantifier {
+        _ if *key == ConditionKey::PrincipalArn
+            && condition.written.iter().any(|it| it.contains(":role/")) =>
+        {
+            Some(format!("{name} is never the ARN of a role. Name the role under Principal"))
+        }
         Some(Quantifier::All) if is_allow && !statement.conditions.iter().any(requires_key) => {
             Some(format!(
                 "{operator} also allows a request without {name}. Add \"Null\": {{\"{name}\": \"false\"}}"

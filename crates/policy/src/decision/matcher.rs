@@ -46,6 +46,11 @@ impl<'a> Matcher<'a> {
         self.budget.is_exhausted()
     }
 
+    /// Whether the comparisons so far have used only a small part of the budget.
+    pub(crate) fn is_cheap(&self) -> bool {
+        self.budget.remaining() > MATCH_STEPS_MAX / 16 * 15
+    }
+
     /// Whether the resource and all conditions match.
     pub(crate) fn applies(&self, statement: &Statement, resource: &str) -> bool {
         let effect = statement.effect;

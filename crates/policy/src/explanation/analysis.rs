@@ -41,7 +41,11 @@ impl Policies<'_> {
             let nearest = nearest_allow(&identity, request);
             obstacles.extend(missing_allow(Layer::Identity, nearest, request, context));
         }
-        Explanation { obstacles, request_change: find_request_change(self, request, context) }
+        // The search evaluates the policies many times, and every denial pays for its explanation.
+        let is_cheap = key.iter().chain(&identity).all(|candidate| candidate.is_cheap);
+        let request_change =
+            is_cheap.then(|| find_request_change(self, request, context)).flatten();
+        Explanation { obstacles, request_change }
     }
 
     /// Compares every statement of a layer with the request.
@@ -85,6 +89,7 @@ impl Policies<'_> {
                     statement,
                     mismatches,
                     is_too_expensive,
+                    is_cheap: deciding.is_cheap() && diagnosing.is_cheap(),
                 });
             }
         }
@@ -100,6 +105,7 @@ struct Candidate<'a> {
     /// Empty if the statement applies.
     mismatches: Vec<Mismatch<'a>>,
     is_too_expensive: bool,
+    is_cheap: bool,
 }
 
 #[derive(PartialEq)]

@@ -103,11 +103,16 @@ impl Policy {
     /// Checks that all principals in the policy belong to `account`.
     ///
     /// # Errors
-    /// [`PolicyError::Principal`] for the first principal of a different account.
+    /// [`PolicyError::Principal`] for the first principal of a different account, and
+    /// [`PolicyError::DeniesNobody`] if a Deny exempts the whole account.
     pub fn check_account(&self, account: &str) -> Result<(), PolicyError> {
         for (number, statement) in self.statements.iter().enumerate() {
             let Some(principals) = &statement.principals else { continue };
             for principal in &principals.values {
+                if principals.negated && principal.includes_everybody() {
+                    let path = format!("Statement[{number}].NotPrincipal");
+                    return Err(PolicyError::DeniesNobody { path });
+                }
                 if principal.account().is_none_or(|id| id.as_str() == account) {
                     continue;
                 }

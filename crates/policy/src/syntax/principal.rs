@@ -119,6 +119,11 @@ impl Principal {
         is_role_path(name).then(|| Self::Role { account, name: name.to_owned() })
     }
 
+    /// Whether the principal stands for all callers of a domain, which has a single account.
+    pub(crate) fn includes_everybody(&self) -> bool {
+        matches!(self, Self::Everyone | Self::Account(_))
+    }
+
     /// The account that the principal belongs to. `None` for `*`.
     pub fn account(&self) -> Option<&AccountId> {
         match self {

@@ -27,6 +27,10 @@ impl Budget {
         (!self.is_exhausted()).then_some(())
     }
 
+    pub(crate) fn remaining(&self) -> usize {
+        self.0.get()
+    }
+
     pub(crate) fn is_exhausted(&self) -> bool {
         self.0.get() == 0
     }

@@ -313,6 +313,16 @@ fn known_traps_cause_one_warning_each() {
             deny(json!({"Principal": {"AWS": "arn:aws:iam::111111111111:role/a/b"}})),
             Some("matches nobody"),
         ),
+        (
+            deny(json!({"Principal": "*", "Resource": "arn:aws:kms:*:*:alias/*"})),
+            Some("never an alias"),
+        ),
+        (
+            deny(
+                json!({"Principal": "*", "Condition": {"ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:role/a"}}}),
+            ),
+            Some("never the ARN of a role"),
+        ),
         (allow(json!({"Principal": "*"})), None),
     ] {
         let warnings = parse(std::slice::from_ref(&statement), PolicyKind::Key).warnings();

@@ -21,15 +21,16 @@ pub(crate) async fn give_role(
     caller: &Caller,
     GiveRoleRequest { role, until_ms, reason, approvals }: GiveRoleRequest,
 ) -> Result<ExecutedRequest, RequestError> {
+    let request =
+        |operators| Request::role_from_operators(role.clone(), reason.clone(), until_ms, operators);
+    // Validate first, so a refusal puts no arbitrary text into the audit log.
+    request(String::new())?;
     let hosted = node.require_quorum()?;
     // A lagging node would accept the approvals of replaced operator shares.
     read_barrier(&hosted, Instant::now() + COMMIT_TIMEOUT).await?;
     let given = GiveRole { principal: caller.principal.clone(), role: role.clone(), until_ms };
     match check_approvals(&hosted, &approval::Action::GiveRole(given), &approvals, 0) {
-        Ok(operators) => {
-            let request = Request::role_from_operators(role, reason, until_ms, operators)?;
-            execute_request(node, caller, Duration::ZERO, request).await
-        }
+        Ok(operators) => execute_request(node, caller, Duration::ZERO, request(operators)?).await,
         Err(error) => {
             let event =
                 SystemEvent::by(caller, Action::RequestRole.name(), vec![format!("role/{role}")]);

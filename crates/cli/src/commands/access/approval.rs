@@ -17,6 +17,7 @@ use conclave_proto::{
 use prost::Message;
 use serde_json::{Value, json};
 
+use super::step::canonical;
 use crate::{
     app::App,
     calls::all_pages,
@@ -188,7 +189,14 @@ impl OpenRequest {
         }
         for document in &info.documents {
             let name = escaped(self.parameter_of(document).unwrap_or_default());
-            text += &format!("document of {name}:\n{}", indented(document));
+            text += &format!("document of {name}:\n{}", indented(&canonical(document)));
+        }
+        if !info.documents.is_empty() {
+            let (action, requester) = (escaped(&statement.action), escaped(&statement.requester));
+            text += &format!(
+                "End of {action} by {requester}: {} lines. Read all lines.\n",
+                text.lines().count()
+            );
         }
         text
     }

@@ -67,6 +67,8 @@ pub(super) struct PrincipalTable {
 pub(super) struct KeyTable {
     pub(super) spec: Option<String>,
     pub(super) usage: Option<String>,
+    /// Somebody knows the material of an imported key, so the files must accept the key explicitly.
+    pub(super) imported: bool,
     pub(super) description: String,
     pub(super) tags: BTreeMap<String, String>,
     pub(super) rotation_days: Option<i32>,

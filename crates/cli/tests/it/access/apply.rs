@@ -133,6 +133,7 @@ fn a_lockout_or_an_invalid_file_is_refused_before_the_first_change() {
         "operator",
         "principal set-roles dev --role operator --role key-administrator --role app",
     );
+    shell.text(0, "dev", "key create --external --alias alias/planted");
     shell.write("bad/a.toml", "[roles.first]");
     shell.write("bad/apps.json", policy([apps()]));
     let put_only = key_rule("Put", "Allow", &["user/dev"], &["kms:PutKeyPolicy"]);
@@ -146,6 +147,7 @@ fn a_lockout_or_an_invalid_file_is_refused_before_the_first_change() {
         (1, "[settings]\napprovers = ['dev', 'shop']\nthreshold = 2", "too few approvers"),
         (2, "[keys.orders]\npolcy = 'apps.json'", "unknown field `polcy`"),
         (2, "[keys.orders]\nspec = 'HMAC_256'", "cannot change"),
+        (2, "[keys.planted]", "the origin is EXTERNAL"),
         (2, "[keys.new]\nrotation_days = 5", "key alias/new"),
         (2, "[keys.bills]\n[keys.invoices]", "name the same key"),
         (2, "[principals.eve]\nroles = ['typo']", "no role is named typo"),

@@ -175,13 +175,13 @@ async fn fill(channel: Channel) -> Keys {
         ..Default::default()
     };
     kms.clone().put_key_policy(put).await.unwrap();
-    let grant = v1::CreateGrantRequest {
+    let grant = |number| v1::CreateGrantRequest {
         key_id: symmetric.clone(),
-        grantee_principal: "somebody".to_owned(),
+        grantee_principal: format!("service-{number}"),
         operations: vec!["Encrypt".to_owned()],
         ..Default::default()
     };
-    let create = |_| async { drop(kms.clone().create_grant(grant.clone()).await.unwrap()) };
+    let create = async |number| drop(kms.clone().create_grant(grant(number)).await.unwrap());
     stream::iter(0..1_000).for_each_concurrent(32, create).await;
     Keys { symmetric, rsa }
 }

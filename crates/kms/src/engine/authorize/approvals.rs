@@ -20,6 +20,7 @@ use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::access::verify_approval;
+use crate::model::action::Action;
 use crate::model::records::ApprovalRecord;
 
 /// The maximum number of open approval requests per principal.
@@ -34,13 +35,16 @@ pub(super) fn evaluate(
     subject: &Subject,
     checks: &[Check],
     request: &Request,
-    documents: Vec<String>,
+    mut documents: Vec<String>,
 ) -> Result<(Vec<Evaluation>, Option<String>), DecideError> {
     let Some(digest) = &request.digest else {
         return Ok((evaluate_all(txn, subject, checks, 0)?, None));
     };
-    let (id, statement) =
-        new_statement(txn, subject, checks, digest, request.operation().payload());
+    let mut hashes = read_given_roles(txn, &mut documents)?;
+    hashes.extend(
+        request.operation().payload().map(|it| hash_parameter("PayloadSha256".to_owned(), it)),
+    );
+    let (id, statement) = new_statement(txn, subject, checks, digest, hashes);
     let is_valid = |open: &ApprovalRecord| {
         !open.is_expired(txn.now_ms) && open.statement.policies_digest == statement.policies_digest
     };
@@ -55,24 +59,64 @@ pub(super) fn evaluate(
         txn.entry.approval = Some(approval);
         return Ok((evaluations, None));
     }
-    for needed in count + 1..=subject.approvals_max() {
-        if !evaluate_all(txn, subject, checks, needed)?.iter().all(Evaluation::is_allowed) {
-            continue;
+    let Some(needed) = needed_approvals(txn, subject, checks, count + 1)? else {
+        return Ok((evaluations, None));
+    };
+    let approval = Approval { statement: statement.encode_to_vec(), signatures: Vec::new() };
+    let record = ApprovalRecord { statement, approval, documents, needed };
+    let opened = if is_open { Ok(()) } else { open_request(txn, id, record)? };
+    let (id, approvers) = (hex::encode(id.id()), subject.settings.info().approvers.join(", "));
+    let next_step = match opened {
+        Ok(()) => format!(
+            "Approvers ({approvers}) can run `conclave approval approve {id}`. Then send the same request again"
+        ),
+        Err(obstacle) => obstacle.to_owned(),
+    };
+    Ok((
+        evaluations,
+        Some(format!("because the request has {count} of {needed} approvals. {next_step}")),
+    ))
+}
+
+/// The fewest approvals, from `min` on, that allow the request. A binary search keeps a denial cheap.
+fn needed_approvals(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    checks: &[Check],
+    mut min: u32,
+) -> Result<Option<u32>, DecideError> {
+    let (mut max, mut needed) = (subject.approvals_max(), None);
+    while min <= max {
+        let middle = min.midpoint(max);
+        if evaluate_all(txn, subject, checks, middle)?.iter().all(Evaluation::is_allowed) {
+            (needed, max) = (Some(middle), middle - 1);
+        } else {
+            min = middle + 1;
         }
-        let approval = Approval { statement: statement.encode_to_vec(), signatures: Vec::new() };
-        let record = ApprovalRecord { statement, approval, documents, needed };
-        let opened = if is_open { Ok(()) } else { open_request(txn, id, record)? };
-        let (id, approvers) = (hex::encode(id.id()), subject.settings.info().approvers.join(", "));
-        let next_step = match opened {
-            Ok(()) => format!(
-                "Approvers ({approvers}) can run `conclave approval approve {id}`. Then send the same request again"
-            ),
-            Err(obstacle) => obstacle.to_owned(),
-        };
-        let hint = format!("because the request has {count} of {needed} approvals. {next_step}");
-        return Ok((evaluations, Some(hint)));
     }
-    Ok((evaluations, None))
+    Ok(needed)
+}
+
+/// Reads the roles that the request gives, so a change of such a role voids the approvals. Adds the
+/// policies of a temporary role to `documents`, and returns their hashes as parameters.
+fn read_given_roles(
+    txn: &mut TxnBuilder<'_>,
+    documents: &mut Vec<String>,
+) -> Result<Vec<Pair>, DecideError> {
+    let names = txn.entry.parameters.iter().find(|pair| pair.name == "Roles");
+    let mut hashes = Vec::new();
+    for name in names.map(|pair| pair.value.clone()).unwrap_or_default().split_terminator(',') {
+        let role = txn.reads.role(name)?.filter(|_| txn.entry.action == Action::RequestRole.name());
+        for (name, text) in role.iter().flat_map(|role| &role.info().policies) {
+            hashes.push(hash_parameter(format!("PolicySha256.{name}"), text.as_bytes()));
+            documents.push(text.clone());
+        }
+    }
+    Ok(hashes)
+}
+
+fn hash_parameter(name: String, bytes: &[u8]) -> Pair {
+    Pair { name, value: hex::encode(sha256(&[bytes])) }
 }
 
 /// The id and the statement for a new approval request.
@@ -81,7 +125,7 @@ fn new_statement(
     subject: &Subject,
     checks: &[Check],
     request_digest: &[u8; 32],
-    payload: Option<&[u8]>,
+    hashes: Vec<Pair>,
 ) -> (RecordId, ApprovalStatement) {
     let mut statement = ApprovalStatement {
         domain_id: txn.keyring.domain().0.to_vec(),
@@ -89,14 +133,10 @@ fn new_statement(
         requester: subject.principal.name.clone(),
         action: txn.entry.action.clone(),
         resources: checks.iter().map(|check| check.resource.clone()).collect(),
-        parameters: txn.entry.parameters.clone(),
+        parameters: [txn.entry.parameters.clone(), hashes].concat(),
         encryption_context: txn.entry.encryption_context.clone(),
         ..Default::default()
     };
-    if let Some(payload) = payload {
-        let (name, value) = ("PayloadSha256".to_owned(), hex::encode(sha256(&[payload])));
-        statement.parameters.push(Pair { name, value });
-    }
     // A plain hash would let approvers and auditors guess a plaintext in the request.
     let digest = hex::encode(sha256(&[request_digest, &statement.encode_to_vec()]));
     let id = txn.keyring.name_id(Kind::Approval, &txn.domain.account, &digest);

@@ -13,7 +13,7 @@ use super::subject::Subject;
 use crate::engine::audit_fields::Target;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
-use crate::model::access::{Facts, KeyFacts};
+use crate::model::access::{DELETION_PROTECTION, Facts, KeyFacts};
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::grant::{GrantId, GrantOperation};
@@ -76,11 +76,7 @@ impl Check {
                     let arn = owner.map_or("*".to_owned(), |it| domain.principal_arn(&it.name));
                     Self { named: Some(id.to_string()), ..Self::new(name, arn) }
                 }
-                Target::Role(role) => {
-                    // With the guard, a change of the role voids the approvals for the role.
-                    txn.reads.role(&role)?;
-                    Self::new(name, domain.role_arn(&role))
-                }
+                Target::Role(role) => Self::new(name, domain.role_arn(&role)),
             };
             checks.push(check);
         }
@@ -130,7 +126,17 @@ impl Check {
         let keys = policies.all_condition_keys();
         evaluation.context = self.context(txn, subject, keys, evaluation.approvals)?;
         let request = self.request(&txn.domain.account, subject);
-        Ok(policies.explain(&request, &evaluation.context).to_string())
+        let explanation = policies.explain(&request, &evaluation.context).to_string();
+        // Only a caller who could otherwise delete the key may learn that the key is in use.
+        if evaluation.verdict.decided_by == [DELETION_PROTECTION] {
+            let mut unused = evaluation.context.clone();
+            unused.insert(ConditionKey::DaysSinceLastUse, Vec::new());
+            let verdict = policies.evaluate(&request, &unused, None);
+            if verdict.outcome != Outcome::Allow {
+                evaluation.verdict = verdict;
+            }
+        }
+        Ok(explanation)
     }
 
     fn evaluate(
@@ -199,6 +205,7 @@ impl Check {
                 aliases = txn.reads.aliases_of(key)?;
             }
             if is_read(ConditionKey::DaysSinceLastUse)
+                && !self.is_for_pending_material(txn, subject)
                 || is_read(ConditionKey::TrailingDaysWithoutKeyUsage)
             {
                 let last = txn.reads.unguarded_last_use(key);
@@ -221,6 +228,14 @@ impl Check {
             days_since_use,
         });
         Ok(Facts { key, approvals, ..self.facts(txn, subject) }.context(&keys))
+    }
+
+    /// Whether the request names imported material that has never been current, and so is unused.
+    fn is_for_pending_material(&self, txn: &TxnBuilder<'_>, subject: &Subject) -> bool {
+        let pending = self.key.as_ref().and_then(|(key, _)| key.pending.as_ref());
+        pending.is_some_and(|it| {
+            self.facts(txn, subject).list("KeyMaterialId") == [hex::encode(it.id)]
+        })
     }
 
     fn facts<'a>(&'a self, txn: &'a TxnBuilder<'_>, subject: &'a Subject) -> Facts<'a> {

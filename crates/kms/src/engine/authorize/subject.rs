@@ -46,9 +46,8 @@ impl Subject {
             roles.extend(txn.reads.role(name)?);
         }
         let role_names: Vec<_> = roles.iter().map(|role| role.info().name.clone()).collect();
-        let is_backed_by_operators = principal
-            .temporary_roles(txn.now_ms)
-            .any(|held| held.by_operators && role_names.contains(&held.role));
+        let is_backed_by_operators =
+            principal.temporary_roles(txn.now_ms).any(|held| held.by_operators);
         Ok(Some(Self {
             mfa_age_seconds: mfa_age_seconds(txn, &principal),
             settings: txn.reads.settings()?,

@@ -138,6 +138,10 @@ pub enum Invalid {
     ApprovalSignature,
     #[error("the threshold needs your own approval, but a requester never counts; add an approver")]
     UnreachableThreshold,
+    #[error(
+        "operators can give only a built-in role, because other roles can change after the signing"
+    )]
+    RoleFromOperators,
     #[error("a TOTP code has 6 digits")]
     MfaCode,
     #[error("an access key id is CK and 48 hex digits; see `conclave access-key list`")]

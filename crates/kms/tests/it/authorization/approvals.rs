@@ -223,16 +223,35 @@ fn operators_repair_missing_approvers_and_a_locked_key() {
     assert_eq!(service.outcome("olga", needs_approvals(&key)), DENIED);
 }
 
+/// The receiver could rewrite a stored role after the operators have signed its name.
 #[test]
-fn the_power_to_repair_ends_with_the_deletion_of_the_role() {
-    let (mut service, ..) = with_approvers();
+fn operators_give_only_built_in_roles() {
     let name = || "rescue".to_owned();
-    service.must("olga", v1::CreateRoleRequest { name: name(), ..Default::default() });
-    service.add_principal("oskar", &["operator"]);
-    let signed =
-        Request::role_from_operators(name(), name(), service.now_ms + 60_000, "1".to_owned());
-    let caller = service.caller("oskar");
-    service.call_as(&caller, &signed.unwrap()).reply.unwrap();
-    service.must("olga", v1::DeleteRoleRequest { name: name() });
-    assert_eq!(service.outcome("oskar", approvers(1, &[], 0)), DENIED);
+    assert!(Request::role_from_operators(name(), name(), u64::MAX, "1".to_owned()).is_err());
+}
+
+#[test]
+fn approvers_see_the_policies_of_a_role_and_a_change_of_the_role_voids_the_approvals() {
+    let (mut service, ..) = with_approvers();
+    let harmless = json!({ "Effect": "Allow", "Action": "kms:ListKeys", "Resource": "*" });
+    service.add_holder("lister", harmless.clone());
+    let condition = json!({ "NumericGreaterThan": { "conclave:Approvals": 1 } });
+    service.add_holder(
+        "giver",
+        json!({ "Effect": "Allow", "Action": "*", "Resource": "*", "Condition": condition }),
+    );
+    let role = || "lister".to_owned();
+    let temporary = v1::RequestRoleRequest { role: role(), duration_seconds: 60, reason: role() };
+    let permanent = v1::SetPrincipalRolesRequest { name: "aud".to_owned(), roles: vec![role()] };
+    assert_eq!(service.get_approved("aud", temporary.clone()).documents, [document(harmless)]);
+    service.get_approved("giver", permanent.clone());
+
+    let attach =
+        [("p".to_owned(), document(json!({ "Effect": "Allow", "Action": "*", "Resource": "*" })))]
+            .into();
+    service.must("olga", v1::UpdateRoleRequest { name: role(), attach, ..Default::default() });
+    assert_eq!(service.outcome("aud", temporary), DENIED);
+    assert_eq!(service.outcome("giver", permanent), DENIED);
+    let twin = v1::CreateRoleRequest { name: "Auditor".to_owned(), ..Default::default() };
+    assert_eq!(service.outcome("olga", twin), "AlreadyExistsException");
 }

@@ -6,8 +6,9 @@ use conclave_policy::{CONCLAVE_ACTIONS, KMS_ACTIONS};
 use conclave_store::Outcome;
 
 use super::*;
-use crate::common::{caller, create_alias, decrypt, encrypt, pairs, tags, update_alias};
+use crate::common::{caller, create_alias, created, decrypt, encrypt, pairs, tags, update_alias};
 use crate::every_request::every_request;
+use crate::import_helpers::{ImportParams, import};
 
 #[test]
 fn a_key_policy_that_denies_everything_stops_every_request_on_the_key() {
@@ -187,6 +188,44 @@ fn a_request_id_cannot_plant_a_shell_command_in_a_denial() {
 }
 
 #[test]
+fn material_that_was_never_current_is_not_in_use() {
+    let mut service = Service::with_default_settings();
+    let request = v1::CreateKeyRequest { origin: "EXTERNAL".to_owned(), ..Default::default() };
+    let key_id = created(service.call("ada", request)).key_id;
+    let wrapped = ImportParams::new(&mut service, &key_id, "RSAES_OAEP_SHA_256");
+    let current = import(&mut service, &wrapped.request(&[7; 32])).unwrap().key_material_id;
+    service.encrypt(&key_id, b"x");
+    let new = v1::ImportKeyMaterialRequest {
+        import_type: "NEW_KEY_MATERIAL".to_owned(),
+        ..wrapped.request(&[8; 32])
+    };
+    let pending = import(&mut service, &new).unwrap().key_material_id;
+    for (id, expected) in [(current, DENIED), (pending, "ok")] {
+        let request = v1::DeleteImportedKeyMaterialRequest {
+            key_id: key_id.clone(),
+            key_material_id: id.unwrap(),
+        };
+        assert_eq!(service.outcome("ada", request), expected);
+    }
+}
+
+/// AWS prescribes this form, which would deny nobody in a domain with one account.
+#[test]
+fn a_deny_that_exempts_the_account_is_refused() {
+    let mut service = Service::new();
+    let allow = json!({ "Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*" });
+    for (exempt, expected) in [
+        (json!([user("ada"), ACCOUNT]), "MalformedPolicyDocumentException"),
+        (json!(user("ada")), "ok"),
+    ] {
+        let deny = json!({ "Effect": "Deny", "NotPrincipal": { "AWS": exempt }, "Action": "*", "Resource": "*" });
+        let request =
+            v1::CreateKeyRequest { policy: document(json!([allow, deny])), ..Default::default() };
+        assert_eq!(service.outcome("ada", request), expected);
+    }
+}
+
+#[test]
 fn a_new_key_gets_tags_and_an_alias_only_with_these_permissions() {
     let mut service = Service::new();
     service.add_holder(
@@ -274,6 +313,8 @@ fn nobody_deletes_a_key_that_was_used_in_the_last_30_days() {
     let material =
         v1::DeleteImportedKeyMaterialRequest { key_id: key.clone(), ..Default::default() };
     assert_eq!(service.outcome("ada", material), DENIED);
+    let message = service.call("uma", delete(&key)).reply.unwrap_err().message();
+    assert!(message.contains("a role is missing"), "{message}");
 
     service.now_ms += 1;
     let caller = service.caller("ada");

@@ -223,6 +223,11 @@ fn check_change(
             "the key is {key_spec} for {key_usage} and cannot change; use a new alias for a new key"
         ));
     }
+    if table.imported != (origin == "EXTERNAL") {
+        return Err(format!(
+            "the origin is {origin}; set `imported = true` only for an existing key with imported material that you trust"
+        ));
+    }
     if aliases.iter().filter(|alias| manifest.keys.contains_key(*alias)).count() > 1 {
         return Err(format!("{} name the same key; describe the key once", aliases.join(" and ")));
     }

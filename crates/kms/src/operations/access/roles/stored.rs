@@ -38,7 +38,8 @@ impl Operation for CreateRole {
 impl WriteOperation for CreateRole {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.role.info().name.clone();
-        if txn.reads.role(&name)?.is_some() {
+        // An approver could take `Auditor` for the built-in role.
+        if built_in_role(&name.to_ascii_lowercase()).is_some() || txn.reads.role(&name)?.is_some() {
             return Err(Refusal::RoleExists { name }.into());
         }
         let record = txn.reads.role_record_id(&name);

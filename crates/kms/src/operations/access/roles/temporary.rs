@@ -6,6 +6,7 @@
 use conclave_proto::record;
 
 use crate::engine::request::{Request, RequestKind};
+use crate::model::access::built_in_role;
 use crate::model::principal::{PrincipalName, check_name};
 use crate::model::refusal::bounds::{check_len, check_number};
 use crate::operations::access::principals::common::find_principal;
@@ -15,8 +16,10 @@ const DURATION_SECONDS_MAX: u32 = 12 * 3600;
 /// How far the clock of an operator may be ahead of the cluster time.
 const CLOCK_SKEW_SECONDS: u32 = 300;
 const REASON_BYTES_MAX: usize = 256;
-/// The limit on a principal's unexpired temporary roles.
+/// The limit on a principal's active temporary roles.
 const TEMPORARY_ROLES_MAX: usize = 4;
+/// The limit including ended roles from operators, which stay in the record until they expire.
+const REMEMBERED_ROLES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct RequestRole {
@@ -82,8 +85,11 @@ fn give_role(txn: &mut TxnBuilder<'_>, given: record::TemporaryRole) -> Result<(
         earlier.ended = true;
     }
     held.retain(|it| it.by_operators || !it.ended);
-    if held.len() >= TEMPORARY_ROLES_MAX {
-        return Err(Refusal::TemporaryRoleLimit { max: TEMPORARY_ROLES_MAX }.into());
+    let active = held.iter().filter(|it| !it.ended).count();
+    for (count, max) in [(active, TEMPORARY_ROLES_MAX), (held.len(), REMEMBERED_ROLES_MAX)] {
+        if count >= max {
+            return Err(Refusal::TemporaryRoleLimit { max }.into());
+        }
     }
     held.push(given);
     txn.put_principal(&stored);
@@ -108,7 +114,7 @@ impl Request {
     /// name, the role and `until_ms`. `operators` has their numbers, for the audit entry.
     ///
     /// # Errors
-    /// [`Refusal`] if the role's name or the reason is invalid.
+    /// [`Refusal`] if the role is not built in, or the reason is invalid.
     pub fn role_from_operators(
         role: String,
         reason: String,
@@ -116,6 +122,8 @@ impl Request {
         operators: String,
     ) -> Result<Self, Refusal> {
         check_role_and_reason(&role, &reason)?;
+        // The operators sign only the name, and the receiver could rewrite a stored role afterwards.
+        built_in_role(&role).ok_or(Invalid::RoleFromOperators)?;
         let given =
             record::TemporaryRole { role, until_ms, reason, by_operators: true, ended: false };
         Ok(Self::internal(RequestKind::Approved(Box::new(RoleFromOperators { given, operators }))))
