@@ -82,7 +82,7 @@ async fn describe_all(
         match result {
             // The key was destroyed after the listing.
             Err(error) if error.name() == "NotFoundException" => {}
-            // One key policy that excludes the caller must not hide all other keys.
+            // A denial for a single key must not hide the remaining keys.
             Err(error) if error.name() == "AccessDeniedException" => {
                 let (key_id, arn, key_state) =
                     (key_id.clone(), key_arn.clone(), "AccessDenied".into());

@@ -27,7 +27,7 @@ const NEEDED_ON_KEYS: [&str; 4] =
     ["kms:PutKeyPolicy", "kms:DescribeKey", "kms:GetKeyPolicy", "kms:GetKeyRotationStatus"];
 
 pub(super) struct Plan {
-    /// Each step with the name of its operation.
+    /// Pairs of operation name and step, in the order of execution.
     pub(super) steps: Vec<(&'static str, Step)>,
     /// The configuration after the changes.
     pub(super) model: Model,
