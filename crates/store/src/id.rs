@@ -35,6 +35,14 @@ pub enum Kind {
     DomainKeys = 7,
     /// The public key that verifies audit checkpoints.
     PublicKeys = 8,
+    /// When operators and HSMs last proved that they still have their shares.
+    ShareProofs = 9,
+    /// The newest verified backups.
+    Backups = 10,
+    /// How far the audit log was shipped and archived.
+    AuditCursors = 11,
+    /// The running drill, and the results of earlier drills.
+    Drills = 12,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -65,7 +73,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 21] = [
+    pub const ALL: [Kind; 25] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -74,6 +82,10 @@ impl Kind {
         Kind::OperatorKey,
         Kind::DomainKeys,
         Kind::PublicKeys,
+        Kind::ShareProofs,
+        Kind::Backups,
+        Kind::AuditCursors,
+        Kind::Drills,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,

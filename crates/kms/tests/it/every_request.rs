@@ -24,6 +24,10 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         AdminAction::RotateRoot,
         AdminAction::ExcludeNode,
         AdminAction::DealOperatorShares,
+        AdminAction::CreateBackup,
+        AdminAction::ProveShare,
+        AdminAction::RunDrill,
+        AdminAction::ArchiveAudit,
     ] {
         requests.push(Request::from(AdminStep {
             action,

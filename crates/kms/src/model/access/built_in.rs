@@ -87,6 +87,10 @@ impl Action {
             | Self::ExcludeNode
             | Self::DealOperatorShares
             | Self::RotateDomainKey
+            | Self::CreateBackup
+            | Self::ProveShare
+            | Self::RunDrill
+            | Self::ArchiveAudit
             | Self::CreatePrincipal
             | Self::SetPrincipalRoles
             | Self::SetPrincipalTags

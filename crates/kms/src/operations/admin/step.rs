@@ -47,6 +47,10 @@ pub enum AdminAction {
     RotateRoot,
     ExcludeNode,
     DealOperatorShares,
+    CreateBackup,
+    ProveShare,
+    RunDrill,
+    ArchiveAudit,
 }
 
 impl From<AdminAction> for Action {
@@ -61,6 +65,10 @@ impl From<AdminAction> for Action {
             AdminAction::RotateRoot => Self::RotateRoot,
             AdminAction::ExcludeNode => Self::ExcludeNode,
             AdminAction::DealOperatorShares => Self::DealOperatorShares,
+            AdminAction::CreateBackup => Self::CreateBackup,
+            AdminAction::ProveShare => Self::ProveShare,
+            AdminAction::RunDrill => Self::RunDrill,
+            AdminAction::ArchiveAudit => Self::ArchiveAudit,
         }
     }
 }
