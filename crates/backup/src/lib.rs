@@ -1,1 +1,32 @@
-//! Backups of a domain.
+//! Backups of a domain, in a folder or in an S3-compatible store.
+//!
+//! A *backup* is a snapshot of all records at one Raft log index, the audit log up to the same
+//! index, and a signed *manifest* that names both. The data is encrypted as on a node's disk, so
+//! this crate needs no secret. A *repository* holds the backups of one domain:
+//!
+//! ```text
+//! backups/<id>.manifest            written last, after everything else was read back
+//! snapshots/<sha256>.snap
+//! audit/<number>-<chain hash>.seg  a segment of the audit log; backups share full segments
+//! ```
+//!
+//! The repository is not trusted. A node signs the manifest with the domain's identity key, and
+//! the manifest has a hash of every other object.
+//!
+//! - `manifest`: signs, parses and authenticates manifests.
+//! - `repository`: opens a location, and reads and writes objects.
+//! - `verify`: checks a backup against its manifest, and downloads a backup.
+//! - `create` and `retention`: add and remove backups.
+
+mod create;
+mod error;
+mod manifest;
+mod repository;
+mod retention;
+mod verify;
+
+pub use create::{BackupSource, CreatedBackup};
+pub use error::{BackupError, Defect};
+pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
+pub use repository::{Location, Repository};
+pub use verify::{DownloadedBackup, VerifiedSegments, read_segment};

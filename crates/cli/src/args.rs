@@ -78,6 +78,9 @@ pub(crate) enum Command {
     /// Add, remove, drain and list nodes.
     #[command(subcommand)]
     Node(commands::node::NodeCommand),
+    /// Create, verify and restore backups.
+    #[command(subcommand)]
+    Backup(commands::backup::BackupCommand),
     /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
     Recover(commands::recover::RecoverCommand),

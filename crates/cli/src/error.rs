@@ -7,13 +7,15 @@ use std::{
 };
 
 use conclave_audit::Finding;
+use conclave_backup::BackupError;
 use conclave_client::{ClientError, EndpointError, ServiceError};
 use conclave_envelope::EnvelopeError;
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
+use conclave_server::recovery::RecoverError;
 use serde_json::json;
 use thiserror::Error;
 
-use crate::output::Format;
+use crate::output::{Format, printable};
 
 #[derive(Debug, Error)]
 pub(crate) enum CliError {
@@ -56,6 +58,9 @@ pub(crate) enum CliError {
     /// An approval is forged, or does not match its request.
     #[error("{0}")]
     InvalidApproval(String),
+    /// A backup is missing, damaged or forged.
+    #[error("{0}")]
+    InvalidBackup(String),
     /// Nodes have different audit logs.
     #[error("{0}")]
     Disagreement(String),
@@ -73,6 +78,26 @@ pub(crate) enum CliError {
     /// The command stopped for another reason, such as a wrong start code.
     #[error("{0}")]
     NotDone(String),
+}
+
+impl From<BackupError> for CliError {
+    fn from(error: BackupError) -> Self {
+        let message = printable(&error.to_string());
+        match error {
+            BackupError::Invalid { .. } | BackupError::NoBackup(_) => Self::InvalidBackup(message),
+            BackupError::InvalidSource(_) => Self::NotDone(message),
+            _ => Self::Usage(message),
+        }
+    }
+}
+
+impl From<RecoverError> for CliError {
+    fn from(error: RecoverError) -> Self {
+        match error {
+            RecoverError::Backup(error) => error.into(),
+            _ => Self::NotDone(error.to_string()),
+        }
+    }
 }
 
 impl CliError {
@@ -106,7 +131,10 @@ impl CliError {
             | Self::NotDone(_) => 1,
             Self::Client(ClientError::Unreachable { .. }) | Self::NoMajority(_) => 3,
             Self::Client(ClientError::OutcomeUnknown { .. }) => 4,
-            Self::Verification(_) | Self::InvalidApproval(_) | Self::Disagreement(_) => 5,
+            Self::Verification(_)
+            | Self::InvalidApproval(_)
+            | Self::InvalidBackup(_)
+            | Self::Disagreement(_) => 5,
             Self::NoQuorum(_) => 6,
             _ => 2,
         }
@@ -122,9 +150,10 @@ impl CliError {
             | Self::Envelope(EnvelopeError::Read(_) | EnvelopeError::Write(_)) => "File",
             Self::Envelope(_) => "InvalidCiphertextException",
             Self::Server(_) | Self::Runtime(_) => "Server",
-            Self::Verification(_) | Self::InvalidApproval(_) | Self::Disagreement(_) => {
-                "VerificationFailed"
-            }
+            Self::Verification(_)
+            | Self::InvalidApproval(_)
+            | Self::InvalidBackup(_)
+            | Self::Disagreement(_) => "VerificationFailed",
             Self::NoMajority(_) => "NoMajority",
             Self::NoQuorum(_) => "NoQuorum",
             Self::Protocol(_) => "Protocol",

@@ -61,6 +61,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     if let Command::Operator(_)
     | Command::Node(_)
     | Command::Access(_)
+    | Command::Backup(_)
     | Command::Recover(_)
     | Command::Pki(_)
     | Command::Agent(_) = command
@@ -75,6 +76,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,
+        Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
         Command::Status => commands::status::run(app).await,
         Command::Key(command) => commands::key::run(app, command).await,

@@ -11,7 +11,8 @@
 
 use bytes::Bytes;
 use conclave_proto::v1::{
-    self, audit_client::AuditClient, audit_server, aws_server, cluster_server, kms_server,
+    self, audit_client::AuditClient, audit_server, aws_server, backup_client::BackupClient,
+    backup_server, cluster_server, kms_server,
 };
 use futures::{FutureExt, future::BoxFuture};
 use http::uri::PathAndQuery;
@@ -242,6 +243,11 @@ unary! { audit_server::SERVICE_NAME:
     Read Head head(AuditHeadRequest) -> AuditHeadResponse;
 }
 
+unary! { backup_server::SERVICE_NAME:
+    /// Tells the domain that a backup was stored and verified.
+    Write Record record_backup(RecordBackupRequest) -> RecordBackupResponse;
+}
+
 impl Client {
     /// Encrypts a small plaintext.
     ///
@@ -334,6 +340,34 @@ impl Client {
     ) -> Result<Reply<ItemStream<v1::ExportAuditResponse>>, ClientError> {
         let reply = self.call(CallKind::Read, request, |channel, request| async move {
             audit(channel).export(request).await
+        });
+        Ok(ItemStream::from_reply(reply.await?, self.timeout()))
+    }
+
+    /// Streams a new snapshot and its manifest. Only the start of the stream is retried.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn create_backup(
+        &self,
+        request: v1::CreateBackupRequest,
+    ) -> Result<Reply<ItemStream<v1::CreateBackupResponse>>, ClientError> {
+        let reply = self.call(CallKind::Read, request, |channel, request| async move {
+            BackupClient::new(channel).create(request).await
+        });
+        Ok(ItemStream::from_reply(reply.await?, self.timeout()))
+    }
+
+    /// Streams a segment of the audit log for a backup. Only the start of the stream is retried.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn read_backup_segment(
+        &self,
+        request: v1::ReadSegmentRequest,
+    ) -> Result<Reply<ItemStream<v1::ReadSegmentResponse>>, ClientError> {
+        let reply = self.call(CallKind::Read, request, |channel, request| async move {
+            BackupClient::new(channel).read_segment(request).await
         });
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))
     }

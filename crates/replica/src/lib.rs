@@ -65,7 +65,7 @@ pub use leader::{MembershipError, Unavailable};
 pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
 pub use proposer::{ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome, batcher};
 pub use readiness::Readiness;
-pub use replica::{Replica, ReplicaStatus, StartError};
+pub use replica::{Replica, ReplicaStatus, SnapshotFile, StartError};
 pub use rollback::{DiskPosition, DurablePosition};
 pub use service::ReplicationService;
 pub use snapshot::{SnapshotError, SnapshotFileError};

@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
 //! | `reconcile` | background loops |
+//! | `backup` | the data of backups, and the backup job |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
 //! | `admin` | audited procedures, dealing root keys, draining |
 //! | `unseal` | from the stored share to an open node |
@@ -24,6 +25,7 @@
 //! | `peer`, `data_dir`, `config`, `memory`, `error` | the foundations |
 
 mod admin;
+mod backup;
 mod config;
 mod data_dir;
 mod error;

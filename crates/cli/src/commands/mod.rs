@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod access_key;
 pub(crate) mod alias;
 pub(crate) mod audit;
+pub(crate) mod backup;
 pub(crate) mod completions;
 pub(crate) mod crypto;
 pub(crate) mod grant;

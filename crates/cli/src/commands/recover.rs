@@ -10,11 +10,11 @@
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use clap::{Args, Subcommand};
-use conclave_server::recovery::{self, RecoveryInput, SourceSummary};
+use conclave_server::recovery::{self, RecoveredDataDir, RecoveryInput, SourceSummary};
 use serde_json::{Value, json};
 
 use crate::{
@@ -88,8 +88,7 @@ impl SourceArgs {
 }
 
 async fn inspect(app: &App, source: &RecoveryInput) -> Result<SourceSummary, CliError> {
-    let summary = app.wait("reading", recovery::inspect(source)).await;
-    summary.map_err(|error| CliError::NotDone(error.to_string()))
+    Ok(app.wait("reading", recovery::inspect(source)).await?)
 }
 
 /// Creates the data directory. The losses are printed first, even with `--yes`.
@@ -102,29 +101,37 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
         confirm(&summary.domain)?;
     }
     let created = recovery::begin(&source, &summary, &args.config, &shares);
-    let created = app
-        .wait("creating the data directory", created)
-        .await
-        .map_err(|error| CliError::NotDone(error.to_string()))?;
+    let created = app.wait("creating the data directory", created).await?;
     let json = json!({
         "node": created.node,
         "data_dir": created.data_dir,
         "raft_id": created.raft_id,
         "recovered_from": to_json(&summary),
     });
-    app.show(&json, |out| {
-        writeln!(out, "{} holds the domain now; {} leads it alone.", created.data_dir.display(), created.node)?;
-        writeln!(out, "\nNext: start that node (`conclave server --config {}`), then", args.config.display())?;
-        writeln!(
-            out,
-            "`conclave operator recover --share-file FILE …` with {} operator shares of generation {}",
-            summary.operator_threshold, summary.operator_generation
-        )?;
-        writeln!(out, "opens the node with a new root key. Add more nodes with `conclave node add`.")
-    })
+    app.show(&json, |out| write_next_steps(out, &created, &args.config, &summary))
 }
 
-fn confirm(domain: &str) -> Result<(), CliError> {
+pub(crate) fn write_next_steps(
+    out: &mut dyn Write,
+    created: &RecoveredDataDir,
+    config: &Path,
+    summary: &SourceSummary,
+) -> io::Result<()> {
+    let SourceSummary { operator_threshold, operator_generation, .. } = summary;
+    writeln!(
+        out,
+        "{} holds the domain now; {} leads it alone.\n\n\
+         Next: start that node (`conclave server --config {}`), then\n\
+         `conclave operator recover --share-file FILE …` with {operator_threshold} operator shares \
+         of generation {operator_generation}\n\
+         opens the node with a new root key. Add more nodes with `conclave node add`.",
+        created.data_dir.display(),
+        created.node,
+        config.display(),
+    )
+}
+
+pub(crate) fn confirm(domain: &str) -> Result<(), CliError> {
     if !io::stdin().is_terminal() {
         let message = "cannot confirm without a terminal; review the losses above, and give --yes";
         return Err(CliError::Usage(message.to_owned()));

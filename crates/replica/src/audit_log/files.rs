@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -100,6 +101,11 @@ impl AuditLog {
     /// The index of the next chain entry.
     pub(crate) fn end(&self) -> u64 {
         self.appended.size
+    }
+
+    /// The number and the entries of each segment, oldest first.
+    pub(crate) fn segment_ranges(&self) -> Vec<(u64, Range<u64>)> {
+        self.segments.iter().map(|segment| (segment.number, segment.first..segment.end)).collect()
     }
 
     /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].

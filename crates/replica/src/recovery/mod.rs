@@ -14,6 +14,6 @@ mod rebuild;
 mod source;
 
 pub use self::error::RecoveryError;
-pub use self::read::read;
+pub use self::read::{read, read_keys};
 pub use self::rebuild::{INDEX_GAP, rebuild};
 pub use self::source::{Source, SourceContents};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_proto::store::{Command, snapshot_item};
-use conclave_store::State;
+use conclave_store::{Kind, MemoryStore, State};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use prost::Message;
@@ -94,6 +94,24 @@ pub async fn read(source: &Source) -> Result<SourceContents, RecoveryError> {
         public,
         macs,
     })
+}
+
+/// Verifies a snapshot file. The result has the blobs of the public records and of the domain's own
+/// keys, but not the blobs of the clients' keys and principals.
+///
+/// # Errors
+/// If the file is damaged, or of another domain.
+pub fn read_keys(file: &Path, domain_id: [u8; 16]) -> Result<MemoryStore, RecoveryError> {
+    let snapshots = SnapshotStore::detached(&ReplicaConfig::new("", "", domain_id, 0, ""));
+    let (RestoredState { state, .. }, checked) = snapshots.check(file)?;
+    let mut blobs = std::collections::BTreeMap::new();
+    for record in snapshots.records_of(&checked)? {
+        match record? {
+            (id, blob) if id.kind() < Kind::Key => blobs.insert(id, Arc::from(blob)),
+            _ => continue,
+        };
+    }
+    Ok(MemoryStore::restored(state, blobs, Vec::new()))
 }
 
 fn decode(index: u64, command: &Bytes) -> Result<Command, ApplyError> {

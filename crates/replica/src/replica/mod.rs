@@ -14,6 +14,7 @@
 //! Methods that reach openraft return boxed futures. Otherwise every crate that awaits such an
 //! `async fn` would compile the body again, and with the body most of openraft.
 
+mod backup;
 mod membership;
 mod start;
 mod status;
@@ -44,6 +45,7 @@ use crate::service::ReplicationService;
 use crate::startup_check::{propose_checkpoint, stop_if_damaged};
 use crate::state_machine::AppliedView;
 
+pub use self::backup::SnapshotFile;
 pub use self::start::StartError;
 pub use self::status::ReplicaStatus;
 

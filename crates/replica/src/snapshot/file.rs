@@ -12,7 +12,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
-use conclave_proto::store::{SnapshotItem, snapshot_item};
+use conclave_proto::store::{SnapshotHeader, SnapshotItem, snapshot_item};
 use prost::Message;
 
 use crate::disk::{FileError, OnFile, create_file};
@@ -62,6 +62,15 @@ impl Fingerprint {
         }
         take(self.sha256.to_vec());
         Ok(())
+    }
+}
+
+/// Decodes the header from the first chunk of a file, without checking any checksum.
+pub(crate) fn parse_header(chunk: &[u8]) -> Option<SnapshotHeader> {
+    let length = u32::from_be_bytes(*chunk.first_chunk()?) as usize;
+    match SnapshotItem::decode(chunk.get(FRAME_OVERHEAD..)?.get(..length)?).ok()?.item? {
+        snapshot_item::Item::Header(header) => Some(header),
+        _ => None,
     }
 }
 

@@ -20,7 +20,7 @@ pub use self::error::SnapshotError;
 pub use self::file::SnapshotFileError;
 
 pub(crate) use self::build::SnapshotBuilder;
-pub(crate) use self::file::SnapshotReader;
+pub(crate) use self::file::{SnapshotReader, parse_header};
 pub(crate) use self::install::ReceivedSnapshot;
 pub(crate) use self::staging::{EntryStager, StagedEntries};
 pub(crate) use self::store::{

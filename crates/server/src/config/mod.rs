@@ -3,6 +3,7 @@
 //! Unknown keys are refused. No file is opened and no port is bound until the whole configuration
 //! is valid. The comments in `docs/conclave.toml` are the reference.
 
+mod backup;
 mod error;
 mod limits;
 mod memory;
@@ -19,12 +20,14 @@ use conclave_pki::domain::DomainId;
 use conclave_replica::{ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS};
 use serde::Deserialize;
 
+use self::backup::RawBackup;
 use self::error::check_range;
 use self::limits::{Limits, RawLimits};
 use self::memory::RawMemory;
 use self::probe::{Probe, RawProbe};
 use self::seal::{RawSeal, Seal};
 
+pub(crate) use backup::BackupSchedule;
 pub use error::ConfigError;
 
 /// The configuration before validation.
@@ -54,6 +57,7 @@ struct RawConfig {
     #[serde(default)]
     memory: RawMemory,
     probe: Option<RawProbe>,
+    backup: Option<RawBackup>,
     #[serde(default)]
     seal: RawSeal,
 }
@@ -167,6 +171,8 @@ pub struct Config {
     pub secret_pages: PageKind,
     /// The optional health listener without TLS.
     pub probe: Option<Probe>,
+    /// The optional backup job.
+    pub backup: Option<BackupSchedule>,
     /// The protection of this node's share on disk.
     pub seal: Seal,
 }
@@ -250,7 +256,9 @@ impl Config {
             }
             Ok(path)
         };
+        let backup_dir = |path| trusted("backup.to", Some(path), "");
         Ok(Self {
+            backup: raw.backup.map(|raw| BackupSchedule::check(raw, backup_dir)).transpose()?,
             cache_dir: trusted("cache_dir", raw.cache_dir, "/var/cache/conclave")?,
             start_code_file: trusted(
                 "start_code_file",

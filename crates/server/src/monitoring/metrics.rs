@@ -31,6 +31,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
             "Requests that failed without a confirmed commit",
             &requests.unavailable,
         ),
+        ("backup_failures", "Failed runs of this node's backup job", &requests.backups_failed),
         ("operations_throttled", "Requests over their principal's rate", &requests.throttled),
         (
             "operations_unauthenticated",

@@ -14,4 +14,6 @@ pub(crate) struct RequestCounters {
     pub(crate) throttled: AtomicU64,
     /// Rejected by the SigV4 listener, without a valid signature.
     pub(crate) unauthenticated: AtomicU64,
+    /// Failed runs of the node's own backup job.
+    pub(crate) backups_failed: AtomicU64,
 }

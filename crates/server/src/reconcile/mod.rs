@@ -17,6 +17,7 @@ use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
 use self::reencrypt::start_reencryption;
 use self::scheduler::start_scheduler;
 use self::shares::start_share_reconcilers;
+use crate::backup::schedule::start_backup_job;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::unseal::open::run_opener;
@@ -35,5 +36,6 @@ pub(crate) fn start_reconcilers(
     tokio::spawn(run_opener(Arc::downgrade(hosted), stop.clone()));
     start_reencryption(hosted, stop.clone());
     start_scheduler(node, hosted, stop.clone());
+    start_backup_job(node, hosted, stop.clone());
     tokio::spawn(reconcile_keyring(Arc::downgrade(node), Arc::downgrade(hosted), observed, stop));
 }

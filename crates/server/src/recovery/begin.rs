@@ -16,10 +16,10 @@ use conclave_crypto::{Key, SystemEntropy};
 use conclave_pki::{IdentityKind, TlsMaterial};
 use conclave_proto::seal::{Recovered, RecoveredDiskKey};
 use conclave_replica::PeerNode;
-use conclave_replica::recovery::{self, SourceContents};
+use conclave_replica::recovery;
 use conclave_seal::pool::{OperatorSharePool, PoolProgress};
 use conclave_seal::stored::encrypt_disk_keys;
-use conclave_seal::{DomainId, EpochNumber, OperatorKey};
+use conclave_seal::{DomainId, EpochNumber, OperatorKey, OperatorKeyRecord};
 use zeroize::Zeroizing;
 
 use crate::config::Config;
@@ -73,7 +73,8 @@ pub async fn begin(
         return Err(recovery::RecoveryError::Changed.into());
     }
     let domain = DomainId(contents.domain_id);
-    let (operator, mut roots) = decrypt_roots(&contents, operator_shares)?;
+    let (operator, mut roots) =
+        decrypt_roots(domain, &operator_record(&contents)?, operator_shares)?;
     if let Some(source) = &locked.dir {
         // Any attacker can encrypt a root key to the operators. Only a share proves a root key to
         // be genuine.
@@ -120,15 +121,15 @@ pub async fn begin(
 }
 
 /// Combines the operator shares, and decrypts the root keys with the operator key.
-fn decrypt_roots(
-    contents: &SourceContents,
+pub(super) fn decrypt_roots(
+    domain: DomainId,
+    record: &OperatorKeyRecord,
     shares: &[Zeroizing<String>],
 ) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
-    let (domain, record) = (DomainId(contents.domain_id), operator_record(contents)?);
     let mut pool = OperatorSharePool::default();
     for share in shares {
-        if let PoolProgress::Complete(operator) = pool.add(share, domain, &record, 0)? {
-            let roots = operator.unwrap_roots(domain, &record);
+        if let PoolProgress::Complete(operator) = pool.add(share, domain, record, 0)? {
+            let roots = operator.unwrap_roots(domain, record);
             return if roots.is_empty() {
                 Err(RecoverError::NoRoot)
             } else {

@@ -17,6 +17,9 @@ pub enum RecoverError {
     /// The contents of the source are unusable.
     #[error(transparent)]
     Source(#[from] RecoveryError),
+    /// The backup is invalid.
+    #[error(transparent)]
+    Backup(#[from] conclave_backup::BackupError),
     /// The new node's configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),

@@ -6,10 +6,12 @@
 //! their own Shamir shares to the started node, which then decrypts the root key and replaces it
 //! with a new root key (see `membership::recover`).
 
+mod backup;
 mod begin;
 mod error;
 mod source;
 
+pub use backup::open_backup;
 pub use begin::{RecoveredDataDir, begin};
 pub use conclave_replica::recovery::RecoveryError;
 pub use error::RecoverError;

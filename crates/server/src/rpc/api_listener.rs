@@ -1,4 +1,4 @@
-//! The routes of the API listener: four gRPC services, the AWS API and monitoring, all on the same
+//! The routes of the API listener: the gRPC services, the AWS API and monitoring, all on the same
 //! port.
 
 use std::sync::{Arc, Weak};
@@ -13,6 +13,7 @@ use conclave_aws::REQUEST_BYTES_MAX;
 use conclave_pki::{IdentityKind, domain};
 use conclave_proto::v1::audit_server::AuditServer;
 use conclave_proto::v1::aws_server::AwsServer;
+use conclave_proto::v1::backup_server::BackupServer;
 use conclave_proto::v1::cluster_server::ClusterServer;
 use conclave_transport::{App, Connection};
 use tonic::service::{InterceptorLayer, Routes};
@@ -26,6 +27,7 @@ use crate::monitoring::routes::monitoring_router;
 use crate::node::Node;
 use crate::rpc::audit::AuditApi;
 use crate::rpc::aws::{AgentApi, aws_router};
+use crate::rpc::backup::BackupApi;
 use crate::rpc::cluster::ClusterApi;
 use crate::rpc::kms::KmsService;
 use crate::rpc::metadata::connection_of;
@@ -73,12 +75,14 @@ fn api_router(node: &Arc<Node>) -> Router {
     let kms = KmsService(Arc::clone(node));
     let cluster = ClusterServer::new(ClusterApi(Arc::clone(node)));
     let audit = AuditServer::new(AuditApi(Arc::clone(node)));
+    let backup = BackupServer::new(BackupApi(Arc::clone(node)));
     // The agent adds some headers of the request to the body.
     let agent = AwsServer::new(AgentApi(Arc::clone(node)));
     Routes::new(gate.layer(kms))
         .add_service(gate.layer(agent.max_decoding_message_size(2 * REQUEST_BYTES_MAX)))
         .add_service(gate.layer(cluster.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(audit.max_decoding_message_size(REQUEST_BYTES_MAX)))
+        .add_service(gate.layer(backup.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(health.max_decoding_message_size(REQUEST_BYTES_MAX))
         .into_axum_router()
         .merge(aws_router(Arc::clone(node)))

@@ -7,6 +7,7 @@
 pub(crate) mod api_listener;
 pub(crate) mod audit;
 mod aws;
+mod backup;
 mod cluster;
 mod codec;
 mod error;

@@ -9,6 +9,7 @@ mod verify;
 
 use clap::Subcommand;
 
+pub(crate) use self::verify::read_export;
 use crate::{app::App, error::CliError};
 
 #[derive(Debug, Subcommand)]

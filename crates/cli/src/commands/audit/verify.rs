@@ -18,6 +18,7 @@ use conclave_audit::{
     export::{Line, MAX_LINE},
 };
 use conclave_client::Client;
+use conclave_proto::audit::Entry;
 use conclave_proto::v1::{StatusRequest, export_audit_response::Item};
 use serde_json::{Value, json};
 
@@ -43,17 +44,27 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     match &args.input {
         Some(path) => {
             let mut approvals = ApprovalVerifier::default();
-            let report = verify_file(path, verifier, &mut approvals)?;
+            let report = verify_file(path, verifier, &mut approvals, |_, _| {})?;
             show(app, &report, &approvals, None)
         }
         None => verify_cluster(app, verifier).await,
     }
 }
 
+/// Verifies an exported file, and gives each entry with its index to `take`.
+pub(crate) fn read_export(
+    path: &Path,
+    verifier: Verifier,
+    take: impl FnMut(u64, &Entry),
+) -> Result<Report, CliError> {
+    verify_file(path, verifier, &mut ApprovalVerifier::default(), take)
+}
+
 fn verify_file(
     path: &Path,
     mut verifier: Verifier,
     approvals: &mut ApprovalVerifier,
+    mut take: impl FnMut(u64, &Entry),
 ) -> Result<Report, CliError> {
     let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
     let mut file = BufReader::new(File::open(path).map_err(failed)?);
@@ -63,7 +74,10 @@ fn verify_file(
         verifier.push(&line)?;
         match Line::parse(&line) {
             Ok(Line::Header(header)) => approvals.domain = header.domain,
-            Ok(Line::Entry(exported)) => approvals.verify(exported.index, &exported.entry)?,
+            Ok(Line::Entry(exported)) => {
+                approvals.verify(exported.index, &exported.entry)?;
+                take(exported.index, &exported.entry);
+            }
             _ => {}
         }
         line.clear();

@@ -1,0 +1,117 @@
+//! Makes a backup: fetches the data from a node, stores the data, and reads everything back.
+
+use conclave_pki::domain::DomainId;
+use conclave_proto::v1::create_backup_response::Chunk;
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+use tokio::io::{AsyncSeekExt, AsyncWriteExt};
+
+use crate::error::{BackupError, Defect};
+use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
+use crate::repository::{Repository, manifest_object};
+
+/// An open node: in this process for a scheduled backup, or behind the gRPC API.
+pub trait BackupSource: Sync {
+    /// A failure of the node or of the repository.
+    type Error: From<BackupError> + Send;
+
+    /// Streams a new snapshot, and then the signed manifest.
+    fn create(
+        &self,
+    ) -> impl Future<Output = Result<BoxStream<'_, Result<Chunk, Self::Error>>, Self::Error>> + Send;
+
+    /// Returns the file of a segment.
+    fn segment(
+        &self,
+        segment: &Segment,
+    ) -> impl Future<Output = Result<Vec<u8>, Self::Error>> + Send;
+}
+
+/// A stored and verified backup.
+#[derive(Debug)]
+pub struct CreatedBackup {
+    /// The authenticated manifest.
+    pub manifest: Manifest,
+    /// The length of the snapshot and of the segments that the repository lacked.
+    pub written_bytes: u64,
+    /// The defects of segments from earlier backups. These segments were written again.
+    pub repaired: Vec<Defect>,
+}
+
+impl Repository {
+    /// Adds a backup that `domain` has signed. The manifest is written last, so an interrupted
+    /// backup is invisible.
+    ///
+    /// # Errors
+    /// If the node or the store fails, or if the repository belongs to another cluster.
+    pub async fn create<S: BackupSource>(
+        &self,
+        source: &S,
+        domain: DomainId,
+    ) -> Result<CreatedBackup, S::Error> {
+        // Find an unusable location before the node writes a snapshot.
+        let earlier = self.ids().await?;
+        let (snapshot, manifest_file) = receive(source).await?;
+        let signed = SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
+        let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?;
+        self.check_same_domain(manifest, &earlier).await?;
+
+        self.write(&manifest.snapshot_object(), snapshot).await?;
+        self.download_snapshot(manifest).await?;
+        let (mut written_bytes, mut repaired) = (manifest.snapshot_bytes, Vec::new());
+        for segment in &manifest.segments {
+            match self.segment_file(manifest, segment).await {
+                Ok(_) => continue,
+                Err(BackupError::Invalid { defect: Defect::Missing { .. }, .. }) => {}
+                Err(BackupError::Invalid { defect, .. }) => repaired.push(defect),
+                Err(error) => return Err(error.into()),
+            }
+            let file = source.segment(segment).await?;
+            self.write(&segment.object(), file.as_slice()).await?;
+            self.segment_file(manifest, segment).await?;
+            written_bytes += file.len() as u64;
+        }
+        let id = &manifest.id;
+        self.write(&manifest_object(id), manifest_file.as_slice()).await?;
+        let stored = self.manifest(id).await.map_err(|defect| defect.of(id))?;
+        let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();
+        Ok(CreatedBackup { manifest, written_bytes, repaired })
+    }
+
+    /// Refuses a repository that has only backups of other domains. A cluster that was initialized
+    /// again by mistake must not bury the backups of the real cluster.
+    async fn check_same_domain(&self, new: &Manifest, ids: &[String]) -> Result<(), BackupError> {
+        let mut foreign = None;
+        for id in ids.iter().rev() {
+            match self.manifest(id).await {
+                Ok(signed) if signed.unauthenticated().domain == new.domain => return Ok(()),
+                Ok(_) => foreign = Some(id.clone()),
+                Err(_) => {}
+            }
+        }
+        let location = self.location.to_string();
+        foreign.map_or(Ok(()), |id| Err(BackupError::SharedLocation { location, id }))
+    }
+}
+
+/// Receives the snapshot into a temporary file, and the manifest into memory.
+async fn receive<S: BackupSource>(source: &S) -> Result<(tokio::fs::File, Vec<u8>), S::Error> {
+    let scratch = |error| S::Error::from(BackupError::Scratch(error));
+    let mut snapshot = tokio::fs::File::from_std(tempfile::tempfile().map_err(scratch)?);
+    let mut manifest = Vec::new();
+    let mut chunks = source.create().await?;
+    while let Some(chunk) = chunks.try_next().await? {
+        match chunk {
+            Chunk::Snapshot(bytes) => snapshot.write_all(&bytes).await.map_err(scratch)?,
+            Chunk::Manifest(bytes) => manifest.extend(bytes),
+        }
+        if manifest.len() as u64 > MANIFEST_BYTES_MAX {
+            return Err(
+                BackupError::InvalidSource(Defect::Malformed("the file is too long")).into()
+            );
+        }
+    }
+    snapshot.flush().await.map_err(scratch)?;
+    snapshot.rewind().await.map_err(scratch)?;
+    Ok((snapshot, manifest))
+}

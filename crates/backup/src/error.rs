@@ -1,0 +1,73 @@
+//! The errors of backups.
+
+use conclave_pki::domain::DomainId;
+
+/// Why a backup cannot be made, found or used.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum BackupError {
+    #[error("{0} is neither a folder nor a URL of the form s3://BUCKET/PREFIX")]
+    InvalidLocation(String),
+    /// The repository cannot be opened, listed or changed.
+    #[error(
+        "cannot {verb} {location}: {reason}; check the location, the permissions and the free space"
+    )]
+    Storage { verb: &'static str, location: String, reason: String },
+    #[error("cannot use a temporary file: {0}; check the free space, or set TMPDIR")]
+    Scratch(#[from] std::io::Error),
+    #[error(
+        "{0} contains no backup; check the location, and the job that should write the backups"
+    )]
+    NoBackup(String),
+    #[error("{location} has no backup {id}; see `conclave backup list`")]
+    UnknownId { location: String, id: String },
+    #[error(
+        "{location} contains backup {id} of another cluster; use a separate location for each cluster"
+    )]
+    SharedLocation { location: String, id: String },
+    #[error("the node sent an invalid backup: {0}; try again, with another node")]
+    InvalidSource(Defect),
+    #[error("backup {id} cannot be restored: {defect}")]
+    Invalid { id: String, defect: Defect },
+}
+
+/// The reason why a backup fails verification. `object` is a path in the repository.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum Defect {
+    #[error("{object} is missing")]
+    Missing { object: String },
+    #[error("{object} is unreadable: {reason}")]
+    Unreadable { object: String, reason: String },
+    #[error("{object} is empty")]
+    Empty { object: String },
+    #[error("{object} is truncated after {bytes} bytes")]
+    Truncated { object: String, bytes: u64 },
+    #[error("{object} was altered: {evidence}")]
+    Altered { object: String, evidence: String },
+    #[error("the manifest is truncated or altered: {0}")]
+    Malformed(&'static str),
+    #[error("the manifest has format {0}; use a newer version of conclave")]
+    Format(u32),
+    #[error(
+        "the backup is foreign: domain id {found} has signed it, not {expected}. Either the backup \
+         is of another cluster, or the operator shares were replaced later. In the second case, \
+         give the earlier id from your own records with --domain-id"
+    )]
+    Foreign { found: DomainId, expected: DomainId },
+}
+
+impl Defect {
+    pub(crate) fn altered(object: &str, evidence: impl ToString) -> Self {
+        Self::Altered { object: object.to_owned(), evidence: evidence.to_string() }
+    }
+
+    pub(crate) fn unreadable(object: &str, reason: impl ToString) -> Self {
+        Self::Unreadable { object: object.to_owned(), reason: reason.to_string() }
+    }
+
+    /// The error for the backup `id`.
+    pub fn of(self, id: &str) -> BackupError {
+        BackupError::Invalid { id: id.to_owned(), defect: self }
+    }
+}

@@ -1,0 +1,194 @@
+//! Reads every byte of a backup, and compares the bytes with the manifest.
+
+use std::collections::HashSet;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use aws_lc_rs::digest::{Context, SHA256};
+use conclave_audit::check_chain_entry;
+use conclave_audit::segment::{FrameError, Header, HeaderError, Reader};
+use conclave_proto::audit::ChainEntry;
+use conclave_replica::recovery::read_keys;
+use conclave_store::MemoryStore;
+use conclave_store::limits::SEGMENT_BYTES;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
+
+use crate::error::{BackupError, Defect};
+use crate::manifest::{Manifest, Segment};
+use crate::repository::Repository;
+
+/// A segment has up to [`SEGMENT_BYTES`] of frames, and a header.
+pub(crate) const SEGMENT_FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES;
+
+/// The segments that have passed verification. Backups share most of their segments.
+pub type VerifiedSegments = HashSet<Segment>;
+
+/// A verified copy of a backup in a private temporary folder, which ends with the value.
+#[derive(Debug)]
+pub struct DownloadedBackup {
+    dir: TempDir,
+    /// The records that a keyring needs.
+    pub keys: MemoryStore,
+}
+
+impl DownloadedBackup {
+    /// The snapshot file.
+    pub fn snapshot(&self) -> PathBuf {
+        self.dir.path().join("snapshot")
+    }
+
+    /// The folder with the segments, named as on a node's disk.
+    pub fn audit_dir(&self) -> &Path {
+        self.dir.path()
+    }
+}
+
+impl Repository {
+    /// Verifies the snapshot, and all segments that are not in `verified` yet.
+    ///
+    /// # Errors
+    /// [`BackupError::Invalid`] with the first defect.
+    pub async fn verify(
+        &self,
+        manifest: &Manifest,
+        verified: &mut VerifiedSegments,
+    ) -> Result<(), BackupError> {
+        self.download_snapshot(manifest).await?;
+        for segment in &manifest.segments {
+            if !verified.contains(segment) {
+                self.segment_file(manifest, segment).await?;
+                verified.insert(segment.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies and verifies a whole backup, so that later changes of the repository have no effect.
+    ///
+    /// # Errors
+    /// See [`Repository::verify`].
+    pub async fn download(&self, manifest: &Manifest) -> Result<DownloadedBackup, BackupError> {
+        let backup = self.download_snapshot(manifest).await?;
+        for segment in &manifest.segments {
+            let path = backup.audit_dir().join(format!("{:016x}.seg", segment.number));
+            tokio::fs::write(path, self.segment_file(manifest, segment).await?).await?;
+        }
+        Ok(backup)
+    }
+
+    /// Like [`Repository::download`], without the audit log.
+    ///
+    /// # Errors
+    /// See [`Repository::verify`].
+    pub async fn download_snapshot(
+        &self,
+        manifest: &Manifest,
+    ) -> Result<DownloadedBackup, BackupError> {
+        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
+        let path = dir.path().join("snapshot");
+        self.copy_snapshot(manifest, &path).await?;
+        let (domain, object) = (manifest.domain.0, manifest.snapshot_object());
+        let keys = blocking(move || read_keys(&path, domain)).await;
+        let keys = keys.map_err(|error| Defect::unreadable(&object, error).of(&manifest.id))?;
+        let (state, checkpoint) = (keys.state(), &manifest.checkpoint);
+        let found = (state.applied().0, state.head().size, state.head().hash, state.head().root());
+        if found != (manifest.log_index, checkpoint.size, checkpoint.head, checkpoint.root) {
+            let evidence = "the snapshot does not end at the audit checkpoint";
+            return Err(Defect::altered(&object, evidence).of(&manifest.id));
+        }
+        Ok(DownloadedBackup { dir, keys })
+    }
+
+    /// Reads and verifies a segment.
+    ///
+    /// # Errors
+    /// See [`Repository::verify`].
+    pub async fn segment_file(
+        &self,
+        manifest: &Manifest,
+        segment: &Segment,
+    ) -> Result<Vec<u8>, BackupError> {
+        let file = self.read(&segment.object(), SEGMENT_FILE_BYTES_MAX).await;
+        let file = file.map_err(|defect| defect.of(&manifest.id))?;
+        let (domain, segment) = (manifest.domain.0, segment.clone());
+        let file = blocking(move || read_segment(domain, &segment, &file, drop).map(|()| file));
+        file.await.map_err(|defect| defect.of(&manifest.id))
+    }
+
+    async fn copy_snapshot(&self, manifest: &Manifest, to: &Path) -> Result<(), BackupError> {
+        let (object, invalid) =
+            (manifest.snapshot_object(), |defect: Defect| defect.of(&manifest.id));
+        let (mut reader, bytes) = self.reader(&object).await.map_err(invalid)?;
+        if bytes < manifest.snapshot_bytes {
+            return Err(invalid(Defect::Truncated { object, bytes }));
+        }
+        if bytes > manifest.snapshot_bytes {
+            return Err(invalid(Defect::altered(&object, "the file has grown")));
+        }
+        let (mut file, mut sha256) = (tokio::fs::File::create(to).await?, Context::new(&SHA256));
+        loop {
+            let chunk = reader.fill_buf().await;
+            let chunk = chunk.map_err(|error| invalid(Defect::unreadable(&object, error)))?;
+            let len = chunk.len();
+            if len == 0 {
+                break;
+            }
+            sha256.update(chunk);
+            file.write_all(chunk).await?;
+            reader.consume(len);
+        }
+        file.flush().await?;
+        if sha256.finish().as_ref() != manifest.snapshot_sha256 {
+            return Err(invalid(Defect::altered(&object, "the SHA-256 differs from the manifest")));
+        }
+        Ok(())
+    }
+}
+
+/// Verifies a segment file, and gives each entry to `take`.
+///
+/// # Errors
+/// Unless the file has exactly the entries of `segment`. `take` may have got forged entries then.
+pub fn read_segment(
+    domain: [u8; 16],
+    segment: &Segment,
+    file: &[u8],
+    mut take: impl FnMut(ChainEntry),
+) -> Result<(), Defect> {
+    let object = segment.object();
+    let truncated = || Defect::Truncated { object: object.clone(), bytes: file.len() as u64 };
+    let (header, mut frames) = match Reader::open(file) {
+        Err(HeaderError::Torn) => return Err(truncated()),
+        opened => opened.map_err(|error| Defect::altered(&object, error))?,
+    };
+    if header != (Header { number: segment.number, first_index: segment.entries.start, domain }) {
+        return Err(Defect::altered(&object, "the header is of another segment"));
+    }
+    let mut hash = segment.hash_before;
+    for index in segment.entries.clone() {
+        let entry = match frames.next_frame() {
+            Ok(Some(frame)) => frame.chain_entry,
+            Ok(None) | Err(FrameError::Torn { .. }) => return Err(truncated()),
+            Err(damage) => return Err(Defect::altered(&object, damage)),
+        };
+        hash = check_chain_entry(&hash, index, &entry)
+            .map_err(|error| Defect::altered(&object, error))?;
+        take(entry);
+    }
+    if hash != segment.hash || frames.offset() != file.len() as u64 {
+        return Err(Defect::altered(&object, "the entries differ from the manifest"));
+    }
+    Ok(())
+}
+
+/// Runs a computation outside the threads that serve requests.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // Only a shutdown of the runtime cancels the work, and then drops this task too.
+        Err(_) => std::future::pending().await,
+    }
+}

@@ -1,0 +1,86 @@
+//! `conclave backup create`: streams a backup from any open node into a repository.
+
+use std::num::NonZero;
+
+use clap::Args;
+use conclave_backup::{BackupSource, Location, Repository, Segment};
+use conclave_client::Client;
+use conclave_proto::v1::{
+    CreateBackupRequest, ReadSegmentRequest, RecordBackupRequest, create_backup_response::Chunk,
+};
+use futures::{StreamExt, stream::BoxStream};
+use serde_json::json;
+
+use super::summary::{require_domain, to_json, to_text};
+use crate::{app::App, error::CliError};
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateArgs {
+    /// A folder on this machine, or s3://BUCKET/PREFIX with the usual AWS_* variables.
+    #[arg(long, value_name = "LOCATION")]
+    to: Location,
+    /// After the verification, delete all but this many backups. By default, nothing is deleted.
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<NonZero<usize>>,
+}
+
+pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
+    let (source, domain) = (RemoteSource(app.client_without_request_id()?), require_domain(app)?);
+    let repository = Repository::open_or_create(&args.to)?;
+    let created = app.wait("writing the backup", repository.create(&source, domain)).await?;
+    for defect in &created.repaired {
+        app.print_warning(&format!("warning: {defect}. The file is repaired; check the storage."));
+    }
+    let location = match &args.to {
+        Location::Folder(path) => std::path::absolute(path).map(Location::Folder).ok(),
+        Location::S3 { .. } => None,
+    };
+    let location = location.as_ref().unwrap_or(&args.to).to_string();
+    let backup = Some(created.manifest.to_record(location));
+    source.0.record_backup(RecordBackupRequest { backup }).await?;
+    let deleted = match args.keep {
+        Some(keep) => repository.prune(&created, keep).await?,
+        None => Vec::new(),
+    };
+
+    let mut json = to_json(&created.manifest);
+    json["written_bytes"] = json!(created.written_bytes);
+    json["repaired"] = created.repaired.iter().map(ToString::to_string).collect();
+    json["deleted"] = json!(deleted);
+    app.show(&json, |out| {
+        write!(out, "{}", to_text(&created.manifest))?;
+        writeln!(
+            out,
+            "Wrote {} bytes to {}, and verified the backup.",
+            created.written_bytes, args.to
+        )?;
+        deleted.iter().try_for_each(|id| writeln!(out, "Deleted the old backup {id}."))
+    })
+}
+
+/// The nodes of the cluster, through the gRPC API.
+struct RemoteSource(Client);
+
+impl BackupSource for RemoteSource {
+    type Error = CliError;
+
+    async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, CliError>>, CliError> {
+        let responses = self.0.create_backup(CreateBackupRequest {}).await?.value;
+        let chunks = futures::stream::try_unfold(responses, |mut responses| async {
+            let Some(response) = responses.next().await? else { return Ok(None) };
+            let chunk = response.chunk.ok_or(CliError::Protocol("an unknown part of a backup"))?;
+            Ok(Some((chunk, responses)))
+        });
+        Ok(chunks.boxed())
+    }
+
+    async fn segment(&self, segment: &Segment) -> Result<Vec<u8>, CliError> {
+        let request = ReadSegmentRequest { number: segment.number, end: segment.entries.end };
+        let mut responses = self.0.read_backup_segment(request).await?.value;
+        let mut file = Vec::new();
+        while let Some(response) = responses.next().await? {
+            file.extend(response.chunk);
+        }
+        Ok(file)
+    }
+}

@@ -1,0 +1,46 @@
+//! `conclave backup list`: shows the manifests in a repository.
+
+use clap::Args;
+use conclave_backup::{Defect, Location, Repository};
+use serde_json::json;
+
+use super::summary::to_json;
+use crate::{app::App, error::CliError, output::table, time::utc};
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// A folder, or s3://BUCKET/PREFIX.
+    location: Location,
+}
+
+pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
+    let repository = Repository::open(&args.location)?;
+    let (mut backups, mut rows) = (Vec::new(), Vec::new());
+    for id in repository.select(None).await? {
+        let Ok(signed) = repository.manifest(&id).await else {
+            backups.push(json!({ "id": id, "signature": "unreadable" }));
+            rows.push([&id, "-", "-", "-", "-", "unreadable"].map(str::to_owned));
+            continue;
+        };
+        let signature = match app.domain().map(|domain| signed.authenticate(domain)) {
+            None => "not checked",
+            Some(Ok(_)) => "valid",
+            Some(Err(Defect::Foreign { .. })) => "other domain id",
+            Some(Err(_)) => "invalid",
+        };
+        let manifest = signed.unauthenticated();
+        let mut backup = to_json(manifest);
+        backup["signature"] = json!(signature);
+        backups.push(backup);
+        rows.push([
+            id,
+            utc(manifest.checkpoint.time_ms),
+            manifest.checkpoint.size.to_string(),
+            manifest.operator_generation.to_string(),
+            manifest.version.clone(),
+            signature.to_owned(),
+        ]);
+    }
+    let header = ["BACKUP", "TIME", "AUDIT ENTRIES", "SHARE GENERATION", "VERSION", "SIGNATURE"];
+    app.show(&json!({ "backups": backups }), |out| writeln!(out, "{}", table(header, rows)))
+}

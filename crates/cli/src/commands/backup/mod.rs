@@ -1,0 +1,35 @@
+//! `conclave backup`: creates, lists, verifies and restores backups. Only `create` needs a cluster.
+
+mod create;
+mod list;
+mod lost_changes;
+mod restore;
+mod summary;
+mod verify;
+
+use clap::Subcommand;
+
+use crate::{app::App, error::CliError};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Write a backup of the running cluster, and verify it.
+    Create(create::CreateArgs),
+    /// List the backups in a folder or an S3 bucket, without verifying their data.
+    List(list::ListArgs),
+    /// Read backups completely, and check their signatures and hashes.
+    Verify(verify::VerifyArgs),
+    /// Create the data directory of one empty node from a backup, with k operator shares.
+    ///
+    /// Lists the changes that the restore would undo, and asks before writing anything.
+    Restore(restore::RestoreArgs),
+}
+
+pub(crate) async fn run(app: &App, command: BackupCommand) -> Result<(), CliError> {
+    match command {
+        BackupCommand::Create(args) => create::run(app, &args).await,
+        BackupCommand::List(args) => list::run(app, &args).await,
+        BackupCommand::Verify(args) => verify::run(app, &args).await,
+        BackupCommand::Restore(args) => restore::run(app, &args).await,
+    }
+}

@@ -1,0 +1,4 @@
+//! The daily work of operators: backups, monitoring, audit shipping, drills and upgrades.
+
+mod backup;
+mod restore;

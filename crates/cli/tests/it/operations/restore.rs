@@ -1,0 +1,232 @@
+//! P10: a verified backup and k operator shares rebuild a domain, exactly as of the backup.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use conclave_proto::v1::ListKeysRequest;
+use futures::future::join_all;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use super::backup::{backup, create};
+use crate::harness::load::{Action, Operation, Response, client, send};
+use crate::harness::traffic::add_large_entries;
+use crate::harness::{Cluster, LONG, count_from, is_soak_run, json, keys, run, wait_for};
+
+const CLIENTS: usize = 16;
+
+#[test]
+fn each_backup_under_load_restores_exactly_its_writes_under_another_seal() {
+    let mut cluster = Cluster::start(3);
+    let (runtime, dir) = (Runtime::new().unwrap(), cluster.dir.path().join("backups"));
+    let new_key = |cluster: &Cluster| {
+        keys::key(cluster, &["create"]).unwrap()["arn"].as_str().unwrap().to_owned()
+    };
+    let first_key = new_key(&cluster);
+    // Fill the first segment of the audit log, so that later backups can share the segment.
+    add_large_entries(&cluster, &first_key, &["n1", "n2", "n3"], 2_100);
+
+    let (stop, created) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let wait_for_keys = |more| {
+        let wanted = created.load(Ordering::Relaxed) + more;
+        wait_for("new keys", LONG * 10, || {
+            (created.load(Ordering::Relaxed) >= wanted).then_some(())
+        });
+    };
+    let (backups, operations) = std::thread::scope(|scope| {
+        let clients = (0..CLIENTS).map(|number| write_until(&cluster, number, &stop, &created));
+        let load = scope.spawn(|| runtime.block_on(join_all(clients)).concat());
+        let _stop_also_on_panic = StopOnDrop(&stop);
+        wait_for_keys(count_from("CONCLAVE_BACKUP_KEYS", 50));
+        let mut backups = Vec::new();
+        for round in 0..count_from("CONCLAVE_BACKUPS", 2) {
+            backups.push(create(cluster.cli_at(&format!("n{}", round % 3 + 1)), &dir));
+            if round == 0 {
+                keys::key(&cluster, &["disable", &first_key]).unwrap();
+            }
+            wait_for_keys(20);
+        }
+        stop.store(true, Ordering::Relaxed);
+        (backups, load.join().unwrap())
+    });
+    let segments = std::fs::read_dir(dir.join("audit")).unwrap();
+    let first_segments = segments.filter(|file| {
+        file.as_ref().unwrap().file_name().to_string_lossy().starts_with("00000001-")
+    });
+    assert_eq!(first_segments.count(), 1);
+    let [first, second] = [0, 1].map(|it| backups[it]["written_bytes"].as_u64().unwrap());
+    assert!(second < first, "the second backup is not incremental: {first}, {second}");
+
+    let history = cluster.dir.path().join("history.jsonl");
+    run(cluster.cli().args(["audit", "export", "--out"]).arg(&history));
+    ["n1", "n2", "n3"].iter().for_each(|id| _ = cluster.kill(id));
+    run(backup(cluster.cli(), "verify", &dir).arg("--history").arg(&history));
+
+    // A newer backup and an export both tell what the restore of the first backup undoes.
+    let undone = |history: &[&Path]| {
+        let mut dry_run = restore_command(&cluster, &dir, &backups[0]);
+        dry_run.arg("--dry-run").args(history.iter().flat_map(|it| ["--history".as_ref(), *it]));
+        let report = json(&mut dry_run).unwrap();
+        let changes = report["undone"]["changes"].as_array().unwrap().iter();
+        let change = |it: &Value| {
+            let key = it["details"].as_str().unwrap().split(' ').next().unwrap();
+            (it["action"].as_str().unwrap().to_owned(), key.to_owned())
+        };
+        changes.map(change).collect::<BTreeSet<_>>()
+    };
+    let expected = |until| {
+        let keys =
+            &keys_until(&operations, until) - &keys_until(&operations, index_of(&backups[0]));
+        let created = keys.into_iter().map(|key| ("CreateKey".to_owned(), key));
+        created.chain([("DisableKey".to_owned(), first_key.clone())]).collect::<BTreeSet<_>>()
+    };
+    assert_eq!(undone(&[]), expected(index_of(backups.last().unwrap())));
+    assert_eq!(undone(&[&history]), expected(u64::MAX));
+
+    for (round, made) in backups.iter().enumerate() {
+        let names = ["a", "b", "c"].map(|letter| format!("{letter}{round}"));
+        let ids = names.each_ref().map(String::as_str);
+        ids.iter().for_each(|id| cluster.add_spare_node_with_hsm(id));
+        let took = restore_into(&mut cluster, ids[0], &dir, made);
+        run(&mut cluster.add_command(&ids[1..]));
+        cluster.set_endpoints(&ids);
+        cluster.open_all(&ids);
+
+        let mut expected = keys_until(&operations, index_of(made));
+        expected.insert(first_key.clone());
+        println!("restored {} keys in {took:.1?}", expected.len());
+        assert!(!is_soak_run() || took < Duration::from_secs(60));
+        let joined = cluster.nodes.len() - 1;
+        runtime.block_on(check_writes(&cluster, joined, &expected, &operations, index_of(made)));
+        let state = keys::key(&cluster, &["describe", &first_key]).unwrap()["state"].clone();
+        assert_eq!(state, if round == 0 { "Enabled" } else { "Disabled" });
+        let mut verify = cluster.cli();
+        verify.args(["--output", "json", "audit", "verify", "--expect"]);
+        let verified = json(verify.arg(made["expect"].as_str().unwrap())).unwrap();
+        assert_eq!(verified["voters_agreeing"], 3, "{verified}");
+
+        // The restored domain has another history than the later backups.
+        if round == 0 {
+            run(cluster.cli().args(["audit", "export", "--out"]).arg(&history));
+            let mut verify = backup(cluster.cli(), "verify", &dir);
+            verify.arg("--history").arg(&history);
+            assert_eq!(verify.output().unwrap().status.code(), Some(5));
+            run(verify.args(["--backup", made["id"].as_str().unwrap()]));
+        }
+        ids.iter().for_each(|id| _ = cluster.kill(id));
+    }
+}
+
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Creates keys, and encrypts under one key in eight. Every request must succeed.
+async fn write_until(
+    cluster: &Cluster,
+    number: usize,
+    stop: &AtomicBool,
+    created: &AtomicUsize,
+) -> Vec<Operation> {
+    let (client, mut operations) = (client(cluster, number, LONG), Vec::new());
+    while !stop.load(Ordering::Relaxed) {
+        let operation = send(&client, Action::CreateKey).await;
+        let Some((_, Response::Key { arn, .. })) = operation.acknowledged() else {
+            panic!("{operation:?}");
+        };
+        if created.fetch_add(1, Ordering::Relaxed).is_multiple_of(8) {
+            let encrypt = Action::Encrypt { key: arn.clone(), plaintext: arn.clone().into() };
+            operations.push(send(&client, encrypt).await);
+        }
+        operations.push(operation);
+    }
+    operations
+}
+
+fn index_of(backup: &Value) -> u64 {
+    backup["log_index"].as_u64().unwrap()
+}
+
+fn keys_until(operations: &[Operation], log_index: u64) -> BTreeSet<String> {
+    let created = operations.iter().filter_map(|operation| match operation.acknowledged()? {
+        ((index, _), Response::Key { arn, .. }) if index <= log_index => Some(arn.clone()),
+        _ => None,
+    });
+    created.collect()
+}
+
+/// Asserts that the node at position `node` has exactly the `expected` keys, decrypts all
+/// ciphertexts up to `log_index`, and reuses no revision.
+async fn check_writes(
+    cluster: &Cluster,
+    node: usize,
+    expected: &BTreeSet<String>,
+    operations: &[Operation],
+    log_index: u64,
+) {
+    let (client, mut found) = (client(cluster, node, LONG), BTreeSet::new());
+    let mut request = ListKeysRequest { limit: Some(1_000), ..ListKeysRequest::default() };
+    loop {
+        let page = client.list_keys(request.clone()).await.unwrap().value;
+        found.extend(page.keys.into_iter().map(|key| key.key_arn));
+        if !page.truncated {
+            break;
+        }
+        request.marker = page.next_marker.unwrap();
+    }
+    assert!(found == *expected, "{:?}", &found ^ expected);
+    assert!(keys_until(operations, u64::MAX).len() > expected.len(), "no write came later");
+
+    let (newest, mut decrypted) = (operations.iter().filter_map(Operation::revision).max(), 0);
+    for operation in operations {
+        if let ((index, _), Response::Ciphertext(ciphertext)) = operation.acknowledged().unwrap()
+            && index <= log_index
+        {
+            let key = operation.action.key().unwrap().to_owned();
+            let decrypt = Action::Decrypt { key: key.clone(), ciphertext: ciphertext.clone() };
+            let decrypt = send(&client, decrypt).await;
+            let (revision, plaintext) = decrypt.acknowledged().unwrap();
+            assert_eq!(*plaintext, Response::Plaintext(key.into()));
+            assert!(Some(revision) > newest);
+            decrypted += 1;
+        }
+    }
+    assert!(decrypted > 0);
+}
+
+fn with_shares(cluster: &Cluster, mut command: Command) -> Command {
+    for number in 1..=3 {
+        command.arg("--share-file").arg(cluster.share_file(number));
+    }
+    command
+}
+
+pub(super) fn restore_command(cluster: &Cluster, dir: &Path, made: &Value) -> Command {
+    let mut restore = with_shares(cluster, backup(cluster.cli(), "restore", dir));
+    restore.args(["--backup", made["id"].as_str().unwrap()]);
+    restore
+}
+
+/// Restores a backup into the running, empty node `id`. Returns the time until the node is open.
+pub(super) fn restore_into(cluster: &mut Cluster, id: &str, dir: &Path, made: &Value) -> Duration {
+    cluster.kill(id);
+    let mut restore = restore_command(cluster, dir, made);
+    restore.arg("--config").arg(&cluster.node(id).config);
+    let unconfirmed = json(&mut restore).unwrap_err();
+    assert!(unconfirmed.contains("give --yes"), "{unconfirmed}");
+    let began = Instant::now();
+    run(restore.arg("--yes"));
+    cluster.restart(id);
+    let mut recover = cluster.cli_at(id);
+    recover.args(["operator", "recover"]);
+    run(&mut with_shares(cluster, recover));
+    cluster.set_endpoints(&[id]);
+    began.elapsed()
+}

@@ -1,0 +1,8 @@
+//! The node's part of a backup. `conclave_backup` has the format and writes to the repository.
+//!
+//! `source` produces the data, and `record` notes a verified backup in the replicated state. Both
+//! serve `conclave backup create` through `rpc`, and the node's own job in `schedule`.
+
+pub(crate) mod record;
+pub(crate) mod schedule;
+pub(crate) mod source;

@@ -1,0 +1,62 @@
+//! The replicated list of verified backups, from which every node knows the age of the newest
+//! backup.
+
+use conclave_backup::backup_id;
+use conclave_proto::record::{Backups, VerifiedBackup};
+use conclave_store::{Kind, RecordId, View, Write};
+use prost::Message;
+
+use crate::error::{RequestError, invalid, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::records::Guards;
+
+const BACKUPS_MAX: usize = 32;
+const LOCATION_BYTES_MAX: usize = 1_024;
+
+/// A guarded change of the list, with the parameters for the audit entry.
+pub(crate) struct ListUpdate {
+    pub(crate) guards: Guards,
+    pub(crate) writes: Vec<Write>,
+    pub(crate) parameters: Vec<(&'static str, String)>,
+}
+
+/// Adds a backup to the list.
+///
+/// # Errors
+/// If the backup claims a state that the domain has not reached. A backup from the future would
+/// silence the alert for old backups.
+pub(crate) fn add_backup(
+    hosted: &HostedDomain,
+    mut backup: VerifiedBackup,
+) -> Result<ListUpdate, RequestError> {
+    let generation = hosted.operator_key().map_or(0, |operator| operator.generation.0);
+    let (id, view) = (RecordId::singleton(Kind::Backups), hosted.replica.view());
+    let state = view.state();
+    if backup.time_ms > state.time().0
+        || backup.log_index > state.applied().0
+        || backup.audit_size > state.head().size
+        || backup.operator_generation > generation
+    {
+        return Err(invalid("the backup is newer than the state of the domain"));
+    }
+    if backup.location.len() > LOCATION_BYTES_MAX || backup.location.contains(char::is_control) {
+        return Err(invalid("a location has at most 1024 bytes, and no control characters"));
+    }
+    backup.id = backup_id(backup.time_ms, backup.log_index);
+    backup.verified_ms = state.time().0;
+    let parameters = vec![
+        ("step", "verified".to_owned()),
+        ("backup", backup.id.clone()),
+        ("location", backup.location.clone()),
+        ("auditSize", backup.audit_size.to_string()),
+    ];
+    let blob = view.blob(&id).map_err(|error| unavailable(error.to_string()))?;
+    let list = blob.and_then(|blob| Backups::decode(&*blob).ok());
+    let mut backups = list.unwrap_or_default().backups;
+    backups.retain(|other| (&other.id, &other.location) != (&backup.id, &backup.location));
+    backups.push(backup);
+    backups.sort_by_key(|backup| backup.time_ms);
+    backups.drain(..backups.len().saturating_sub(BACKUPS_MAX));
+    let writes = vec![Write::put(id, Backups { backups }.encode_to_vec())];
+    Ok(ListUpdate { guards: Guards::from([(id, view.guard(&id))]), writes, parameters })
+}

@@ -1,0 +1,153 @@
+//! The node's own backup job, from `[backup]` in the configuration.
+//!
+//! A backup is due when the repository has no recent backup for the current operator shares. So
+//! nodes need no coordination: with a common repository, the first open node does the work, and
+//! with a folder on each machine, each node fills its own folder.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_backup::{BackupError, BackupSource, Location, Manifest, Repository, Segment};
+use conclave_proto::v1::create_backup_response::Chunk;
+use conclave_transport::shutdown_requested;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use tokio::sync::watch;
+use tracing::{error, info, warn};
+
+use crate::backup::record::{ListUpdate, add_backup};
+use crate::backup::source::{segment_file, stream_backup};
+use crate::config::BackupSchedule;
+use crate::error::{RequestError, unavailable};
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry, record_event};
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a failure, unless backups are more frequent.
+const RETRY_AFTER: Duration = Duration::from_secs(300);
+/// The longest head start of each member over the next member.
+const STAGGER_MAX: Duration = Duration::from_secs(300);
+
+pub(crate) fn start_backup_job(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let Some(schedule) = node.config.backup.clone() else { return };
+    let job = run(Arc::downgrade(node), Arc::downgrade(hosted), schedule);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = job => {}
+            () = shutdown_requested(&mut stop) => {}
+        }
+    });
+}
+
+async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, schedule: BackupSchedule) {
+    let (mut newest, mut pause) = (None, POLL_INTERVAL);
+    loop {
+        tokio::time::sleep(pause).await;
+        pause = POLL_INTERVAL;
+        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
+        let job = BackupJob { hosted, schedule: &schedule };
+        if !job.is_due(newest.as_ref()) {
+            continue;
+        }
+        match job.run().await {
+            Ok(manifest) => newest = Some(manifest),
+            Err(error) => {
+                node.request_counters.backups_failed.fetch_add(1, Ordering::Relaxed);
+                error!(location = %schedule.to, reason = error.message, "the scheduled backup failed");
+                pause = RETRY_AFTER.min(schedule.every);
+            }
+        }
+    }
+}
+
+struct BackupJob<'a> {
+    hosted: Arc<HostedDomain>,
+    schedule: &'a BackupSchedule,
+}
+
+impl BackupJob<'_> {
+    fn is_due(&self, newest: Option<&Manifest>) -> bool {
+        let (hosted, every) = (&self.hosted, self.schedule.every);
+        let members = hosted.members().unwrap_or_default().members;
+        let rank = members.iter().position(|member| member.raft_id == hosted.raft_id().0);
+        let (Some(rank), Some(now_ms)) = (rank, hosted.replica.now_ms()) else { return false };
+        let wait = every + STAGGER_MAX.min(every / 10) * rank as u32;
+        let generation = hosted.operator_key().map(|operator| operator.generation.0);
+        // A backup from the future does not count, so a wrong clock cannot stop the job.
+        let is_recent = newest.is_some_and(|newest| {
+            Duration::from_millis(now_ms.abs_diff(newest.checkpoint.time_ms)) < wait
+                && Some(newest.operator_generation) == generation
+        });
+        hosted.is_open() && hosted.replica.has_quorum() && !is_recent
+    }
+
+    /// Makes a backup, unless another node was faster. Returns the newest backup.
+    async fn run(&self) -> Result<Manifest, RequestError> {
+        let (hosted, location) = (&self.hosted, &self.schedule.to);
+        let repository = Repository::open_or_create(location)?;
+        if let Some(id) = repository.ids().await?.last()
+            && let Ok(signed) = repository.manifest(id).await
+            && let Ok(newest) = signed.authenticate(hosted.known_id())
+            && !self.is_due(Some(newest))
+        {
+            return Ok(newest.clone());
+        }
+        let created = repository.create(self, hosted.known_id()).await?;
+        for defect in &created.repaired {
+            warn!(%location, %defect, "repaired a damaged file of earlier backups; check the storage");
+        }
+        let name = match location {
+            Location::Folder(path) => format!("{}:{}", hosted.name, path.display()),
+            Location::S3 { .. } => location.to_string(),
+        };
+        self.record(&created.manifest, &name).await?;
+        let deleted = repository.prune(&created, self.schedule.keep).await?;
+        info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
+        Ok(created.manifest)
+    }
+
+    /// Tries several times, because other nodes may record their backups at the same moment.
+    async fn record(&self, manifest: &Manifest, location: &str) -> Result<(), RequestError> {
+        let mut attempts_left = 10;
+        loop {
+            let ListUpdate { guards, writes, parameters } =
+                add_backup(&self.hosted, manifest.to_record(location.to_owned()))?;
+            match commit_event_without_retry(&self.hosted, &event(parameters), &writes, guards)
+                .await
+            {
+                Err(_) if attempts_left > 0 => attempts_left -= 1,
+                committed => return committed.map(drop),
+            }
+        }
+    }
+}
+
+impl BackupSource for BackupJob<'_> {
+    type Error = RequestError;
+
+    async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, RequestError>>, RequestError> {
+        let begin = event(vec![("step", "begin".to_owned())]);
+        let revision = record_event(&self.hosted, &begin).await?;
+        Ok(stream_backup(Arc::clone(&self.hosted), revision.log_index.0).boxed())
+    }
+
+    async fn segment(&self, segment: &Segment) -> Result<Vec<u8>, RequestError> {
+        segment_file(&self.hosted, segment.number, segment.entries.end).await
+    }
+}
+
+fn event(parameters: Vec<(&'static str, String)>) -> SystemEvent {
+    SystemEvent { action: "CreateBackup", parameters, ..SystemEvent::default() }
+}
+
+impl From<BackupError> for RequestError {
+    fn from(error: BackupError) -> Self {
+        unavailable(error.to_string())
+    }
+}

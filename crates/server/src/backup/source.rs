@@ -1,0 +1,166 @@
+//! Produces the snapshot, the signed manifest and the audit segments of a backup.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::digest::{Context, SHA256};
+use conclave_audit::segment::{Header, encode_frame, encode_header};
+use conclave_audit::{Checkpoint, Head, VerifierKey};
+use conclave_backup::{FORMAT, encode_manifest};
+use conclave_proto::record::PublicKeys;
+use conclave_proto::store::SnapshotHeader;
+use conclave_proto::v1::create_backup_response::Chunk;
+use conclave_proto::v1::{BackupManifest, BackupSegment};
+use conclave_replica::CHAIN_ENTRIES_PER_READ_MAX;
+use conclave_store::Kind;
+use futures::Stream;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::error::{RequestError, internal, invalid, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
+
+/// The size of a message in a stream.
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
+
+type ChunkSender = mpsc::Sender<Result<Chunk, RequestError>>;
+
+/// Streams a snapshot that includes the log entry `log_index`, and then the manifest.
+pub(crate) fn stream_backup(
+    hosted: Arc<HostedDomain>,
+    log_index: u64,
+) -> impl Stream<Item = Result<Chunk, RequestError>> {
+    let (send, receive) = mpsc::channel(4);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = send.closed() => {}
+            sent = send_backup(&hosted, log_index, &send) => if let Err(error) = sent {
+                let _ = send.send(Err(error)).await;
+            }
+        }
+    });
+    ReceiverStream::new(receive)
+}
+
+/// Encodes the segment `number` up to the entry before `end`, from verified chain entries.
+pub(crate) async fn segment_file(
+    hosted: &Arc<HostedDomain>,
+    number: u64,
+    end: u64,
+) -> Result<Vec<u8>, RequestError> {
+    let mut segments = hosted.replica.audit_segments().into_iter();
+    let (_, entries) = segments
+        .find(|(found, entries)| *found == number && entries.start < end && end <= entries.end)
+        .ok_or_else(|| {
+            invalid(format!("the audit log has no segment {number} up to entry {end}"))
+        })?;
+    let header = Header { number, first_index: entries.start, domain: hosted.domain_id().0 };
+    let mut file = encode_header(&header).to_vec();
+    for first in (entries.start..end).step_by(CHAIN_ENTRIES_PER_READ_MAX as usize) {
+        let page = read_chain_entries(hosted, first, end).await?;
+        page.iter().for_each(|entry| file.extend(encode_frame(entry)));
+    }
+    Ok(file)
+}
+
+async fn send_backup(
+    hosted: &Arc<HostedDomain>,
+    log_index: u64,
+    send: &ChunkSender,
+) -> Result<(), RequestError> {
+    let replaced = || unavailable("the operator shares were replaced meanwhile; try again");
+    hosted
+        .replica
+        .wait_applied(log_index, Instant::now() + SNAPSHOT_TIMEOUT)
+        .await
+        .map_err(lags)?;
+    // The snapshot must not be older than this record, so read the record first.
+    let operator = hosted.operator_key().ok_or_else(replaced)?;
+    let log_index = hosted.replica.view().state().applied().0;
+    let (header, mut manifest) = send_snapshot(hosted, log_index, send).await?;
+    let head = Head::from_parts(header.audit_size, &header.audit_hash, &header.audit_frontier)
+        .map_err(|error| internal(error.to_string()))?;
+    list_segments(hosted, head.size, &mut manifest).await?;
+
+    let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
+    let audit_key = keys.audit_verifier.parse::<VerifierKey>().ok();
+    let origin = audit_key.and_then(|key| key.name().parse().ok());
+    let origin = origin.ok_or_else(|| internal("the record of the audit key is unreadable"))?;
+    manifest.audit_verifier_key = keys.audit_verifier;
+    manifest.operator_generation = operator.generation.0;
+    let is_current = hosted.operator_key().is_some_and(|now| now.generation == operator.generation);
+    let file = hosted.with_keyring(|keyring| {
+        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+        // A restore checks the signature with the operator shares that open the snapshot.
+        if !is_current || *keyring.identity_key().keys() != operator.identity {
+            return Err(replaced());
+        }
+        let checkpoint = Checkpoint::of(origin, &head, header.time_ms);
+        manifest.checkpoint = checkpoint.sign(&keyring.audit_signing_key());
+        Ok(encode_manifest(&manifest, |message| keyring.identity_key().sign(message)))
+    })?;
+    for chunk in file.chunks(CHUNK_BYTES) {
+        // A reader that has gone needs no error.
+        let _ = send.send(Ok(Chunk::Manifest(chunk.to_vec()))).await;
+    }
+    Ok(())
+}
+
+/// Returns the header of the snapshot, and a manifest without the audit log.
+async fn send_snapshot(
+    hosted: &HostedDomain,
+    log_index: u64,
+    send: &ChunkSender,
+) -> Result<(SnapshotHeader, BackupManifest), RequestError> {
+    let snapshot = hosted.replica.snapshot_from(log_index, Instant::now() + SNAPSHOT_TIMEOUT);
+    let (snapshot, send) = (snapshot.await.map_err(lags)?, send.clone());
+    let read = move || {
+        let (mut bytes, mut sha256) = (0, Context::new(&SHA256));
+        let header = snapshot.read(|chunk| {
+            bytes += chunk.len() as u64;
+            sha256.update(&chunk);
+            send.blocking_send(Ok(Chunk::Snapshot(chunk))).is_ok()
+        });
+        header.map(|header| (header, bytes, sha256.finish()))
+    };
+    let (header, snapshot_bytes, sha256) = tokio::task::spawn_blocking(read)
+        .await
+        .map_err(|_| internal("reading the snapshot ended unexpectedly"))?
+        .map_err(|error| {
+            unavailable(format!("{} cannot read its snapshot: {error}", hosted.name))
+        })?;
+    let manifest = BackupManifest {
+        format: FORMAT,
+        domain_id: hosted.domain_id().0.to_vec(),
+        node: hosted.name.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        log_index: header.applied_index,
+        snapshot_bytes,
+        snapshot_sha256: sha256.as_ref().to_vec(),
+        ..BackupManifest::default()
+    };
+    Ok((header, manifest))
+}
+
+/// Adds the segments with the first `size` entries of the audit log.
+async fn list_segments(
+    hosted: &Arc<HostedDomain>,
+    size: u64,
+    manifest: &mut BackupManifest,
+) -> Result<(), RequestError> {
+    manifest.audit_first_hash = audit_hash_at(hosted, 0).await?;
+    for (number, entries) in hosted.replica.audit_segments() {
+        let end = entries.end.min(size);
+        if entries.start < end {
+            let hash = audit_hash_at(hosted, end).await?;
+            manifest.segments.push(BackupSegment { number, end, hash });
+        }
+    }
+    Ok(())
+}
+
+fn lags(_: conclave_replica::Unavailable) -> RequestError {
+    unavailable("this node cannot write a current snapshot; check its disk, or use another node")
+}

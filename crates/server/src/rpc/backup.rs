@@ -1,0 +1,114 @@
+//! The `Backup` service. Every call is authorized and audited before any data leaves the node.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::v1::backup_server::Backup;
+use conclave_proto::v1::{
+    CreateBackupRequest, CreateBackupResponse, ReadSegmentRequest, ReadSegmentResponse,
+    RecordBackupRequest, RecordBackupResponse,
+};
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use tonic::{Request, Response, Status};
+
+use crate::admin::procedure::AdminProcedure;
+use crate::backup::record::{ListUpdate, add_backup};
+use crate::backup::source::{CHUNK_BYTES, segment_file, stream_backup};
+use crate::error::{RequestError, invalid, unavailable};
+use crate::execute::caller::{CallMeta, caller_of};
+use crate::execute::commit::COMMIT_TIMEOUT;
+use crate::execute::principal_queues::{PrincipalQueues, Turn};
+use crate::hosted::HostedDomain;
+use crate::hosted::records::Guards;
+use crate::node::Node;
+use crate::rpc::metadata::client_of;
+
+/// An open stream keeps a snapshot on the disk, or a segment in memory.
+static STREAMS: PrincipalQueues = PrincipalQueues::new("running backups", 2, 0);
+
+pub(crate) struct BackupApi(pub(crate) Arc<Node>);
+
+/// An authorized and audited read.
+struct BackupRead {
+    hosted: Arc<HostedDomain>,
+    /// The position of the audit entry. The node has applied the log up to here.
+    log_index: u64,
+    turn: Turn,
+}
+
+impl BackupApi {
+    async fn authorize_read(
+        &self,
+        caller: Caller,
+        parameters: &[(&'static str, String)],
+    ) -> Result<BackupRead, RequestError> {
+        let hosted = self.0.require_quorum()?;
+        let _request_guard = self.0.gate.enter()?;
+        let turn = STREAMS.take_turn(&caller.principal).await?;
+        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);
+        let revision = procedure.commit_step(Guards::new(), Vec::new(), parameters, &[]).await?;
+        let log_index = revision.log_index.0;
+        let applied = hosted.replica.wait_applied(log_index, Instant::now() + COMMIT_TIMEOUT);
+        applied.await.map_err(|_| unavailable("this node lags behind the quorum; retry"))?;
+        Ok(BackupRead { hosted, log_index, turn })
+    }
+}
+
+#[tonic::async_trait]
+impl Backup for BackupApi {
+    type CreateStream = BoxStream<'static, Result<CreateBackupResponse, Status>>;
+    type ReadSegmentStream = BoxStream<'static, Result<ReadSegmentResponse, Status>>;
+
+    async fn create(
+        &self,
+        request: Request<CreateBackupRequest>,
+    ) -> Result<Response<Self::CreateStream>, Status> {
+        let BackupRead { hosted, log_index, turn } =
+            self.authorize_read(caller(&request)?, &[("step", "begin".to_owned())]).await?;
+        let responses = stream_backup(hosted, log_index).map(move |chunk| {
+            let _held = &turn;
+            Ok(CreateBackupResponse { chunk: Some(chunk?) })
+        });
+        Ok(Response::new(responses.boxed()))
+    }
+
+    async fn read_segment(
+        &self,
+        request: Request<ReadSegmentRequest>,
+    ) -> Result<Response<Self::ReadSegmentStream>, Status> {
+        let ReadSegmentRequest { number, end } = *request.get_ref();
+        let parameters = [("step", "read".to_owned()), ("segment", number.to_string())];
+        let BackupRead { hosted, turn, .. } =
+            self.authorize_read(caller(&request)?, &parameters).await?;
+        let file = segment_file(&hosted, number, end).await?;
+        let chunks: Vec<_> = file.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect();
+        let responses = futures::stream::iter(chunks).map(move |chunk| {
+            let _held = &turn;
+            Ok(ReadSegmentResponse { chunk })
+        });
+        Ok(Response::new(responses.boxed()))
+    }
+
+    async fn record(
+        &self,
+        request: Request<RecordBackupRequest>,
+    ) -> Result<Response<RecordBackupResponse>, Status> {
+        let (caller, hosted) = (caller(&request)?, self.0.require_quorum()?);
+        let _request_guard = self.0.gate.enter()?;
+        let backup = request.into_inner().backup.ok_or_else(|| invalid("the backup is missing"))?;
+        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);
+        procedure.refresh().await?;
+        let ListUpdate { guards, writes, parameters } = add_backup(&hosted, backup)?;
+        procedure
+            .commit_step(guards, writes, &parameters, &[])
+            .await
+            .map_err(RequestError::from)?;
+        Ok(Response::new(RecordBackupResponse {}))
+    }
+}
+
+fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
+    Ok(caller_of(&client_of(request)?, &CallMeta::parse(request.metadata())?))
+}
