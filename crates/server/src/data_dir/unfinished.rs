@@ -14,6 +14,7 @@ use crate::data_dir::files::{FORMAT, create_private_dir, sync_dir, write_atomica
 
 const UNFINISHED: &str = "recovering";
 const DOMAINS: &str = "domains";
+const ENROLMENT: &str = "enrolment";
 /// The lock file, which also exists in an empty data directory.
 const LOCK: &str = "lock";
 /// Exists if the data directory is the root of a file system.
@@ -43,15 +44,20 @@ impl DataDir {
         }
     }
 
-    /// Whether the directory has no data.
-    pub(crate) fn is_empty(&self) -> Result<bool, DataDirError> {
+    /// Returns false if the directory has data. Otherwise removes the enrolment key, which a node
+    /// leaves behind if the node was started before the recovery.
+    pub(crate) fn reset_if_unused(&self) -> Result<bool, DataDirError> {
         for entry in fs::read_dir(&self.path).map_err(io_at(&self.path))? {
             let name = entry.map_err(io_at(&self.path))?.file_name();
-            if name != LOCK && name != LOST_AND_FOUND {
+            if ![LOCK, LOST_AND_FOUND, ENROLMENT].iter().any(|allowed| name == *allowed) {
                 return Ok(false);
             }
         }
-        Ok(true)
+        let path = self.path.join(ENROLMENT);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_at(&path)(error)),
+            _ => Ok(true),
+        }
     }
 
     /// Creates the staging directory for a domain.

@@ -9,9 +9,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use conclave_kms::Caller;
+use conclave_kms::{Action, Caller};
+use conclave_proto::seal::Approval;
 use conclave_store::{Kind, RecordId, View};
 use conclave_transport::shutdown_requested;
+use prost::Message;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
@@ -23,6 +25,10 @@ use crate::node::Node;
 
 /// Precise enough, because due dates are set days ahead.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a recovered domain destroys no key: the shortest waiting period of a deletion. The
+/// recovery may have lost a CancelKeyDeletion, and the old date may have passed.
+const RECOVERY_GRACE_MS: u64 = 7 * 24 * 3_600_000;
 
 pub(crate) fn start_scheduler(
     node: &Arc<Node>,
@@ -57,7 +63,9 @@ async fn run_due_actions(node: &Node, hosted: &HostedDomain) {
         after = Some(due);
         match run_action(node, hosted, due, passed_ms).await {
             Ok(Some(action)) => info!(action, "scheduled action done"),
-            Ok(None) => debug!(%due, "scheduled action skipped: a concurrent change came first"),
+            Ok(None) => {
+                debug!(%due, "scheduled action skipped: a concurrent change or a recovery came first")
+            }
             Err(error) => {
                 warn!(%due, reason = error.message, "scheduled action failed, trying again");
             }
@@ -82,7 +90,17 @@ async fn run_action(
     let Some(request) = scheduled_request(hosted, &caller, due, passed_ms)? else {
         return Ok(None);
     };
+    if request.action() == Action::DestroyKey && is_recently_recovered(hosted, passed_ms) {
+        return Ok(None);
+    }
     let counters = &node.request_counters;
     let done = commit_request(hosted, counters, &caller, Duration::ZERO, &request, None).await?;
     Ok(done.reply.is_ok().then(|| request.action().name()))
+}
+
+fn is_recently_recovered(hosted: &HostedDomain, passed_ms: u64) -> bool {
+    let approvals = hosted.members().unwrap_or_default().recovery;
+    let approval = approvals.first().and_then(|signed| Approval::decode(&*signed.approval).ok());
+    hosted.is_recovery_pending()
+        || approval.is_some_and(|it| passed_ms < it.signed_ms.saturating_add(RECOVERY_GRACE_MS))
 }

@@ -65,7 +65,7 @@ pub async fn begin(
     let locked = LockedSource::open(from)?;
     let dir = DataDir::open(&config.data_dir)?;
     dir.clear_unfinished()?;
-    if !dir.is_empty()? {
+    if !dir.reset_if_unused()? {
         return Err(RecoverError::NotEmpty(config.data_dir));
     }
     let contents = recovery::read(&locked.source).await?;

@@ -181,7 +181,7 @@ fn effect(action: &str) -> &'static str {
         "DisableKey" | "ScheduleKeyDeletion" | "DestroyKey" | "DeleteImportedKeyMaterial" => {
             " (the keys come back)"
         }
-        "CancelKeyDeletion" => " (the keys are destroyed on their old date, or at once)",
+        "CancelKeyDeletion" => " (cancel again within 7 days, or the keys are destroyed)",
         "DeletePrincipal" | "SetPrincipalRoles" | "DeleteAccessKey" | "RevokeGrant"
         | "RetireGrant" | "PutKeyPolicy" | "UpdateRole" | "DeleteRole" => {
             " (the old rights come back)"

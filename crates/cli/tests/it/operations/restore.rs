@@ -12,9 +12,10 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::backup::{backup, create};
+use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::load::{Action, Operation, Response, client, send};
 use crate::harness::traffic::add_large_entries;
-use crate::harness::{Cluster, LONG, count_from, is_soak_run, json, keys, run, wait_for};
+use crate::harness::{Cluster, LONG, count_from, faults, is_soak_run, json, keys, run, wait_for};
 
 const CLIENTS: usize = 16;
 
@@ -22,9 +23,6 @@ const CLIENTS: usize = 16;
 fn each_backup_under_load_restores_exactly_its_writes_under_another_seal() {
     let mut cluster = Cluster::start(3);
     let (runtime, dir) = (Runtime::new().unwrap(), cluster.dir.path().join("backups"));
-    let new_key = |cluster: &Cluster| {
-        keys::key(cluster, &["create"]).unwrap()["arn"].as_str().unwrap().to_owned()
-    };
     let first_key = new_key(&cluster);
     // Fill the first segment of the audit log, so that later backups can share the segment.
     add_large_entries(&cluster, &first_key, &["n1", "n2", "n3"], 2_100);
@@ -118,6 +116,39 @@ fn each_backup_under_load_restores_exactly_its_writes_under_another_seal() {
         }
         ids.iter().for_each(|id| _ = cluster.kill(id));
     }
+}
+
+#[test]
+fn a_restored_domain_destroys_no_key_for_a_week() {
+    if !faults::ready() {
+        return;
+    }
+    const DAY: i64 = 86_400;
+    let mut cluster = Cluster::start(1);
+    let clock = restart_with_fake_clocks(&mut cluster).remove(0);
+    let [deleted, rotated] = [(); 2].map(|()| new_key(&cluster));
+    keys::key(&cluster, &["schedule-deletion", &deleted, "--days", "7"]).unwrap();
+    keys::key(&cluster, &["rotation", "enable", &rotated, "--days", "90"]).unwrap();
+    let dir = cluster.dir.path().join("backups");
+    let made = create(cluster.cli(), &dir);
+
+    cluster.stop_process("n1");
+    std::fs::remove_dir_all(&cluster.node("n1").data_dir).unwrap();
+    cluster.nodes[0].env.extend(clock.env());
+    clock.shift(91 * DAY).unwrap();
+    restore_into(&mut cluster, "n1", &dir, &made);
+    // The scheduler works in the order of the dates, so the deletion has had its turn.
+    let describe = |key: &str| keys::key(&cluster, &["describe", key]);
+    wait_for("the rotation", LONG, || (describe(&rotated).ok()?["versions"] == 2).then_some(()));
+    assert_eq!(describe(&deleted).unwrap()["state"], "PendingDeletion");
+    clock.shift(99 * DAY).unwrap();
+    wait_for("the deletion", LONG, || {
+        describe(&deleted).err().filter(|it| it.contains("not exist"))
+    });
+}
+
+fn new_key(cluster: &Cluster) -> String {
+    keys::key(cluster, &["create"]).unwrap()["arn"].as_str().unwrap().to_owned()
 }
 
 struct StopOnDrop<'a>(&'a AtomicBool);
