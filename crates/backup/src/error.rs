@@ -8,6 +8,11 @@ use conclave_pki::domain::DomainId;
 pub enum BackupError {
     #[error("{0} is neither a folder nor a URL of the form s3://BUCKET/PREFIX")]
     InvalidLocation(String),
+    #[error(
+        "no credentials for {0}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+         AWS_METADATA_ENDPOINT for the role of an EC2 instance"
+    )]
+    NoCredentials(String),
     /// The repository cannot be opened, listed or changed.
     #[error(
         "cannot {verb} {location}: {reason}; check the location, the permissions and the free space"

@@ -90,6 +90,9 @@ impl Repository {
                 Arc::new(LocalFileSystem::new_with_prefix(path).map_err(failed)?.with_fsync(true))
             }
             Location::S3 { bucket, prefix } => {
+                if !has_s3_credentials() {
+                    return Err(BackupError::NoCredentials(location.to_string()));
+                }
                 let retry_timeout = Duration::from_secs(60);
                 let retry = RetryConfig { max_retries: 4, retry_timeout, ..RetryConfig::default() };
                 let s3 = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry);
@@ -207,6 +210,19 @@ impl Repository {
             Err(error) => Err(self.location.failed("delete old backups in", error)),
         }
     }
+}
+
+/// Whether the environment names a source of credentials. Without a source, `object_store` would
+/// ask the metadata service of a cloud, which the operator may not intend.
+fn has_s3_credentials() -> bool {
+    let sources: [&[&str]; 5] = [
+        &["AWS_ACCESS_KEY_ID"],
+        &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+        &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+        &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+        &["AWS_METADATA_ENDPOINT"],
+    ];
+    sources.iter().any(|names| names.iter().all(|name| std::env::var_os(name).is_some()))
 }
 
 pub(crate) fn manifest_object(id: &str) -> String {
