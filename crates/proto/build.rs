@@ -16,6 +16,8 @@ use crate::names::{KMS, OWN_OPERATIONS, is_date, json_name, map_entry};
 mod names;
 #[path = "build/reference.rs"]
 mod reference;
+#[path = "build/schema.rs"]
+mod schema;
 
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
@@ -48,6 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("operations.rs"), operations(&set))?;
     fs::write(out.join("peer_methods.rs"), peer_methods(&set))?;
     fs::write(out.join("api.md"), reference::page(&set))?;
+    fs::write(out.join("schema.rs"), schema::table(&set))?;
     json(builder, &set).compile_fds(set)?;
     Ok(())
 }

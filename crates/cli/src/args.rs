@@ -78,6 +78,9 @@ pub(crate) enum Command {
     /// Add, remove, drain and list nodes.
     #[command(subcommand)]
     Node(commands::node::NodeCommand),
+    /// Follow and finish an upgrade to a new version.
+    #[command(subcommand)]
+    Upgrade(commands::upgrade::UpgradeCommand),
     /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
     Recover(commands::recover::RecoverCommand),

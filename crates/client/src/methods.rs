@@ -231,6 +231,8 @@ unary! { cluster_server::SERVICE_NAME:
     Procedure ExcludeNode exclude_node(ExcludeNodeRequest) -> ExcludeNodeResponse;
     /// Drains or undrains a node.
     Procedure DrainNode drain_node(DrainNodeRequest) -> DrainNodeResponse;
+    /// Raises the feature level of the domain.
+    Procedure RaiseFeatureLevel raise_feature_level(RaiseFeatureLevelRequest) -> RaiseFeatureLevelResponse;
     /// Rotates the domain key.
     Write RotateDomainKey rotate_domain_key(RotateDomainKeyRequest) -> RotateDomainKeyResponse;
     /// Gives the caller a temporary role, with the approvals of k operators.

@@ -79,6 +79,7 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:ProveShare",
     "conclave:RunDrill",
     "conclave:ArchiveAudit",
+    "conclave:RaiseFeatureLevel",
     "conclave:CreatePrincipal",
     "conclave:SetPrincipalRoles",
     "conclave:SetPrincipalTags",

@@ -7,6 +7,8 @@
 
 pub mod codec;
 pub mod json;
+pub mod schema;
+pub mod unknown_fields;
 
 // The nesting follows the packages, because generated code reaches sibling packages through
 // `super`.

@@ -144,7 +144,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
     response.initialized = hosted.is_initialized();
-    response.feature_level = conclave_store::FEATURE_LEVEL;
+    response.feature_level = hosted.feature_level();
     let members = hosted.members().unwrap_or_default().members;
     if let Some(epochs) = hosted.share_epochs() {
         response.share_epoch = epochs.complete.number.0;
@@ -214,7 +214,11 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             response.records_to_reencrypt = response.records_to_reencrypt.or(left);
             response.spare_voters = report.as_ref().and_then(|report| report.spare_voters);
         }
-        response.nodes.push(node_status(member, role, report));
+        let mut node = node_status(member, role, report);
+        if (1..response.feature_level).contains(&node.feature_level) {
+            node.detail = "too old for the feature level of the domain: upgrade it".to_owned();
+        }
+        response.nodes.push(node);
     }
     response
 }
@@ -294,6 +298,7 @@ fn node_status(member: Member, role: &str, report: Option<NodeStatusResponse>) -
         zone: member.zone,
         role: role.to_owned(),
         version: report.version,
+        feature_level: report.feature_level,
         detail: report.detail,
         unseal_progress: report.unseal_progress,
         term: report.term,

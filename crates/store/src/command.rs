@@ -26,10 +26,10 @@ use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
 use crate::txn::body::{CheckedEntry, TxnSizes, check_sizes, check_writes};
 use crate::txn::guard::Guard;
 use crate::txn::write::{RecordUse, WriteOpRef, WriteRef};
-use crate::{BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TxnId};
+use crate::{BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TxnId, feature_level};
 
 /// The highest feature level that this version can apply. A command's *feature level* is the
-/// version of the state machine that the command requires.
+/// version of the state machine that the command requires. See [`feature_level`].
 pub const FEATURE_LEVEL: u32 = 1;
 
 /// An error that stops the node, because applying the log entry would make the replica diverge.
@@ -91,9 +91,7 @@ pub(crate) struct TxnContent<'a> {
 
 pub(crate) fn parse(command: &proto::Command) -> Result<ParsedCommand<'_>, Fatal> {
     use proto::command::Op as Wire;
-    if command.feature_level > FEATURE_LEVEL {
-        return Err(Fatal::FeatureLevel { needed: command.feature_level });
-    }
+    require_level(command.feature_level)?;
     Ok(match command.op.as_ref().ok_or(Fatal::UnknownOperation)? {
         Wire::Batch(batch) => ParsedCommand::Batch(parse_batch(batch)?),
         Wire::RegisterSession(register) => match register.nonce.as_slice().try_into() {
@@ -109,6 +107,10 @@ pub(crate) fn parse(command: &proto::Command) -> Result<ParsedCommand<'_>, Fatal
             Err(ParseError::Malformed(error)) => return Err(Fatal::MemberChange(error)),
         },
     })
+}
+
+fn require_level(needed: u32) -> Result<(), Fatal> {
+    if needed > FEATURE_LEVEL { Err(Fatal::FeatureLevel { needed }) } else { Ok(()) }
 }
 
 fn parse_batch(batch: &proto::Batch) -> Result<Vec<ParsedTxn<'_>>, Fatal> {
@@ -239,7 +241,11 @@ fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, ParseError
             _ => None,
         };
         match (record, op) {
-            (Some(record), Some(op)) => parsed.push(WriteRef { record, op }),
+            (Some(record), Some(op)) => {
+                let write = WriteRef { record, op };
+                feature_level::written_by(write).map_or(Ok(()), require_level)?;
+                parsed.push(write);
+            }
             _ => malformed = malformed.or(Some(BodyError::Write { position })),
         }
     }

@@ -43,6 +43,8 @@ pub enum Kind {
     AuditCursors = 11,
     /// The running drill, and the results of earlier drills.
     Drills = 12,
+    /// The [feature level](crate::feature_level) of the domain.
+    FeatureLevel = 13,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -73,7 +75,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 25] = [
+    pub const ALL: [Kind; 26] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -86,6 +88,7 @@ impl Kind {
         Kind::Backups,
         Kind::AuditCursors,
         Kind::Drills,
+        Kind::FeatureLevel,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,

@@ -27,6 +27,7 @@
 
 pub mod command;
 pub mod digest;
+pub mod feature_level;
 pub mod id;
 pub mod limits;
 pub mod memory;

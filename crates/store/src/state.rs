@@ -45,7 +45,7 @@ use crate::txn::guard::Guard;
 use crate::txn::write::{RecordUse, WriteOpRef, WriteRef};
 use crate::{
     BlobDigest, ChildSet, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId,
-    Rejection, Revision, SegmentPosition, TimeMs, TxnId,
+    Rejection, Revision, SegmentPosition, TimeMs, TxnId, feature_level,
 };
 
 /// The replicated state, without the blobs.
@@ -314,6 +314,11 @@ impl State {
             if is_write_once(&record) && self.records.get(&record).is_some() {
                 continue;
             }
+            match feature_level::written_by(WriteRef { record, op }) {
+                Some(level) if level <= self.feature_level => continue,
+                Some(level) => self.feature_level = level,
+                None => {}
+            }
             let blob = match op {
                 WriteOpRef::Put { blob, parent } => {
                     self.records.put(record, BlobDigest::of(blob), parent);
@@ -384,7 +389,7 @@ impl State {
         &self.domain_id
     }
 
-    /// The highest feature level that proposers may use in commands.
+    /// The [`feature_level`] of the domain.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
     }

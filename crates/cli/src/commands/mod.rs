@@ -14,3 +14,4 @@ pub(crate) mod pki;
 pub(crate) mod principal;
 pub(crate) mod recover;
 pub(crate) mod status;
+pub(crate) mod upgrade;

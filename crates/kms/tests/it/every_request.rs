@@ -28,6 +28,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         AdminAction::ProveShare,
         AdminAction::RunDrill,
         AdminAction::ArchiveAudit,
+        AdminAction::RaiseFeatureLevel,
     ] {
         requests.push(Request::from(AdminStep {
             action,

@@ -18,4 +18,5 @@ mod names;
 mod policies;
 mod retries;
 mod scheduled;
+mod unknown_fields;
 mod wycheproof;

@@ -1,5 +1,6 @@
-//! The generated reference page of the API.
+//! The generated reference page of the API, and the fields of newer versions.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod reference;
+mod unknown_fields;

@@ -5,7 +5,7 @@
 //! leader computes the cluster time, and this node's disk position (durable vote and log end), with
 //! which the leader detects a rollback.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Instant;
 
 use conclave_proto::raft as proto;
@@ -45,8 +45,12 @@ fn check_commands(entries: &[Entry]) -> Result<(), Status> {
     for command in entries.iter().filter_map(|entry| entry.payload.command.as_ref()) {
         let message = command.take_decoded();
         let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        conclave_store::check_command(&message)
-            .map_err(|fatal| Status::failed_precondition(fatal.to_string()))?;
+        if let Err(fatal) = conclave_store::check_command(&message) {
+            // The leader sends the entry again and again.
+            static LOGGED: Once = Once::new();
+            LOGGED.call_once(|| tracing::error!(%fatal, "this node cannot follow the leader"));
+            return Err(Status::failed_precondition(fatal.to_string()));
+        }
         command.keep_decoded(message);
     }
     Ok(())

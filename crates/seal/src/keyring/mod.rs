@@ -14,6 +14,7 @@
 //! - `load` reads a keyring from the records.
 //! - `entries` encrypts audit entries, and `import_token` encrypts import tokens.
 //! - [`rotation`] and [`reencryption`] replace the domain key.
+//! - [`unknown_fields`] keeps the fields of a newer version in rewritten records.
 
 mod entries;
 mod import_token;
@@ -21,6 +22,7 @@ mod key_epochs;
 mod load;
 pub mod reencryption;
 pub mod rotation;
+pub mod unknown_fields;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -6,6 +6,7 @@ pub(crate) mod dealing;
 pub(crate) mod domain_key;
 pub(crate) mod drain;
 pub(crate) mod drain_command;
+pub(crate) mod feature_level;
 pub(crate) mod give_role;
 pub(crate) mod procedure;
 pub(crate) mod root_key;

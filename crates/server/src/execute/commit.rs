@@ -18,9 +18,11 @@ use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
+use conclave_crypto::SystemEntropy;
 use conclave_kms::Computation;
 use conclave_planted_bugs::Bug;
 use conclave_replica::{MembershipError, ProposeError, QuotaGuard, TxnOutcome};
+use conclave_seal::keyring::unknown_fields::keep_unknown_fields;
 use conclave_store::{LogIndex, Revision, TxnBody, member_change};
 
 use crate::error::{RequestError, invalid, outcome_unknown, unavailable};
@@ -103,7 +105,10 @@ pub(crate) async fn commit_decision<T>(
             Some(sender) => Some(sender.take_costly_turn().await?),
             None => None,
         };
-        let step = decide(wait_for_cluster_time(hosted, deadline).await?)?;
+        let mut step = decide(wait_for_cluster_time(hosted, deadline).await?)?;
+        if let NextStep::Commit(body, _) | NextStep::ChangeVoters(_, body, _) = &mut step {
+            keep_newer_fields(hosted, body)?;
+        }
         drop(turn);
         let (body, value) = match step {
             NextStep::Commit(body, value) => (body, value),
@@ -141,6 +146,21 @@ pub(crate) async fn commit_decision<T>(
         }
     }
     Err(unavailable("too many conflicts with concurrent requests; retry with the same request id"))
+}
+
+/// Restores the fields of a newer version, which the decision has dropped from rewritten records.
+fn keep_newer_fields(hosted: &HostedDomain, body: &mut TxnBody) -> Result<(), RequestError> {
+    // Most txns only use a key.
+    if body.writes.is_empty() {
+        return Ok(());
+    }
+    let kept = hosted.with_keyring(|keyring| {
+        keep_unknown_fields(body, &hosted.replica.view(), keyring, &mut SystemEntropy)
+    });
+    kept.map_err(|error| {
+        tracing::error!(%error, "a record cannot be rewritten");
+        unavailable("a record cannot be rewritten here; the node's log has the reason")
+    })
 }
 
 /// Proposes a txn as a Raft membership entry. Returns `None` after a conflict.

@@ -78,6 +78,11 @@ impl HostedDomain {
         self.dir.recovered.is_some() && self.members().is_some() && !self.is_member()
     }
 
+    /// The feature level of the domain, as applied here.
+    pub(crate) fn feature_level(&self) -> u32 {
+        self.replica.view().state().feature_level()
+    }
+
     /// Nodes admitted but not yet members.
     pub(crate) fn admissions(&self) -> Admissions {
         self.public_record(Kind::Admissions).unwrap_or_default()

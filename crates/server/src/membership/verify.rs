@@ -75,8 +75,12 @@ pub(crate) async fn verify_node(
             description.name, description.cluster
         )));
     }
-    if description.feature_level < conclave_store::FEATURE_LEVEL {
-        return Err(precondition(format!("{name} runs an older version; upgrade it first")));
+    // The level of the domain counts. During an upgrade, this node may be newer than the members.
+    let needed = node.hosted().map_or(1, |hosted| hosted.feature_level());
+    if description.feature_level < needed {
+        return Err(precondition(format!(
+            "{name} runs an older version; upgrade it first, to a version with feature level {needed}"
+        )));
     }
     check_region(node, new, &description.region).await?;
     Ok(VerifiedNode { description, start_key })

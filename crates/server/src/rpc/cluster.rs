@@ -12,10 +12,10 @@ use conclave_proto::v1::{
     DrainNodeRequest, DrainNodeResponse, ExcludeNodeRequest, ExcludeNodeResponse,
     GetStartKeysRequest, GetStartKeysResponse, GiveRoleRequest, GiveRoleResponse, InitPlan,
     PrepareInitRequest, PrepareInitResponse, PrepareOperatorSharesRequest,
-    PrepareOperatorSharesResponse, RecoverRequest, RecoverResponse, RemoveNodeRequest,
-    RemoveNodeResponse, RotateDomainKeyRequest, RotateDomainKeyResponse, RotateRootRequest,
-    RotateRootResponse, SealRequest, SealResponse, StatusRequest, StatusResponse, UnsealRequest,
-    UnsealResponse,
+    PrepareOperatorSharesResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse,
+    RecoverRequest, RecoverResponse, RemoveNodeRequest, RemoveNodeResponse, RotateDomainKeyRequest,
+    RotateDomainKeyResponse, RotateRootRequest, RotateRootResponse, SealRequest, SealResponse,
+    StatusRequest, StatusResponse, UnsealRequest, UnsealResponse,
 };
 use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
@@ -24,6 +24,7 @@ use zeroize::Zeroizing;
 
 use crate::admin::change_seal::approve_seal;
 use crate::admin::drain_command::set_drained;
+use crate::admin::feature_level::raise_feature_level;
 use crate::admin::give_role::give_role;
 use crate::admin::procedure::AdminProcedure;
 use crate::admin::root_key::{exclude_node, rotate_root};
@@ -298,6 +299,17 @@ impl Cluster for ClusterApi {
         let name = request.into_inner().name;
         exclude_node(&node, &hosted, &caller, &name).await?;
         Ok(Response::new(ExcludeNodeResponse {}))
+    }
+
+    async fn raise_feature_level(
+        &self,
+        request: Request<RaiseFeatureLevelRequest>,
+    ) -> Result<Response<RaiseFeatureLevelResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (&self.0, self.0.require_quorum()?);
+        let _request_guard = node.gate.enter()?;
+        raise_feature_level(node, &hosted, &caller, request.get_ref().level).await?;
+        Ok(Response::new(RaiseFeatureLevelResponse {}))
     }
 
     async fn drain_node(

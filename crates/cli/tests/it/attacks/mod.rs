@@ -1,7 +1,7 @@
 //! Attacks by thieves, impostors and compromised members. See `docs/security-model.md`.
 
 mod approvals;
-mod attacker;
+pub mod attacker;
 mod compromised;
 mod delayed_requests;
 mod domain_id;

@@ -232,7 +232,7 @@ impl Cluster {
             .create(true)
             .open(self.dir.path().join(id).join("log"))
             .unwrap();
-        let child = conclave()
+        let child = process::conclave_in(&self.node(id).env)
             .args(["server", "--config"])
             .arg(&self.node(id).config)
             .envs(&self.node(id).env)

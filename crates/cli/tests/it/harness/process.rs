@@ -1,5 +1,6 @@
 //! Runs commands, waits for conditions, and reads test settings from the environment.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -14,6 +15,11 @@ pub fn binary() -> OsString {
 
 pub fn conclave() -> Command {
     Command::new(binary())
+}
+
+/// The binary of a node with the environment `env`. `CONCLAVE_BIN` there selects another version.
+pub fn conclave_in(env: &BTreeMap<String, String>) -> Command {
+    env.get("CONCLAVE_BIN").map_or_else(conclave, Command::new)
 }
 
 /// Runs a command that must succeed, and returns stdout.

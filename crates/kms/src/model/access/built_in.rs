@@ -91,6 +91,7 @@ impl Action {
             | Self::ProveShare
             | Self::RunDrill
             | Self::ArchiveAudit
+            | Self::RaiseFeatureLevel
             | Self::CreatePrincipal
             | Self::SetPrincipalRoles
             | Self::SetPrincipalTags

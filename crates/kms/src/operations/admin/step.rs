@@ -51,6 +51,7 @@ pub enum AdminAction {
     ProveShare,
     RunDrill,
     ArchiveAudit,
+    RaiseFeatureLevel,
 }
 
 impl From<AdminAction> for Action {
@@ -69,6 +70,7 @@ impl From<AdminAction> for Action {
             AdminAction::ProveShare => Self::ProveShare,
             AdminAction::RunDrill => Self::RunDrill,
             AdminAction::ArchiveAudit => Self::ArchiveAudit,
+            AdminAction::RaiseFeatureLevel => Self::RaiseFeatureLevel,
         }
     }
 }

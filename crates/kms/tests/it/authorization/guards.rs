@@ -31,6 +31,7 @@ const TABLE: &[(&str, &str)] = &[
     ("ProveShare", "o"),
     ("RunDrill", "o"),
     ("ArchiveAudit", "o"),
+    ("RaiseFeatureLevel", "o"),
     ("RotateDomainKey", "o"),
     ("CreatePrincipal", "o"),
     ("SetPrincipalRoles", "o"),

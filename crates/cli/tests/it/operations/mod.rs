@@ -1,0 +1,4 @@
+//! The regular work of operators.
+
+mod rolling_upgrade;
+mod upgrade;

@@ -1,0 +1,38 @@
+//! The feature level of a domain: the oldest version of Conclave that may take part.
+//!
+//! A domain starts at level 1. A txn raises the level by a write of [`RECORD`], and the level never
+//! falls. A node that supports only a lower level neither appends nor applies that txn, and so
+//! never sees a later write. Code may therefore use a feature of level n as soon as [`read`]
+//! returns n, even from a stale view.
+
+use conclave_proto::record::FeatureLevel;
+use prost::Message;
+
+use crate::txn::write::{WriteOpRef, WriteRef};
+use crate::{Kind, ReadError, RecordId, View, Write};
+
+/// The record with the level. Absent at level 1.
+pub const RECORD: RecordId = RecordId::singleton(Kind::FeatureLevel);
+
+/// The level of the domain.
+pub fn read(view: &dyn View) -> Result<u32, ReadError> {
+    Ok(view.blob(&RECORD)?.map_or(1, |blob| decode(&blob)))
+}
+
+/// The write that raises the level. The write has no effect unless `level` is higher.
+pub fn raise_to(level: u32) -> Write {
+    Write::put(RECORD, FeatureLevel { level }.encode_to_vec())
+}
+
+/// The level that `write` asks for: 0 for a deletion or a malformed blob, and `None` for a write of
+/// another record.
+pub(crate) fn written_by(write: WriteRef<'_>) -> Option<u32> {
+    (write.record == RECORD).then(|| match write.op {
+        WriteOpRef::Put { blob, .. } => decode(blob),
+        WriteOpRef::Delete => 0,
+    })
+}
+
+fn decode(blob: &[u8]) -> u32 {
+    FeatureLevel::decode(blob).map_or(0, |record| record.level)
+}

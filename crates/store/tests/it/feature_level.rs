@@ -1,0 +1,35 @@
+//! The record with the feature level. `scripts/soak upgrade` raises the level with a second build.
+
+use conclave_store::{FEATURE_LEVEL, Fatal, Write, check_command, feature_level};
+
+use crate::common::*;
+
+fn writing(sequence: u64, write: Write) -> TestTxn {
+    let mut txn = txn(sequence);
+    txn.body.writes.push(write);
+    txn
+}
+
+#[test]
+fn a_level_above_this_version_is_neither_appended_nor_applied() {
+    let needed = FEATURE_LEVEL + 1;
+    let raise = batch(&[writing(1, feature_level::raise_to(needed))]);
+    assert_eq!(check_command(&raise), Err(Fatal::FeatureLevel { needed }));
+    assert_eq!(store().apply(&raise), Err(Fatal::FeatureLevel { needed }));
+}
+
+#[test]
+fn no_write_lowers_the_level() {
+    let mut store = store();
+    let writes = [
+        feature_level::raise_to(FEATURE_LEVEL),
+        feature_level::raise_to(0),
+        Write::put(feature_level::RECORD, vec![0xff]),
+        Write::delete(feature_level::RECORD),
+    ];
+    for (sequence, write) in (1..).zip(writes) {
+        store.apply(&batch(&[writing(sequence, write)])).unwrap();
+        assert_eq!(store.state().feature_level(), FEATURE_LEVEL);
+        assert_eq!(feature_level::read(&store).unwrap(), FEATURE_LEVEL);
+    }
+}
