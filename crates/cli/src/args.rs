@@ -81,6 +81,9 @@ pub(crate) enum Command {
     /// Create, verify and restore backups.
     #[command(subcommand)]
     Backup(commands::backup::BackupCommand),
+    /// Follow and finish an upgrade to a new version.
+    #[command(subcommand)]
+    Upgrade(commands::upgrade::UpgradeCommand),
     /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
     Recover(commands::recover::RecoverCommand),

@@ -2,3 +2,5 @@
 
 mod backup;
 mod restore;
+mod rolling_upgrade;
+mod upgrade;
