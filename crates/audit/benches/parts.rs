@@ -64,7 +64,7 @@ fn export() -> (Vec<u8>, VerifierKey) {
     let origin = Origin::new("test", "eu").expect("names without spaces");
     let key = VerifierKey::new(origin.as_str(), signing.verifying_key()).expect("a name");
     let mut head = Head::genesis(&DOMAIN);
-    let mut export = Line::Header(Header { audit_key: key.clone(), domain: DOMAIN }).encode();
+    let mut export = Line::Header(Header::whole(key.clone(), DOMAIN)).encode();
     for index in 0..ENTRIES {
         let (entry, salt) = (entry(), [index as u8; 32]);
         let data = data(index, commitment(&salt, &encode_entry(&entry)));

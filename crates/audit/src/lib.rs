@@ -16,14 +16,19 @@
 //! - [`note`] and [`checkpoint`]: the domain's signature over the log.
 //! - [`export`]: the format for auditors.
 //! - [`verify`]: checks an export without trusting its source.
+//! - [`receipt`]: the proof that one entry is in the log.
+//! - [`event`]: the format for a SIEM.
 
 pub mod chain;
 pub mod checkpoint;
 pub mod entry;
+pub mod event;
 pub mod export;
 pub mod note;
+pub mod receipt;
 pub mod segment;
 pub mod tree;
+mod utc;
 pub mod verify;
 
 pub use chain::{
@@ -33,6 +38,7 @@ pub use chain::{
 pub use checkpoint::{Checkpoint, Origin};
 pub use entry::{EntryError, check_entry, commitment, decode_entry, encode_entry, new_entry};
 pub use note::{NoteError, VerifierKey};
+pub use utc::Utc;
 pub use verify::{Expectation, Finding, Report, Verifier};
 
 /// A SHA-256 digest of a chain entry, a tree node or a ciphertext.

@@ -1,8 +1,8 @@
 //! The Merkle tree hash of RFC 6962, section 2.1. Only the frontier is stored, so the tree is
 //! append-only.
 //!
-//! The leaves are the hashes of the chain entries. Inclusion and consistency proofs are not
-//! implemented yet; both would need the entries from the segment files.
+//! The leaves are the hashes of the chain entries. An inclusion proof needs the frontier before the
+//! leaf and all later leaves, so a proof is built while an export is read.
 
 use conclave_crypto::sha256;
 
@@ -51,4 +51,65 @@ impl Frontier {
         let folded = self.0.iter().copied().rev().reduce(|right, left| node_hash(&left, &right));
         folded.unwrap_or_else(|| sha256(&[]))
     }
+}
+
+/// Builds the inclusion proof of one leaf (RFC 6962, section 2.1.1) from the later leaves.
+///
+/// Each bit of the leaf's index stands for a level of the tree. At a set bit, the sibling is a
+/// subtree of the frontier before the leaf. At a clear bit, the sibling consists of later leaves.
+#[derive(Debug, Clone)]
+pub struct ProofBuilder {
+    index: u64,
+    left: Vec<Hash>,
+    right: Vec<Hash>,
+    /// The incomplete right sibling, with its level and its number of leaves.
+    open: Frontier,
+    level: u32,
+    leaves: u64,
+}
+
+impl ProofBuilder {
+    /// Starts the proof for leaf `index`. `frontier` belongs to the tree of the earlier leaves.
+    pub fn new(index: u64, frontier: &[Hash]) -> Self {
+        let (left, right, open) = (frontier.to_vec(), Vec::new(), Frontier::default());
+        Self { index, left, right, open, level: index.trailing_ones(), leaves: 0 }
+    }
+
+    /// Adds the next later leaf.
+    pub fn push(&mut self, data: &[u8]) {
+        self.open.push(self.leaves, data);
+        self.leaves += 1;
+        if self.leaves == 1 << self.level {
+            self.right.push(std::mem::take(&mut self.open).root());
+            self.leaves = 0;
+            self.level += 1 + (self.index >> (self.level + 1)).trailing_ones();
+        }
+    }
+
+    /// The siblings on the way from the leaf to the root.
+    pub fn finish(mut self) -> Vec<Hash> {
+        self.right.extend((self.leaves > 0).then(|| self.open.root()));
+        let mut right = self.right.into_iter();
+        let sibling = |level| match (self.index >> level) & 1 {
+            1 => self.left.pop(),
+            _ => right.next(),
+        };
+        (0..u64::BITS).filter_map(sibling).collect()
+    }
+}
+
+/// The root to which `proof` leads from leaf `index` in a tree of `size` leaves (RFC 9162, section
+/// 2.1.3.2). `None` if the proof has the wrong length.
+pub fn root_from_proof(index: u64, size: u64, data: &[u8], proof: &[Hash]) -> Option<Hash> {
+    let (mut position, mut last) = (index, size.checked_sub(1).filter(|last| index <= *last)?);
+    let (mut node, mut siblings) = (leaf_hash(data), proof.iter());
+    while last > 0 {
+        if position % 2 == 1 {
+            node = node_hash(siblings.next()?, &node);
+        } else if position < last {
+            node = node_hash(&node, siblings.next()?);
+        }
+        (position, last) = (position / 2, last / 2);
+    }
+    siblings.next().is_none().then_some(node)
 }

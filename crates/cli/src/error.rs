@@ -56,6 +56,9 @@ pub(crate) enum CliError {
     /// An approval is forged, or does not match its request.
     #[error("{0}")]
     InvalidApproval(String),
+    /// A receipt, an export or a set of events fails its check.
+    #[error("{0}")]
+    Unproven(String),
     /// Nodes have different audit logs.
     #[error("{0}")]
     Disagreement(String),
@@ -107,6 +110,7 @@ impl CliError {
             Self::Client(ClientError::Unreachable { .. }) | Self::NoMajority(_) => 3,
             Self::Client(ClientError::OutcomeUnknown { .. }) => 4,
             Self::Verification(_) | Self::InvalidApproval(_) | Self::Disagreement(_) => 5,
+            Self::Unproven(_) => 5,
             Self::NoQuorum(_) => 6,
             _ => 2,
         }
@@ -125,6 +129,7 @@ impl CliError {
             Self::Verification(_) | Self::InvalidApproval(_) | Self::Disagreement(_) => {
                 "VerificationFailed"
             }
+            Self::Unproven(_) => "VerificationFailed",
             Self::NoMajority(_) => "NoMajority",
             Self::NoQuorum(_) => "NoQuorum",
             Self::Protocol(_) => "Protocol",

@@ -240,6 +240,8 @@ unary! { cluster_server::SERVICE_NAME:
 unary! { audit_server::SERVICE_NAME:
     /// Returns the size and hash of the audit chain on the responding node.
     Read Head head(AuditHeadRequest) -> AuditHeadResponse;
+    /// Removes the oldest segments of the audit log from all nodes.
+    Procedure Archive archive_audit(ArchiveAuditRequest) -> ArchiveAuditResponse;
 }
 
 impl Client {
@@ -324,7 +326,7 @@ impl Client {
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))
     }
 
-    /// Streams the whole audit log in verifiable form. Only the start of the stream is retried.
+    /// Streams the audit log in verifiable form. Only the start of the stream is retried.
     ///
     /// # Errors
     /// See [`ClientError`].

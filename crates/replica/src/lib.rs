@@ -26,7 +26,7 @@
 //! | [`recovery`] | offline recovery after the loss of a quorum |
 //!
 //! **Architecture invariant:** this crate never reads the content of a record. The store validates
-//! commands, and the audit crate validates chain entries.
+//! commands and parses the start of the kept audit history, and the audit crate validates chain entries.
 
 mod audit_log;
 pub mod clock;

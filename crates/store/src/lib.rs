@@ -25,6 +25,7 @@
 //! Start reading at [`state`]. Then see [`TxnBody`] for the content of a txn, [`command`] for
 //! invalid input, and [`snapshot`] with [`restore`].
 
+mod audit_start;
 pub mod command;
 pub mod digest;
 pub mod id;
@@ -38,6 +39,7 @@ mod tables;
 mod txn;
 pub mod view;
 
+pub use audit_start::AuditStart;
 pub use command::{FEATURE_LEVEL, Fatal, check_command};
 pub use digest::{BlobDigest, GuardDigest, LengthError};
 pub use id::{ChildSet, Kind, LogIndex, RecordId, RecordIdError, Revision, TimeMs, TxnId};

@@ -18,10 +18,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::{self, EntryError, SALT_LEN};
 use crate::note::{VerifierKey, VerifierKeyError};
-use crate::{ChainFields, DomainId, Hash};
+use crate::{ChainFields, DomainId, Hash, Head, HeadError};
 
 mod entry_object;
-mod json;
+pub(crate) mod json;
 use entry_object::EntryObject;
 use json::{Bytes, Text};
 
@@ -50,6 +50,28 @@ pub struct Header {
     pub audit_key: VerifierKey,
     /// The domain id, which determines the hash at the start of the chain.
     pub domain: DomainId,
+    /// The chain before the first exported entry.
+    pub start: Head,
+}
+
+impl Header {
+    /// The header of an export that begins with entry 0.
+    pub fn whole(audit_key: VerifierKey, domain: DomainId) -> Self {
+        Self { audit_key, domain, start: Head::genesis(&domain) }
+    }
+
+    /// Parses a header from a node, for an export that continues at `start`. A node knows the
+    /// frontier of the Merkle tree only for its oldest entry.
+    ///
+    /// # Errors
+    /// Fails if a field is malformed.
+    pub fn continuing(header: &ExportHeader, start: Head) -> Result<Self, LineError> {
+        let audit_key: VerifierKey = header.audit_verifier_key.parse()?;
+        if audit_key.name() != header.origin {
+            return Err(LineError::Origin);
+        }
+        Ok(Self { audit_key, domain: domain_id(header)?, start })
+    }
 }
 
 /// A decrypted audit entry, with all inputs to its chain hash.
@@ -100,12 +122,11 @@ impl TryFrom<&ExportHeader> for Header {
 
     /// Parses a header received from a node.
     fn try_from(header: &ExportHeader) -> Result<Self, LineError> {
-        let audit_key: VerifierKey = header.audit_verifier_key.parse()?;
-        if audit_key.name() != header.origin {
-            return Err(LineError::Origin);
-        }
-        let domain = header.domain_id.as_slice().try_into().map_err(|_| LineError::Domain)?;
-        Ok(Self { audit_key, domain })
+        let start = match header.first {
+            0 => Head::genesis(&domain_id(header)?),
+            first => Head::from_parts(first, &header.previous_hash, &header.frontier)?,
+        };
+        Self::continuing(header, start)
     }
 }
 
@@ -135,6 +156,10 @@ impl TryFrom<&ExportedEntry> for DecryptedEntry {
     }
 }
 
+fn domain_id(header: &ExportHeader) -> Result<DomainId, LineError> {
+    header.domain_id.as_slice().try_into().map_err(|_| LineError::Domain)
+}
+
 fn digest(field: &'static str, bytes: &[u8]) -> Result<[u8; 32], LineError> {
     bytes.try_into().map_err(|_| LineError::Digest { field })
 }
@@ -153,9 +178,20 @@ struct HeaderLine {
     conclave_export: u32,
     origin: String,
     domain_id: Bytes<16>,
-    /// The index of the first exported entry. Only 0 is supported.
+    /// The index of the first exported entry.
     first: u64,
     audit_key: Text<VerifierKey>,
+    /// Absent if `first` is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    start: Option<StartObject>,
+}
+
+/// The chain hash and the frontier before the first exported entry.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StartObject {
+    hash: Bytes<32>,
+    frontier: Vec<Bytes<32>>,
 }
 
 impl From<&Header> for HeaderLine {
@@ -164,8 +200,12 @@ impl From<&Header> for HeaderLine {
             conclave_export: FORMAT,
             origin: header.audit_key.name().to_owned(),
             domain_id: Bytes(header.domain),
-            first: 0,
+            first: header.start.size,
             audit_key: Text(header.audit_key.clone()),
+            start: (header.start.size > 0).then(|| StartObject {
+                hash: Bytes(header.start.hash),
+                frontier: header.start.frontier().iter().copied().map(Bytes).collect(),
+            }),
         }
     }
 }
@@ -177,13 +217,16 @@ impl TryFrom<HeaderLine> for Header {
         if line.conclave_export != FORMAT {
             return Err(LineError::Format { found: line.conclave_export });
         }
-        if line.first != 0 {
-            return Err(LineError::First { found: line.first });
-        }
         if line.origin != line.audit_key.0.name() {
             return Err(LineError::Origin);
         }
-        Ok(Self { audit_key: line.audit_key.0, domain: line.domain_id.0 })
+        let mut header = Self::whole(line.audit_key.0, line.domain_id.0);
+        // A `first` without a start, or the reverse, makes the line differ from its encoding.
+        if let Some(StartObject { hash, frontier }) = line.start {
+            let frontier: Vec<_> = frontier.iter().map(|node| node.0.to_vec()).collect();
+            header.start = Head::from_parts(line.first, &hash.0, &frontier)?;
+        }
+        Ok(header)
     }
 }
 
@@ -275,9 +318,8 @@ pub enum LineError {
         "export format {found}, this version reads {FORMAT}; use the version that wrote the export"
     )]
     Format { found: u32 },
-    /// A partial log has no root to verify.
-    #[error("the export begins at entry {found}; only whole logs, from entry 0, can be verified")]
-    First { found: u64 },
+    #[error(transparent)]
+    Start(#[from] HeadError),
     #[error("the name of the audit key does not match the origin in the header")]
     Origin,
     #[error(transparent)]

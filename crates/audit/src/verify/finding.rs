@@ -34,6 +34,17 @@ pub enum Finding {
     /// An entry received from a node is invalid.
     #[error("entry {index} is invalid: {reason}")]
     Entry { index: u64, reason: LineError },
+    /// No export has the entries `index..first`.
+    #[error(
+        "entries {index} to {} are missing: an export begins at entry {first}. Give all exports, oldest first; --partial accepts a history without its beginning",
+        first - 1
+    )]
+    Gap { index: u64, first: u64 },
+    /// An expectation concerns entries before the export.
+    #[error(
+        "the expected log of {expected} entries cannot be checked: the export begins at entry {first}. Give the earlier exports too"
+    )]
+    BeforeStart { expected: u64, first: u64 },
     #[error("entry {index} is missing or out of order: found entry {found} instead")]
     Sequence { index: u64, found: u64 },
     #[error("entry {index} is older than the previous entry")]
@@ -85,6 +96,7 @@ impl Finding {
             Self::SecondHeader { index }
             | Self::Line { index, .. }
             | Self::Entry { index, .. }
+            | Self::Gap { index, .. }
             | Self::Sequence { index, .. }
             | Self::Time { index }
             | Self::Revision { index }
@@ -97,6 +109,7 @@ impl Finding {
             | Self::Origin
             | Self::OtherKey { .. }
             | Self::Expected { .. }
+            | Self::BeforeStart { .. }
             | Self::NoKey
             | Self::CheckpointSignature { .. }
             | Self::CheckpointRoot { .. }

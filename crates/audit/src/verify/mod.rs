@@ -8,6 +8,9 @@
 //! 3. At the size of each expectation, the computed hash must equal the expected hash.
 //! 4. The final *checkpoint* must have a valid signature, and the computed size and hashes.
 //!
+//! A *history* is a series of exports. Each export must begin within the previous export or at its
+//! end, and must contain the root of the previous checkpoint like an expectation.
+//!
 //! A successful verification proves that the export contains all entries up to the checkpoint, as
 //! signed by the cluster. The log may still have later entries. An [`Expectation`] from an
 //! independent source, such as another export or a client's log, can reveal the truncation.
@@ -33,6 +36,10 @@ pub use report::Report;
 pub struct Verifier {
     key: Option<VerifierKey>,
     expected: Vec<Expectation>,
+    is_history: bool,
+    is_partial: bool,
+    /// The report on the complete exports so far.
+    report: Option<Report>,
     state: VerifierState,
     /// The current, incomplete line: at most [`MAX_LINE`] bytes.
     partial: Vec<u8>,
@@ -44,7 +51,7 @@ pub struct Verifier {
 enum VerifierState {
     Header,
     Entries(ChainVerifier),
-    Done(Box<Report>),
+    Done,
 }
 
 impl Verifier {
@@ -55,10 +62,39 @@ impl Verifier {
         Self {
             key: audit_key,
             expected,
+            is_history: false,
+            is_partial: false,
+            report: None,
             state: VerifierState::Header,
             partial: Vec::new(),
             lines: 0,
             finding: None,
+        }
+    }
+
+    /// Accepts further exports after a checkpoint, if all exports form one history.
+    #[must_use]
+    pub fn history(self) -> Self {
+        Self { is_history: true, ..self }
+    }
+
+    /// Accepts a first export that begins after entry 0. Otherwise such an export needs an
+    /// expectation for its start, because an attacker can cut the beginning off any export.
+    #[must_use]
+    pub fn partial(self) -> Self {
+        Self { is_partial: true, ..self }
+    }
+
+    /// The report up to the last verified checkpoint.
+    pub fn report(&self) -> Option<&Report> {
+        self.report.as_ref()
+    }
+
+    /// The chain after the last verified entry. `None` outside of an export.
+    pub fn head(&self) -> Option<&Head> {
+        match &self.state {
+            VerifierState::Entries(chain) => Some(&chain.head),
+            VerifierState::Header | VerifierState::Done => None,
         }
     }
 
@@ -76,6 +112,14 @@ impl Verifier {
                 }
             }
             Ok(())
+        })
+    }
+
+    /// Verifies the next line of an export, which the caller has parsed.
+    pub fn push_line(&mut self, line: &Line) -> Result<(), Finding> {
+        self.run_check(|verifier| match verifier.partial.is_empty() {
+            true => verifier.verify_parsed(line),
+            false => Err(verifier.bad_line(LineError::NotCanonical)),
         })
     }
 
@@ -108,13 +152,25 @@ impl Verifier {
             return Err(finding);
         }
         match self.state {
-            VerifierState::Done(_) if !self.partial.is_empty() => Err(Finding::Trailing),
-            VerifierState::Done(report) => Ok(*report),
             VerifierState::Header => Err(Finding::NoHeader),
-            VerifierState::Entries(chain) => {
-                chain.check_not_truncated()?;
-                Err(Finding::NoCheckpoint { size: chain.head.size })
+            VerifierState::Done if !self.partial.is_empty() => Err(Finding::Trailing),
+            VerifierState::Done => {
+                self.check_not_truncated()?;
+                self.report.ok_or(Finding::NoHeader)
             }
+            VerifierState::Entries(_) => {
+                self.check_not_truncated()?;
+                Err(Finding::NoCheckpoint { size: self.size() })
+            }
+        }
+    }
+
+    fn check_not_truncated(&self) -> Result<(), Finding> {
+        match (self.expected.last(), self.size()) {
+            (Some(last), size) if last.size > size => {
+                Err(Finding::Truncated { expected: last.size, size })
+            }
+            _ => Ok(()),
         }
     }
 
@@ -130,15 +186,19 @@ impl Verifier {
     }
 
     fn verify_line(&mut self, bytes: &[u8]) -> Result<(), Finding> {
-        if matches!(self.state, VerifierState::Done(_)) {
+        if matches!(self.state, VerifierState::Done) && !self.is_history {
             return Err(Finding::Trailing);
         }
         let line = Line::parse(bytes).map_err(|reason| self.bad_line(reason))?;
+        self.verify_parsed(&line)
+    }
+
+    fn verify_parsed(&mut self, line: &Line) -> Result<(), Finding> {
         self.lines += 1;
         match line {
-            Line::Header(header) => self.verify_header(&header),
-            Line::Entry(exported) => self.verify_entry(&exported),
-            Line::Checkpoint(note) => self.verify_checkpoint(&note),
+            Line::Header(header) => self.verify_header(header),
+            Line::Entry(exported) => self.verify_entry(exported),
+            Line::Checkpoint(note) => self.verify_checkpoint(note),
         }
     }
 
@@ -148,20 +208,17 @@ impl Verifier {
             VerifierState::Entries(_) => {
                 Finding::Line { line: self.lines + 1, index: self.size(), reason }
             }
-            VerifierState::Done(_) => Finding::Trailing,
+            VerifierState::Done if self.is_history => Finding::Header { reason },
+            VerifierState::Done => Finding::Trailing,
         }
     }
 
     fn size(&self) -> u64 {
-        match &self.state {
-            VerifierState::Header => 0,
-            VerifierState::Entries(chain) => chain.head.size,
-            VerifierState::Done(report) => report.checkpoint.size,
-        }
+        self.head().or(self.report().map(|report| &report.end)).map_or(0, |head| head.size)
     }
 
     fn verify_header(&mut self, header: &Header) -> Result<(), Finding> {
-        if !matches!(self.state, VerifierState::Header) {
+        if self.head().is_some() || (self.report.is_some() && !self.is_history) {
             return Err(Finding::SecondHeader { index: self.size() });
         }
         let origin = header.audit_key.name().parse::<Origin>().map_err(|_| Finding::Origin)?;
@@ -170,17 +227,35 @@ impl Verifier {
         {
             return Err(Finding::OtherKey { given: key.clone(), named: header.audit_key.clone() });
         }
-        let chain =
-            ChainVerifier::new(origin, Head::genesis(&header.domain), self.expected.clone())?;
+        let expected = self.expectations_from(header.start.size)?;
+        let chain = ChainVerifier::new(origin, header.start.clone(), expected)?;
         self.state = VerifierState::Entries(chain);
         Ok(())
+    }
+
+    /// The expectations for the next export, which begins at entry `first`.
+    fn expectations_from(&self, first: u64) -> Result<Vec<Expectation>, Finding> {
+        let Some(Report { end, .. }) = &self.report else {
+            return match self.expected.first().map(|oldest| oldest.size) {
+                Some(expected) if expected < first => Err(Finding::BeforeStart { expected, first }),
+                oldest if first == 0 || self.is_partial || oldest == Some(first) => {
+                    Ok(self.expected.clone())
+                }
+                _ => Err(Finding::Gap { index: 0, first }),
+            };
+        };
+        if first > end.size {
+            return Err(Finding::Gap { index: end.size, first });
+        }
+        let later = self.expected.iter().copied().filter(|expected| expected.size > end.size);
+        Ok([Expectation { size: end.size, hash: end.root() }].into_iter().chain(later).collect())
     }
 
     fn verify_entry(&mut self, exported: &DecryptedEntry) -> Result<(), Finding> {
         match &mut self.state {
             VerifierState::Header => Err(Finding::NoHeader),
             VerifierState::Entries(chain) => chain.verify_entry(exported),
-            VerifierState::Done(_) => Err(Finding::Trailing),
+            VerifierState::Done => Err(Finding::Trailing),
         }
     }
 
@@ -188,11 +263,26 @@ impl Verifier {
         let chain = match &self.state {
             VerifierState::Header => return Err(Finding::NoHeader),
             VerifierState::Entries(chain) => chain,
-            VerifierState::Done(_) => return Err(Finding::Trailing),
+            VerifierState::Done => return Err(Finding::Trailing),
         };
         let key = self.key.as_ref().ok_or(Finding::NoKey)?;
-        let report = chain.verify_checkpoint(note, key)?;
-        self.state = VerifierState::Done(Box::new(report));
+        if !self.is_history {
+            self.check_not_truncated()?;
+        }
+        let (size, earlier) = (chain.head.size, self.report.as_ref());
+        if let Some(earlier) = earlier.filter(|earlier| earlier.end.size > size) {
+            return Err(Finding::Truncated { expected: earlier.end.size, size });
+        }
+        self.report = Some(Report {
+            checkpoint: chain.verify_checkpoint(note, key)?,
+            first: earlier.map_or(chain.first, |earlier| earlier.first.min(chain.first)),
+            end: chain.head.clone(),
+            first_ms: earlier.and_then(|it| it.first_ms).into_iter().chain(chain.first_ms).min(),
+            last_ms: chain.last_ms.or(earlier.and_then(|earlier| earlier.last_ms)),
+            signed_by: key.clone(),
+            expectations_met: self.expected.partition_point(|expected| expected.size <= size),
+        });
+        self.state = VerifierState::Done;
         Ok(())
     }
 }
@@ -200,6 +290,8 @@ impl Verifier {
 /// Recomputes the chain from the entries and compares the result with expectations and checkpoint.
 struct ChainVerifier {
     origin: Origin,
+    /// The index of the export's first entry.
+    first: u64,
     head: Head,
     first_ms: Option<u64>,
     last_ms: Option<u64>,
@@ -212,8 +304,8 @@ struct ChainVerifier {
 
 impl ChainVerifier {
     fn new(origin: Origin, head: Head, expected: Vec<Expectation>) -> Result<Self, Finding> {
-        let (first_ms, last_ms, revision) = (None, None, None);
-        let mut chain = Self { origin, head, first_ms, last_ms, revision, expected, met: 0 };
+        let (first, first_ms, last_ms, revision) = (head.size, None, None, None);
+        let mut chain = Self { origin, first, head, first_ms, last_ms, revision, expected, met: 0 };
         chain.check_expectations()?;
         Ok(chain)
     }
@@ -260,15 +352,7 @@ impl ChainVerifier {
         Ok(())
     }
 
-    fn check_not_truncated(&self) -> Result<(), Finding> {
-        match self.expected[self.met..].last() {
-            Some(last) => Err(Finding::Truncated { expected: last.size, size: self.head.size }),
-            None => Ok(()),
-        }
-    }
-
-    fn verify_checkpoint(&self, note: &str, key: &VerifierKey) -> Result<Report, Finding> {
-        self.check_not_truncated()?;
+    fn verify_checkpoint(&self, note: &str, key: &VerifierKey) -> Result<Checkpoint, Finding> {
         let size = self.head.size;
         let checkpoint = Checkpoint::verify(note, key);
         let checkpoint = checkpoint.map_err(|reason| Finding::CheckpointSignature { reason })?;
@@ -284,12 +368,6 @@ impl ChainVerifier {
         if checkpoint.head != self.head.hash {
             return Err(Finding::CheckpointHead { size });
         }
-        Ok(Report {
-            checkpoint,
-            first_ms: self.first_ms,
-            last_ms: self.last_ms,
-            signed_by: key.clone(),
-            expectations_met: self.met,
-        })
+        Ok(checkpoint)
     }
 }

@@ -60,6 +60,7 @@ fn a_stream_is_verified_like_a_file() {
         origin: origin().to_string(),
         domain_id: common::DOMAIN.to_vec(),
         audit_verifier_key: audit_key().to_string(),
+        ..ExportHeader::default()
     };
     let header = Header::try_from(&sent).unwrap();
     assert_eq!(header, common::header());
@@ -197,7 +198,7 @@ fn a_rehashed_log_is_found() {
     assert_eq!(finding(&forged), Finding::CheckpointSignature { reason: NoteError::OtherKey });
     // The forger also replaces the key in the header, which the verifier does not trust.
     let named = VerifierKey::new(origin().as_str(), key.verifying_key()).unwrap();
-    let header = Header { audit_key: named.clone(), domain: common::DOMAIN };
+    let header = Header::whole(named.clone(), common::DOMAIN);
     forged[0] = Line::Header(header).encode();
     assert_eq!(finding(&forged), Finding::OtherKey { given: audit_key(), named });
     let mut verifier = Verifier::new(None, vec![]);

@@ -153,6 +153,24 @@ impl Layout {
         self.nodes.iter().map(|node| node.data_dir.with_file_name("start-code")).collect()
     }
 
+    /// Appends `sections` to the configuration of every node.
+    pub(super) fn extend_configurations(&self, sections: &str) -> Result<(), CliError> {
+        for NodePlan { config, .. } in &self.nodes {
+            fs::read_to_string(config)
+                .and_then(|text| {
+                    fs::write(
+                        config,
+                        format!(
+                            "{text}
+{sections}"
+                        ),
+                    )
+                })
+                .map_err(|error| file_error("write", config, error))?;
+        }
+        Ok(())
+    }
+
     /// The directory of the certificates before [`Layout::publish`].
     pub(super) fn staged_pki(&self) -> PathBuf {
         self.staging.join("pki")

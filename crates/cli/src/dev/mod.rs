@@ -22,6 +22,7 @@ use self::layout::Layout;
 use self::nodes::Nodes;
 use self::softhsm::DevSeal;
 use crate::error::CliError;
+use crate::files::read_text;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevArgs {
@@ -44,6 +45,9 @@ pub(crate) struct DevArgs {
     /// Also accept access keys, at the addresses in CONCLAVE_SIGV4_ENDPOINTS.
     #[arg(long)]
     sigv4: bool,
+    /// A file with further sections for every node's configuration, such as [audit].
+    #[arg(long, value_name = "FILE")]
+    node_config: Option<PathBuf>,
     /// Run a shell command against the cluster, then stop with the command's exit status.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
@@ -65,6 +69,7 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     print_warning();
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
+    let sections = args.node_config.as_deref().map(read_text).transpose()?;
     let layout = Layout::create(
         args.dir.as_deref(),
         &node_regions(args)?,
@@ -72,6 +77,9 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
         args.seal,
         args.sigv4,
     )?;
+    if let Some(sections) = sections {
+        layout.extend_configurations(&sections)?;
+    }
     let mut nodes = Nodes::start(&layout)?;
     let outcome = tokio::select! {
         outcome = initialize_and_run(args, &layout, &mut nodes) => outcome,

@@ -42,6 +42,8 @@ pub enum AuditLogError {
     OutOfOrder { index: u64, number: u64, end: u64, current: u64 },
     #[error("audit entries {first} to {end} were requested, but this node has only {have}")]
     Absent { first: u64, end: u64, have: u64 },
+    #[error("audit entry {first} is archived; this node keeps the entries from {start} on")]
+    Archived { first: u64, start: u64 },
 }
 
 impl AuditLogError {
@@ -50,9 +52,8 @@ impl AuditLogError {
         match self {
             Self::Header { .. } | Self::Misplaced { .. } | Self::Frame { .. } => true,
             Self::Chain { .. } | Self::Differs { .. } | Self::Changed { .. } => true,
-            Self::File(_) | Self::OutOfOrder { .. } | Self::Absent { .. } | Self::Unchecked => {
-                false
-            }
+            Self::File(_) | Self::OutOfOrder { .. } | Self::Unchecked => false,
+            Self::Absent { .. } | Self::Archived { .. } => false,
         }
     }
 }

@@ -18,6 +18,7 @@ use std::thread::JoinHandle;
 use conclave_audit::DomainId;
 use conclave_audit::segment::{self, Header};
 use conclave_proto::audit::ChainEntry;
+use conclave_store::AuditStart;
 
 use super::error::AuditLogError;
 use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
@@ -31,6 +32,8 @@ pub(crate) struct AuditLog {
     /// The open handle of `dir`, because a node without a free file descriptor must keep running.
     dir_handle: Arc<File>,
     pub(super) domain: DomainId,
+    /// The start of the history in the files. The applied state may name a later start.
+    pub(super) start: AuditStart,
     /// Oldest first. The last segment is being written.
     pub(super) segments: Vec<Segment>,
     tail: Option<Tail>,
@@ -39,7 +42,7 @@ pub(crate) struct AuditLog {
     /// Appended but not yet written, in order.
     pending: VecDeque<PendingWrite>,
     /// The end of the chain, including the pending entries.
-    appended: ChainEnd,
+    pub(super) appended: ChainEnd,
     /// The end of the chain entries that were written to the files, though perhaps not synced.
     pub(super) written: ChainEnd,
     /// Chain hashes that are kept in memory to verify later reads from the disk. Oldest first;
@@ -65,15 +68,16 @@ struct PendingWrite {
 }
 
 impl AuditLog {
-    /// Opens the files and truncates them to `keep`, the chain end of the last durable snapshot.
-    /// Verifies only the last file, and leaves the older files to [`AuditLog::scrub`].
+    /// Opens the files and keeps the entries from `start` to `keep`, as the last durable snapshot
+    /// names them. Verifies only the last file, and leaves the older files to [`AuditLog::scrub`].
     pub(crate) fn open(
         dir: &Path,
         domain: DomainId,
+        start: AuditStart,
         keep: ChainEnd,
     ) -> Result<Self, AuditLogError> {
         create_dir(dir).on(dir)?;
-        let (segments, anchors) = truncate_to(dir, domain, keep)?;
+        let (segments, anchors) = truncate_to(dir, domain, &start, keep)?;
         let mut tail = None;
         if let Some(last) = segments.last() {
             let path = segment_path(dir, last.number);
@@ -87,6 +91,7 @@ impl AuditLog {
             dir,
             dir_handle,
             domain,
+            start,
             segments,
             tail,
             syncing,
@@ -104,7 +109,8 @@ impl AuditLog {
 
     /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].
     pub(crate) fn append(&mut self, number: u64, entry: &ChainEntry) -> Result<(), AuditLogError> {
-        let (current, end) = (self.segments.last().map_or(0, |last| last.number), self.end());
+        let current = self.segments.last().map_or(self.start.segment - 1, |last| last.number);
+        let end = self.end();
         if entry.index != end || number < current || number > current + 1 {
             return Err(AuditLogError::OutOfOrder { index: entry.index, number, end, current });
         }

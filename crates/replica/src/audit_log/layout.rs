@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use conclave_audit::{Hash, segment};
+use conclave_audit::{Hash, Head, segment};
 use conclave_proto::audit::ChainEntry;
 
 /// The distance between two chain entries whose file offsets are kept in memory.
@@ -54,6 +54,10 @@ pub(crate) struct ChainEnd {
 }
 
 impl ChainEnd {
+    pub(crate) fn of(head: &Head) -> Self {
+        Self { size: head.size, hash: head.hash }
+    }
+
     /// The end that `entry` claims. Apply and the segment reader produce only hashes of the right
     /// length.
     pub(super) fn after(entry: &ChainEntry) -> Self {

@@ -9,7 +9,11 @@
 //! A start reads only the truncated file, so a long audit log causes no delay. `scrub` verifies the
 //! older files afterwards. `conclave_audit::segment` defines the file format, and the store decides
 //! where a new segment begins.
+//!
+//! `archive` removes the oldest segments, once a durable snapshot says that the history starts
+//! later.
 
+mod archive;
 mod error;
 mod files;
 mod layout;

@@ -43,7 +43,10 @@ impl AuditLog {
     }
 
     pub(super) fn check_written(&self, first: u64, end: u64) -> Result<(), AuditLogError> {
-        let have = self.written.size;
+        let (start, have) = (self.start.head.size, self.written.size);
+        if first < start {
+            return Err(AuditLogError::Archived { first, start });
+        }
         if first > end || end > have {
             return Err(AuditLogError::Absent { first, end, have });
         }

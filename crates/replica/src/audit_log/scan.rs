@@ -12,24 +12,26 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use conclave_audit::segment::{HEADER_LEN, Header, Reader, parse_header};
-use conclave_audit::{DomainId, Head, check_chain_entry};
+use conclave_audit::{DomainId, check_chain_entry};
+use conclave_store::AuditStart;
 
 use super::error::AuditLogError;
 use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
 use crate::disk::{FileError, OnFile, no_follow, sync_dir};
 
-/// Durably removes everything after `keep`. Returns the remaining segments, and the anchors of the
-/// last file. Reads only the headers of the older files.
+/// Durably removes everything before `start` and after `keep`. Returns the remaining segments, and
+/// the anchors of the last file. Reads only the headers of the older files.
 pub(super) fn truncate_to(
     dir: &Path,
     domain: DomainId,
+    start: &AuditStart,
     keep: ChainEnd,
 ) -> Result<(Vec<Segment>, Vec<ChainEnd>), AuditLogError> {
     let mut files = list_files(dir)?;
-    let mut segments = segments_from_headers(&mut files, domain, keep)?;
-    let genesis = ChainEnd { size: 0, hash: Head::genesis(&domain).hash };
+    let mut segments = segments_from_headers(&mut files, domain, start, keep)?;
+    let before = ChainEnd::of(&start.head);
     // If older files exist, only the scrub can find the hash before the last file's first entry.
-    let mut anchors = Vec::from_iter((segments.len() <= 1).then_some(genesis));
+    let mut anchors = Vec::from_iter((segments.len() <= 1).then_some(before));
     if let Some(Segment { number, first, .. }) = segments.pop() {
         let path = segment_path(dir, number);
         let header = Header { number, first_index: first, domain };
@@ -37,7 +39,7 @@ pub(super) fn truncate_to(
         truncate_file(&path, segment.bytes)?;
         segments.push(segment);
     }
-    let at = *anchors.last().unwrap_or(&genesis);
+    let at = *anchors.last().unwrap_or(&before);
     if at != keep {
         let (dir, found, named) = (dir.to_owned(), at.size, keep.size);
         return Err(AuditLogError::Differs { dir, found, named });
@@ -49,15 +51,16 @@ pub(super) fn truncate_to(
     Ok((segments, anchors))
 }
 
-/// Takes the segments that begin before `keep` out of `files`, according to their headers.
+/// Takes the segments from `start` on that begin before `keep` out of `files`, according to their headers.
 fn segments_from_headers(
     files: &mut BTreeMap<u64, PathBuf>,
     domain: DomainId,
+    start: &AuditStart,
     keep: ChainEnd,
 ) -> Result<Vec<Segment>, AuditLogError> {
     let mut segments: Vec<Segment> = Vec::new();
     loop {
-        let number = segments.len() as u64 + 1;
+        let number = start.segment + segments.len() as u64;
         let Some(path) = files.get(&number) else { return Ok(segments) };
         let mut head = Vec::new();
         let file = File::open(path).on(path)?;
@@ -71,8 +74,10 @@ fn segments_from_headers(
             Err(_) if keep.size == 0 => return Ok(segments),
             Err(source) => return Err(AuditLogError::Header { file: path.clone(), source }),
         };
-        let least = segments.last().map_or(0, |last| last.first + 1);
-        let begins = header.first_index >= least && (number > 1 || header.first_index == 0);
+        let begins = match segments.last() {
+            Some(last) => header.first_index > last.first,
+            None => header.first_index == start.head.size,
+        };
         if header.number != number || header.domain != domain || !begins {
             return Err(AuditLogError::Misplaced { file: path.clone() });
         }
@@ -87,7 +92,7 @@ fn segments_from_headers(
     }
 }
 
-fn list_files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, FileError> {
+pub(super) fn list_files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, FileError> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir).on(dir)? {
         let path = entry.on(dir)?.path();

@@ -1,4 +1,4 @@
-//! Verifies the files that the start skipped: every frame, and the chain from its beginning to the
+//! Verifies the files that the start skipped: every frame, and the chain from its start to the
 //! first entry that the start has read.
 //!
 //! The audit log is a hash chain, and a start reads only its newest file. The scrub runs once in
@@ -8,8 +8,8 @@
 
 use std::path::PathBuf;
 
+use conclave_audit::DomainId;
 use conclave_audit::segment::Header;
-use conclave_audit::{DomainId, Head};
 
 use super::error::AuditLogError;
 use super::files::AuditLog;
@@ -20,6 +20,8 @@ use super::scan::scan;
 pub(crate) struct Scrub {
     dir: PathBuf,
     domain: DomainId,
+    /// The chain before the oldest file.
+    start: ChainEnd,
     /// For each unread file, oldest first: its number, its first index, and the index after its
     /// last entry.
     files: Vec<(u64, u64, u64)>,
@@ -43,9 +45,10 @@ impl AuditLog {
         let is_unread = |segment: &&Segment| segment.marks.is_empty();
         let unread = self.segments.iter().take_while(is_unread);
         let files: Vec<_> = unread.map(|s| (s.number, s.first, s.end)).collect();
-        let next = self.segments.get(files.len()).filter(|_| !files.is_empty());
+        let (start, trusted) = (ChainEnd::of(&self.start.head), self.anchors[0]);
+        let next = self.segments.get(files.len()).filter(|_| trusted != start);
         let next = next.map(|segment| (segment.number, segment.first));
-        Scrub { dir: self.dir.clone(), domain: self.domain, files, next, trusted: self.anchors[0] }
+        Scrub { dir: self.dir.clone(), domain: self.domain, start, files, next, trusted }
     }
 
     /// Stores the offsets and the anchors of the verified files.
@@ -69,7 +72,7 @@ impl Scrub {
         self,
         should_continue: impl Fn() -> bool,
     ) -> Result<ScrubResult, AuditLogError> {
-        let mut anchors = vec![ChainEnd { size: 0, hash: Head::genesis(&self.domain).hash }];
+        let mut anchors = vec![self.start];
         let mut marks = Vec::new();
         let header = |number, first_index| Header { number, first_index, domain: self.domain };
         for (number, first, named) in self.files {
@@ -89,7 +92,7 @@ impl Scrub {
             scan(&segment_path(&self.dir, number), header(number, first), &mut anchors, first + 1)?;
         }
         if anchors.pop() != Some(self.trusted) {
-            return Err(AuditLogError::Changed { first: 0, end: self.trusted.size });
+            return Err(AuditLogError::Changed { first: self.start.size, end: self.trusted.size });
         }
         Ok(ScrubResult { marks, anchors })
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use conclave_audit::{ChainFields, DomainId, Head, segment};
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
+use conclave_store::AuditStart;
 
 use super::error::AuditLogError;
 use super::files::AuditLog;
@@ -40,6 +41,10 @@ fn chain_of(byte: u8, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
     (entries, ends)
 }
 
+fn open(dir: &Path, keep: ChainEnd) -> Result<AuditLog, AuditLogError> {
+    AuditLog::open(dir, DOMAIN, AuditStart::genesis(&DOMAIN), keep)
+}
+
 /// Writes ten entries per segment.
 fn write(audit_log: &mut AuditLog, entries: &[ChainEntry]) {
     for entry in entries {
@@ -54,7 +59,7 @@ fn read(audit_log: &AuditLog, first: u64, end: u64) -> Vec<ChainEntry> {
 
 fn written(dir: &Path, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
     let (entries, ends) = chain(count);
-    let mut audit_log = AuditLog::open(dir, DOMAIN, ends[0]).unwrap();
+    let mut audit_log = open(dir, ends[0]).unwrap();
     write(&mut audit_log, &entries);
     assert_eq!(read(&audit_log, 0, count), entries);
     (entries, ends)
@@ -65,7 +70,7 @@ fn written(dir: &Path, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
 fn complete_entries_are_readable_before_a_partly_written_entry() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 5);
-    let audit_log = AuditLog::open(dir.path(), DOMAIN, ends[5]).unwrap();
+    let audit_log = open(dir.path(), ends[5]).unwrap();
     let file = File::options().write(true).open(segment_path(dir.path(), 1)).unwrap();
     file.set_len(file.metadata().unwrap().len() - 9).unwrap();
     assert_eq!(read(&audit_log, 0, 4), &entries[..4]);
@@ -76,7 +81,7 @@ fn complete_entries_are_readable_before_a_partly_written_entry() {
 fn reads_any_range_across_segments() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 205);
-    let audit_log = AuditLog::open(dir.path(), DOMAIN, ends[205]).unwrap();
+    let audit_log = open(dir.path(), ends[205]).unwrap();
     for (first, end) in [(0, 0), (0, 1), (9, 11), (63, 66), (100, 205), (204, 205), (205, 205)] {
         assert_eq!(read(&audit_log, first, end), &entries[first as usize..end as usize]);
     }
@@ -88,7 +93,7 @@ fn cut_back_to_the_snapshot_and_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 35);
     for keep in [35, 34, 30, 21, 20, 1, 0] {
-        let mut audit_log = AuditLog::open(dir.path(), DOMAIN, ends[keep]).unwrap();
+        let mut audit_log = open(dir.path(), ends[keep]).unwrap();
         assert_eq!(audit_log.end(), keep as u64);
         write(&mut audit_log, &entries[keep..]);
         assert_eq!(read(&audit_log, 0, 35), entries);
@@ -102,12 +107,12 @@ fn a_torn_end_beyond_the_snapshot_is_cut() {
     let file = segment_path(dir.path(), 2);
     let bytes = fs::read(&file).unwrap();
     fs::write(&file, &bytes[..bytes.len() - 3]).unwrap();
-    assert_eq!(AuditLog::open(dir.path(), DOMAIN, ends[14]).unwrap().end(), 14);
+    assert_eq!(open(dir.path(), ends[14]).unwrap().end(), 14);
 }
 
 /// Runs all checks of a start.
 fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, AuditLogError> {
-    let mut audit_log = AuditLog::open(dir, DOMAIN, keep)?;
+    let mut audit_log = open(dir, keep)?;
     audit_log.finish_scrub(audit_log.scrub().run(|| true)?);
     Ok(audit_log)
 }
@@ -116,7 +121,7 @@ fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, AuditLogError>
 fn older_files_are_read_on_trust_and_scrubbed_after() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 205);
-    let unread = AuditLog::open(dir.path(), DOMAIN, ends[205]).unwrap();
+    let unread = open(dir.path(), ends[205]).unwrap();
     assert_eq!(unread.scrub().files(), 20);
     assert_eq!(read(&unread, 37, 62), &entries[37..62]);
     let checked = open_and_scrub(dir.path(), ends[205]).unwrap();
@@ -144,17 +149,14 @@ fn damage_below_the_snapshot_is_found() {
         assert!(open_and_scrub(dir.path(), ends[35]).is_err());
         fs::remove_file(&file).unwrap();
         assert!(matches!(
-            AuditLog::open(dir.path(), DOMAIN, ends[35]),
+            open(dir.path(), ends[35]),
             Err(AuditLogError::Differs { named: 35, .. })
         ));
         fs::write(&file, &bytes).unwrap();
     }
     // Another history of the same length.
     let other = ChainEnd { hash: [0; 32], ..ends[35] };
-    assert!(matches!(
-        AuditLog::open(dir.path(), DOMAIN, other),
-        Err(AuditLogError::Differs { found: 35, .. })
-    ));
+    assert!(matches!(open(dir.path(), other), Err(AuditLogError::Differs { found: 35, .. })));
     assert!(open_and_scrub(dir.path(), ends[35]).is_ok());
 }
 
@@ -176,7 +178,7 @@ fn files_of_two_histories_do_not_join() {
 fn verified_reads_cover_any_range_after_the_scrub() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 600);
-    let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[305]).unwrap();
+    let unchecked = open(dir.path(), ends[305]).unwrap();
     assert!(matches!(unchecked.plan_verified(300, 305), Err(AuditLogError::Unchecked)));
     let mut audit_log = open_and_scrub(dir.path(), ends[305]).unwrap();
     write(&mut audit_log, &entries[305..]);
@@ -194,13 +196,77 @@ fn verified_reads_cover_any_range_after_the_scrub() {
 fn a_history_that_changes_after_the_start_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 25);
-    let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[25]).unwrap();
+    let unchecked = open(dir.path(), ends[25]).unwrap();
     let checked = open_and_scrub(dir.path(), ends[25]).unwrap();
-    write(&mut AuditLog::open(dir.path(), DOMAIN, ends[0]).unwrap(), &chain_of(2, 25).0);
+    write(&mut open(dir.path(), ends[0]).unwrap(), &chain_of(2, 25).0);
     assert!(matches!(unchecked.scrub().run(|| true), Err(AuditLogError::Changed { .. })));
     for first in 0..25 {
         let read = checked.plan_verified(first, first + 1).unwrap().run();
         assert!(matches!(read, Err(AuditLogError::Changed { .. })));
+    }
+}
+
+fn start_at(entries: &[ChainEntry], segment: u64) -> AuditStart {
+    let mut head = Head::genesis(&DOMAIN);
+    for entry in &entries[..(segment as usize - 1) * 10] {
+        head.verify_and_append(entry).unwrap();
+    }
+    AuditStart { segment, head }
+}
+
+/// The archiving comes before or after the scrub, and ends in an older file or at the newest file.
+#[test]
+fn archived_segments_leave_and_the_rest_stays_verified() {
+    for (segment, is_scrubbed) in [(2, false), (4, false), (5, false), (2, true), (5, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (entries, ends) = chain(45);
+        write(&mut open(dir.path(), ends[0]).unwrap(), &entries[..35]);
+        let opened = if is_scrubbed { open_and_scrub } else { open };
+        let mut audit_log = opened(dir.path(), ends[35]).unwrap();
+        write(&mut audit_log, &entries[35..]);
+        let start = start_at(&entries, segment);
+        let first = start.head.size;
+        audit_log.advance_start(start).unwrap().remove();
+        audit_log.finish_scrub(audit_log.scrub().run(|| true).unwrap());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count() as u64, 6 - segment);
+        let kept = audit_log.plan_verified(first, 45).unwrap().run().unwrap();
+        assert_eq!(kept, &entries[first as usize..]);
+        assert!(matches!(audit_log.plan(first - 1, 45), Err(AuditLogError::Archived { .. })));
+    }
+}
+
+#[test]
+fn a_start_finishes_an_archiving_and_finds_any_other_missing_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let (entries, ends) = written(dir.path(), 45);
+    let start = start_at(&entries, 3);
+    let reopen = |start: &AuditStart| {
+        AuditLog::open(dir.path(), DOMAIN, start.clone(), ends[45])?.scrub().run(|| true).map(drop)
+    };
+    // A crash interrupts the removal.
+    fs::remove_file(segment_path(dir.path(), 1)).unwrap();
+    reopen(&start).unwrap();
+    assert!(!segment_path(dir.path(), 2).exists());
+    assert!(reopen(&start_at(&chain_of(2, 45).0, 3)).is_err(), "the start of another history");
+    fs::remove_file(segment_path(dir.path(), 3)).unwrap();
+    assert!(matches!(reopen(&start), Err(AuditLogError::Differs { .. })));
+}
+
+/// The node crashes after it has written the entries of a received snapshot, before the rename.
+#[test]
+fn a_skip_over_archived_entries_counts_only_with_its_snapshot() {
+    for segment in [3, 5] {
+        let dir = tempfile::tempdir().unwrap();
+        let (entries, ends) = chain(55);
+        let mut audit_log = open(dir.path(), ends[0]).unwrap();
+        write(&mut audit_log, &entries[..15]);
+        let start = start_at(&entries, segment);
+        let first = start.head.size;
+        audit_log.skip_to(start).unwrap();
+        write(&mut audit_log, &entries[first as usize..]);
+        assert_eq!(read(&audit_log, first, 55), &entries[first as usize..]);
+        assert_eq!(read(&open_and_scrub(dir.path(), ends[15]).unwrap(), 0, 15), &entries[..15]);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     }
 }
 
@@ -243,7 +309,7 @@ impl Drop for SmallDisk {
 fn a_new_segment_waits_for_disk_space() {
     let Some(disk) = SmallDisk::mounted(2) else { return };
     let (entries, ends) = chain(45);
-    let mut audit_log = AuditLog::open(disk.0.path(), DOMAIN, ends[0]).unwrap();
+    let mut audit_log = open(disk.0.path(), ends[0]).unwrap();
     write(&mut audit_log, &entries[..15]);
     write(&mut audit_log, &entries[15..35]);
     assert!(audit_log.pending_bytes() > 0, "the disk was to be full");
@@ -257,6 +323,6 @@ fn a_new_segment_waits_for_disk_space() {
     assert_eq!(read(&audit_log, 0, 45), entries);
     audit_log.sync().unwrap();
     drop(audit_log);
-    let audit_log = AuditLog::open(disk.0.path(), DOMAIN, ends[45]).unwrap();
+    let audit_log = open(disk.0.path(), ends[45]).unwrap();
     assert_eq!(read(&audit_log, 0, 45), entries);
 }

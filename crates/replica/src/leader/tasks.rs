@@ -3,7 +3,8 @@
 //! The leader sends heartbeats, resolves a leftover joint configuration, and proposes checkpoints.
 //! A *checkpoint* is a log entry at which every replica notes the digests of its state, which
 //! [`crate::startup_check`] then compares. In addition, every replica takes a snapshot when its log
-//! has grown by many bytes, because openraft counts only entries.
+//! has grown by many bytes, because openraft counts only entries, and after an archiving, because
+//! audit segments leave the disk only with a snapshot.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,7 +49,8 @@ pub(crate) async fn run_periodic_tasks(core: Arc<Core>) {
             core.counters.elections_won.increment();
             due = Instant::now();
         }
-        if core.applied.unsnapshotted_bytes() > LOG_BYTES_MAX
+        if (core.applied.unsnapshotted_bytes() > LOG_BYTES_MAX
+            || core.applied.has_archived_segments())
             && core.raft.trigger().snapshot().await.is_err()
         {
             return;

@@ -264,6 +264,11 @@ impl Replica {
             .inspect_err(|error| stop_if_damaged(&self.core, error))
     }
 
+    /// The number and the first index of each audit segment on this node's disk, oldest first.
+    pub fn audit_segments(&self) -> Vec<(u64, u64)> {
+        self.core.applied.audit_log().segment_starts()
+    }
+
     /// Lets other nodes go first in elections, for example because this node is sealed or about to
     /// stop. The node still votes, and leads if no other node does.
     pub fn set_yield_leadership(&self, yield_leadership: bool) {

@@ -40,7 +40,9 @@ pub(super) fn send_chain_entries(
             Ok(entries) => entries,
             Err(error) => {
                 let status = match error {
-                    AuditLogError::Absent { .. } => Status::out_of_range(error.to_string()),
+                    AuditLogError::Absent { .. } | AuditLogError::Archived { .. } => {
+                        Status::out_of_range(error.to_string())
+                    }
                     error => {
                         stop_if_damaged(core, &error);
                         tracing::error!(%error, "cannot read audit entries for a peer: check this node's disk");

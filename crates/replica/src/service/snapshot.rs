@@ -143,10 +143,9 @@ async fn fetch_missing_entries(
     snapshot: &ReceivedSnapshot,
 ) -> Result<StagedEntries, Status> {
     let target = snapshot.chain_end;
-    let from = core.applied.read(|content| ChainEnd {
-        size: content.state.head().size,
-        hash: content.state.head().hash,
-    });
+    let applied = core.applied.read(|content| ChainEnd::of(content.state.head()));
+    let from =
+        if applied.size < snapshot.chain_start.size { snapshot.chain_start } else { applied };
     if from.size > target.size {
         return Err(Status::failed_precondition("this node has applied more than the snapshot"));
     }

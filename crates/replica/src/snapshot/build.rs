@@ -70,7 +70,10 @@ impl SnapshotStore {
         applied: &AppliedState,
     ) -> Result<Snapshot, SnapshotError> {
         let mut writer = SnapshotWriter::create(temp_path)?;
-        let meta = write_items(&applied.freeze(), &mut writer)?;
+        let frozen = applied.freeze();
+        let meta = write_items(&frozen, &mut writer)?;
+        let start = frozen.audit_start().map_err(|error| SnapshotError::Blob(Box::new(error)))?;
+        drop(frozen);
         // The snapshot lets openraft purge the log entries from which a replay would restore the
         // audit log. So the audit log must be durable first.
         let unsynced = applied.audit_log().unsynced()?;
@@ -82,6 +85,8 @@ impl SnapshotStore {
         let current =
             CheckedSnapshot { meta: meta.clone(), path: temp_path.to_owned(), fingerprint };
         self.make_current(temp_path, current)?;
+        let archived = applied.audit_log().advance_start(start)?;
+        archived.remove();
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
     }
 }

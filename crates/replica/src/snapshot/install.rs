@@ -38,6 +38,8 @@ pub(crate) struct IncomingSnapshot {
 /// A completely received and verified snapshot.
 pub(crate) struct ReceivedSnapshot {
     current: CheckedSnapshot,
+    /// The chain before the oldest entry that is not archived.
+    pub(crate) chain_start: ChainEnd,
     pub(crate) chain_end: ChainEnd,
 }
 
@@ -95,7 +97,8 @@ impl SnapshotStore {
     ) -> Result<ReceivedSnapshot, SnapshotError> {
         incoming.file.sync_all().on(&incoming.path)?;
         let (restored, current) = self.check(&incoming.path)?;
-        Ok(ReceivedSnapshot { current, chain_end: restored.chain_end() })
+        let chain_start = ChainEnd::of(&restored.audit_start.head);
+        Ok(ReceivedSnapshot { current, chain_start, chain_end: restored.chain_end() })
     }
 
     /// Installs a received snapshot: syncs the chain entries, renames the file, then replaces the
@@ -113,6 +116,8 @@ impl SnapshotStore {
         }
         append_entries(applied, &restored, &received.entries)?;
         self.make_current(&received.path, current)?;
+        let archived = applied.audit_log().advance_start(restored.audit_start.clone())?;
+        archived.remove();
         let records = self.records()?.map(|record| record.map_err(Into::into));
         applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))?;
         let entries = self.dir.join(STAGED_ENTRIES);
@@ -129,6 +134,13 @@ fn append_entries(
 ) -> Result<(), SnapshotError> {
     let (mut at, mut position) = applied.read(|content| end_of(&content.state));
     let mut audit_log = applied.audit_log();
+    let start = &restored.audit_start;
+    if at.size < start.head.size {
+        // The entries in between are archived, so no member has them.
+        audit_log.skip_to(start.clone())?;
+        at = ChainEnd::of(&start.head);
+        position = SegmentPosition { number: start.segment, first: at.size, bytes: 0, ..position };
+    }
     staged.for_each(at.size, |entry| {
         let hash = check_chain_entry(&at.hash, at.size, &entry)
             .map_err(|_| SnapshotError::ChainMismatch)?;
@@ -153,8 +165,7 @@ fn append_entries(
 const WRITE_BYTES: usize = 1 << 20;
 
 fn end_of(state: &State) -> (ChainEnd, SegmentPosition) {
-    let head = state.head();
-    (ChainEnd { size: head.size, hash: head.hash }, state.segment())
+    (ChainEnd::of(state.head()), state.segment())
 }
 
 /// Advances `position` by one chain entry, like the store's apply. The caller checks the result

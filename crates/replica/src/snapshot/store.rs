@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conclave_crypto::Key;
-use conclave_store::Restorer;
+use conclave_store::{AuditStart, Restorer};
 
 use super::error::SnapshotError;
 use super::file::{Fingerprint, SnapshotReader};
@@ -178,9 +178,14 @@ impl SnapshotStore {
         path: &Path,
     ) -> Result<(RestoredState, CheckedSnapshot), SnapshotError> {
         let mut records = self.read(path, None)?;
+        let mut audit_start = None;
         for record in &mut records {
-            record?;
+            if let (AuditStart::RECORD, blob) = record? {
+                audit_start = Some(blob);
+            }
         }
+        let audit_start = AuditStart::from_record(&self.domain_id, audit_start.as_deref())
+            .map_err(|error| SnapshotError::Blob(Box::new(error)))?;
         let raft = records.restorer.raft().unwrap_or_default();
         let meta = codec::decode_snapshot_meta(raft)
             .map_err(|source| SnapshotError::Meta { file: path.to_owned(), source })?;
@@ -194,7 +199,7 @@ impl SnapshotStore {
         let fingerprint = records.reader.fingerprint();
         let current = CheckedSnapshot { meta: meta.clone(), path: path.to_owned(), fingerprint };
         let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
-        Ok((RestoredState { state, last_applied, membership }, current))
+        Ok((RestoredState { state, last_applied, membership, audit_start }, current))
     }
 
     /// Reads a checked file again. If the file has changed, the last item is an error.

@@ -69,8 +69,8 @@ impl AppliedState {
         counters: Arc<Counters>,
     ) -> Result<Self, ApplyError> {
         let end = restored.chain_end();
-        let audit_log = AuditLog::open(&config.audit_dir(), config.domain_id, end)?;
-        let RestoredState { state, last_applied, membership } = restored;
+        let RestoredState { state, last_applied, membership, audit_start } = restored;
+        let audit_log = AuditLog::open(&config.audit_dir(), config.domain_id, audit_start, end)?;
         let applied_index = watch::Sender::new(state.applied().0);
         let index = BlobIndex::create(&config.index_dir)?;
         Ok(Self {
@@ -114,6 +114,15 @@ impl AppliedState {
         }
         let plan = self.audit_log().plan_verified(first, end)?;
         plan.run()
+    }
+
+    /// Whether the disk still has audit segments that are archived according to the applied state.
+    /// False while the files are busy, because an install holds the lock for a long time.
+    pub(crate) fn has_archived_segments(&self) -> bool {
+        let Ok(on_disk) = self.audit_log.try_lock().map(|log| log.first_segment()) else {
+            return false;
+        };
+        self.view().audit_start().is_ok_and(|start| start.segment > on_disk)
     }
 
     pub(crate) fn audit_log(&self) -> MutexGuard<'_, AuditLog> {

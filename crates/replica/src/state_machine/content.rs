@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conclave_planted_bugs::Bug;
-use conclave_store::{RecordId, State};
+use conclave_store::{AuditStart, RecordId, State};
 
 use super::error::{ApplyError, RecordError};
 use super::index::{BlobIndex, IndexBatch, IndexError};
@@ -37,6 +37,7 @@ pub(crate) struct RestoredState {
     pub(crate) state: State,
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
+    pub(crate) audit_start: AuditStart,
 }
 
 impl RestoredState {
@@ -46,11 +47,12 @@ impl RestoredState {
             state: State::with_segment_bytes(config.domain_id, config.segment_bytes),
             last_applied: None,
             membership: StoredMembership::default(),
+            audit_start: AuditStart::genesis(&config.domain_id),
         }
     }
 
     pub(crate) fn chain_end(&self) -> ChainEnd {
-        ChainEnd { size: self.state.head().size, hash: self.state.head().hash }
+        ChainEnd::of(self.state.head())
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::sync::atomic::Ordering;
 
-use conclave_store::{ReadError, RecordId, State};
+use conclave_store::{AuditStart, ReadError, RecordId, State};
 
 use super::apply::{AppliedState, UNPOISONED};
 use super::content::PreImages;
@@ -37,6 +37,12 @@ impl AppliedState {
 }
 
 impl FrozenState<'_> {
+    /// The start of the kept audit history at the moment of the freeze.
+    pub(crate) fn audit_start(&self) -> Result<AuditStart, ReadError> {
+        let blob = self.state.digest(&AuditStart::RECORD).map(|_| self.blob(&AuditStart::RECORD));
+        AuditStart::from_record(self.state.domain_id(), blob.transpose()?.as_deref())
+    }
+
     /// The blob of `record` at the moment of the freeze.
     pub(crate) fn blob(&self, record: &RecordId) -> Result<Vec<u8>, ReadError> {
         let content = self.applied.content.read().expect(UNPOISONED);

@@ -3,7 +3,8 @@
 use std::sync::{Arc, RwLockReadGuard};
 
 use conclave_store::{
-    BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, ReadError, RecordId, State, View,
+    AuditStart, BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, ReadError, RecordId,
+    State, View,
 };
 
 use super::content::AppliedContent;
@@ -20,6 +21,14 @@ impl AppliedView<'_> {
     /// The store's state, with the audit head, the cluster time and the feature level.
     pub fn state(&self) -> &State {
         &self.content.state
+    }
+
+    /// The start of the audit history that the nodes keep.
+    ///
+    /// # Errors
+    /// If the record of the start is damaged.
+    pub fn audit_start(&self) -> Result<AuditStart, ReadError> {
+        AuditStart::read(self.state().domain_id(), self)
     }
 }
 

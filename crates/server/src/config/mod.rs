@@ -3,6 +3,7 @@
 //! Unknown keys are refused. No file is opened and no port is bound until the whole configuration
 //! is valid. The comments in `docs/conclave.toml` are the reference.
 
+pub(crate) mod audit;
 mod error;
 mod limits;
 mod memory;
@@ -19,6 +20,7 @@ use conclave_pki::domain::DomainId;
 use conclave_replica::{ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS};
 use serde::Deserialize;
 
+use self::audit::{Audit, RawAudit};
 use self::error::check_range;
 use self::limits::{Limits, RawLimits};
 use self::memory::RawMemory;
@@ -45,6 +47,8 @@ struct RawConfig {
     peer: RawListener,
     sigv4: Option<RawSigv4>,
     tls: RawTls,
+    #[serde(default)]
+    audit: RawAudit,
     #[serde(default)]
     log: RawLog,
     #[serde(default)]
@@ -155,6 +159,8 @@ pub struct Config {
     pub sigv4: Option<SocketAddr>,
     /// The node's certificate, key and CA bundle.
     pub tls: TlsFiles,
+    /// Retention and shipping of the audit log.
+    pub audit: Audit,
     /// Text or JSON.
     pub log_format: LogFormat,
     /// A `tracing` filter.
@@ -251,6 +257,7 @@ impl Config {
             Ok(path)
         };
         Ok(Self {
+            audit: Audit::check(raw.audit, |key, path| trusted(key, Some(path), ""))?,
             cache_dir: trusted("cache_dir", raw.cache_dir, "/var/cache/conclave")?,
             start_code_file: trusted(
                 "start_code_file",

@@ -1,12 +1,15 @@
-//! Reads of the audit chain from this node's disk.
+//! Reads of the audit chain from this node's disk, and the decryption of entries.
 
 use std::sync::Arc;
 
-use conclave_audit::Head;
+use conclave_audit::ChainFields;
 use conclave_proto::audit::ChainEntry;
+use conclave_proto::v1::ExportedEntry;
+use conclave_replica::AuditLogError;
+use conclave_seal::keyring::DecryptedEntry;
 use tokio::sync::Semaphore;
 
-use crate::error::{RequestError, unavailable};
+use crate::error::{RequestError, precondition, unavailable};
 use crate::hosted::HostedDomain;
 
 /// Limits concurrent reads. Every caller may request old hashes, and each read may load a whole
@@ -18,8 +21,12 @@ pub(crate) async fn audit_hash_at(
     hosted: &Arc<HostedDomain>,
     size: u64,
 ) -> Result<Vec<u8>, RequestError> {
-    if size == 0 {
-        return Ok(Head::genesis(&hosted.domain_id().0).hash.to_vec());
+    let (start, head) = (hosted.audit_start()?.head, hosted.replica.view().state().head().clone());
+    if let Some(known) = [&start, &head].into_iter().find(|known| known.size == size) {
+        return Ok(known.hash.to_vec());
+    }
+    if size < start.size {
+        return Err(archived(start.size));
     }
     let entries = read_chain_entries(hosted, size - 1, size).await?;
     entries
@@ -45,11 +52,55 @@ pub(crate) async fn read_chain_entries(
     tokio::task::spawn_blocking(entries)
         .await
         .map_err(|_| unavailable("reading the audit log ended unexpectedly"))?
-        .map_err(|error| {
-            if matches!(error, conclave_replica::AuditLogError::Unchecked) {
-                return unavailable(error.to_string());
-            }
-            tracing::error!(%error, "the audit log cannot be read");
-            unavailable("the audit log cannot be read here; the node's log has the reason")
+        .map_err(|error| match error {
+            AuditLogError::Unchecked => unavailable(error.to_string()),
+            AuditLogError::Archived { start, .. } => archived(start),
+            error => audit_read_failed(error),
         })
+}
+
+/// Decrypts a chain entry, and adds all inputs to its hash.
+pub(crate) fn export_entry(
+    hosted: &HostedDomain,
+    chain_entry: &ChainEntry,
+) -> Result<ExportedEntry, RequestError> {
+    let fields = ChainFields::from_proto(chain_entry).map_err(audit_read_failed)?;
+    let decrypted = decrypt_entry(hosted, chain_entry)?;
+    Ok(ExportedEntry {
+        index: chain_entry.index,
+        time_ms: fields.time_ms,
+        session: fields.session,
+        sequence: fields.sequence,
+        log_index: fields.log_index,
+        position: fields.position,
+        key: fields.key,
+        salt: decrypted.salt.to_vec(),
+        entry: conclave_audit::encode_entry(&decrypted.entry),
+        ciphertext_sha256: fields.ciphertext_sha256.to_vec(),
+        hash: chain_entry.hash.clone(),
+    })
+}
+
+pub(crate) fn decrypt_entry(
+    hosted: &HostedDomain,
+    chain_entry: &ChainEntry,
+) -> Result<DecryptedEntry, RequestError> {
+    let encrypted = chain_entry.entry.as_ref();
+    let encrypted =
+        encrypted.ok_or_else(|| audit_read_failed("a chain entry has no audit entry"))?;
+    hosted.with_keyring(|keyring| {
+        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+        keyring.decrypt_entry(encrypted).map_err(audit_read_failed)
+    })
+}
+
+pub(crate) fn audit_read_failed(error: impl std::fmt::Display) -> RequestError {
+    tracing::error!(%error, "the audit log cannot be read");
+    unavailable("the audit log cannot be read here; the node's log has the reason")
+}
+
+fn archived(start: u64) -> RequestError {
+    precondition(format!(
+        "the audit entries before {start} are archived; read the export that was given to `conclave audit archive`"
+    ))
 }

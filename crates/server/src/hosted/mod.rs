@@ -9,6 +9,7 @@
 //! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring) and in `records`
 //! (reads of public records).
 
+pub(crate) mod audit_cursors;
 pub(crate) mod audit_log;
 pub(crate) mod dealing_inputs;
 pub(crate) mod hsm_token;
@@ -27,7 +28,7 @@ use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
 use tokio::sync::{Notify, Semaphore, watch};
 
 use self::hsm_token::HsmToken;
-use self::progress::ReencryptionProgress;
+use self::progress::{ReencryptionProgress, ShippingFailures};
 use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
 use crate::peer::credentials::Credentials;
@@ -47,6 +48,7 @@ pub(crate) struct HostedDomain {
     /// The node's HSM, if configured.
     pub(crate) token: Option<HsmToken>,
     pub(crate) cache: Cache,
+    pub(crate) shipping_failures: ShippingFailures,
     /// Wakes the share reconciler after a change of a share, a root key or a share epoch.
     pub(crate) shares_changed: Arc<Notify>,
     /// Counted only on the leader.
@@ -91,6 +93,7 @@ impl HostedDomain {
             replica,
             token,
             cache: Cache::default(),
+            shipping_failures: ShippingFailures::default(),
             shares_changed: Arc::default(),
             reencryption: ReencryptionProgress::default(),
             releaser,

@@ -1,7 +1,10 @@
-//! The progress of re-encryption, for the status and the metrics. After a rotation of the domain
-//! key, which encrypts the records, the leader re-encrypts all records (`reconcile::reencrypt`).
+//! The progress of re-encryption and of audit shipping, for the status and the metrics. After a
+//! rotation of the domain key, which encrypts the records, the leader re-encrypts all records
+//! (`reconcile::reencrypt`).
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 /// The number of records under older domain keys, as last counted by this node.
 #[derive(Debug, Default)]
@@ -35,6 +38,16 @@ impl ReencryptionProgress {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<StaleCount>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The time since which this node's attempts to ship have failed, by target.
+#[derive(Default)]
+pub(crate) struct ShippingFailures(Mutex<BTreeMap<String, Instant>>);
+
+impl ShippingFailures {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,6 +9,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::hosted::HostedDomain;
+use crate::monitoring::audit_metrics::register_audit;
 use crate::node::Node;
 
 /// Builds a new registry for each scrape, so no gauge needs updates in between.
@@ -64,6 +65,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
     if let Some(hosted) = node.hosted() {
         register_replica(&mut registry, &hosted, has_quorum);
         register_domain_keys(&mut registry, &hosted);
+        register_audit(&mut registry, node, &hosted);
     }
     registry
 }

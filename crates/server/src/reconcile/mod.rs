@@ -7,6 +7,7 @@ mod reencrypt;
 mod removal_check;
 mod scheduler;
 mod shares;
+mod shipping;
 pub(crate) mod throttle_audit;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
 use self::reencrypt::start_reencryption;
 use self::scheduler::start_scheduler;
 use self::shares::start_share_reconcilers;
+use self::shipping::start_shipping;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::unseal::open::run_opener;
@@ -31,6 +33,7 @@ pub(crate) fn start_reconcilers(
     // The seal must know the records before the first request of an operator.
     let mut observed = ObservedRecords::default();
     follow_records_or_wipe(hosted, &mut observed);
+    start_shipping(node, hosted, &stop);
     start_share_reconcilers(node, hosted, stop.clone());
     tokio::spawn(run_opener(Arc::downgrade(hosted), stop.clone()));
     start_reencryption(hosted, stop.clone());

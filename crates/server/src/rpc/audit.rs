@@ -1,24 +1,25 @@
-//! The `Audit` service: listing, exporting, and the public head.
+//! The `Audit` service: listing, exporting, archiving, and the public head.
 //!
 //! The audit log is a hash chain over encrypted entries, and the *head* is the size and the last
 //! hash of the chain. A listing returns decrypted entries that match a filter. An export returns
-//! all entries from an index on, and ends with a *checkpoint*: a signed statement of the head.
+//! the entries from an index on, and ends with a *checkpoint*: a signed statement of the head.
 //!
 //! A listing or export is authorized and audited before the first entry is sent. Every client of
 //! the cluster may read the head, even at a sealed node, which has no keys.
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use conclave_audit::{Checkpoint, Head, Origin};
-use conclave_kms::{ReadAudit, Request as KmsRequest};
+use conclave_audit::{Checkpoint, Origin};
+use conclave_kms::{AdminAction, Caller, ReadAudit, Request as KmsRequest};
 use conclave_proto::audit::{ChainEntry, Entry, Outcome};
 use conclave_proto::record::PublicKeys;
 use conclave_proto::v1::audit_server::Audit;
 use conclave_proto::v1::export_audit_response::Item;
 use conclave_proto::v1::{
-    AuditHeadRequest, AuditHeadResponse, ExportAuditRequest, ExportAuditResponse, ExportHeader,
-    ExportedEntry, ListAuditRequest, ListAuditResponse,
+    ArchiveAuditRequest, ArchiveAuditResponse, AuditHeadRequest, AuditHeadResponse,
+    ExportAuditRequest, ExportAuditResponse, ExportHeader, ListAuditRequest, ListAuditResponse,
 };
 use conclave_store::{Kind, Revision};
 use tokio::sync::mpsc;
@@ -26,17 +27,24 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
+use crate::admin::archive_audit::archive_audit;
+use crate::admin::procedure::AdminProcedure;
 use crate::error::{RequestError, invalid, unavailable};
 use crate::execute::caller::{CallMeta, caller_of};
+use crate::execute::decide::would_succeed;
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::request::commit_request;
 use crate::hosted::HostedDomain;
-use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
+use crate::hosted::audit_log::{
+    audit_hash_at, audit_read_failed, decrypt_entry, export_entry, read_chain_entries,
+};
 use crate::node::Node;
 use crate::rpc::metadata::{client_of, connection_of, put_revision};
 
 /// The number of chain entries per disk read.
 const PAGE_ENTRIES: u64 = 256;
+/// The time between two checkpoints or heartbeats of an export that follows the log.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 /// The buffer for a slow reader.
 const BUFFERED_RESPONSES_MAX: usize = 256;
 
@@ -52,7 +60,8 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// An authorized and audited listing or export.
 struct AuditRead {
     hosted: Arc<HostedDomain>,
-    principal: String,
+    caller: Caller,
+    request: KmsRequest,
     revision: Revision,
     /// Counts the stream against the principal's limit.
     _turn: Turn,
@@ -61,7 +70,7 @@ struct AuditRead {
 impl AuditRead {
     /// Reads the entries `first..end`, in turn with the principal's other reads.
     async fn page(&self, first: u64, end: u64) -> Result<Vec<ChainEntry>, RequestError> {
-        let _turn = DISK_READS.take_turn(&self.principal).await?;
+        let _turn = DISK_READS.take_turn(&self.caller.principal).await?;
         read_chain_entries(&self.hosted, first, end).await
     }
 
@@ -111,13 +120,13 @@ impl AuditApi {
             commit_request(&hosted, &self.0.request_counters, &caller, meta.age, &reading, None)
                 .await?;
         let (_, revision) = outcome.into_response(&hosted.domain_name())?;
-        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(8);
+        let deadline = std::time::Instant::now() + Duration::from_secs(8);
         hosted
             .replica
             .wait_applied(revision.log_index.0, deadline)
             .await
             .map_err(|_| unavailable("this node lags behind the quorum; retry"))?;
-        Ok(AuditRead { hosted, principal: caller.principal, revision, _turn: turn })
+        Ok(AuditRead { hosted, caller, request: reading, revision, _turn: turn })
     }
 }
 
@@ -139,24 +148,23 @@ impl Audit for AuditApi {
         &self,
         request: Request<ExportAuditRequest>,
     ) -> Result<Response<Self::ExportStream>, Status> {
-        let first = request.get_ref().first;
-        let parameters = vec![("first".to_owned(), first.to_string())];
+        let export = *request.get_ref();
+        let mut parameters = vec![("first".to_owned(), export.first.to_string())];
+        parameters.extend(export.follow.then(|| ("follow".to_owned(), true.to_string())));
         let read = self.authorize_read(&request, true, parameters).await?;
-        let (head, time_ms) = {
-            let view = read.hosted.replica.view();
-            (view.state().head().clone(), view.state().time().0)
-        };
-        if first > head.size {
-            return Err(invalid(format!(
-                "the log has {} entries; export from one of them",
-                head.size
-            ))
-            .into());
-        }
-        let cluster = self.0.cluster.to_string();
-        Ok(read.respond(|read, send| async move {
-            stream_export(&read, &cluster, first, &head, time_ms, &send).await
-        }))
+        let node = Arc::clone(&self.0);
+        Ok(read
+            .respond(|read, send| async move { stream_export(&read, &node, export, &send).await }))
+    }
+
+    async fn archive(
+        &self,
+        request: Request<ArchiveAuditRequest>,
+    ) -> Result<Response<ArchiveAuditResponse>, Status> {
+        let caller = caller_of(&client_of(&request)?, &CallMeta::of_any_age(request.metadata())?);
+        let hosted = self.0.require_quorum()?;
+        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ArchiveAudit);
+        Ok(Response::new(archive_audit(&procedure, request.get_ref()).await?))
     }
 
     async fn head(
@@ -183,81 +191,94 @@ impl Audit for AuditApi {
             size,
             hash,
             audit_verifier_key: keys.audit_verifier,
+            first: hosted.audit_start()?.head.size,
+            shipped: hosted.shipping_cursors(self.0.config.audit.target_names())?,
         }))
     }
 }
 
+/// Sends the entries from `first` on, and a checkpoint. With `follow`, sends later entries and
+/// checkpoints until the reader goes away or loses the permission.
 async fn stream_export(
     read: &AuditRead,
-    cluster: &str,
-    first: u64,
-    head: &Head,
-    time_ms: u64,
+    node: &Node,
+    ExportAuditRequest { first, follow }: ExportAuditRequest,
     send: &mpsc::Sender<Result<ExportAuditResponse, Status>>,
 ) -> Result<(), Status> {
     let hosted = &read.hosted;
+    let origin = Origin::new(node.cluster.as_ref(), &hosted.domain_name());
+    let origin = origin.map_err(audit_read_failed)?;
+    let header = export_header(read, &origin, first).await?;
+    let mut next = header.first;
+    let mut checkpoint = current_checkpoint(hosted, &origin);
+    send_item(send, Some(Item::Header(header))).await?;
+    loop {
+        while next < checkpoint.size {
+            let end = checkpoint.size.min(next + PAGE_ENTRIES);
+            for chain_entry in read.page(next, end).await? {
+                send_item(send, Some(Item::Entry(export_entry(hosted, &chain_entry)?))).await?;
+            }
+            next = end;
+        }
+        let note =
+            hosted.with_keyring(|keyring| Some(checkpoint.sign(&keyring?.audit_signing_key())));
+        let note = note.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+        send_item(send, Some(Item::Checkpoint(note))).await?;
+        if !follow {
+            return Ok(());
+        }
+        while next == checkpoint.size {
+            tokio::time::sleep(FOLLOW_INTERVAL).await;
+            // The records are now at least as new as the checkpoint, so the reader gets no entry
+            // that follows the loss of the permission. The reader's next call is denied and audited.
+            checkpoint = current_checkpoint(hosted, &origin);
+            if node.not_ready_reason().is_some()
+                || !would_succeed(hosted, &read.caller, &read.request)?
+            {
+                return Err(unavailable("this export cannot continue; call again").into());
+            }
+            send_item(send, None).await?;
+        }
+    }
+}
+
+/// The header of an export from entry `first` on, or from the oldest kept entry if `first` is 0.
+async fn export_header(
+    read: &AuditRead,
+    origin: &Origin,
+    first: u64,
+) -> Result<ExportHeader, RequestError> {
+    let hosted = &read.hosted;
+    let (start, size) = (hosted.audit_start()?.head, hosted.replica.view().state().head().size);
+    if first > size {
+        return Err(invalid(format!("the log has {size} entries; export from one of them")));
+    }
+    let first = if first == 0 { start.size } else { first };
+    let frontier = start.frontier().iter().filter(|_| first == start.size);
     let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
-    let origin = Origin::new(cluster, &hosted.domain_name()).map_err(audit_read_failed)?;
-    let header = ExportHeader {
+    let _turn = DISK_READS.take_turn(&read.caller.principal).await?;
+    Ok(ExportHeader {
         origin: origin.as_str().to_owned(),
         domain_id: hosted.domain_id().0.to_vec(),
         audit_verifier_key: keys.audit_verifier,
-    };
-    if !send_item(send, Item::Header(header)).await {
-        return Ok(());
-    }
-    let mut next = first;
-    while next < head.size {
-        let end = head.size.min(next + PAGE_ENTRIES);
-        for chain_entry in read.page(next, end).await? {
-            if !send_item(send, Item::Entry(export_entry(hosted, &chain_entry)?)).await {
-                return Ok(());
-            }
-        }
-        next = end;
-    }
-    let note = hosted.with_keyring(|keyring| {
-        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        Ok::<_, Status>(Checkpoint::of(origin, head, time_ms).sign(&keyring.audit_signing_key()))
-    })?;
-    send_item(send, Item::Checkpoint(note)).await;
-    Ok(())
-}
-
-/// Returns false if the reader has disconnected.
-async fn send_item(send: &mpsc::Sender<Result<ExportAuditResponse, Status>>, item: Item) -> bool {
-    send.send(Ok(ExportAuditResponse { item: Some(item) })).await.is_ok()
-}
-
-fn export_entry(hosted: &HostedDomain, chain_entry: &ChainEntry) -> Result<ExportedEntry, Status> {
-    let encrypted = chain_entry
-        .entry
-        .as_ref()
-        .ok_or_else(|| audit_read_failed("a chain entry has no audit entry"))?;
-    let decrypted = decrypt_entry(hosted, encrypted)?;
-    Ok(ExportedEntry {
-        index: chain_entry.index,
-        time_ms: chain_entry.time_ms,
-        session: chain_entry.session,
-        sequence: chain_entry.sequence,
-        log_index: chain_entry.log_index,
-        position: chain_entry.position,
-        key: encrypted.key,
-        salt: decrypted.salt.to_vec(),
-        entry: conclave_audit::encode_entry(&decrypted.entry),
-        ciphertext_sha256: conclave_crypto::sha256(&[&encrypted.ciphertext]).to_vec(),
-        hash: chain_entry.hash.clone(),
+        first,
+        previous_hash: audit_hash_at(hosted, first).await?,
+        frontier: frontier.map(|node| node.to_vec()).collect(),
+        account: hosted.info().map(|info| info.account.clone()).unwrap_or_default(),
     })
 }
 
-fn decrypt_entry(
-    hosted: &HostedDomain,
-    encrypted: &conclave_proto::audit::EncryptedEntry,
-) -> Result<conclave_seal::keyring::DecryptedEntry, RequestError> {
-    hosted.with_keyring(|keyring| {
-        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        keyring.decrypt_entry(encrypted).map_err(audit_read_failed)
-    })
+fn current_checkpoint(hosted: &HostedDomain, origin: &Origin) -> Checkpoint {
+    let view = hosted.replica.view();
+    Checkpoint::of(origin.clone(), view.state().head(), view.state().time().0)
+}
+
+async fn send_item(
+    send: &mpsc::Sender<Result<ExportAuditResponse, Status>>,
+    item: Option<Item>,
+) -> Result<(), Status> {
+    let sent = send.send(Ok(ExportAuditResponse { item })).await;
+    sent.map_err(|_| Status::cancelled("the reader has disconnected"))
 }
 
 async fn stream_list(
@@ -266,9 +287,10 @@ async fn stream_list(
     send: &mpsc::Sender<Result<ListAuditResponse, Status>>,
 ) -> Result<(), Status> {
     let hosted = &read.hosted;
+    let first = filter.first.max(hosted.audit_start()?.head.size);
     let size = hosted.replica.view().state().head().size;
     let mut left = filter.limit;
-    let (mut low, mut high) = (filter.first.min(size), size);
+    let (mut low, mut high) = (first.min(size), size);
     while low < high && left > 0 {
         let (from, to) = if filter.newest_first {
             (low.max(high.saturating_sub(PAGE_ENTRIES)), high)
@@ -283,11 +305,7 @@ async fn stream_list(
             low = to;
         }
         for chain_entry in entries {
-            let encrypted = chain_entry
-                .entry
-                .as_ref()
-                .ok_or_else(|| audit_read_failed("a chain entry has no audit entry"))?;
-            let entry = decrypt_entry(hosted, encrypted)?.entry;
+            let entry = decrypt_entry(hosted, &chain_entry)?.entry;
             if !filter.matches(chain_entry.time_ms, &entry) {
                 continue;
             }
@@ -392,11 +410,6 @@ impl Filter {
 /// For the fuzzer.
 pub(crate) fn is_valid_audit_filter(request: &ListAuditRequest) -> bool {
     Filter::parse(request).is_ok()
-}
-
-fn audit_read_failed(error: impl std::fmt::Display) -> RequestError {
-    tracing::error!(%error, "the audit log cannot be shown");
-    unavailable("the audit log cannot be shown here; the node's log has the reason")
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub(crate) fn audit_key() -> VerifierKey {
 }
 
 pub(crate) fn header() -> Header {
-    Header { audit_key: audit_key(), domain: DOMAIN }
+    Header::whole(audit_key(), DOMAIN)
 }
 
 pub(crate) fn pair(name: &str, value: &str) -> Pair {

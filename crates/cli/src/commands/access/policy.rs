@@ -123,7 +123,7 @@ async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
     let entries = app.wait("reading the log", find_entries(&client, request_id)).await?;
     if entries.is_empty() {
         return Err(CliError::NotDone(format!(
-            "the audit log has no request {request_id}; see `conclave audit list --outcome denied`"
+            "the audit log has no request {request_id}, or the entry is archived; see `conclave audit list --outcome denied`"
         )));
     }
     app.show(&json!({ "entries": entries.iter().map(entry_json).collect::<Value>() }), |out| {

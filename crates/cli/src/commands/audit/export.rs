@@ -3,17 +3,13 @@
 //! The file has a header, a line for each decrypted entry of the audit log's hash chain, and the
 //! *checkpoint*: a signed statement of the log's size, Merkle root and last hash.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_audit::{
-    checkpoint::Checkpoint,
-    export::{DecryptedEntry, Line},
-};
-use conclave_proto::v1::export_audit_response::Item;
+use conclave_audit::{Checkpoint, Head, export::Line};
 use serde_json::json;
 
-use super::stream::ExportStream;
+use super::{follow, history::HistoryReader, stream::ExportStream};
 use crate::{
     app::App,
     error::CliError,
@@ -24,49 +20,80 @@ use crate::{
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
     /// The file to write, with mode 600 because entries name keys, principals and addresses.
+    #[arg(long, value_name = "FILE", required_unless_present = "follow")]
+    out: Option<PathBuf>,
+    /// Export only the entries after this earlier export. By default, the export has all entries
+    /// that the nodes keep.
     #[arg(long, value_name = "FILE")]
-    out: PathBuf,
+    after: Option<PathBuf>,
+    /// Keep exporting new entries, until Ctrl-C. Continues the file of --out, or writes to standard
+    /// output.
+    #[arg(long)]
+    follow: bool,
 }
 
 pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
+    let read_earlier = || {
+        let mut history = HistoryReader::partial(app)?;
+        history.read_files(args.after.as_slice(), |_, _| {})?;
+        Ok::<_, CliError>(history)
+    };
+    let resolved = |path: &Option<PathBuf>| path.as_ref()?.canonicalize().ok();
+    if resolved(&args.out).is_some_and(|out| Some(out) == resolved(&args.after)) {
+        return Err(CliError::Usage("--out would replace the export of --after".to_owned()));
+    }
+    match (&args.out, args.follow) {
+        (Some(out), false) if args.after.is_none() => export(app, None, out).await,
+        (Some(out), false) => export(app, Some(&read_earlier()?.verifier.finish()?.end), out).await,
+        (out, _) => follow::run(app, read_earlier()?, out.as_deref()).await,
+    }
+}
+
+async fn export(app: &App, start: Option<&Head>, path: &Path) -> Result<(), CliError> {
     let client = app.client()?;
-    let mut export = app.wait("exporting", ExportStream::begin(&client)).await?;
-    let mut file = AtomicFile::create(&args.out, SECRET)?;
-    file.write(&Line::Header(export.header.clone()).encode())?;
+    let (header, mut stream) =
+        app.wait("exporting", ExportStream::begin(&client, start, false)).await?;
+    let first = header.start.size;
+    // The file may be the only copy of archived entries.
+    if first > 0 && path.metadata().is_ok_and(|found| found.is_file() && found.len() > 0) {
+        return Err(CliError::Usage(format!(
+            "{} exists, and the new export lacks the entries before {first}; name a new file",
+            path.display()
+        )));
+    }
+    let mut file = AtomicFile::create(path, SECRET)?;
+    file.write(&Line::Header(header.clone()).encode())?;
 
     let progress = app.spinner("exporting");
-    let mut size = 0;
+    let mut size = first;
     let note = loop {
-        match export.next().await? {
-            Some(Item::Entry(chain_entry)) => {
-                let chain_entry = DecryptedEntry::try_from(&chain_entry);
-                let chain_entry = chain_entry
-                    .map_err(|_| CliError::Protocol("a chain entry of the export is malformed"))?;
-                file.write(&Line::Entry(Box::new(chain_entry)).encode())?;
-                size += 1;
-                progress.set_message(format!("exporting: {size} entries"));
-            }
-            Some(Item::Checkpoint(note)) => break note,
-            Some(Item::Header(_)) => return Err(CliError::Protocol("a second header")),
-            None => return Err(CliError::Protocol("the export ends without a checkpoint")),
+        let line = stream.next().await?;
+        let line = line.ok_or(CliError::Protocol("the export ends without a checkpoint"))?;
+        file.write(&line.encode())?;
+        if let Line::Checkpoint(note) = line {
+            break note;
         }
+        size += 1;
+        progress.set_message(format!("exporting: {} entries", size - first));
     };
     progress.finish_and_clear();
-    file.write(&Line::Checkpoint(note.clone()).encode())?;
     file.commit()?;
 
     // The verifier key comes from the export itself, so the checkpoint is only a claim. `audit
     // verify` checks the claim with an independent copy of the key.
-    let claimed = Checkpoint::verify(&note, &export.header.audit_key).ok();
+    let claimed = Checkpoint::verify(&note, &header.audit_key).ok();
     let expect = claimed.map(|point| format!("{}:{}", point.size, hex::encode(point.root)));
-    let origin = export.header.audit_key.name();
-    let json = json!({ "out": args.out, "origin": origin, "size": size, "expect": expect });
+    let origin = header.audit_key.name();
+    let json =
+        json!({ "out": path, "origin": origin, "first": first, "size": size, "expect": expect });
     app.show(&json, |out| {
-        let text = lines([
-            ("file", args.out.display().to_string()),
-            ("log", origin.to_owned()),
-            ("entries", format!("{size}")),
-        ]);
-        writeln!(out, "{text}Next: conclave audit verify --in {}", args.out.display())
+        let (entries, earlier) = match first {
+            0 => (size.to_string(), ""),
+            _ => (format!("{}, from entry {first} on", size - first), "EARLIER-EXPORTS… "),
+        };
+        let file = path.display().to_string();
+        let text =
+            lines([("file", file.clone()), ("log", origin.to_owned()), ("entries", entries)]);
+        writeln!(out, "{text}Next: conclave audit verify --in {earlier}{file}")
     })
 }

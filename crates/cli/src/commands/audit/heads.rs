@@ -158,6 +158,13 @@ impl HeadComparison {
 }
 
 impl NodeHead {
+    /// Drops a head among the archived entries, which no export of the cluster can confirm.
+    pub(super) fn ignore_before(&mut self, first: u64) {
+        if let Some(head) = self.head.take_if(|head| head.size < first) {
+            self.error = format!("has only {} entries, all archived, and must catch up", head.size);
+        }
+    }
+
     pub(super) fn to_json(&self, comparison: &HeadComparison) -> Value {
         let agrees = self.head.map(|_| !comparison.disagreeing.contains(&self.node));
         json!({

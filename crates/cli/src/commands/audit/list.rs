@@ -234,7 +234,7 @@ fn pairs(pairs: &[Pair]) -> Vec<Value> {
     pairs.iter().map(|pair| json!({ "name": pair.name, "value": pair.value })).collect()
 }
 
-fn outcome(entry: &Entry) -> &'static str {
+pub(super) fn outcome(entry: &Entry) -> &'static str {
     match entry.outcome() {
         Outcome::Unspecified => "unspecified",
         Outcome::Success => "success",

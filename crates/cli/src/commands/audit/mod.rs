@@ -1,11 +1,18 @@
-//! `conclave audit`: lists, exports and verifies the audit log.
+//! `conclave audit`: lists, exports, verifies and archives the audit log.
 
 mod approvals;
+mod archive;
 mod export;
+mod follow;
 mod heads;
+mod history;
 mod list;
+mod receipt;
+mod shipping;
 mod stream;
 mod verify;
+
+use std::path::PathBuf;
 
 use clap::Subcommand;
 
@@ -18,10 +25,28 @@ pub(crate) enum AuditCommand {
     /// With a key, lists only the entries about the key and its current aliases; the lookup of the
     /// key adds a DescribeKey entry. With --request-id, lists only the entries of one request.
     List(list::ListArgs),
-    /// Export the whole log to a file for offline verification.
+    /// Export the log for offline verification: whole, incrementally or continuously.
     Export(export::ExportArgs),
-    /// Verify that no entry was changed, dropped or reordered, in an export or in the cluster.
+    /// Verify that no entry was changed, dropped or reordered, in exports or in the cluster.
     Verify(verify::VerifyArgs),
+    /// Write a proof that one entry is in the log, without revealing other entries.
+    Receipt(receipt::ReceiptArgs),
+    /// Verify a receipt offline.
+    VerifyReceipt {
+        /// The receipt.
+        #[arg(long = "in", value_name = "FILE")]
+        file: PathBuf,
+    },
+    /// Show the size of the log, and how far the log is archived and shipped.
+    Status,
+    /// Find missing and repeated events in the files of a SIEM, offline.
+    ///
+    /// Without --to, the command cannot find events that are missing at the end.
+    Gaps(shipping::GapsArgs),
+    /// Print entries as CloudTrail events, for example to fill a gap in a SIEM.
+    Events(shipping::IndexRange),
+    /// Verify exports, then remove the oldest exported entries from all nodes.
+    Archive(archive::ArchiveArgs),
 }
 
 pub(crate) async fn run(app: &App, command: AuditCommand) -> Result<(), CliError> {
@@ -29,5 +54,11 @@ pub(crate) async fn run(app: &App, command: AuditCommand) -> Result<(), CliError
         AuditCommand::List(args) => list::run(app, args).await,
         AuditCommand::Export(args) => export::run(app, &args).await,
         AuditCommand::Verify(args) => verify::run(app, &args).await,
+        AuditCommand::Receipt(args) => receipt::create(app, &args).await,
+        AuditCommand::VerifyReceipt { file } => receipt::verify(app, &file),
+        AuditCommand::Status => shipping::status(app).await,
+        AuditCommand::Gaps(args) => shipping::gaps(app, &args),
+        AuditCommand::Events(range) => shipping::events(app, &range).await,
+        AuditCommand::Archive(args) => archive::run(app, args).await,
     }
 }

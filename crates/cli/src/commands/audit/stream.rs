@@ -1,43 +1,69 @@
 //! Reads an export of the audit log from the cluster.
 //!
 //! The node sends a header, the entries of the log's hash chain, and a signed summary of the log
-//! (the *checkpoint*). `audit export` and `audit verify` read the stream.
+//! (the *checkpoint*).
 
-use conclave_audit::export::Header;
+use conclave_audit::{
+    Head,
+    export::{DecryptedEntry, Header, Line},
+};
 use conclave_client::{Client, ItemStream};
-use conclave_proto::v1::{ExportAuditRequest, ExportAuditResponse, export_audit_response::Item};
+use conclave_proto::v1::{
+    ExportAuditRequest, ExportAuditResponse, ExportHeader, export_audit_response::Item,
+};
 
 use crate::error::CliError;
 
-/// An export stream whose header has been read.
-pub(super) struct ExportStream {
-    pub(super) header: Header,
-    items: ItemStream<ExportAuditResponse>,
-}
+/// The entries and checkpoints after the header.
+pub(super) struct ExportStream(ItemStream<ExportAuditResponse>);
 
 impl ExportStream {
-    pub(super) async fn begin(client: &Client) -> Result<Self, CliError> {
-        let mut items = client.export_audit(ExportAuditRequest { first: 0 }).await?.value;
-        let header = match items.next().await?.and_then(|response| response.item) {
-            Some(Item::Header(header)) => header,
-            _ => return Err(CliError::Protocol("the export does not begin with a header")),
+    /// Continues after `start`, or begins with the oldest entry that the nodes keep.
+    pub(super) async fn begin(
+        client: &Client,
+        start: Option<&Head>,
+        follow: bool,
+    ) -> Result<(Header, Self), CliError> {
+        let first = start.map_or(0, |start| start.size);
+        let (sent, stream) = Self::request(client, ExportAuditRequest { first, follow }).await?;
+        let header = match start {
+            Some(start) if sent.previous_hash != start.hash => {
+                return Err(CliError::Unproven(format!(
+                    "the cluster's log does not continue the earlier export of {first} entries. If nobody \
+                     has recovered or restored the domain, treat the cluster as compromised"
+                )));
+            }
+            Some(start) => Header::continuing(&sent, start.clone()),
+            None => Header::try_from(&sent),
         };
-        let domain = header.domain_id.as_slice().try_into();
-        let domain = domain.map_err(|_| CliError::Protocol("the domain id is not 16 bytes"))?;
-        let audit_key = header.audit_verifier_key.parse();
-        let audit_key =
-            audit_key.map_err(|_| CliError::Protocol("the header holds no audit key"))?;
-        Ok(Self { header: Header { audit_key, domain }, items })
+        Ok((header.map_err(|_| CliError::Protocol("the export's header is malformed"))?, stream))
     }
 
-    /// Returns the next chain entry or the checkpoint, or `None` at the end.
-    pub(super) async fn next(&mut self) -> Result<Option<Item>, CliError> {
-        match self.items.next().await? {
-            None => Ok(None),
-            Some(response) => match response.item {
-                Some(item) => Ok(Some(item)),
-                None => Err(CliError::Protocol("an item of the export is empty")),
-            },
+    /// Starts the call, and returns the unchecked header.
+    pub(super) async fn request(
+        client: &Client,
+        request: ExportAuditRequest,
+    ) -> Result<(ExportHeader, Self), CliError> {
+        let mut items = client.export_audit(request).await?.value;
+        match items.next().await?.and_then(|response| response.item) {
+            Some(Item::Header(header)) => Ok((header, Self(items))),
+            _ => Err(CliError::Protocol("the export does not begin with a header")),
         }
+    }
+
+    /// Returns the next entry or checkpoint, or `None` at the end. Skips heartbeats.
+    pub(super) async fn next(&mut self) -> Result<Option<Line>, CliError> {
+        while let Some(response) = self.0.next().await? {
+            return match response.item {
+                None => continue,
+                Some(Item::Header(_)) => Err(CliError::Protocol("a second header")),
+                Some(Item::Checkpoint(note)) => Ok(Some(Line::Checkpoint(note))),
+                Some(Item::Entry(entry)) => match DecryptedEntry::try_from(&entry) {
+                    Ok(entry) => Ok(Some(Line::Entry(Box::new(entry)))),
+                    Err(_) => Err(CliError::Protocol("a chain entry of the export is malformed")),
+                },
+            };
+        }
+        Ok(None)
     }
 }

@@ -1,80 +1,55 @@
-//! `conclave audit verify`: verifies an exported file, or the log of a running cluster.
+//! `conclave audit verify`: verifies exported files, or the log of a running cluster.
 //!
 //! The audit log is a hash chain. An *export* consists of a header, all entries, and a
 //! *checkpoint*: a signed statement of the log's size, Merkle root and *head* (the last hash of the
 //! chain). `Verifier` recomputes the hashes, and checks the signature with the key from
 //! `--audit-key`. The signatures of approvers are checked too.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs::File,
-    io::{BufRead, BufReader, Read},
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use conclave_audit::{
-    Expectation, Hash, Head, Report, Verifier, decode_entry,
-    export::{Line, MAX_LINE},
+use conclave_audit::{Expectation, Finding, Head, Report, Verifier, export::Line};
+use conclave_proto::{
+    audit::{Entry, Outcome},
+    v1::StatusRequest,
 };
-use conclave_client::Client;
-use conclave_proto::v1::{StatusRequest, export_audit_response::Item};
 use serde_json::{Value, json};
 
 use super::{
     approvals::ApprovalVerifier,
     heads::{self, HeadComparison, NodeHead},
-    stream::ExportStream,
+    history::HistoryReader,
 };
 use crate::{app::App, error::CliError};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// An export to verify offline. By default, the running cluster is verified.
-    #[arg(long = "in", value_name = "FILE")]
-    input: Option<PathBuf>,
+    /// Exports to verify offline as one history, oldest first. By default, the running cluster is
+    /// verified.
+    #[arg(long = "in", value_name = "FILE", num_args = 1..)]
+    input: Vec<PathBuf>,
     /// The size and root hash from an earlier verification. The log must extend that earlier log.
     #[arg(long, value_name = "SIZE:HASH")]
     expect: Vec<Expectation>,
+    /// Accept exports that begin after entry 0, without an --expect for their start.
+    #[arg(long, requires = "input")]
+    partial: bool,
 }
 
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
-    match &args.input {
-        Some(path) => {
-            let mut approvals = ApprovalVerifier::default();
-            let report = verify_file(path, verifier, &mut approvals)?;
-            show(app, &report, &approvals, None)
-        }
-        None => verify_cluster(app, verifier).await,
+    if args.input.is_empty() {
+        return verify_cluster(app, HistoryReader::new(verifier.partial())).await;
     }
-}
-
-fn verify_file(
-    path: &Path,
-    mut verifier: Verifier,
-    approvals: &mut ApprovalVerifier,
-) -> Result<Report, CliError> {
-    let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
-    let mut file = BufReader::new(File::open(path).map_err(failed)?);
-    let mut line = Vec::new();
-    // The verifier refuses a line that reaches the limit.
-    while (&mut file).take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line).map_err(failed)? > 0 {
-        verifier.push(&line)?;
-        match Line::parse(&line) {
-            Ok(Line::Header(header)) => approvals.domain = header.domain,
-            Ok(Line::Entry(exported)) => approvals.verify(exported.index, &exported.entry)?,
-            _ => {}
-        }
-        line.clear();
-    }
-    Ok(verifier.finish()?)
+    let mut history = HistoryReader::new(if args.partial { verifier.partial() } else { verifier });
+    history.read_files(&args.input, |_, _| {})?;
+    show(app, &history.verifier.finish()?, &history.approvals, None)
 }
 
 /// Verifies an export of the cluster, and compares the export with the chain head of every node.
 ///
 /// The heads are fetched *before* the export, so that the export normally covers every head.
-async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
+async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), CliError> {
     let client = app.client()?;
     let open = client.only_open();
     let status = open.status(StatusRequest { local_only: false });
@@ -83,12 +58,22 @@ async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliErro
         app.wait("fetching the chain heads", heads::fetch_heads(app, &nodes, None)).await?;
     // An export is an audited operation, which only a majority can commit.
     heads::check_majority_answers(&node_heads)?;
-    let sizes =
-        node_heads.iter().filter_map(|node_head| node_head.head.map(|head| head.size)).collect();
-    let mut approvals = ApprovalVerifier::default();
-    let verified = verify_export(&client, &mut verifier, &mut approvals, &sizes);
-    let mut hashes = app.wait("verifying", verified).await?;
-    let report = verifier.finish()?;
+    let sizes: Vec<u64> = node_heads.iter().filter_map(|it| Some(it.head?.size)).collect();
+    let (mut hashes, mut archived) = (BTreeMap::new(), 0);
+    let visit = |line: &Line, before: Option<&Head>| {
+        let wanted = before.filter(|head| sizes.contains(&head.size));
+        hashes.extend(wanted.map(|head| (head.size, head.hash)));
+        if let Line::Entry(exported) = line {
+            archived = archived_end(&exported.entry).unwrap_or(archived);
+        }
+    };
+    app.wait("verifying", history.read_cluster(&client, visit)).await?;
+    let (report, approvals) = (history.verifier.finish()?, history.approvals);
+    // Only the signed log itself can excuse a missing beginning.
+    if report.first > archived {
+        return Err(Finding::Gap { index: archived, first: report.first }.into());
+    }
+    node_heads.iter_mut().for_each(|node_head| node_head.ignore_before(report.first));
 
     // The exporting node may lag. Nodes that are ahead are compared at the size of the export.
     let size = report.checkpoint.size;
@@ -107,38 +92,12 @@ async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliErro
     comparison.into_result()
 }
 
-/// Verifies a whole export, and returns the chain hash at each of `sizes`.
-async fn verify_export(
-    client: &Client,
-    verifier: &mut Verifier,
-    approvals: &mut ApprovalVerifier,
-    sizes: &BTreeSet<u64>,
-) -> Result<BTreeMap<u64, Hash>, CliError> {
-    let mut export = ExportStream::begin(client).await?;
-    verifier.push_header(&export.header)?;
-    approvals.domain = export.header.domain;
-    let mut hashes = BTreeMap::new();
-    hashes.insert(0, Head::genesis(&export.header.domain).hash);
-    while let Some(item) = export.next().await? {
-        match item {
-            Item::Header(_) => return Err(CliError::Protocol("a second header")),
-            Item::Entry(chain_entry) => {
-                verifier.push_entry(&chain_entry)?;
-                if let Ok(entry) = decode_entry(&chain_entry.entry) {
-                    approvals.verify(chain_entry.index, &entry)?;
-                }
-                // The verifier has just checked the hash of this entry.
-                let size = chain_entry.index + 1;
-                if sizes.contains(&size)
-                    && let Ok(hash) = chain_entry.hash.as_slice().try_into()
-                {
-                    hashes.insert(size, hash);
-                }
-            }
-            Item::Checkpoint(note) => verifier.push_checkpoint(&note)?,
-        }
+/// The index before which an `ArchiveAudit` entry has removed the log.
+fn archived_end(entry: &Entry) -> Option<u64> {
+    if entry.action != "ArchiveAudit" || entry.outcome() != Outcome::Success {
+        return None;
     }
-    Ok(hashes)
+    entry.parameters.iter().find(|pair| pair.name == "end")?.value.parse().ok()
 }
 
 fn show(
@@ -151,6 +110,7 @@ fn show(
     let mut json = json!({
         "verified": online.is_none_or(|(_, comparison)| comparison.is_confirmed()),
         "origin": point.origin.to_string(),
+        "first": report.first,
         "size": point.size,
         "root": hex::encode(point.root),
         "head": hex::encode(point.head),

@@ -33,6 +33,7 @@ impl Log {
             origin: origin.as_str().to_owned(),
             domain_id: DOMAIN.to_vec(),
             audit_verifier_key: key.to_string(),
+            ..Default::default()
         };
         let mut items = vec![Item::Header(header)];
         let mut head = Head::genesis(&DOMAIN);
@@ -100,7 +101,7 @@ fn world(size: u64, hash_of: usize, down: usize) -> (CliFixture, Log) {
                 node: "n1".to_owned(),
                 size,
                 hash: hash.to_vec(),
-                audit_verifier_key: String::new(),
+                ..Default::default()
             }),
             _ => {
                 let voter = |id: String, api: &str| v1::NodeStatus {

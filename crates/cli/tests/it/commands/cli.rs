@@ -464,9 +464,10 @@ fn status_without_a_quorum_names_the_missing_voters_and_has_its_own_exit_code() 
 fn an_export_without_its_checkpoint_leaves_no_file() {
     let world = CliFixture::with_node(|_| {
         let header = v1::ExportHeader {
-            origin: "o".to_owned(),
+            origin: "PeterNeumann".to_owned(),
             domain_id: vec![0; 16],
             audit_verifier_key: KEY.to_owned(),
+            ..Default::default()
         };
         ScriptedResponse::stream(&[v1::ExportAuditResponse { item: Some(Item::Header(header)) }])
     });

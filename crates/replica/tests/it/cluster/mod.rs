@@ -1,5 +1,6 @@
 //! Clusters of real replicas in one process.
 
+mod archive;
 mod commit;
 mod disk;
 mod distance;

@@ -1,6 +1,8 @@
-//! Targets for the inputs of auditors: exports, checkpoints and entries.
+//! Targets for the inputs of auditors: exports, checkpoints, entries, receipts and events.
 
+use conclave_audit::event::gaps::GapFinder;
 use conclave_audit::export::{DecryptedEntry, Header, Line};
+use conclave_audit::receipt::Receipt;
 use conclave_audit::{
     ChainFields, Checkpoint, Expectation, Head, Origin, Verifier, VerifierKey, commitment,
     decode_entry, encode_entry, new_entry,
@@ -20,6 +22,21 @@ pub(super) const CHECKPOINT_NOTE: Target =
 
 pub(super) const AUDIT_ENTRY: Target =
     Target { name: "audit_entry", run: audit_entries, valid: valid_entries, smoke_cases: 36_000 };
+
+pub(super) const AUDIT_RECEIPT: Target = Target {
+    name: "audit_receipt",
+    run: receipt,
+    valid: || vec![RECEIPT.into()],
+    smoke_cases: 3_000,
+};
+
+pub(super) const AUDIT_EVENTS: Target =
+    Target { name: "audit_events", run: events, valid: || vec![EVENTS.into()], smoke_cases: 3_000 };
+
+const RECEIPT: &str = include_str!("../../../../audit/tests/golden/receipt.jsonl");
+const RECEIPT_KEY: &str =
+    "conclave/prod/eu-1+abd0f8e9+AepKbGPinFIKvvVQexMuxfmVR3auvr57kkIe6mkURtIs";
+const EVENTS: &str = include_str!("../../../../audit/tests/golden/events.jsonl");
 
 const ORIGIN: &str = "conclave/test/eu";
 
@@ -52,6 +69,21 @@ fn export_file(input: &[u8]) -> bool {
     whole.is_ok()
 }
 
+/// Only the unmodified seed may pass.
+fn receipt(input: &[u8]) -> bool {
+    let is_valid = Receipt::verify(input, &RECEIPT_KEY.parse().expect("a verifier key")).is_ok();
+    assert_eq!(is_valid, input == RECEIPT.as_bytes(), "another receipt verified");
+    is_valid
+}
+
+fn events(input: &[u8]) -> bool {
+    let mut finder = GapFinder::default();
+    String::from_utf8_lossy(input).lines().for_each(|line| finder.push_line(line));
+    let report = finder.finish(0..1);
+    assert!(report.missing.iter().all(|gap| !gap.is_empty()));
+    report.missing.is_empty()
+}
+
 fn export_files() -> Vec<Vec<u8>> {
     vec![valid_export()]
 }
@@ -63,7 +95,7 @@ fn valid_export() -> Vec<u8> {
 
 fn build_export() -> Vec<u8> {
     let mut head = Head::genesis(&DOMAIN.0);
-    let header = Header { audit_key: verifier_key(), domain: DOMAIN.0 };
+    let header = Header::whole(verifier_key(), DOMAIN.0);
     let mut export = Line::Header(header).encode();
     for index in 0..3 {
         let (entry, salt) = (audit_entry(), [index as u8; 32]);

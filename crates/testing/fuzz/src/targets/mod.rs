@@ -31,6 +31,8 @@ pub const TARGETS: &[Target] = &[
     export::EXPORT_FILE,
     export::CHECKPOINT_NOTE,
     export::AUDIT_ENTRY,
+    export::AUDIT_RECEIPT,
+    export::AUDIT_EVENTS,
     share::OPERATOR_SHARE,
     share::CIPHERTEXT,
     text::CONFIG_TOML,

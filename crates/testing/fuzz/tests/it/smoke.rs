@@ -67,6 +67,8 @@ each![
     export_file,
     checkpoint_note,
     audit_entry,
+    audit_receipt,
+    audit_events,
     operator_share,
     ciphertext,
     config_toml,

@@ -1,0 +1,107 @@
+//! Finds missing, repeated and contradicting events among the lines that a SIEM has received.
+//!
+//! Events may arrive in any order and more than once. The check finds losses, not forgeries: an
+//! event has no signature.
+
+use std::ops::Range;
+
+use serde::Deserialize;
+
+use crate::export::json::Bytes;
+
+/// The first bytes of an event. A syslog header may precede these bytes.
+const EVENT_START: &str = r#"{"eventTime":"#;
+
+/// Collects the chain positions of events, with 24 bytes of memory for each event.
+#[derive(Debug, Default)]
+pub struct GapFinder {
+    links: Vec<Link>,
+    unreadable: u64,
+}
+
+/// An event's index, and the first bytes of the chain hashes before and after the event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Link {
+    index: u64,
+    previous_hash: [u8; 8],
+    hash: [u8; 8],
+}
+
+/// The result of a search for gaps.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GapReport {
+    /// The number of distinct events.
+    pub events: u64,
+    /// The number of further copies. Copies are harmless.
+    pub duplicates: u64,
+    /// Lines that begin like an event and are incomplete. The event is missing unless a copy exists.
+    pub unreadable: u64,
+    /// The indexes without an event, in ascending order.
+    pub missing: Vec<Range<u64>>,
+    /// The indexes with two different events, or with an event that does not follow the previous
+    /// event. Such events belong to two histories.
+    pub conflicts: Vec<u64>,
+    /// The index after the last event.
+    pub end: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Event {
+    additional_event_data: ChainPosition,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ChainPosition {
+    index: u64,
+    hash: Bytes<32>,
+    previous_hash: Bytes<32>,
+}
+
+impl GapFinder {
+    /// Adds the event in `line`. Ignores a line without an event.
+    pub fn push_line(&mut self, line: &str) {
+        let Some(at) = line.find(EVENT_START) else { return };
+        let event = serde_json::Deserializer::from_str(&line[at..]).into_iter::<Event>().next();
+        let Some(Ok(Event { additional_event_data: position })) = event else {
+            self.unreadable += 1;
+            return;
+        };
+        let prefix = |hash: Bytes<32>| std::array::from_fn(|byte| hash.0[byte]);
+        self.links.push(Link {
+            index: position.index,
+            previous_hash: prefix(position.previous_hash),
+            hash: prefix(position.hash),
+        });
+    }
+
+    /// Expects an event for each index of `expected`, and for each later index up to the last event.
+    pub fn finish(mut self, expected: Range<u64>) -> GapReport {
+        self.links.retain(|link| link.index >= expected.start);
+        self.links.sort_unstable();
+        let mut report =
+            GapReport { unreadable: self.unreadable, end: expected.start, ..GapReport::default() };
+        let mut last: Option<Link> = None;
+        for link in self.links {
+            match last {
+                Some(last) if last == link => report.duplicates += 1,
+                Some(last) if last.index == link.index => report.conflicts.push(link.index),
+                _ => {
+                    report.events += 1;
+                    if link.index > report.end {
+                        report.missing.push(report.end..link.index);
+                    } else if last.is_some_and(|last| last.hash != link.previous_hash) {
+                        report.conflicts.push(link.index);
+                    }
+                }
+            }
+            (last, report.end) = (Some(link), link.index.saturating_add(1));
+        }
+        if report.end < expected.end {
+            report.missing.push(report.end..expected.end);
+        }
+        report.conflicts.dedup();
+        report
+    }
+}

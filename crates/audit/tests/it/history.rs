@@ -1,0 +1,73 @@
+//! Exports that begin after entry 0, and series of exports.
+
+use crate::common::{audit_key, head, header, lines};
+use conclave_audit::export::{Header, Line};
+use conclave_audit::{Expectation, Finding, Head, Report, Verifier};
+
+/// The export of the entries `first..end`.
+fn export(first: u64, end: u64) -> Vec<u8> {
+    let header = Line::Header(Header { start: head(first), ..header() }).encode();
+    [header, lines(end)[first as usize + 1..].concat()].concat()
+}
+
+fn verifier(expected: &[u64]) -> Verifier {
+    let expected = expected.iter().map(|&size| Expectation { size, hash: head(size).root() });
+    Verifier::new(Some(audit_key()), expected.collect()).history()
+}
+
+fn verify(mut verifier: Verifier, exports: &[Vec<u8>]) -> Result<Report, Finding> {
+    verifier.push(&exports.concat())?;
+    verifier.finish()
+}
+
+#[test]
+fn adjacent_and_overlapping_exports_form_one_history() {
+    let whole = verify(verifier(&[2, 5, 9]), &[export(0, 9)]).unwrap();
+    for first in 0..=5 {
+        let exports = [export(0, 5), export(first, 9), export(9, 9)];
+        assert_eq!(verify(verifier(&[2, 5, 9]), &exports).unwrap(), whole);
+    }
+}
+
+#[test]
+fn a_missing_or_misplaced_export_is_found() {
+    let finding = |expected, exports: &[_]| verify(verifier(expected), exports).unwrap_err();
+    assert_eq!(finding(&[], &[export(0, 3), export(5, 9)]), Finding::Gap { index: 3, first: 5 });
+    let truncated = Finding::Truncated { expected: 9, size: 5 };
+    assert_eq!(finding(&[], &[export(0, 9), export(3, 5)]), truncated);
+    assert_eq!(finding(&[9], &[export(0, 3), export(3, 5)]), truncated);
+}
+
+/// Anybody can turn a whole export into a valid partial export.
+#[test]
+fn a_history_without_its_beginning_needs_consent_or_an_expectation() {
+    let cut = [export(3, 9)];
+    assert_eq!(verify(verifier(&[]), &cut), Err(Finding::Gap { index: 0, first: 3 }));
+    assert_eq!(verify(verifier(&[5]), &cut), Err(Finding::Gap { index: 0, first: 3 }));
+    assert_eq!(verify(verifier(&[3]), &cut).unwrap().first, 3);
+    let report = verify(verifier(&[]).partial(), &cut).unwrap();
+    assert!(report.to_string().contains("begins at entry 3"), "{report}");
+    let unchecked = Finding::BeforeStart { expected: 2, first: 3 };
+    assert_eq!(verify(verifier(&[2]).partial(), &cut), Err(unchecked));
+}
+
+#[test]
+fn a_false_start_is_found() {
+    let good = head(3);
+    let [left, right] = [0, 1].map(|node| good.frontier()[node].to_vec());
+    for (hash, frontier) in [([0; 32], [left.clone(), right]), (good.hash, [left, vec![0; 32]])] {
+        let start = Head::from_parts(3, &hash, &frontier).unwrap();
+        let forged = [Line::Header(Header { start, ..header() }).encode(), lines(9)[4..].concat()];
+        assert!(verify(verifier(&[]).partial(), &forged).is_err());
+        assert!(verify(verifier(&[]), &[export(0, 3), forged.concat()]).is_err());
+    }
+}
+
+/// Both exports are signed, as after a restore from an old backup.
+#[test]
+fn an_export_of_another_history_does_not_continue() {
+    let start = Head::from_parts(4, &[1; 32], &[vec![2; 32]]).unwrap();
+    let other = Line::Header(Header { start, ..header() }).encode();
+    let found = verify(verifier(&[]), &[export(0, 4), other]);
+    assert!(matches!(found, Err(Finding::Expected { .. })), "{found:?}");
+}

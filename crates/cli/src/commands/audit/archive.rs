@@ -1,0 +1,85 @@
+//! `conclave audit archive`: removes the oldest entries from all nodes, after a verified export.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use conclave_audit::export::Line;
+use conclave_proto::v1::ArchiveAuditRequest;
+use serde_json::json;
+
+use super::history::{HistoryReader, open};
+use crate::{app::App, error::CliError, output::printable};
+
+#[derive(Debug, Args)]
+pub(crate) struct ArchiveArgs {
+    /// The exports with the entries to remove, oldest first. These files become the only copy.
+    #[arg(long = "in", value_name = "FILE", required = true, num_args = 1..)]
+    input: Vec<PathBuf>,
+    /// Stop waiting for a shipping target that no node's configuration has any more.
+    #[arg(long, value_name = "NAME")]
+    forget_target: Vec<String>,
+    /// Only show which entries can be removed.
+    #[arg(long)]
+    check: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, conflicts_with = "check")]
+    yes: bool,
+}
+
+pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
+    let (mut history, mut export_checkpoint) = (HistoryReader::partial(app)?, String::new());
+    history.read_files(&args.input, |line, _| {
+        if let Line::Checkpoint(note) = line {
+            export_checkpoint.clone_from(note);
+        }
+    })?;
+    let report = history.verifier.finish()?;
+    let mut names = Vec::new();
+    for path in &args.input {
+        let failed = |source| CliError::File { verb: "sync", path: path.clone(), source };
+        open(path)?.sync_all().map_err(failed)?;
+        names.push(std::path::absolute(path).map_err(failed)?.display().to_string());
+    }
+    let mut request = ArchiveAuditRequest {
+        export_first: report.first,
+        export_checkpoint,
+        export_location: match names.as_slice() {
+            [first, _, .., last] => format!("{first} to {last}"),
+            names => names.join(", "),
+        },
+        end: 0,
+        forget_targets: args.forget_target,
+    };
+
+    let client = app.client_without_request_id()?;
+    let plan = app.wait("checking", client.archive_audit(request.clone())).await?.value;
+    let (first, end, limit) = (plan.first, plan.removable_end, printable(&plan.limit));
+    let text = match first < end {
+        true => format!("Entries {first} to {} can leave the nodes. No more: {limit}.\n", end - 1),
+        false => format!("No entry can leave the nodes: {limit}.\n"),
+    };
+    let is_wanted = first < end && !args.check;
+    app.show_for_review(&text, is_wanted && !args.yes)?;
+    if is_wanted && !args.yes {
+        app.confirm("Afterwards, only the exports have these entries.")?;
+    }
+    request.end = end;
+    let mut kept_from = first;
+    while is_wanted && kept_from < end {
+        let done = app.wait("archiving", client.archive_audit(request.clone())).await?.value;
+        if done.first <= kept_from {
+            let limit = printable(&done.limit);
+            return Err(CliError::NotDone(format!("stopped before entry {kept_from}: {limit}")));
+        }
+        kept_from = done.first;
+    }
+    let removed = kept_from - first;
+    let json =
+        json!({ "first": kept_from, "removed": removed, "removable_end": end, "limit": limit });
+    app.show(&json, |out| match removed {
+        0 => Ok(()),
+        _ => {
+            writeln!(out, "Archived {removed} entries. The nodes keep entry {kept_from} and later.")
+        }
+    })
+}

@@ -1,0 +1,123 @@
+//! `conclave audit export --follow`: appends an incremental export whenever the log has grown.
+//!
+//! The output is a series of exports, which `audit verify` accepts as one history. Each line is
+//! verified before it is written. After a broken connection, the command continues at another node.
+
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, BufWriter, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+    time::Duration,
+};
+
+use conclave_audit::{
+    Head,
+    export::{Header, Line},
+};
+use conclave_client::ClientError;
+
+use super::{
+    history::{HistoryReader, for_each_line},
+    stream::ExportStream,
+};
+use crate::{app::App, error::CliError, files::SECRET};
+
+const RECONNECT_AFTER: Duration = Duration::from_secs(1);
+/// Most exports fit into the buffer, so a stopped command rarely leaves an incomplete export.
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// Continues `history` in the file `out`, or on standard output. Ends only with an error.
+pub(super) async fn run(
+    app: &App,
+    mut history: HistoryReader,
+    out: Option<&Path>,
+) -> Result<(), CliError> {
+    let client = app.client_without_request_id()?;
+    let file: Box<dyn Write> = match out {
+        Some(path) => Box::new(resume_file(path, &mut history)?),
+        None => Box::new(io::stdout()),
+    };
+    let path = out.unwrap_or(Path::new("standard output"));
+    let mut follower =
+        Follower { history, path, out: BufWriter::with_capacity(BUFFER_BYTES, file) };
+    let mut has_connected = false;
+    loop {
+        let copied = match ExportStream::begin(&client, follower.end(), true).await {
+            Ok((header, stream)) => {
+                has_connected = true;
+                follower.copy(header, stream).await
+            }
+            Err(error) => Err(error),
+        };
+        match copied {
+            Err(CliError::Client(
+                error @ (ClientError::Unreachable { .. } | ClientError::OutcomeUnknown { .. }),
+            )) if has_connected => app.print_warning(&format!("warning: {error}\nReconnecting.")),
+            copied => copied?,
+        }
+        tokio::time::sleep(RECONNECT_AFTER).await;
+    }
+}
+
+struct Follower<'a> {
+    history: HistoryReader,
+    path: &'a Path,
+    out: BufWriter<Box<dyn Write>>,
+}
+
+impl Follower<'_> {
+    /// The chain after the last written entry.
+    fn end(&self) -> Option<&Head> {
+        let verifier = &self.history.verifier;
+        verifier.head().or(verifier.report().map(|report| &report.end))
+    }
+
+    async fn copy(&mut self, header: Header, mut stream: ExportStream) -> Result<(), CliError> {
+        while let Some(line) = stream.next().await? {
+            if self.history.verifier.head().is_none() {
+                let start = self.end().unwrap_or(&header.start).clone();
+                self.write(&Line::Header(Header { start, ..header.clone() }))?;
+            }
+            self.write(&line)?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, line: &Line) -> Result<(), CliError> {
+        self.history.push(line)?;
+        let written = self.out.write_all(&line.encode()).and_then(|()| match line {
+            Line::Checkpoint(_) => self.out.flush(),
+            Line::Header(_) | Line::Entry(_) => Ok(()),
+        });
+        written.map_err(|source| CliError::File { verb: "write", path: self.path.into(), source })
+    }
+}
+
+/// Opens the file of an earlier run, or a new file. Verifies all complete lines, and removes only
+/// an incomplete last line.
+fn resume_file(path: &Path, history: &mut HistoryReader) -> Result<File, CliError> {
+    let failed = |source| CliError::File { verb: "write", path: path.to_owned(), source };
+    let file = OpenOptions::new().read(true).append(true).create(true).mode(SECRET).open(path);
+    let file = file.map_err(failed)?;
+    if file.try_lock().is_err() {
+        return Err(CliError::NotDone(format!("another command writes to {}", path.display())));
+    }
+    let (mut complete, mut is_torn) = (0, false);
+    for_each_line(path, &file, |bytes| {
+        match Line::parse(bytes) {
+            Ok(line) if !is_torn => history.push(&line)?,
+            Err(_) if !is_torn && complete > 0 && !bytes.ends_with(b"\n") => is_torn = true,
+            _ => {
+                return Err(CliError::Usage(format!(
+                    "{} is not an export from byte {complete} on; name another file",
+                    path.display()
+                )));
+            }
+        }
+        complete += if is_torn { 0 } else { bytes.len() as u64 };
+        Ok(())
+    })?;
+    file.set_len(complete).map_err(failed)?;
+    Ok(file)
+}

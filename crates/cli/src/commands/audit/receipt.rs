@@ -1,0 +1,143 @@
+//! `conclave audit receipt` and `verify-receipt`: the proof that one operation is in the log.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use conclave_audit::{
+    Head, Utc,
+    export::{DecryptedEntry, Line},
+    receipt::{MAX_RECEIPT, Receipt},
+    tree::ProofBuilder,
+};
+use serde_json::json;
+
+use super::{history::HistoryReader, list::outcome};
+use crate::{
+    app::App,
+    error::CliError,
+    files::{SECRET, read_input, write_output},
+    output::{lines, or_dash},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct ReceiptArgs {
+    /// The entry, as under INDEX in `audit list`. By default, the entry with --request-id.
+    #[arg(long)]
+    index: Option<u64>,
+    /// Exports that contain the entry, oldest first. By default, the cluster's log is read.
+    #[arg(long = "in", value_name = "FILE", num_args = 1..)]
+    input: Vec<PathBuf>,
+    /// The file to write.
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+}
+
+/// Builds the receipt of the first matching entry, with the next checkpoint.
+#[derive(Default)]
+struct ReceiptBuilder {
+    index: Option<u64>,
+    request_id: String,
+    matches: BTreeSet<u64>,
+    /// A receipt without proof and checkpoint.
+    open: Option<(Receipt, ProofBuilder)>,
+    complete: Option<Receipt>,
+}
+
+impl ReceiptBuilder {
+    fn visit(&mut self, line: &Line, before: Option<&Head>) {
+        match (line, before) {
+            (Line::Entry(entry), Some(before)) => self.visit_entry(entry, before),
+            (Line::Checkpoint(note), _) => {
+                if let Some((receipt, proof)) = self.open.take() {
+                    let (proof, checkpoint) = (proof.finish(), note.clone());
+                    self.complete = Some(Receipt { proof, checkpoint, ..receipt });
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn visit_entry(&mut self, entry: &DecryptedEntry, before: &Head) {
+        if let Some((_, proof)) = &mut self.open {
+            proof.push(&entry.hash);
+        }
+        let is_match = self.index.is_none_or(|index| index == entry.index)
+            && (self.request_id.is_empty() || self.request_id == entry.entry.request_id);
+        if is_match && self.matches.insert(entry.index) && self.matches.len() == 1 {
+            let (entry, previous_hash) = (entry.clone(), before.hash);
+            let receipt =
+                Receipt { entry, previous_hash, proof: vec![], checkpoint: String::new() };
+            self.open = Some((receipt, ProofBuilder::new(before.size, before.frontier())));
+        }
+    }
+}
+
+pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError> {
+    let request_id = app.request_id_filter();
+    if args.index.is_none() && request_id.is_empty() {
+        return Err(CliError::Usage("name the entry with --request-id or --index".to_owned()));
+    }
+    let mut builder = ReceiptBuilder { index: args.index, request_id, ..ReceiptBuilder::default() };
+    let mut history = HistoryReader::partial(app)?;
+    let visit = |line: &Line, before: Option<&Head>| builder.visit(line, before);
+    if args.input.is_empty() {
+        let client = app.client_without_request_id()?;
+        app.wait("reading the log", history.read_cluster(&client, visit)).await?;
+    } else {
+        history.read_files(&args.input, visit)?;
+    }
+    let report = history.verifier.finish()?;
+    if builder.matches.len() > 1 {
+        let indexes: Vec<_> = builder.matches.iter().take(10).collect();
+        return Err(CliError::Usage(format!(
+            "several entries have this request id; choose with --index among {indexes:?}"
+        )));
+    }
+    let receipt = builder.complete.ok_or_else(|| {
+        CliError::NotDone(format!(
+            "no such entry from {} to {}; for an archived entry, give the export with --in",
+            report.first,
+            report.checkpoint.size.saturating_sub(1)
+        ))
+    })?;
+    write_output(Some(&args.out), &receipt.encode(), SECRET)?;
+    show(app, &receipt.encode())
+}
+
+pub(super) fn verify(app: &App, path: &Path) -> Result<(), CliError> {
+    show(app, &read_input(Some(path), MAX_RECEIPT, "this is not a receipt")?)
+}
+
+/// Verifies a receipt and shows the operation.
+fn show(app: &App, bytes: &[u8]) -> Result<(), CliError> {
+    let verified = Receipt::verify(bytes, &app.audit_key()?);
+    let (receipt, checkpoint) = verified.map_err(|error| CliError::Unproven(error.to_string()))?;
+    let DecryptedEntry { index, data, entry, .. } = &receipt.entry;
+    let json = json!({
+        "verified": true,
+        "origin": checkpoint.origin.as_str(),
+        "index": index,
+        "time_ms": data.time_ms,
+        "principal": entry.principal,
+        "action": entry.action,
+        "resources": entry.resources,
+        "outcome": outcome(entry),
+        "request_id": entry.request_id,
+        "expect": format!("{}:{}", checkpoint.size, hex::encode(checkpoint.root)),
+    });
+    app.show(&json, |out| {
+        let text = lines([
+            ("time", Utc(data.time_ms).to_string()),
+            ("principal", or_dash(&entry.principal)),
+            ("action", entry.action.clone()),
+            ("resources", or_dash(&entry.resources.join(", "))),
+            ("outcome", outcome(entry).to_owned()),
+            ("request id", or_dash(&entry.request_id)),
+        ]);
+        let (origin, size) = (&checkpoint.origin, checkpoint.size);
+        writeln!(out, "{text}Proven: entry {index} of {origin}, signed at {size} entries.")
+    })
+}

@@ -1,0 +1,145 @@
+//! `conclave audit status`, `gaps` and `events`: the commands around shipping to a SIEM.
+//!
+//! An *event* is an audit entry in the shape of a CloudTrail record.
+
+use std::{
+    io::{self, BufWriter, Write},
+    path::PathBuf,
+};
+
+use clap::Args;
+use conclave_audit::{
+    Hash,
+    event::{EventSource, gaps::GapFinder},
+    export::Line,
+};
+use conclave_proto::{
+    audit::AuditCursor,
+    v1::{AuditHeadRequest, ExportAuditRequest},
+};
+use serde_json::{Value, json};
+
+use super::{
+    history::{for_each_line, open},
+    stream::ExportStream,
+};
+use crate::{
+    app::App,
+    error::CliError,
+    output::{lines, table},
+};
+
+/// The number of gaps and of conflicts in the text output.
+const SHOWN_MAX: usize = 20;
+
+#[derive(Debug, Args)]
+pub(crate) struct GapsArgs {
+    /// Files with an event in each line, in any order. A syslog header may precede an event.
+    #[arg(long = "in", value_name = "FILE", required = true, num_args = 1..)]
+    files: Vec<PathBuf>,
+    #[command(flatten)]
+    range: IndexRange,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct IndexRange {
+    /// The index of the first entry.
+    #[arg(long, value_name = "INDEX", default_value_t = 0)]
+    from: u64,
+    /// The index of the last entry.
+    #[arg(long, value_name = "INDEX")]
+    to: Option<u64>,
+}
+
+pub(super) async fn status(app: &App) -> Result<(), CliError> {
+    let client = app.client()?;
+    let head = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value;
+    let lag = |cursor: &AuditCursor| head.size.saturating_sub(cursor.next);
+    let target_json =
+        |it: &AuditCursor| json!({ "name": it.target, "acknowledged": it.next, "lag": lag(it) });
+    let targets: Value = head.shipped.iter().map(target_json).collect();
+    let json =
+        json!({ "node": head.node, "size": head.size, "first": head.first, "targets": targets });
+    app.show(&json, |out| {
+        let counts = [("entries", head.size.to_string()), ("archived", head.first.to_string())];
+        write!(out, "{}", lines(counts))?;
+        let row = |it: &AuditCursor| [it.target.clone(), it.next.to_string(), lag(it).to_string()];
+        match head.shipped.is_empty() {
+            true => writeln!(out, "No shipping target is configured."),
+            false => {
+                let targets =
+                    table(["TARGET", "ACKNOWLEDGED", "LAG"], head.shipped.iter().map(row));
+                writeln!(out, "{targets}")
+            }
+        }
+    })
+}
+
+pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
+    let mut finder = GapFinder::default();
+    for path in &args.files {
+        for_each_line(path, open(path)?, |line| {
+            finder.push_line(&String::from_utf8_lossy(line));
+            Ok(())
+        })?;
+    }
+    // Files without any event must not pass.
+    let IndexRange { from, to } = args.range;
+    let report = finder.finish(from..to.unwrap_or(from).saturating_add(1));
+    let missing: Vec<_> = report.missing.iter().map(|gap| (gap.start, gap.end - 1)).collect();
+    let json = json!({
+        "events": report.events,
+        "last": report.end.checked_sub(1),
+        "duplicates": report.duplicates,
+        "unreadable": report.unreadable,
+        "missing": missing.iter().map(|(from, to)| json!({ "from": from, "to": to })).collect::<Value>(),
+        "conflicts": report.conflicts,
+    });
+    app.show(&json, |out| {
+        let counts = [
+            ("events", report.events.to_string()),
+            ("duplicates", report.duplicates.to_string()),
+            ("unreadable", report.unreadable.to_string()),
+        ];
+        write!(out, "{}", lines(counts))?;
+        for (from, to) in missing.iter().take(SHOWN_MAX) {
+            writeln!(out, "MISSING: conclave audit events --from {from} --to {to}")?;
+        }
+        for index in report.conflicts.iter().take(SHOWN_MAX) {
+            writeln!(out, "CONFLICT: the events around entry {index} are from two histories")?;
+        }
+        if missing.is_empty() {
+            writeln!(out, "No gap from entry {from} to entry {}.", report.end.saturating_sub(1))?;
+        }
+        Ok(())
+    })?;
+    match (missing.len(), report.conflicts.len()) {
+        (0, 0) => Ok(()),
+        (gaps, conflicts) => Err(CliError::Unproven(format!(
+            "the events are not one complete log (gaps: {gaps}, conflicts: {conflicts})"
+        ))),
+    }
+}
+
+pub(super) async fn events(app: &App, range: &IndexRange) -> Result<(), CliError> {
+    let (client, request) =
+        (app.client()?, ExportAuditRequest { first: range.from, follow: false });
+    let (header, mut stream) = ExportStream::request(&client, request).await?;
+    if header.first != range.from {
+        return Err(CliError::NotDone(format!(
+            "the entries before {0} are archived; begin with --from {0}",
+            header.first
+        )));
+    }
+    let mut previous_hash = Hash::try_from(header.previous_hash.as_slice())
+        .map_err(|_| CliError::Protocol("the export's header is malformed"))?;
+    let source = EventSource { origin: header.origin, account: header.account };
+    let mut out = BufWriter::new(io::stdout());
+    while let Some(Line::Entry(entry)) = stream.next().await?
+        && range.to.is_none_or(|to| entry.index <= to)
+    {
+        writeln!(out, "{}", source.encode(&entry, &previous_hash)).map_err(CliError::Stdout)?;
+        previous_hash = entry.hash;
+    }
+    out.flush().map_err(CliError::Stdout)
+}

@@ -1,0 +1,110 @@
+//! Archiving with segments of the real size.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use super::{assert_fails, audit, auditor, create_key};
+use crate::harness::traffic::add_large_entries;
+use crate::harness::{Cluster, LONG, json, wait_for};
+
+/// Entries of 8 KiB that fill one segment.
+const SEGMENT_ENTRIES: u64 = 2_050;
+
+fn segment(cluster: &Cluster, id: &str, number: u64) -> PathBuf {
+    let mut domains = fs::read_dir(cluster.node(id).data_dir.join("domains")).unwrap();
+    domains.next().unwrap().unwrap().path().join(format!("audit/{number:016x}.seg"))
+}
+
+/// Appends `text` to every configuration, and restarts the running nodes `ids` with `kill -9`.
+fn reconfigure(cluster: &mut Cluster, ids: &[&str], text: &str) {
+    for node in &cluster.nodes {
+        writeln!(OpenOptions::new().append(true).open(&node.config).unwrap(), "\n{text}").unwrap();
+    }
+    for id in ids {
+        cluster.kill(id);
+    }
+    ids.iter().for_each(|id| cluster.restart(id));
+    cluster.open_all(ids);
+}
+
+fn archive(cluster: &Cluster, args: &str) -> Value {
+    json(&mut audit(cluster, "operator", &format!("archive --yes --in {args}"))).unwrap()
+}
+
+#[track_caller]
+fn assert_limited(cluster: &Cluster, file: &str, limit: &str) {
+    let refused = archive(cluster, file);
+    let is_named = refused["limit"].as_str().unwrap().contains(limit);
+    assert!(refused["removed"] == 0 && is_named, "{refused}");
+}
+
+#[test]
+fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
+    let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "50"]);
+    let key = create_key(&cluster);
+    cluster.kill("n3");
+    auditor(&cluster, "export --out 1.jsonl");
+    add_large_entries(&cluster, &key, &["n1", "n2"], SEGMENT_ENTRIES);
+    auditor(&cluster, "export --after 1.jsonl --out 2.jsonl");
+    auditor(&cluster, "export --after 2.jsonl --out 3.jsonl");
+
+    assert_fails(audit(&cluster, "auditor", "archive --yes --in 1.jsonl"), 1, "AccessDenied");
+    assert_fails(audit(&cluster, "operator", "archive --yes --in 3.jsonl"), 1, "earlier exports");
+    assert_limited(&cluster, "1.jsonl", "the export ends");
+    let all = "1.jsonl 2.jsonl 3.jsonl";
+    assert_limited(&cluster, all, "retention_days_min = 90");
+
+    // A file is in the place of the target's directory.
+    let obstacle = cluster.dir.path().join("events");
+    fs::write(&obstacle, "").unwrap();
+    let settings = format!(
+        "[audit]\nretention_days_min = 0\nfiles = [{{ name = 'disk', dir = {obstacle:?} }}]"
+    );
+    reconfigure(&mut cluster, &["n1", "n2"], &settings);
+    assert_limited(&cluster, all, "disk has not acknowledged entry 0");
+    let forget = "archive --yes --in 1.jsonl --forget-target disk";
+    assert_fails(audit(&cluster, "operator", forget), 1, "still in the configuration");
+    fs::remove_file(&obstacle).unwrap();
+    wait_for("the target to catch up", LONG, || {
+        let status = auditor(&cluster, "status");
+        (status["targets"][0]["lag"].as_u64()? < 10).then_some(())
+    });
+    let first = archive(&cluster, all)["first"].as_u64().unwrap();
+    assert!(first > SEGMENT_ENTRIES / 2);
+
+    // One node crashes before or during its removal. Another node lacks the archived entries.
+    cluster.kill("n1");
+    for id in ["n1", "n3"] {
+        cluster.restart(id);
+        cluster.unseal(id);
+    }
+    for id in ["n1", "n2", "n3"] {
+        let is_gone = || (!segment(&cluster, id, 1).exists()).then_some(());
+        wait_for("the removal of the segment", LONG, is_gone);
+    }
+    let verified = auditor(&cluster, "verify");
+    assert_eq!((&verified["first"], &verified["voters_agreeing"]), (&first.into(), &3.into()));
+    let listed = auditor(&cluster, "list --action ArchiveAudit --outcome success --limit 1");
+    let parameters = listed["entries"][0]["parameters"].to_string();
+    assert!(parameters.contains(&format!(r#""{first}""#)) && parameters.contains("3.jsonl"));
+    assert_eq!(auditor(&cluster, "list --action Encrypt")["entries"][0]["index"], first);
+
+    assert_eq!(auditor(&cluster, "export --out later.jsonl")["first"], first);
+    assert_eq!(auditor(&cluster, &format!("verify --in {all} later.jsonl"))["first"], 0);
+    assert_fails(audit(&cluster, "auditor", "verify --in later.jsonl"), 5, "are missing");
+    assert_fails(audit(&cluster, "auditor", "export --after 1.jsonl --out x"), 1, "are archived");
+    assert_fails(audit(&cluster, "auditor", "receipt --index 1 --out x"), 1, "archived entry");
+    auditor(&cluster, "receipt --index 1 --in 1.jsonl --out archived-receipt");
+    auditor(&cluster, &format!("receipt --index {first} --out kept-receipt"));
+
+    // A thief cannot pass off a deletion as an archiving.
+    cluster.kill("n3");
+    fs::remove_file(segment(&cluster, "n3", 2)).unwrap();
+    cluster.launch("n3", &[]);
+    wait_for("the refusal to start", LONG, || {
+        cluster.log_of("n3").find("does not match the chain")
+    });
+}

@@ -1,0 +1,3 @@
+//! Backups, monitoring, audit, drills and upgrades.
+
+mod audit;

@@ -1,0 +1,85 @@
+//! Removes archived segments, the oldest files of the audit log.
+//!
+//! A start expects every segment from the start that the last durable snapshot names. So files
+//! leave the disk only after a snapshot with the later start is durable. After a crash in between,
+//! the next start removes the files.
+
+use std::fs;
+use std::path::PathBuf;
+
+use conclave_store::AuditStart;
+
+use super::error::AuditLogError;
+use super::files::AuditLog;
+use super::layout::ChainEnd;
+use super::scan::list_files;
+use crate::disk::{FileError, OnFile};
+
+/// The files before the first kept segment. The removal runs without the audit log's lock.
+#[must_use]
+pub(crate) struct ArchivedFiles {
+    dir: PathBuf,
+    first_kept: u64,
+}
+
+impl AuditLog {
+    /// The number of the oldest segment.
+    pub(crate) fn first_segment(&self) -> u64 {
+        self.start.segment
+    }
+
+    /// The number and the first index of each segment, oldest first.
+    pub(crate) fn segment_starts(&self) -> Vec<(u64, u64)> {
+        self.segments.iter().map(|segment| (segment.number, segment.first)).collect()
+    }
+
+    /// Forgets the segments before `start`, which a durable snapshot must name.
+    pub(crate) fn advance_start(
+        &mut self,
+        start: AuditStart,
+    ) -> Result<ArchivedFiles, AuditLogError> {
+        let files = ArchivedFiles { dir: self.dir.clone(), first_kept: start.segment };
+        if start.segment <= self.start.segment {
+            return Ok(files);
+        }
+        let before = ChainEnd::of(&start.head);
+        let mut starts = self.segment_starts().into_iter();
+        let Some(archived) = starts.position(|found| found == (start.segment, before.size)) else {
+            let (dir, found, named) = (files.dir, self.end(), before.size);
+            return Err(AuditLogError::Differs { dir, found, named });
+        };
+        self.segments.drain(..archived);
+        // Without an anchor up to the start, the scrub has yet to verify the oldest files.
+        let passed = self.anchors.partition_point(|anchor| anchor.size <= before.size);
+        self.anchors.splice(..passed, (passed > 0).then_some(before));
+        self.start = start;
+        Ok(files)
+    }
+
+    /// Continues the log at `start`, beyond the current end, for the install of a snapshot. The old
+    /// files stay until the snapshot is durable.
+    pub(crate) fn skip_to(&mut self, start: AuditStart) -> Result<(), AuditLogError> {
+        self.sync()?;
+        let before = ChainEnd::of(&start.head);
+        (self.appended, self.written) = (before, before);
+        (self.start, self.segments, self.anchors) = (start, Vec::new(), vec![before]);
+        Ok(())
+    }
+}
+
+impl ArchivedFiles {
+    /// A failure costs only disk space, and the next snapshot or start tries again.
+    pub(crate) fn remove(self) {
+        if let Err(error) = self.try_remove() {
+            tracing::warn!(%error, "cannot remove an archived audit segment: check this node's disk");
+        }
+    }
+
+    fn try_remove(&self) -> Result<(), FileError> {
+        if self.first_kept == 1 {
+            return Ok(());
+        }
+        let files = list_files(&self.dir)?;
+        files.range(..self.first_kept).try_for_each(|(_, path)| fs::remove_file(path).on(path))
+    }
+}

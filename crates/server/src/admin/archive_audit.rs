@@ -1,0 +1,210 @@
+//! `conclave audit archive`: removes the oldest *segments* (files) of the audit log from all nodes.
+//!
+//! The command commits a later start of the kept history, and each replica then deletes its files.
+//! A node cannot see whether the caller keeps the export. So the leader enforces limits that no
+//! caller can lift: the minimum retention, the configured shipping targets, and the newest backup.
+
+use std::sync::Arc;
+
+use conclave_audit::entry::MAX_TEXT;
+use conclave_audit::{Checkpoint, Head, VerifierKey};
+use conclave_proto::record::{Backups, PublicKeys};
+use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
+use conclave_store::{AuditStart, Kind, RecordId, View, Write};
+
+use crate::admin::procedure::AdminProcedure;
+use crate::error::{RequestError, internal, invalid, precondition, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::audit_cursors::cursor_record;
+use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
+use crate::hosted::records::Guards;
+
+/// The leader reads every entry that it archives. 16 segments take a few seconds.
+const SEGMENTS_PER_CALL: usize = 16;
+const FORGOTTEN_TARGETS_MAX: usize = 16;
+const DAY_MS: u64 = 86_400_000;
+const RESOURCE: &str = "audit-log";
+
+/// The segments that may leave.
+struct Removable {
+    /// The number and the first index of each segment that may become the oldest, in order.
+    starts: Vec<(u64, u64)>,
+    /// Why later segments stay.
+    limit: String,
+}
+
+impl Removable {
+    /// Keeps the entries from `end` on.
+    fn limit_to(&mut self, end: u64, reason: String) {
+        let allowed = self.starts.partition_point(|(_, first)| *first <= end);
+        if allowed < self.starts.len() {
+            self.starts.truncate(allowed);
+            self.limit = reason;
+        }
+    }
+}
+
+/// Archives the next segments before `request.end`, and reports how far archiving may go.
+pub(crate) async fn archive_audit(
+    procedure: &AdminProcedure<'_>,
+    request: &ArchiveAuditRequest,
+) -> Result<ArchiveAuditResponse, RequestError> {
+    let ArchiveAuditRequest { export_location, forget_targets, .. } = request;
+    if export_location.len() > MAX_TEXT || forget_targets.len() > FORGOTTEN_TARGETS_MAX {
+        return Err(invalid("give at most 16 targets, and a location of at most 2048 bytes"));
+    }
+    let hosted = procedure.hosted;
+    let _lock = procedure.lock_and_refresh().await?;
+    let passed_ms = hosted.replica.majority_time_ms().ok_or_else(|| {
+        unavailable("only the leader archives, when it knows the clocks of a majority; include the leader in the endpoints")
+    })?;
+    let guard = hosted.replica.view().guard(&AuditStart::RECORD);
+    let start = hosted.audit_start()?;
+    let (mut removable, export_size) =
+        match find_removable(procedure, request, &start, passed_ms).await {
+            Ok(found) => found,
+            Err(error) => return Err(procedure.audit_refusal(RESOURCE, error).await),
+        };
+    let mut response = ArchiveAuditResponse {
+        first: start.head.size,
+        removable_end: removable.starts.last().map_or(start.head.size, |(_, first)| *first),
+        limit: removable.limit.clone(),
+    };
+    removable.limit_to(request.end, String::new());
+    let Some(&(segment, end)) = removable.starts.iter().take(SEGMENTS_PER_CALL).next_back() else {
+        let parameters = [("step", "check".to_owned())];
+        procedure.commit_step(Guards::new(), Vec::new(), &parameters, &[RESOURCE]).await?;
+        return Ok(response);
+    };
+
+    let head = extend_head(hosted, start.head.clone(), end).await?;
+    let mut parameters = vec![
+        ("first", start.head.size.to_string()),
+        ("end", end.to_string()),
+        ("segments", format!("{}-{}", start.segment, segment - 1)),
+        ("root", hex::encode(head.root())),
+        ("exportSize", export_size.to_string()),
+        ("exportLocation", export_location.clone()),
+    ];
+    let mut writes = vec![AuditStart { segment, head }.to_write()];
+    let mut forgotten = Vec::new();
+    for cursor in hosted.shipping_cursors([])? {
+        if forget_targets.contains(&cursor.target) {
+            writes.push(Write::delete(cursor_record(&cursor.target)));
+            forgotten.push(cursor.target);
+        }
+    }
+    parameters.extend((!forgotten.is_empty()).then(|| ("forgottenTargets", forgotten.join(","))));
+    // Cursors and backups only move forward, so these records need no guards.
+    let guards = [(AuditStart::RECORD, guard)].into();
+    procedure.commit_step(guards, writes, &parameters, &[RESOURCE]).await?;
+    response.first = end;
+    Ok(response)
+}
+
+/// Applies all limits. Also returns the size of the exported log.
+async fn find_removable(
+    procedure: &AdminProcedure<'_>,
+    request: &ArchiveAuditRequest,
+    start: &AuditStart,
+    passed_ms: u64,
+) -> Result<(Removable, u64), RequestError> {
+    let (hosted, config) = (procedure.hosted, &procedure.node.config.audit);
+    let export_size = check_export(hosted, request, start).await?;
+    let mut starts = hosted.replica.audit_segments();
+    starts.retain(|(number, _)| *number > start.segment);
+    let mut removable = Removable { starts, limit: "the newest segment is not full".to_owned() };
+    removable.limit_to(export_size, format!("the export ends before entry {export_size}"));
+
+    if let Some(name) = config.target_names().find(|name| request.forget_targets.contains(name)) {
+        return Err(precondition(format!(
+            "the target {name} is still in the configuration of {}; remove the target on every node first",
+            hosted.name
+        )));
+    }
+    for cursor in hosted.shipping_cursors(config.target_names())? {
+        if !request.forget_targets.contains(&cursor.target) {
+            let (target, next) = (cursor.target, cursor.next);
+            removable
+                .limit_to(next, format!("the target {target} has not acknowledged entry {next}"));
+        }
+    }
+    let has_backups = hosted.replica.view().digest(&RecordId::singleton(Kind::Backups)).is_some();
+    let backups = hosted.public_record(Kind::Backups).or((!has_backups).then(Backups::default));
+    let backups = backups.ok_or_else(|| unavailable("the list of backups cannot be read here"))?;
+    if let Some(size) = backups.backups.iter().map(|backup| backup.audit_size).max() {
+        removable.limit_to(size, format!("the newest backup ends before entry {size}"));
+    }
+
+    let days = config.retention_days_min;
+    let cutoff_ms = passed_ms.saturating_sub(days * DAY_MS);
+    if let Some(end) = first_young_end(hosted, &removable.starts, cutoff_ms).await? {
+        let reason = format!("later entries are too young for audit.retention_days_min = {days}");
+        removable.limit_to(end - 1, reason);
+    }
+    Ok((removable, export_size))
+}
+
+/// Checks that the export belongs to this history, and begins early enough. Returns the size of the
+/// exported log. An operator alone cannot get a signed checkpoint from `conclave audit export`.
+async fn check_export(
+    hosted: &Arc<HostedDomain>,
+    request: &ArchiveAuditRequest,
+    start: &AuditStart,
+) -> Result<u64, RequestError> {
+    let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
+    let key = keys.audit_verifier.parse::<VerifierKey>();
+    let key = key.map_err(|error| internal(error.to_string()))?;
+    let checkpoint = Checkpoint::verify(&request.export_checkpoint, &key)
+        .map_err(|error| invalid(format!("the export is not from this domain: {error}")))?;
+    let (first, size) = (start.head.size, hosted.replica.view().state().head().size);
+    if request.export_first > first {
+        return Err(precondition(format!(
+            "the export begins at entry {}, and the nodes keep the entries from {first} on; give the earlier exports too",
+            request.export_first
+        )));
+    }
+    if checkpoint.size >= first
+        && (checkpoint.size > size
+            || audit_hash_at(hosted, checkpoint.size).await? != checkpoint.head)
+    {
+        return Err(precondition(
+            "the export is from another history of this domain, such as the history before a recovery; export the log again",
+        ));
+    }
+    Ok(checkpoint.size)
+}
+
+/// The end of the oldest segment with an entry after `cutoff_ms`. Times never decrease in the log,
+/// so a binary search finds the segment.
+async fn first_young_end(
+    hosted: &Arc<HostedDomain>,
+    starts: &[(u64, u64)],
+    cutoff_ms: u64,
+) -> Result<Option<u64>, RequestError> {
+    let (mut low, mut high) = (0, starts.len());
+    while low < high {
+        let middle = low.midpoint(high);
+        let (_, end) = starts[middle];
+        let last = read_chain_entries(hosted, end - 1, end).await?;
+        match last.first().is_some_and(|entry| entry.time_ms <= cutoff_ms) {
+            true => low = middle + 1,
+            false => high = middle,
+        }
+    }
+    Ok(starts.get(low).map(|(_, end)| *end))
+}
+
+/// Extends `head` to `size` entries. The frontier at an old size is stored nowhere.
+async fn extend_head(
+    hosted: &Arc<HostedDomain>,
+    mut head: Head,
+    size: u64,
+) -> Result<Head, RequestError> {
+    while head.size < size {
+        for entry in read_chain_entries(hosted, head.size, size).await? {
+            head.verify_and_append(&entry).map_err(|error| internal(error.to_string()))?;
+        }
+    }
+    Ok(head)
+}

@@ -1,0 +1,202 @@
+//! `[audit]`: the minimum retention of the audit log, and the targets to which the leader ships the
+//! log.
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use tokio_rustls::rustls::pki_types::ServerName;
+
+use crate::config::error::{ConfigError, check_range};
+
+/// Each target has a task on the leader and a replicated cursor.
+const TARGETS_MAX: usize = 8;
+const NAME_LEN_MAX: usize = 32;
+
+/// `[audit]` before validation.
+#[derive(Debug, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RawAudit {
+    retention_days_min: Option<u64>,
+    #[serde(default)]
+    files: Vec<RawFiles>,
+    #[serde(default)]
+    syslog: Vec<RawSyslog>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawFiles {
+    name: String,
+    dir: PathBuf,
+    file_bytes: Option<u64>,
+    files_max: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawSyslog {
+    name: String,
+    address: String,
+    ca: PathBuf,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
+    #[serde(default)]
+    accept_tcp_close: bool,
+}
+
+/// The `[audit]` section.
+#[derive(Clone, Debug)]
+pub struct Audit {
+    /// Archiving removes no younger entry.
+    pub retention_days_min: u64,
+    /// The receivers of the log, with distinct names.
+    pub targets: Vec<ShippingTarget>,
+}
+
+/// A receiver of audit events.
+#[derive(Clone, Debug)]
+pub struct ShippingTarget {
+    /// Identifies the target's cursor, and so must be equal on all nodes.
+    pub name: String,
+    /// Where the events go.
+    pub destination: Destination,
+}
+
+/// The kinds of targets.
+#[derive(Clone, Debug)]
+pub enum Destination {
+    /// `[[audit.files]]`.
+    Files(FileSettings),
+    /// `[[audit.syslog]]`.
+    Syslog(SyslogSettings),
+}
+
+/// Rotated files on the leader's disk.
+#[derive(Clone, Debug)]
+pub struct FileSettings {
+    /// Outside the data directory, because events are plaintext.
+    pub dir: PathBuf,
+    /// A file of this size gets no further events.
+    pub file_bytes: u64,
+    /// Older files beyond this number are deleted. `None`: no file is deleted.
+    pub files_max: Option<usize>,
+}
+
+/// A receiver of syslog over TLS.
+#[derive(Clone, Debug)]
+pub struct SyslogSettings {
+    /// The name in the receiver's certificate.
+    pub host: ServerName<'static>,
+    /// Usually 6514.
+    pub port: u16,
+    /// The PEM file with the CAs of the receiver's certificate.
+    pub ca: PathBuf,
+    /// The PEM files with the client certificate and its key.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// Whether the end of the TCP connection counts as an acknowledgement, without `close_notify`.
+    pub accept_tcp_close: bool,
+}
+
+impl Audit {
+    pub(crate) fn target_names(&self) -> impl Iterator<Item = &String> {
+        self.targets.iter().map(|target| &target.name)
+    }
+
+    /// `outside_data_dir` resolves a path, and refuses a path in the data directory.
+    pub(super) fn check(
+        raw: RawAudit,
+        outside_data_dir: impl Fn(&'static str, PathBuf) -> Result<PathBuf, ConfigError>,
+    ) -> Result<Self, ConfigError> {
+        let mut targets = Vec::new();
+        for RawFiles { name, dir, file_bytes, files_max } in raw.files {
+            let file_bytes =
+                check_range("audit.files.file_bytes", file_bytes, 64 << 20, 4_096, 1 << 40)?;
+            let check_count = |max| check_range("audit.files.files_max", Some(max), 0, 2, 1 << 20);
+            let files_max = files_max.map(check_count).transpose()?.map(|max| max as usize);
+            let dir = outside_data_dir("audit.files.dir", dir)?;
+            let destination = Destination::Files(FileSettings { dir, file_bytes, files_max });
+            targets.push(ShippingTarget { name, destination });
+        }
+        for raw in raw.syslog {
+            let settings = SyslogSettings::check(&raw, |key, path: &Path| {
+                outside_data_dir(key, path.to_owned())
+            })?;
+            let destination = Destination::Syslog(settings);
+            targets.push(ShippingTarget { name: raw.name, destination });
+        }
+        for (earlier, ShippingTarget { name, .. }) in targets.iter().enumerate() {
+            let is_plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+            if !(1..=NAME_LEN_MAX).contains(&name.len())
+                || !name.bytes().all(is_plain)
+                || targets[..earlier].iter().any(|other| other.name == *name)
+                || earlier == TARGETS_MAX
+            {
+                return Err(ConfigError::Value {
+                    key: "audit.*.name",
+                    value: name.clone(),
+                    expected: "give each of at most 8 targets its own name, with 1 to 32 of a-z, 0-9 and '-'",
+                });
+            }
+        }
+        let retention_days_min =
+            check_range("audit.retention_days_min", raw.retention_days_min, 90, 0, 36_500)?;
+        Ok(Self { retention_days_min, targets })
+    }
+}
+
+impl SyslogSettings {
+    fn check(
+        raw: &RawSyslog,
+        resolve: impl Fn(&'static str, &Path) -> Result<PathBuf, ConfigError>,
+    ) -> Result<Self, ConfigError> {
+        let address = raw.address.rsplit_once(':').and_then(|(host, port)| {
+            let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()?;
+            Some((host, port.parse().ok().filter(|port| *port > 0)?))
+        });
+        let (host, port) = address.ok_or_else(|| ConfigError::Value {
+            key: "audit.syslog.address",
+            value: raw.address.clone(),
+            expected: "takes host:port, such as siem.example.test:6514",
+        })?;
+        let identity = match (&raw.cert, &raw.key) {
+            (Some(cert), Some(key)) => {
+                Some((resolve("audit.syslog.cert", cert)?, resolve("audit.syslog.key", key)?))
+            }
+            (None, None) => None,
+            (Some(path), None) | (None, Some(path)) => {
+                return Err(ConfigError::Value {
+                    key: "audit.syslog.cert",
+                    value: path.display().to_string(),
+                    expected: "needs both cert and key",
+                });
+            }
+        };
+        let ca = resolve("audit.syslog.ca", &raw.ca)?;
+        Ok(Self { host, port, ca, identity, accept_tcp_close: raw.accept_tcp_close })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_target_is_refused_with_its_key() {
+        let good = r#"
+            files = [{ name = "disk", dir = "events", files_max = 2 }]
+            syslog = [{ name = "siem", address = "[::1]:6514", ca = "ca.pem" }]
+        "#;
+        let check = |text: &str| Audit::check(toml::from_str(text).unwrap(), |_, path| Ok(path));
+        assert_eq!(check(good).unwrap().retention_days_min, 90);
+        for (from, to, names) in [
+            ("siem", "disk", "audit.*.name"),
+            ("disk", "../disk", "audit.*.name"),
+            ("= 2", "= 1", "files_max"),
+            (":6514", "", "address"),
+            ("ca =", "key = 'k', ca =", "both cert and key"),
+        ] {
+            let error = check(&good.replace(from, to)).unwrap_err().to_string();
+            assert!(error.contains(names), "{error}");
+        }
+    }
+}

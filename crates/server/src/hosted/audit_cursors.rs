@@ -1,0 +1,54 @@
+//! The replicated *cursors* of the audit log: the start of the history that the nodes keep, and the
+//! position up to which each shipping target has acknowledged the log.
+
+use conclave_crypto::sha256;
+use conclave_proto::audit::AuditCursor;
+use conclave_store::{AuditStart, Kind, RecordId, View};
+use prost::Message;
+
+use crate::error::{RequestError, unavailable};
+use crate::hosted::HostedDomain;
+
+/// The record with the cursor of a shipping target.
+pub(crate) fn cursor_record(target: &str) -> RecordId {
+    let digest = sha256(&[target.as_bytes()]);
+    RecordId::new(Kind::AuditCursors, std::array::from_fn(|byte| digest[byte]))
+}
+
+/// The cursor in `record`, or `None` if the record is absent.
+pub(crate) fn read_cursor(
+    view: &impl View,
+    record: &RecordId,
+) -> Result<Option<AuditCursor>, RequestError> {
+    let blob = view.blob(record).map_err(|error| unavailable(error.to_string()))?;
+    let cursor = blob.map(|blob| AuditCursor::decode(blob.as_ref())).transpose();
+    cursor.map_err(|_| unavailable(format!("record {record} is not an audit cursor")))
+}
+
+impl HostedDomain {
+    /// The start of the kept history, as applied here.
+    pub(crate) fn audit_start(&self) -> Result<AuditStart, RequestError> {
+        self.replica.view().audit_start().map_err(|error| unavailable(error.to_string()))
+    }
+
+    /// The cursors of the targets that have ever acknowledged an entry, as applied here. A target
+    /// of `configured` without a record gets a cursor at the start of the kept history.
+    pub(crate) fn shipping_cursors<'a>(
+        &self,
+        configured: impl IntoIterator<Item = &'a String>,
+    ) -> Result<Vec<AuditCursor>, RequestError> {
+        let next = self.audit_start()?.head.size;
+        let view = self.replica.view();
+        let mut cursors = Vec::new();
+        for record in view.list(Kind::AuditCursors, Some(&AuditStart::RECORD), usize::MAX) {
+            cursors.extend(read_cursor(&view, &record)?);
+        }
+        for target in configured {
+            if cursors.iter().all(|cursor| cursor.target != *target) {
+                cursors.push(AuditCursor { target: target.clone(), next, ..Default::default() });
+            }
+        }
+        cursors.sort_by(|a, b| a.target.cmp(&b.target));
+        Ok(cursors)
+    }
+}

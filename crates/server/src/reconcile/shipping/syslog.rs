@@ -1,0 +1,120 @@
+//! Sends events as syslog messages (RFC 5424) over TLS (RFC 5425).
+//!
+//! Syslog has no acknowledgement, and a write succeeds as soon as the kernel has the bytes. So each
+//! batch has its own connection, which this node ends with `close_notify`. The receiver's
+//! `close_notify` in reply is the acknowledgement: the receiving process has read the whole batch.
+//! The reply does not show that the receiver has stored the batch.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_audit::Utc;
+use futures::FutureExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use crate::config::audit::SyslogSettings;
+
+/// Facility 13 (log audit) and severity 6 (informational).
+const PRIORITY: u8 = 13 * 8 + 6;
+/// The limit for connecting and the handshake, and for each later step without progress.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The limit for the reply. The receiver must first work through the sockets' buffers.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+const WRITE_BYTES: usize = 16 << 10;
+
+/// Sends batches to one receiver.
+pub(super) struct SyslogSender {
+    settings: SyslogSettings,
+    node: String,
+}
+
+impl SyslogSender {
+    pub(super) fn new(settings: SyslogSettings, node: &str) -> Self {
+        Self { settings, node: node.to_owned() }
+    }
+
+    /// Returns when the receiver has acknowledged `events`.
+    pub(super) async fn send(&self, events: &[(u64, String)]) -> io::Result<()> {
+        let frames: String =
+            events.iter().map(|(time_ms, event)| self.frame(*time_ms, event)).collect();
+        self.send_frames(frames.as_bytes()).await.map_err(|error| {
+            let SyslogSettings { host, port, .. } = &self.settings;
+            io::Error::other(format!("{}:{port}: {error}", host.to_str()))
+        })
+    }
+
+    /// A message with its length in front. The message has no byte order mark, which would hide the
+    /// JSON from many parsers.
+    fn frame(&self, time_ms: u64, event: &str) -> String {
+        let message =
+            format!("<{PRIORITY}>1 {} {} conclave - - - {event}", Utc(time_ms), self.node);
+        format!("{} {message}", message.len())
+    }
+
+    async fn send_frames(&self, frames: &[u8]) -> io::Result<()> {
+        let SyslogSettings { host, port, accept_tcp_close, .. } = &self.settings;
+        let settings = self.settings.clone();
+        let tls = tokio::task::spawn_blocking(move || load_tls(&settings)).await??;
+        let connect = async {
+            let stream = TcpStream::connect((host.to_str().into_owned(), *port)).await?;
+            stream.set_nodelay(true)?;
+            TlsConnector::from(Arc::new(tls)).connect(host.clone(), stream).await
+        };
+        let mut stream = timeout(STEP_TIMEOUT, connect).await??;
+        for chunk in frames.chunks(WRITE_BYTES) {
+            timeout(STEP_TIMEOUT, stream.write_all(chunk)).await??;
+        }
+        timeout(STEP_TIMEOUT, stream.flush()).await??;
+        let mut reply = [0];
+        if let Some(early) = stream.read(&mut reply).now_or_never() {
+            early?;
+            return Err(io::Error::other("the receiver ended the connection during a batch"));
+        }
+        timeout(STEP_TIMEOUT, stream.shutdown()).await??;
+        match timeout(CLOSE_TIMEOUT, stream.read(&mut reply)).await? {
+            Ok(0) => Ok(()),
+            Ok(_) => Err(io::Error::other("the receiver sends data, so it does not speak syslog")),
+            Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error),
+            Err(_) if *accept_tcp_close => Ok(()),
+            Err(_) => Err(io::Error::other(
+                "the receiver closed the connection without close_notify, so the batch is not acknowledged. If this happens for every batch, see audit.syslog.accept_tcp_close",
+            )),
+        }
+    }
+}
+
+/// Reads the files for each connection, so that renewed certificates need no restart.
+fn load_tls(settings: &SyslogSettings) -> io::Result<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    for ca in read_certificates(&settings.ca)? {
+        roots.add(ca).map_err(|error| unusable(&settings.ca, error))?;
+    }
+    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .with_root_certificates(roots);
+    let Some((cert, key)) = &settings.identity else { return Ok(builder.with_no_client_auth()) };
+    // The parser's error could quote the key.
+    let private = PrivateKeyDer::from_pem_file(key);
+    let private = private.map_err(|_| unusable(key, "cannot read a private key in PEM format"))?;
+    let chain = read_certificates(cert)?;
+    builder.with_client_auth_cert(chain, private).map_err(|error| unusable(cert, error))
+}
+
+fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    let certificates = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
+    certificates.map_err(|error| unusable(path, error))
+}
+
+fn unusable(path: &Path, error: impl std::fmt::Display) -> io::Error {
+    io::Error::other(format!("{}: {error}", path.display()))
+}
