@@ -50,6 +50,8 @@ pub enum Defect {
     Truncated { object: String, bytes: u64 },
     #[error("{object} was altered: {evidence}")]
     Altered { object: String, evidence: String },
+    #[error("audit entries were archived while the backup was written; make a new backup")]
+    Archived,
     #[error("the manifest is truncated or altered: {0}")]
     Malformed(&'static str),
     #[error("the manifest has format {0}; use a newer version of conclave")]

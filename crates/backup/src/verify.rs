@@ -10,8 +10,8 @@ use conclave_audit::check_chain_entry;
 use conclave_audit::segment::{FrameError, Header, HeaderError, Reader};
 use conclave_proto::audit::ChainEntry;
 use conclave_replica::recovery::read_keys;
-use conclave_store::MemoryStore;
 use conclave_store::limits::SEGMENT_BYTES;
+use conclave_store::{AuditStart, MemoryStore};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 
@@ -97,6 +97,10 @@ impl Repository {
         if found != (manifest.log_index, checkpoint.size, checkpoint.head, checkpoint.root) {
             let evidence = "the snapshot does not end at the audit checkpoint";
             return Err(Defect::altered(&object, evidence).of(&manifest.id));
+        }
+        let start = AuditStart::read(&domain, &keys).ok().map(|it| (it.segment, it.head.hash));
+        if start != manifest.segments.first().map(|first| (first.number, first.hash_before)) {
+            return Err(Defect::Archived.of(&manifest.id));
         }
         Ok(DownloadedBackup { dir, keys })
     }

@@ -58,9 +58,9 @@ pub(crate) enum CliError {
     /// An approval is forged, or does not match its request.
     #[error("{0}")]
     InvalidApproval(String),
-    /// A backup is missing, damaged or forged.
+    /// A backup, a receipt, an export or a set of events fails its check.
     #[error("{0}")]
-    InvalidBackup(String),
+    Unproven(String),
     /// Nodes have different audit logs.
     #[error("{0}")]
     Disagreement(String),
@@ -84,7 +84,7 @@ impl From<BackupError> for CliError {
     fn from(error: BackupError) -> Self {
         let message = printable(&error.to_string());
         match error {
-            BackupError::Invalid { .. } | BackupError::NoBackup(_) => Self::InvalidBackup(message),
+            BackupError::Invalid { .. } | BackupError::NoBackup(_) => Self::Unproven(message),
             BackupError::InvalidSource(_) => Self::NotDone(message),
             _ => Self::Usage(message),
         }
@@ -133,7 +133,7 @@ impl CliError {
             Self::Client(ClientError::OutcomeUnknown { .. }) => 4,
             Self::Verification(_)
             | Self::InvalidApproval(_)
-            | Self::InvalidBackup(_)
+            | Self::Unproven(_)
             | Self::Disagreement(_) => 5,
             Self::NoQuorum(_) => 6,
             _ => 2,
@@ -152,7 +152,7 @@ impl CliError {
             Self::Server(_) | Self::Runtime(_) => "Server",
             Self::Verification(_)
             | Self::InvalidApproval(_)
-            | Self::InvalidBackup(_)
+            | Self::Unproven(_)
             | Self::Disagreement(_) => "VerificationFailed",
             Self::NoMajority(_) => "NoMajority",
             Self::NoQuorum(_) => "NoQuorum",

@@ -144,16 +144,18 @@ async fn send_snapshot(
     Ok((header, manifest))
 }
 
-/// Adds the segments with the first `size` entries of the audit log.
+/// Adds the segments that are not archived, up to the entry before `size`.
 async fn list_segments(
     hosted: &Arc<HostedDomain>,
     size: u64,
     manifest: &mut BackupManifest,
 ) -> Result<(), RequestError> {
-    manifest.audit_first_hash = audit_hash_at(hosted, 0).await?;
+    // After an archiving since the snapshot, the backup fails its verification.
+    let start = hosted.audit_start()?;
+    (manifest.audit_first, manifest.audit_first_hash) = (start.head.size, start.head.hash.to_vec());
     for (number, entries) in hosted.replica.audit_segments() {
         let end = entries.end.min(size);
-        if entries.start < end {
+        if number >= start.segment && entries.start < end {
             let hash = audit_hash_at(hosted, end).await?;
             manifest.segments.push(BackupSegment { number, end, hash });
         }

@@ -3,16 +3,16 @@
 //! The entries come from an export of the audit log, or from a newer backup. Without either, nobody
 //! can know the changes, and the report says so.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, path::PathBuf};
 
-use conclave_audit::{Expectation, Verifier};
+use conclave_audit::{Expectation, Verifier, export::Line};
 use conclave_backup::{BackupError, Manifest, Repository, read_segment};
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_seal::Keyring;
 use serde_json::{Value, json};
 
 use crate::{
-    commands::audit::read_export,
+    commands::audit::history::HistoryReader,
     error::CliError,
     output::{or_dash, printable},
     time::utc,
@@ -135,16 +135,23 @@ impl LostChanges {
     }
 }
 
-/// Verifies that an export of the audit log extends all `backups`, and gives each entry to `take`.
+/// Verifies that consecutive exports of the audit log extend all `backups`, and gives each entry to `take`.
 pub(super) fn read_history(
-    path: &Path,
+    paths: &[PathBuf],
     backups: &[Manifest],
-    take: impl FnMut(u64, &Entry),
+    mut take: impl FnMut(u64, &Entry),
 ) -> Result<(), CliError> {
     let checkpoints = backups.iter().map(|backup| &backup.checkpoint);
     let expectations = checkpoints.map(|it| Expectation { size: it.size, hash: it.head }).collect();
     let audit_key = backups.last().map(|backup| backup.audit_key.clone());
-    read_export(path, Verifier::new(audit_key, expectations), take).map(drop)
+    let mut history = HistoryReader::new(Verifier::new(audit_key, expectations).partial());
+    history.read_files(paths, |line, _| {
+        if let Line::Entry(exported) = line {
+            take(exported.index, &exported.entry);
+        }
+    })?;
+    history.verifier.finish()?;
+    Ok(())
 }
 
 /// Whether the entry changed a key, an access right or the cluster. An unknown action counts as a

@@ -35,9 +35,10 @@ pub(crate) struct RestoreArgs {
     /// A file with an operator share; repeat for k shares. The shares stay on this machine.
     #[arg(long = "share-file", value_name = "FILE", required = true)]
     share_files: Vec<PathBuf>,
-    /// A file from `conclave audit export` that is newer than the backup, to list the losses.
+    /// A file from `conclave audit export` that is newer than the backup, to list the losses;
+    /// repeat for incremental exports.
     #[arg(long, value_name = "FILE")]
-    history: Option<PathBuf>,
+    history: Vec<PathBuf>,
     /// Verify the backup and the shares, list the losses, and stop.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
@@ -59,8 +60,10 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     recovery::open_backup(&signed, &backup, &shares)?;
 
     let mut lost = LostChanges::after(manifest);
-    if let Some(path) = &args.history {
-        read_history(path, std::slice::from_ref(manifest), |index, entry| lost.add(index, entry))?;
+    if !args.history.is_empty() {
+        read_history(&args.history, std::slice::from_ref(manifest), |index, entry| {
+            lost.add(index, entry)
+        })?;
     }
     let mut report = to_text(manifest);
     let ids = repository.ids().await?;

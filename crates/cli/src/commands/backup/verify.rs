@@ -20,9 +20,10 @@ pub(crate) struct VerifyArgs {
     /// The id of one backup. By default, all backups are verified.
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
-    /// A later file from `conclave audit export`. Each backup must be a prefix of this history.
+    /// A later file from `conclave audit export`; repeat for incremental exports. Each backup must
+    /// be a prefix of this history.
     #[arg(long, value_name = "FILE")]
-    history: Option<PathBuf>,
+    history: Vec<PathBuf>,
 }
 
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
@@ -43,17 +44,17 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             Some(newest) => format!("The newest valid backup is {}. Make a new backup.", newest.id),
             None => "No valid backup was found. Make a new backup.".to_owned(),
         });
-        return Err(CliError::InvalidBackup(failures.join("\n")));
+        return Err(CliError::Unproven(failures.join("\n")));
     }
-    if let Some(path) = &args.history {
-        read_history(path, &valid, |_, _| {})?;
+    if !args.history.is_empty() {
+        read_history(&args.history, &valid, |_, _| {})?;
     }
     let backups: Vec<_> = valid.iter().map(to_json).collect();
     app.show(&json!({ "verified": true, "backups": backups }), |out| {
         for Manifest { id, checkpoint, .. } in &valid {
             writeln!(out, "{id} is valid, with {} audit entries.", checkpoint.size)?;
         }
-        match &args.history {
+        match args.history.last() {
             Some(path) => writeln!(out, "The history in {} extends each backup.", path.display()),
             None => Ok(()),
         }

@@ -1,5 +1,6 @@
 //! The daily work of operators: backups, monitoring, audit shipping, drills and upgrades.
 
+mod audit;
 mod backup;
 mod restore;
 mod rolling_upgrade;
