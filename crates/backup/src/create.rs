@@ -43,21 +43,15 @@ impl Repository {
     /// backup is invisible.
     ///
     /// # Errors
-    /// If the node or the store fails, or if the repository belongs to another cluster.
+    /// If the node or the store fails.
     pub async fn create<S: BackupSource>(
         &self,
         source: &S,
         domain: DomainId,
     ) -> Result<CreatedBackup, S::Error> {
-        // Find an unusable location before the node writes a snapshot.
-        let earlier = self.ids().await?;
         let (snapshot, manifest_file) = receive(source).await?;
         let signed = SignedManifest::parse(&manifest_file).map_err(BackupError::InvalidSource)?;
         let manifest = signed.authenticate(domain).map_err(BackupError::InvalidSource)?;
-        self.check_same_domain(manifest, &earlier).await?;
-
-        self.write(&manifest.snapshot_object(), snapshot).await?;
-        self.download_snapshot(manifest).await?;
         let (mut written_bytes, mut repaired) = (manifest.snapshot_bytes, Vec::new());
         for segment in &manifest.segments {
             match self.segment_file(manifest, segment).await {
@@ -71,26 +65,13 @@ impl Repository {
             self.segment_file(manifest, segment).await?;
             written_bytes += file.len() as u64;
         }
+        self.write(&manifest.snapshot_object(), snapshot).await?;
+        self.download_snapshot(manifest).await?;
         let id = &manifest.id;
         self.write(&manifest_object(id), manifest_file.as_slice()).await?;
         let stored = self.manifest(id).await.map_err(|defect| defect.of(id))?;
         let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();
         Ok(CreatedBackup { manifest, written_bytes, repaired })
-    }
-
-    /// Refuses a repository that has only backups of other domains. A cluster that was initialized
-    /// again by mistake must not bury the backups of the real cluster.
-    async fn check_same_domain(&self, new: &Manifest, ids: &[String]) -> Result<(), BackupError> {
-        let mut foreign = None;
-        for id in ids.iter().rev() {
-            match self.manifest(id).await {
-                Ok(signed) if signed.unauthenticated().domain == new.domain => return Ok(()),
-                Ok(_) => foreign = Some(id.clone()),
-                Err(_) => {}
-            }
-        }
-        let location = self.location.to_string();
-        foreign.map_or(Ok(()), |id| Err(BackupError::SharedLocation { location, id }))
     }
 }
 

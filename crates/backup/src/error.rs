@@ -26,10 +26,6 @@ pub enum BackupError {
     NoBackup(String),
     #[error("{location} has no backup {id}; see `conclave backup list`")]
     UnknownId { location: String, id: String },
-    #[error(
-        "{location} contains backup {id} of another cluster; use a separate location for each cluster"
-    )]
-    SharedLocation { location: String, id: String },
     #[error("the node sent an invalid backup: {0}; try again, with another node")]
     InvalidSource(Defect),
     #[error("backup {id} cannot be restored: {defect}")]

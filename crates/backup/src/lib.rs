@@ -14,15 +14,17 @@
 //! the manifest has a hash of every other object.
 //!
 //! - `manifest`: signs, parses and authenticates manifests.
-//! - `repository`: opens a location, and reads and writes objects.
+//! - `repository`: opens a location, and finds manifests. `storage` and `folder` do the I/O.
 //! - `verify`: checks a backup against its manifest, and downloads a backup.
 //! - `create` and `retention`: add and remove backups.
 
 mod create;
 mod error;
+mod folder;
 mod manifest;
 mod repository;
 mod retention;
+mod storage;
 mod verify;
 
 pub use create::{BackupSource, CreatedBackup};

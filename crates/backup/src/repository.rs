@@ -1,25 +1,21 @@
 //! The place that holds the backups of a domain: a folder, or a prefix in an S3 bucket.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::DirBuilder;
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::SystemTime;
 
-use object_store::aws::AmazonS3Builder;
-use object_store::buffered::{BufReader, BufWriter};
-use object_store::local::LocalFileSystem;
-use object_store::prefix::PrefixStore;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::error::{BackupError, Defect};
+use crate::folder::Folder;
 use crate::manifest::{MANIFEST_BYTES_MAX, SignedManifest};
-
-/// The size of one request to the store. Each request must end within 30 seconds.
-const TRANSFER_BYTES: usize = 8 << 20;
+use crate::storage::{ObjectReader, Storage, has_s3_credentials};
 
 /// The address of a repository.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +61,7 @@ impl fmt::Display for Location {
 }
 
 impl Location {
-    fn failed(&self, verb: &'static str, reason: impl ToString) -> BackupError {
+    pub(crate) fn failed(&self, verb: &'static str, reason: impl ToString) -> BackupError {
         BackupError::Storage { verb, location: self.to_string(), reason: reason.to_string() }
     }
 }
@@ -74,7 +70,7 @@ impl Location {
 #[derive(Debug)]
 pub struct Repository {
     pub(crate) location: Location,
-    store: Arc<dyn ObjectStore>,
+    storage: Storage,
 }
 
 impl Repository {
@@ -83,23 +79,13 @@ impl Repository {
     /// # Errors
     /// If the folder does not exist, or the `AWS_*` variables are invalid.
     pub fn open(location: &Location) -> Result<Self, BackupError> {
-        let failed = |error: object_store::Error| location.failed("open", error);
-        let store: Arc<dyn ObjectStore> = match location {
-            Location::Folder(path) => {
-                path.read_dir().map_err(|error| location.failed("open", error))?;
-                Arc::new(LocalFileSystem::new_with_prefix(path).map_err(failed)?.with_fsync(true))
-            }
-            Location::S3 { bucket, prefix } => {
-                if !has_s3_credentials() {
-                    return Err(BackupError::NoCredentials(location.to_string()));
-                }
-                let retry_timeout = Duration::from_secs(60);
-                let retry = RetryConfig { max_retries: 4, retry_timeout, ..RetryConfig::default() };
-                let s3 = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry);
-                Arc::new(PrefixStore::new(s3.build().map_err(failed)?, prefix.as_str()))
-            }
+        let storage = match location {
+            Location::Folder(path) => Folder::open(path).map(Arc::new).map(Storage::Folder),
+            Location::S3 { bucket, prefix } if has_s3_credentials() => Storage::s3(bucket, prefix),
+            Location::S3 { .. } => return Err(BackupError::NoCredentials(location.to_string())),
         };
-        Ok(Self { location: location.clone(), store })
+        let storage = storage.map_err(|error| location.failed("open", error))?;
+        Ok(Self { location: location.clone(), storage })
     }
 
     /// Like [`Repository::open`], and creates a missing folder with mode 700.
@@ -119,15 +105,12 @@ impl Repository {
     /// # Errors
     /// If the store fails.
     pub async fn ids(&self) -> Result<Vec<String>, BackupError> {
-        let id = |object: &ObjectMeta| {
-            let id = object.location.filename()?.strip_suffix(".manifest")?;
-            let (time, log_index) = id.split_once("Z-")?;
-            let is_time = time.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T');
-            is_time.then_some((time.to_owned(), log_index.parse::<u64>().ok()?, id.to_owned()))
-        };
-        let mut ids: Vec<_> = self.list("backups").await?.iter().filter_map(id).collect();
-        ids.sort();
-        Ok(ids.into_iter().map(|(_, _, id)| id).collect())
+        let objects = self.list("backups").await?;
+        let ids = objects.iter().filter_map(|(object, _)| {
+            let id = object.strip_prefix("backups/")?.strip_suffix(".manifest")?;
+            Some((parse_id(id)?, id))
+        });
+        Ok(BTreeMap::from_iter(ids).into_values().map(str::to_owned).collect())
     }
 
     /// The ids of all backups, oldest first, or only `wanted`. Never empty.
@@ -135,13 +118,18 @@ impl Repository {
     /// # Errors
     /// If no backup matches.
     pub async fn select(&self, wanted: Option<&str>) -> Result<Vec<String>, BackupError> {
-        let (ids, location) = (self.ids().await?, self.location.to_string());
-        match wanted.map(str::to_owned) {
-            _ if ids.is_empty() => Err(BackupError::NoBackup(location)),
-            Some(id) if ids.contains(&id) => Ok(vec![id]),
-            Some(id) => Err(BackupError::UnknownId { location, id }),
-            None => Ok(ids),
+        let location = self.location.to_string();
+        // One odd name can make the listing of a bucket fail, so an id needs no listing.
+        let Some(id) = wanted.map(str::to_owned) else {
+            let ids = self.ids().await?;
+            return if ids.is_empty() { Err(BackupError::NoBackup(location)) } else { Ok(ids) };
+        };
+        if parse_id(&id).is_none()
+            || matches!(self.manifest(&id).await, Err(Defect::Missing { .. }))
+        {
+            return Err(BackupError::UnknownId { location, id });
         }
+        Ok(vec![id])
     }
 
     /// Reads the manifest of a backup.
@@ -157,72 +145,56 @@ impl Repository {
         }
     }
 
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>, BackupError> {
-        let listed = self.store.list_with_delimiter(Some(&folder.into())).await;
-        Ok(listed.map_err(|error| self.location.failed("list", error))?.objects)
+    pub(crate) async fn list(
+        &self,
+        subfolder: &'static str,
+    ) -> Result<Vec<(String, SystemTime)>, BackupError> {
+        self.storage.list(subfolder).await.map_err(|error| self.location.failed("list", error))
     }
 
     /// Opens an object, and returns the length too.
-    pub(crate) async fn reader(&self, object: &str) -> Result<(BufReader, u64), Defect> {
-        let meta = match self.store.head(&object.into()).await {
-            Err(object_store::Error::NotFound { .. }) => {
-                return Err(Defect::Missing { object: object.to_owned() });
+    pub(crate) async fn reader(&self, object: &str) -> Result<(ObjectReader, u64), Defect> {
+        match self.storage.read(object).await {
+            Ok((_, 0)) => Err(Defect::Empty { object: object.to_owned() }),
+            Ok((reader, bytes)) => Ok((Box::new(reader.take(bytes)), bytes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                Err(Defect::Missing { object: object.to_owned() })
             }
-            meta => meta.map_err(|error| Defect::unreadable(object, error))?,
-        };
-        if meta.size == 0 {
-            return Err(Defect::Empty { object: object.to_owned() });
+            Err(error) => Err(Defect::unreadable(object, error)),
         }
-        Ok((BufReader::with_capacity(Arc::clone(&self.store), &meta, TRANSFER_BYTES), meta.size))
     }
 
     pub(crate) async fn read(&self, object: &str, bytes_max: u64) -> Result<Vec<u8>, Defect> {
-        let (reader, bytes) = self.reader(object).await?;
+        let (mut reader, bytes) = self.reader(object).await?;
         if bytes > bytes_max {
             return Err(Defect::altered(object, format!("{bytes} bytes are too many")));
         }
         let mut content = Vec::new();
-        let read = reader.take(bytes).read_to_end(&mut content).await;
+        let read = reader.read_to_end(&mut content).await;
         read.map_err(|error| Defect::unreadable(object, error))?;
         Ok(content)
     }
 
-    /// Writes an object atomically and durably.
     pub(crate) async fn write(
         &self,
         object: &str,
-        mut content: impl AsyncRead + Unpin,
+        content: impl AsyncRead + Unpin,
     ) -> Result<(), BackupError> {
-        let mut writer =
-            BufWriter::with_capacity(Arc::clone(&self.store), object.into(), TRANSFER_BYTES)
-                .with_max_concurrency(2);
-        if let Err(error) = tokio::io::copy(&mut content, &mut writer).await {
-            // The store may be unreachable, so the first error is the one to report.
-            let _ = writer.abort().await;
-            return Err(self.location.failed("write to", error));
-        }
-        writer.shutdown().await.map_err(|error| self.location.failed("write to", error))
+        let written = self.storage.write(object, content).await;
+        written.map_err(|error| self.location.failed("write to", error))
     }
 
     pub(crate) async fn delete(&self, object: &str) -> Result<(), BackupError> {
-        match self.store.delete(&object.into()).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.location.failed("delete old backups in", error)),
-        }
+        let deleted = self.storage.delete(object).await;
+        deleted.map_err(|error| self.location.failed("delete old backups in", error))
     }
 }
 
-/// Whether the environment names a source of credentials. Without a source, `object_store` would
-/// ask the metadata service of a cloud, which the operator may not intend.
-fn has_s3_credentials() -> bool {
-    let sources: [&[&str]; 5] = [
-        &["AWS_ACCESS_KEY_ID"],
-        &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
-        &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
-        &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
-        &["AWS_METADATA_ENDPOINT"],
-    ];
-    sources.iter().any(|names| names.iter().all(|name| std::env::var_os(name).is_some()))
+/// Splits an id into the time and the log index, which give the order of backups.
+fn parse_id(id: &str) -> Option<(&str, u64)> {
+    let (time, digits) = id.split_once("Z-")?;
+    let log_index = digits.parse().ok().filter(|index: &u64| index.to_string() == digits)?;
+    time.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T').then_some((time, log_index))
 }
 
 pub(crate) fn manifest_object(id: &str) -> String {

@@ -2,68 +2,91 @@
 
 use std::collections::BTreeSet;
 use std::num::NonZero;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use crate::create::CreatedBackup;
-use crate::error::BackupError;
+use crate::error::{BackupError, Defect};
+use crate::folder::PARTIAL;
+use crate::manifest::Manifest;
 use crate::repository::{Repository, manifest_object};
+use crate::storage::blocking;
+use crate::verify::{VerifiedSegments, read_segment};
 
 /// An object without a manifest may belong to a running backup, until the object has this age.
-const ORPHAN_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
+const ORPHAN_AGE: Duration = Duration::from_secs(2 * 24 * 3_600);
 
 impl Repository {
-    /// Keeps `new` and the newest other backups, `keep` in total. Returns the deleted ids.
+    /// Keeps `new` and the newest other valid backups, `keep` in total. Returns the deleted ids.
     ///
-    /// Only a manifest that the domain has signed counts, so planted files cannot displace real
-    /// backups. Other manifests are never deleted.
+    /// Damaged or planted backups do not count, so they cannot displace valid backups. Backups of
+    /// another cluster stay, and so do backups of a history that a restore has abandoned.
     ///
     /// # Errors
-    /// If the store fails. The remaining backups are complete.
+    /// If the store fails, or a manifest is unreadable. The remaining backups are complete.
     pub async fn prune(
         &self,
         new: &CreatedBackup,
         keep: NonZero<usize>,
     ) -> Result<Vec<String>, BackupError> {
         let new = &new.manifest;
-        let mut needed: BTreeSet<String> = new.objects().collect();
-        let (mut expired, mut released) = (Vec::new(), BTreeSet::new());
-        let (mut kept, mut is_all_read) = (1, true);
+        let mut verified = VerifiedSegments::from_iter(new.segments.iter().cloned());
+        let mut needed = BTreeSet::from_iter(new.objects());
+        let (mut kept, mut expired, mut released) = (1, Vec::new(), BTreeSet::new());
         for id in self.ids().await?.into_iter().rev().filter(|id| *id != new.id) {
-            let Ok(signed) = self.manifest(&id).await else {
-                is_all_read = false;
-                continue;
+            let signed = match self.manifest(&id).await {
+                Ok(signed) => signed,
+                // Such a manifest may be valid, and may need any object.
+                Err(defect @ (Defect::Unreadable { .. } | Defect::Format(_))) => {
+                    return Err(self.location.failed("delete old backups in", defect.of(&id)));
+                }
+                Err(_) => continue,
             };
-            let is_own = signed.authenticate(new.domain).is_ok();
-            if is_own && kept >= keep.get() {
-                released.extend(signed.unauthenticated().objects());
-                expired.push(id);
-            } else {
-                needed.extend(signed.unauthenticated().objects());
-                kept += usize::from(is_own);
+            if let Ok(old) = signed.authenticate(new.domain) {
+                if kept < keep.get() {
+                    kept += usize::from(self.verify_hashes(old, &mut verified).await.is_ok());
+                } else if self.extends(new, old).await? {
+                    released.extend(old.objects());
+                    expired.push(id);
+                    continue;
+                }
             }
+            needed.extend(signed.unauthenticated().objects());
         }
+        let objects = [self.list("snapshots").await?, self.list("audit").await?].concat();
         for id in &expired {
             self.delete(&manifest_object(id)).await?;
         }
-        // A manifest that is unreadable now may need any object.
-        if !is_all_read {
-            return Ok(expired);
-        }
-        for meta in [self.list("snapshots").await?, self.list("audit").await?].concat() {
-            let object = meta.location.as_ref();
-            let age = SystemTime::from(meta.last_modified).elapsed().unwrap_or_default();
-            let is_orphan = age > ORPHAN_AGE && is_object_name(object);
-            if !needed.contains(object) && (released.contains(object) || is_orphan) {
-                self.delete(object).await?;
+        for (object, changed) in objects {
+            let is_orphan =
+                changed.elapsed().is_ok_and(|age| age > ORPHAN_AGE) && is_own_name(&object);
+            if !needed.contains(&object) && (released.contains(&object) || is_orphan) {
+                self.delete(&object).await?;
             }
         }
         Ok(expired)
     }
+
+    /// Whether the audit log of `new` continues the audit log of `old`. Also true if `old` ends in
+    /// the archived part of the log.
+    async fn extends(&self, new: &Manifest, old: &Manifest) -> Result<bool, BackupError> {
+        let last = old.checkpoint.size.saturating_sub(1);
+        let Some(segment) = new.segments.iter().find(|it| it.entries.contains(&last)) else {
+            return Ok(last < new.checkpoint.size);
+        };
+        let (file, mut is_found) = (self.segment_file(new, segment).await?, false);
+        let (domain, segment, head) = (new.domain.0, segment.clone(), old.checkpoint.head);
+        Ok(blocking(move || {
+            let read = read_segment(domain, &segment, &file, |it| is_found |= it.hash == head);
+            read.is_ok() && is_found
+        })
+        .await)
+    }
 }
 
-/// Whether the name ends in a hash and one of our extensions. Other files are not ours to delete.
-fn is_object_name(object: &str) -> bool {
-    let stem = object.strip_suffix(".snap").or(object.strip_suffix(".seg"));
-    let hash = stem.and_then(|stem| stem.rsplit(['/', '-']).next());
-    hash.is_some_and(|hash| hash.len() == 64 && hex::decode(hash).is_ok())
+/// Whether the name has a hash and one of our extensions. Other files are not ours to delete.
+fn is_own_name(object: &str) -> bool {
+    let Some((stem, extension)) = object.split_once('.') else { return false };
+    let hash = stem.rsplit(['/', '-']).next().unwrap_or_default();
+    (matches!(extension, "snap" | "seg") || extension.ends_with(PARTIAL))
+        && hex::decode(hash).is_ok_and(|hash| hash.len() == 32)
 }

@@ -13,11 +13,12 @@ use conclave_replica::recovery::read_keys;
 use conclave_store::limits::SEGMENT_BYTES;
 use conclave_store::{AuditStart, MemoryStore};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::error::{BackupError, Defect};
 use crate::manifest::{Manifest, Segment};
 use crate::repository::Repository;
+use crate::storage::blocking;
 
 /// A segment has up to [`SEGMENT_BYTES`] of frames, and a header.
 pub(crate) const SEGMENT_FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES;
@@ -56,6 +57,27 @@ impl Repository {
         verified: &mut VerifiedSegments,
     ) -> Result<(), BackupError> {
         self.download_snapshot(manifest).await?;
+        self.verify_segments(manifest, verified).await
+    }
+
+    /// Like [`Repository::verify`], but does not decode the snapshot.
+    ///
+    /// # Errors
+    /// See [`Repository::verify`].
+    pub async fn verify_hashes(
+        &self,
+        manifest: &Manifest,
+        verified: &mut VerifiedSegments,
+    ) -> Result<(), BackupError> {
+        self.copy_snapshot(manifest, tokio::io::sink()).await?;
+        self.verify_segments(manifest, verified).await
+    }
+
+    async fn verify_segments(
+        &self,
+        manifest: &Manifest,
+        verified: &mut VerifiedSegments,
+    ) -> Result<(), BackupError> {
         for segment in &manifest.segments {
             if !verified.contains(segment) {
                 self.segment_file(manifest, segment).await?;
@@ -88,7 +110,7 @@ impl Repository {
     ) -> Result<DownloadedBackup, BackupError> {
         let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
         let path = dir.path().join("snapshot");
-        self.copy_snapshot(manifest, &path).await?;
+        self.copy_snapshot(manifest, tokio::fs::File::create(&path).await?).await?;
         let (domain, object) = (manifest.domain.0, manifest.snapshot_object());
         let keys = blocking(move || read_keys(&path, domain)).await;
         let keys = keys.map_err(|error| Defect::unreadable(&object, error).of(&manifest.id))?;
@@ -121,7 +143,11 @@ impl Repository {
         file.await.map_err(|defect| defect.of(&manifest.id))
     }
 
-    async fn copy_snapshot(&self, manifest: &Manifest, to: &Path) -> Result<(), BackupError> {
+    async fn copy_snapshot(
+        &self,
+        manifest: &Manifest,
+        mut file: impl AsyncWrite + Unpin,
+    ) -> Result<(), BackupError> {
         let (object, invalid) =
             (manifest.snapshot_object(), |defect: Defect| defect.of(&manifest.id));
         let (mut reader, bytes) = self.reader(&object).await.map_err(invalid)?;
@@ -131,7 +157,7 @@ impl Repository {
         if bytes > manifest.snapshot_bytes {
             return Err(invalid(Defect::altered(&object, "the file has grown")));
         }
-        let (mut file, mut sha256) = (tokio::fs::File::create(to).await?, Context::new(&SHA256));
+        let mut sha256 = Context::new(&SHA256);
         loop {
             let chunk = reader.fill_buf().await;
             let chunk = chunk.map_err(|error| invalid(Defect::unreadable(&object, error)))?;
@@ -185,14 +211,4 @@ pub fn read_segment(
         return Err(Defect::altered(&object, "the entries differ from the manifest"));
     }
     Ok(())
-}
-
-/// Runs a computation outside the threads that serve requests.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // Only a shutdown of the runtime cancels the work, and then drops this task too.
-        Err(_) => std::future::pending().await,
-    }
 }

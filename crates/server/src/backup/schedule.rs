@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use conclave_backup::{BackupError, BackupSource, Location, Manifest, Repository, Segment};
+use conclave_backup::{
+    BackupError, BackupSource, Location, Manifest, Repository, Segment, VerifiedSegments,
+};
 use conclave_proto::v1::create_backup_response::Chunk;
 use conclave_transport::shutdown_requested;
 use futures::StreamExt;
@@ -55,13 +57,10 @@ async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, schedule: BackupSched
         if !job.is_due(newest.as_ref()) {
             continue;
         }
-        match job.run().await {
-            Ok(manifest) => newest = Some(manifest),
-            Err(error) => {
-                node.request_counters.backups_failed.fetch_add(1, Ordering::Relaxed);
-                error!(location = %schedule.to, reason = error.message, "the scheduled backup failed");
-                pause = RETRY_AFTER.min(schedule.every);
-            }
+        if let Err(error) = job.run(&mut newest).await {
+            node.request_counters.backups_failed.fetch_add(1, Ordering::Relaxed);
+            error!(location = %schedule.to, reason = error.message, "the scheduled backup failed");
+            pause = RETRY_AFTER.min(schedule.every);
         }
     }
 }
@@ -87,16 +86,18 @@ impl BackupJob<'_> {
         hosted.is_open() && hosted.replica.has_quorum() && !is_recent
     }
 
-    /// Makes a backup, unless another node was faster. Returns the newest backup.
-    async fn run(&self) -> Result<Manifest, RequestError> {
+    /// Makes a backup, unless another node was faster. Sets `newest` even if the retention fails.
+    async fn run(&self, newest: &mut Option<Manifest>) -> Result<(), RequestError> {
         let (hosted, location) = (&self.hosted, &self.schedule.to);
         let repository = Repository::open_or_create(location)?;
-        if let Some(id) = repository.ids().await?.last()
+        if let Some(id) = repository.ids().await.unwrap_or_default().last()
             && let Ok(signed) = repository.manifest(id).await
-            && let Ok(newest) = signed.authenticate(hosted.known_id())
-            && !self.is_due(Some(newest))
+            && let Ok(found) = signed.authenticate(hosted.known_id())
+            && !self.is_due(Some(found))
+            && repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_ok()
         {
-            return Ok(newest.clone());
+            *newest = Some(found.clone());
+            return Ok(());
         }
         let created = repository.create(self, hosted.known_id()).await?;
         for defect in &created.repaired {
@@ -107,9 +108,10 @@ impl BackupJob<'_> {
             Location::S3 { .. } => location.to_string(),
         };
         self.record(&created.manifest, &name).await?;
+        *newest = Some(created.manifest.clone());
         let deleted = repository.prune(&created, self.schedule.keep).await?;
         info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
-        Ok(created.manifest)
+        Ok(())
     }
 
     /// Tries several times, because other nodes may record their backups at the same moment.

@@ -17,7 +17,7 @@ use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::error::{RequestError, internal, invalid, unavailable};
+use crate::error::{RequestError, internal, invalid, precondition, unavailable};
 use crate::hosted::HostedDomain;
 use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
 
@@ -70,7 +70,8 @@ async fn send_backup(
     log_index: u64,
     send: &ChunkSender,
 ) -> Result<(), RequestError> {
-    let replaced = || unavailable("the operator shares were replaced meanwhile; try again");
+    let replaced =
+        || precondition("the operator shares are being replaced; make the backup afterwards");
     hosted
         .replica
         .wait_applied(log_index, Instant::now() + SNAPSHOT_TIMEOUT)

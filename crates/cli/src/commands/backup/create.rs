@@ -12,7 +12,7 @@ use futures::{StreamExt, stream::BoxStream};
 use serde_json::json;
 
 use super::summary::{require_domain, to_json, to_text};
-use crate::{app::App, error::CliError};
+use crate::{app::App, error::CliError, output::printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
@@ -39,7 +39,10 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     let backup = Some(created.manifest.to_record(location));
     source.0.record_backup(RecordBackupRequest { backup }).await?;
     let deleted = match args.keep {
-        Some(keep) => repository.prune(&created, keep).await?,
+        Some(keep) => repository.prune(&created, keep).await.map_err(|error| {
+            let (id, error) = (&created.manifest.id, printable(&error.to_string()));
+            CliError::NotDone(format!("backup {id} was written and verified, but: {error}"))
+        })?,
         None => Vec::new(),
     };
 

@@ -3,10 +3,16 @@
 //! The entries come from an export of the audit log, or from a newer backup. Without either, nobody
 //! can know the changes, and the report says so.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
-use conclave_audit::{Expectation, Verifier, export::Line};
-use conclave_backup::{BackupError, Manifest, Repository, read_segment};
+use conclave_audit::{
+    Expectation, Hash, Verifier,
+    export::{DecryptedEntry, Line},
+};
+use conclave_backup::{BackupError, Manifest, Repository, SignedManifest, read_segment};
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_seal::Keyring;
 use serde_json::{Value, json};
@@ -22,11 +28,18 @@ use crate::{
 const SHOWN_PER_ACTION: usize = 20;
 
 /// The successful changes after a backup.
+///
+/// An earlier restore can have split the history. So entries are identified by their chain hash,
+/// and the changes of all histories are listed.
 pub(super) struct LostChanges {
-    /// The time of the last known audit entry, in Unix milliseconds.
-    known_until_ms: u64,
-    /// The index of the next audit entry to take.
-    next_index: u64,
+    /// The number of audit entries in the backup.
+    backup_size: u64,
+    /// The chain hash and the time of the last known entry of each history.
+    tips: BTreeMap<Hash, u64>,
+    /// The last chain hashes of the newer backups that no source has covered yet.
+    pub(super) uncovered: BTreeSet<Hash>,
+    /// The chain hashes of the listed changes.
+    listed: BTreeSet<Hash>,
     by_action: BTreeMap<String, Vec<LostChange>>,
 }
 
@@ -38,19 +51,41 @@ struct LostChange {
 }
 
 impl LostChanges {
-    pub(super) fn after(backup: &Manifest) -> Self {
-        let (known_until_ms, next_index) = (backup.checkpoint.time_ms, backup.checkpoint.size);
-        Self { known_until_ms, next_index, by_action: BTreeMap::new() }
+    pub(super) fn after(backup: &Manifest, newer: &[SignedManifest]) -> Self {
+        let checkpoint = &backup.checkpoint;
+        Self {
+            backup_size: checkpoint.size,
+            tips: BTreeMap::from([(checkpoint.head, checkpoint.time_ms)]),
+            uncovered: newer.iter().map(|it| it.unauthenticated().checkpoint.head).collect(),
+            listed: BTreeSet::new(),
+            by_action: BTreeMap::new(),
+        }
     }
 
-    /// Takes an audit entry, unless an earlier source had the entry.
-    pub(super) fn add(&mut self, index: u64, entry: &Entry) {
-        if index < self.next_index {
-            return;
-        }
-        self.next_index = index + 1;
-        self.known_until_ms = self.known_until_ms.max(entry.time_ms);
-        if entry.outcome() == Outcome::Success && is_change(entry) {
+    /// Takes the entries of consecutive exports.
+    pub(super) fn add_history(
+        &mut self,
+        paths: &[PathBuf],
+        backup: &Manifest,
+    ) -> Result<(), CliError> {
+        let mut before = backup.checkpoint.head;
+        read_history(paths, std::slice::from_ref(backup), |exported| {
+            if exported.index >= self.backup_size {
+                self.add(
+                    std::mem::replace(&mut before, exported.hash),
+                    exported.hash,
+                    &exported.entry,
+                );
+            }
+        })
+    }
+
+    /// Takes the entry that leads from the chain hash `before` to `hash`.
+    fn add(&mut self, before: Hash, hash: Hash, entry: &Entry) {
+        self.tips.remove(&before);
+        self.tips.insert(hash, entry.time_ms);
+        self.uncovered.remove(&hash);
+        if entry.outcome() == Outcome::Success && is_change(entry) && self.listed.insert(hash) {
             let parameters = entry.parameters.iter().map(|it| format!("{}={}", it.name, it.value));
             let details: Vec<_> = entry.resources.iter().cloned().chain(parameters).collect();
             let (time_ms, principal) = (entry.time_ms, entry.principal.clone());
@@ -74,16 +109,17 @@ impl LostChanges {
         let mut is_continued = false;
         for segment in newer.segments.iter().filter(|segment| segment.entries.end > size) {
             let file = repository.segment_file(newer, segment).await?;
-            let (mut hash_before, mut is_readable) = (segment.hash_before.to_vec(), true);
+            let (mut before, mut is_readable) = (segment.hash_before, true);
             let read = read_segment(newer.domain.0, segment, &file, |entry| {
-                is_continued |= entry.index == size && hash_before == head;
-                hash_before = entry.hash;
+                let hash = entry.hash.as_slice().try_into().unwrap_or_default();
+                is_continued |= entry.index == size && before == head;
                 if is_continued && is_readable {
                     match keyring.decrypt_entry(&entry.entry.unwrap_or_default()) {
-                        Ok(decrypted) => self.add(entry.index, &decrypted.entry),
+                        Ok(decrypted) => self.add(before, hash, &decrypted.entry),
                         Err(_) => is_readable = false,
                     }
                 }
+                before = hash;
             });
             read.map_err(|defect| BackupError::Invalid { id: newer.id.clone(), defect })?;
             if !is_readable {
@@ -96,8 +132,12 @@ impl LostChanges {
         }
     }
 
+    fn known_until(&self) -> String {
+        utc(self.tips.values().copied().min().unwrap_or_default())
+    }
+
     pub(super) fn to_text(&self) -> String {
-        let until = utc(self.known_until_ms);
+        let until = self.known_until();
         let mut text = String::new();
         for (action, changes) in &self.by_action {
             text += &format!(
@@ -118,6 +158,9 @@ impl LostChanges {
         if !text.is_empty() {
             text.insert_str(0, "\nThe restore undoes these changes:\n");
         }
+        if self.tips.len() > 1 {
+            text += "\nAn earlier restore has split the history. The list covers all known histories.\n";
+        }
         format!(
             "{text}\nAll changes after {until} are undone too, and cannot be listed. If you have a \
              later export of the audit log, give it with --history.\n"
@@ -131,7 +174,7 @@ impl LostChanges {
                 json!({ "action": action, "time": utc(*time_ms), "principal": principal, "details": details })
             }));
         }
-        json!({ "known_until": utc(self.known_until_ms), "changes": changes })
+        json!({ "known_until": self.known_until(), "histories": self.tips.len(), "changes": changes })
     }
 }
 
@@ -139,7 +182,7 @@ impl LostChanges {
 pub(super) fn read_history(
     paths: &[PathBuf],
     backups: &[Manifest],
-    mut take: impl FnMut(u64, &Entry),
+    mut take: impl FnMut(&DecryptedEntry),
 ) -> Result<(), CliError> {
     let checkpoints = backups.iter().map(|backup| &backup.checkpoint);
     let expectations = checkpoints.map(|it| Expectation { size: it.size, hash: it.head }).collect();
@@ -147,7 +190,7 @@ pub(super) fn read_history(
     let mut history = HistoryReader::new(Verifier::new(audit_key, expectations).partial());
     history.read_files(paths, |line, _| {
         if let Line::Entry(exported) = line {
-            take(exported.index, &exported.entry);
+            take(exported);
         }
     })?;
     history.verifier.finish()?;
@@ -176,7 +219,10 @@ fn is_change(entry: &Entry) -> bool {
     ];
     let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
     let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;
-    !is_routine_of_a_node && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
+    let is_attempt = entry.parameters.iter().any(|it| it.name == "step" && it.value == "begin");
+    !is_routine_of_a_node
+        && !is_attempt
+        && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
 }
 
 /// The consequence of undoing an action, for the actions that need care after a restore.
@@ -188,6 +234,7 @@ fn effect(action: &str) -> &'static str {
         "DisableKey" | "ScheduleKeyDeletion" | "DestroyKey" | "DeleteImportedKeyMaterial" => {
             " (the keys come back)"
         }
+        "DealOperatorShares" => " (the old operator shares work again)",
         "CancelKeyDeletion" => " (cancel again within 7 days, or the keys are destroyed)",
         "DeletePrincipal" | "SetPrincipalRoles" | "DeleteAccessKey" | "RevokeGrant"
         | "RetireGrant" | "PutKeyPolicy" | "UpdateRole" | "DeleteRole" => {

@@ -2,10 +2,12 @@
 //!
 //! The command verifies the backup, lists the losses, and then works like `conclave recover begin`.
 
-use std::path::PathBuf;
+use std::{fmt::Display, path::PathBuf};
 
 use clap::Args;
-use conclave_backup::{Location, Manifest, Repository};
+use conclave_backup::{
+    BackupError, DownloadedBackup, Location, Manifest, Repository, SignedManifest,
+};
 use conclave_pki::domain::DomainId;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_server::recovery::{self, RecoveryInput};
@@ -13,13 +15,14 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::{
-    lost_changes::{LostChanges, read_history},
+    lost_changes::LostChanges,
     summary::{to_json, to_text},
 };
 use crate::{
     app::App,
     commands::{operator::shares::read_shares, recover},
     error::CliError,
+    output::printable,
 };
 
 #[derive(Debug, Args)]
@@ -47,6 +50,8 @@ pub(crate) struct RestoreArgs {
     yes: bool,
 }
 
+const OTHER_BACKUP_HINT: &str =
+    "\n`conclave backup verify` names the newest valid backup; choose it with --backup.";
 const OLD_NODES_WARNING: &str = "\nThe old nodes must never run again: two clusters would create \
 two histories. To rehearse a restore, use `conclave drill restore`.\n";
 
@@ -54,23 +59,43 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let shares = read_shares(&args.share_files)?;
     let repository = Repository::open(&args.location)?;
     let id = &repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default();
-    let signed = repository.manifest(id).await.map_err(|defect| defect.of(id))?;
-    let manifest = signed.authenticate(domain_of(&shares)?).map_err(|defect| defect.of(id))?;
-    let backup = app.wait("verifying the backup", repository.download(manifest)).await?;
-    recovery::open_backup(&signed, &backup, &shares)?;
-
-    let mut lost = LostChanges::after(manifest);
-    if !args.history.is_empty() {
-        read_history(&args.history, std::slice::from_ref(manifest), |index, entry| {
-            lost.add(index, entry)
+    let domain = domain_of(&shares)?;
+    let (signed, backup) =
+        app.wait("verifying", download(&repository, id, domain)).await.map_err(|error| {
+            match CliError::from(error) {
+                CliError::Unproven(message) => CliError::Unproven(message + OTHER_BACKUP_HINT),
+                error => error,
+            }
         })?;
+    recovery::open_backup(&signed, &backup, &shares)?;
+    let manifest = signed.unauthenticated();
+
+    let (mut report, mut newer) = (to_text(manifest), Vec::new());
+    let ids = repository.ids().await.unwrap_or_else(|error| {
+        report += &format!("\nNewer backups were not used: {}\n", printable(&error.to_string()));
+        Vec::new()
+    });
+    let mut skip = |id: &str, reason: &dyn Display| {
+        report +=
+            &format!("\nThe newer backup {id} was not used: {}\n", printable(&reason.to_string()));
+    };
+    for other in ids.iter().rev().take_while(|other| *other != id) {
+        match repository.manifest(other).await {
+            Ok(signed) => newer.push(signed),
+            Err(defect) => skip(other, &defect),
+        }
     }
-    let mut report = to_text(manifest);
-    let ids = repository.ids().await?;
-    for newer in ids.iter().rev().take_while(|newer| *newer != id) {
-        match add_newer_backup(&repository, manifest, newer, &shares, &mut lost).await {
-            Ok(()) => break,
-            Err(error) => report += &format!("\nThe newer backup {newer} was not used: {error}\n"),
+    let mut lost = LostChanges::after(manifest, &newer);
+    if !args.history.is_empty() {
+        lost.add_history(&args.history, manifest)?;
+    }
+    for signed in &newer {
+        let Manifest { id, checkpoint, .. } = signed.unauthenticated();
+        if lost.uncovered.contains(&checkpoint.head)
+            && let Err(error) =
+                add_newer_backup(&repository, manifest, signed, &shares, &mut lost).await
+        {
+            skip(id, &error);
         }
     }
     report += &lost.to_text();
@@ -100,16 +125,27 @@ fn domain_of(shares: &[Zeroizing<String>]) -> Result<DomainId, CliError> {
     Ok(share.map_err(|error| CliError::Usage(error.to_string()))?.domain)
 }
 
+async fn download(
+    repository: &Repository,
+    id: &str,
+    domain: DomainId,
+) -> Result<(SignedManifest, DownloadedBackup), BackupError> {
+    let signed = repository.manifest(id).await.map_err(|defect| defect.of(id))?;
+    let manifest = signed.authenticate(domain).map_err(|defect| defect.of(id))?;
+    let backup = repository.download(manifest).await?;
+    Ok((signed, backup))
+}
+
 async fn add_newer_backup(
     repository: &Repository,
     backup: &Manifest,
-    id: &str,
+    signed: &SignedManifest,
     shares: &[Zeroizing<String>],
     lost: &mut LostChanges,
 ) -> Result<(), CliError> {
-    let signed = repository.manifest(id).await.map_err(|defect| defect.of(id))?;
-    let newer = signed.authenticate(backup.domain).map_err(|defect| defect.of(id))?;
+    let newer = signed.authenticate(backup.domain);
+    let newer = newer.map_err(|defect| CliError::Unproven(defect.to_string()))?;
     let snapshot = repository.download_snapshot(newer).await?;
-    let keyring = recovery::open_backup(&signed, &snapshot, shares)?;
+    let keyring = recovery::open_backup(signed, &snapshot, shares)?;
     lost.add_backup(repository, backup, newer, &keyring).await
 }

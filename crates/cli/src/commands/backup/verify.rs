@@ -28,11 +28,18 @@ pub(crate) struct VerifyArgs {
 
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let (domain, repository) = (require_domain(app)?, Repository::open(&args.location)?);
-    let (mut valid, mut failures) = (Vec::new(), Vec::new());
+    let (mut valid, mut earlier, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     let mut segments = VerifiedSegments::new();
+    let first_id = find_first_domain_id(&repository, domain).await;
     for id in repository.select(args.backup.as_deref()).await? {
-        match app.wait("verifying", verify(&repository, &id, domain, &mut segments)).await {
-            Ok(manifest) => valid.push(manifest),
+        match app
+            .wait("verifying", verify(&repository, &id, (domain, first_id), &mut segments))
+            .await
+        {
+            Ok((manifest, is_current)) => {
+                earlier.extend((!is_current).then_some(id));
+                valid.push(manifest);
+            }
             Err(failure @ BackupError::Invalid { .. }) => {
                 failures.push(printable(&failure.to_string()));
             }
@@ -41,34 +48,62 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     }
     if !failures.is_empty() {
         failures.push(match valid.last() {
-            Some(newest) => format!("The newest valid backup is {}. Make a new backup.", newest.id),
+            Some(newest) => format!("The newest valid backup is {}.", newest.id),
             None => "No valid backup was found. Make a new backup.".to_owned(),
         });
         return Err(CliError::Unproven(failures.join("\n")));
     }
     if !args.history.is_empty() {
-        read_history(&args.history, &valid, |_, _| {})?;
+        read_history(&args.history, &valid, |_| {})?;
     }
     let backups: Vec<_> = valid.iter().map(to_json).collect();
-    app.show(&json!({ "verified": true, "backups": backups }), |out| {
-        for Manifest { id, checkpoint, .. } in &valid {
-            writeln!(out, "{id} is valid, with {} audit entries.", checkpoint.size)?;
-        }
-        match args.history.last() {
-            Some(path) => writeln!(out, "The history in {} extends each backup.", path.display()),
-            None => Ok(()),
-        }
-    })
+    app.show(
+        &json!({ "verified": true, "backups": backups, "signed_before_domain_id": earlier }),
+        |out| {
+            for Manifest { id, checkpoint, .. } in &valid {
+                writeln!(out, "{id} is valid, with {} audit entries.", checkpoint.size)?;
+                if earlier.contains(id) {
+                    writeln!(
+                        out,
+                        "  Older than your domain id: a restore needs earlier operator shares."
+                    )?;
+                }
+            }
+            match args.history.last() {
+                Some(path) => {
+                    writeln!(out, "The history in {} extends each backup.", path.display())
+                }
+                None => Ok(()),
+            }
+        },
+    )
 }
 
+/// The first id of the domain, according to a backup that `domain` has signed. New operator shares
+/// change the domain id, and the first id still authenticates the older backups.
+async fn find_first_domain_id(repository: &Repository, domain: DomainId) -> DomainId {
+    for id in repository.ids().await.unwrap_or_default().iter().rev() {
+        if let Ok(signed) = repository.manifest(id).await
+            && let Ok(manifest) = signed.authenticate(domain)
+        {
+            return manifest.domain;
+        }
+    }
+    domain
+}
+
+/// Also returns whether `domain` has signed the backup, and not only an earlier identity key.
 async fn verify(
     repository: &Repository,
     id: &str,
-    domain: DomainId,
+    (domain, first_id): (DomainId, DomainId),
     segments: &mut VerifiedSegments,
-) -> Result<Manifest, BackupError> {
+) -> Result<(Manifest, bool), BackupError> {
     let signed = repository.manifest(id).await.map_err(|defect| defect.of(id))?;
-    let manifest = signed.authenticate(domain).map_err(|defect| defect.of(id))?;
+    let current = signed.authenticate(domain);
+    let is_current = current.is_ok();
+    let manifest = current.or_else(|defect| signed.authenticate(first_id).map_err(|_| defect));
+    let manifest = manifest.map_err(|defect| defect.of(id))?;
     repository.verify(manifest, segments).await?;
-    Ok(manifest.clone())
+    Ok((manifest.clone(), is_current))
 }

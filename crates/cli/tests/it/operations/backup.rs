@@ -13,7 +13,7 @@ use conclave_proto::v1::{
 use prost::Message;
 use serde_json::Value;
 
-use super::restore::{restore_command, restore_into};
+use super::restore::{restore_command, restore_into, with_shares};
 use crate::harness::files::{copy_tree, read_tree};
 use crate::harness::load::client_as;
 use crate::harness::{Cluster, LONG, json, keys, run, wait_for};
@@ -41,7 +41,7 @@ fn verify_and_restore_name_each_defect() {
         copy_tree(&dir, &copy);
         run(&mut backup(cluster.cli(), "verify", &copy));
         damage(&copy);
-        let mut restore = restore_command(&cluster, &copy, &made);
+        let mut restore = with_shares(&cluster, backup(cluster.cli(), "restore", &copy));
         restore.arg("--dry-run");
         for mut command in [backup(cluster.cli(), "verify", &copy), restore] {
             let output = command.output().unwrap();
@@ -73,13 +73,65 @@ fn verify_and_restore_name_each_defect() {
 
     let error = json(&mut backup(cluster.cli(), "verify", &foreign)).unwrap_err();
     assert!(error.contains("is foreign"), "{error}");
-    let error = json(&mut backup(cluster.cli(), "create", &foreign)).unwrap_err();
-    assert!(error.contains("of another cluster"), "{error}");
+    run(backup(cluster.cli(), "create", &foreign).args(["--keep", "1"]));
+    assert_eq!(read_tree(&foreign.join("snapshots")).len(), 2, "the foreign backup must stay");
     let error = json(restore_command(&other, &dir, &made).arg("--dry-run")).unwrap_err();
     assert!(error.contains("is foreign"), "{error}");
     let mut too_few = backup(cluster.cli(), "restore", &dir);
     too_few.args(["--dry-run", "--share-file"]).arg(cluster.share_file(1));
     assert!(json(&mut too_few).unwrap_err().contains("the threshold is 3"));
+}
+
+#[test]
+fn planted_files_stop_no_backup_and_displace_no_valid_backup() {
+    let cluster = Cluster::start(1);
+    let [dir, other, linked] = ["backups", "other", "linked"].map(|it| cluster.dir.path().join(it));
+    let keep = |count: &str| json(backup(cluster.cli(), "create", &dir).args(["--keep", count]));
+    let first = create(cluster.cli(), &dir);
+    // A real manifest without its data, and files that are no manifests at all.
+    create(cluster.cli(), &other);
+    let manifest = only_file(&other, "backups");
+    fs::copy(&manifest, dir.join("backups").join(manifest.file_name().unwrap())).unwrap();
+    fs::write(dir.join("backups/20200101T000000Z-1.manifest"), "junk").unwrap();
+    run(Command::new("mkfifo").arg(dir.join("backups/29990101T000000Z-1.manifest")));
+    for folder in ["backups", "snapshots", "audit"] {
+        fs::write(dir.join(folder).join("odd\u{1}"), "").unwrap();
+        std::os::unix::fs::symlink(".", dir.join(folder).join("loop")).unwrap();
+    }
+    assert_eq!(keep("2").unwrap()["deleted"], serde_json::json!([]));
+    run(restore_command(&cluster, &dir, &first).arg("--dry-run"));
+    assert_eq!(keep("1").unwrap()["deleted"].as_array().unwrap().len(), 3);
+    let snapshots = fs::read_dir(dir.join("snapshots")).unwrap().map(|it| it.unwrap().path());
+    assert_eq!(snapshots.filter(|it| it.extension() == Some("snap".as_ref())).count(), 1);
+
+    let before = read_tree(&other);
+    fs::create_dir(&linked).unwrap();
+    std::os::unix::fs::symlink(other.join("audit"), linked.join("audit")).unwrap();
+    let error = json(&mut backup(cluster.cli(), "create", &linked)).unwrap_err();
+    assert!(error.contains("audit is a link") && read_tree(&other) == before, "{error}");
+}
+
+#[test]
+fn a_split_history_stays_in_the_repository_and_in_the_list_of_losses() {
+    let mut cluster = Cluster::start(1);
+    let dir = cluster.dir.path().join("backups");
+    let new_key = |cluster: &Cluster| keys::key(cluster, &["create"]).unwrap()["arn"].to_string();
+    let common = create(cluster.cli(), &dir);
+    let (abandoned_key, abandoned) = (new_key(&cluster), create(cluster.cli(), &dir));
+    cluster.kill("n1");
+    cluster.add_spare_node("r1");
+    restore_into(&mut cluster, "r1", &dir, &common);
+    let later_key = new_key(&cluster);
+    create(cluster.cli(), &dir);
+
+    let report = json(restore_command(&cluster, &dir, &common).arg("--dry-run")).unwrap();
+    let changes = report["undone"]["changes"].to_string();
+    let is_listed = |key: &String| changes.contains(key.trim_matches('"'));
+    assert!([abandoned_key, later_key].iter().all(is_listed), "{report}");
+    assert_eq!(report["undone"]["histories"], 2);
+    let pruned = json(backup(cluster.cli(), "create", &dir).args(["--keep", "1"])).unwrap();
+    assert_eq!(pruned["deleted"].as_array().unwrap().len(), 2);
+    run(restore_command(&cluster, &dir, &abandoned).arg("--dry-run"));
 }
 
 #[test]
@@ -157,8 +209,13 @@ fn the_job_keeps_the_newest_backups_and_follows_new_operator_shares() {
         (newest["operator_generation"] == 2 && is_pruned).then_some(newest)
     });
     assert!(dir.join("snapshots/notes.txt").exists());
+    let new_domain = fs::read_to_string(new_shares.join("domain-id")).unwrap();
     for made in valid(&cluster) {
-        run(backup(cluster.cli(), "verify", &dir).args(["--backup", made["id"].as_str().unwrap()]));
+        let mut verify = backup(cluster.cli(), "verify", &dir);
+        verify.env("CONCLAVE_DOMAIN", new_domain.trim());
+        let verified = json(verify.args(["--backup", made["id"].as_str().unwrap()])).unwrap();
+        let is_older = verified["signed_before_domain_id"][0] == made["id"];
+        assert_eq!(is_older, made["operator_generation"] == 1);
     }
     let error = json(restore_command(&cluster, &dir, &newest).arg("--dry-run")).unwrap_err();
     assert!(error.contains("generation"), "{error}");

@@ -232,7 +232,7 @@ async fn check_writes(
     assert!(decrypted > 0);
 }
 
-fn with_shares(cluster: &Cluster, mut command: Command) -> Command {
+pub(super) fn with_shares(cluster: &Cluster, mut command: Command) -> Command {
     for number in 1..=3 {
         command.arg("--share-file").arg(cluster.share_file(number));
     }
