@@ -51,12 +51,12 @@ const OPTIONS_POINTER: &str =
 const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  the service refused the request, or `policy` or `apply` found a problem
+  1  the service refused the request, or `policy`, `apply` or `doctor` found a problem
   2  usage: wrong flags, or a local file that cannot be read or written
   3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
   4  outcome unknown: the request was sent and may have been applied
   5  verification failed
-  6  no quorum: `status` got a response, but the domain cannot serve
+  6  no quorum: `status` or `doctor` found that the domain cannot serve
 
 With --output json, results are one JSON object on stdout and errors are one JSON object on stderr:
   {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";
@@ -83,6 +83,8 @@ pub(crate) enum Command {
     Recover(commands::recover::RecoverCommand),
     /// Show the health of the cluster and its nodes.
     Status,
+    /// Find problems and name the next steps; compare the cluster before and after a change.
+    Doctor(commands::doctor::DoctorArgs),
     /// Create and manage keys; sign and verify.
     #[command(subcommand)]
     Key(commands::key::KeyCommand),

@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     let done = match cli.command {
         // Both commands build their own runtime. `dev` returns the exit code of `--exec`.
         Command::Dev(args) => dev::run(&args),
-        Command::Server(args) => server::run(&args).map(|()| ExitCode::SUCCESS),
+        Command::Server(args) => server::run(&app, &args).map(|()| ExitCode::SUCCESS),
         command => tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
@@ -77,6 +77,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Node(command) => commands::node::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
         Command::Status => commands::status::run(app).await,
+        Command::Doctor(args) => commands::doctor::run(app, &args).await,
         Command::Key(command) => commands::key::run(app, command).await,
         Command::Grant(command) => commands::grant::run(app, command).await,
         Command::Alias(command) => commands::alias::run(app, command).await,

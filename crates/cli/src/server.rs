@@ -4,20 +4,31 @@ use std::path::PathBuf;
 
 use clap::Args;
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
+use serde_json::json;
 
-use crate::error::CliError;
+use crate::{app::App, error::CliError};
 
 #[derive(Debug, Args)]
 pub(crate) struct ServerArgs {
     /// The node's configuration.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
+    /// Only check the configuration and the files that it names. Safe beside a running node.
+    #[arg(long)]
+    check: bool,
     /// Exit when the parent process exits or crashes. Used by `conclave dev`.
     #[arg(long, value_name = "PID", hide = true)]
     die_with_parent: Option<i32>,
 }
 
-pub(crate) fn run(args: &ServerArgs) -> Result<(), CliError> {
+pub(crate) fn run(app: &App, args: &ServerArgs) -> Result<(), CliError> {
+    if args.check {
+        let checked = conclave_server::check_config(&args.config);
+        let node = checked.map_err(|error| CliError::Server(error.to_string()))?;
+        return app.show(&json!({ "valid": true, "node": node }), |out| {
+            writeln!(out, "{} is a valid configuration for the node {node}", args.config.display())
+        });
+    }
     if let Some(parent) = args.die_with_parent {
         set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| {
             CliError::Server(format!("cannot set the parent-death signal: {error}"))

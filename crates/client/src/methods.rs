@@ -211,6 +211,8 @@ unary! { cluster_server::SERVICE_NAME:
     Procedure Unseal unseal(UnsealRequest) -> UnsealResponse;
     /// Seals the called node.
     Procedure Seal seal(SealRequest) -> SealResponse;
+    /// Records that an operator still has a share.
+    Write ProveShare prove_share(ProveShareRequest) -> ProveShareResponse;
     /// Returns the health of the cluster or of one node.
     Read Status status(StatusRequest) -> StatusResponse;
     /// Adds nodes to the cluster.

@@ -16,7 +16,7 @@ use crate::config::ReplicaConfig;
 use crate::counters::Counters;
 use crate::disk::DiskMac;
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
-use crate::log::{DiskSpace, LogEnd, MacWriter};
+use crate::log::{Backlog, DiskSpace, LogEnd, MacWriter};
 use crate::network::{DomainIdentity, Peers};
 use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
@@ -37,6 +37,7 @@ pub(crate) struct Core {
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// Whether the Raft log has space to grow.
     pub(crate) disk_space: watch::Receiver<DiskSpace>,
+    pub(crate) log_backlog: Arc<Backlog>,
     /// Appends a MAC to the Raft log on request.
     pub(crate) mac_writer: MacWriter,
     /// The key of the MACs with which this node authenticates its own files.

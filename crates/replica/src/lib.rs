@@ -38,6 +38,7 @@ mod disk;
 mod election;
 #[doc(hidden)]
 pub mod fuzzing;
+mod histogram;
 mod leader;
 mod liveness;
 pub mod log;
@@ -61,6 +62,7 @@ pub use config::{
 };
 pub use counters::{Counter, Counters};
 pub use disk::FileError;
+pub use histogram::Histogram;
 pub use leader::{MembershipError, Unavailable};
 pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
 pub use proposer::{ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome, batcher};

@@ -29,6 +29,7 @@ pub mod labels;
 pub mod node;
 pub mod operator;
 pub mod proof;
+pub mod restart_readiness;
 pub mod shares;
 pub mod start_code;
 

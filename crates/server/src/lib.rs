@@ -13,7 +13,7 @@
 //! | module | job |
 //! |---|---|
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
-//! | `reconcile` | background loops |
+//! | `reconcile`, `config_check` | background loops; `conclave server --check` |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
 //! | `admin` | audited procedures, dealing root keys, draining |
 //! | `unseal` | from the stored share to an open node |
@@ -25,6 +25,7 @@
 
 mod admin;
 mod config;
+mod config_check;
 mod data_dir;
 mod error;
 mod execute;
@@ -49,8 +50,7 @@ use std::time::Duration;
 
 use conclave_crypto::self_test::{self, KnownAnswer, known_answers};
 use conclave_transport::{
-    API_PROFILE, Certificates, Listener, PEER_PROFILE, Quota, SIGV4_PROFILE, TlsLoadError,
-    reserve_descriptors,
+    API_PROFILE, Listener, PEER_PROFILE, Quota, SIGV4_PROFILE, reserve_descriptors,
 };
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::net::TcpListener;
@@ -60,6 +60,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
 use crate::admin::drain::drain_for_shutdown;
+use crate::config_check::load_certificates;
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
 use crate::monitoring::probe::serve_probes;
@@ -72,6 +73,7 @@ use crate::rpc::peer_listener::{PeerApp, peer_router};
 use crate::rpc::sigv4_listener::Sigv4App;
 
 pub use config::{Config, ConfigError, LogFormat};
+pub use config_check::check_config;
 pub use data_dir::error::DataDirError;
 pub use node::start_error::StartError;
 
@@ -109,15 +111,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     if let Err(failed) = &tested {
         error!(%failed, "this node stays sealed");
     }
-    let certificates = Arc::new(Certificates::load(&config.tls).map_err(|error| match error {
-        TlsLoadError::Material(error) => StartError::Material(error),
-        TlsLoadError::Config(error) => StartError::Tls(error),
-    })?);
-    let advertised = &config.api.advertise;
-    let host = advertised.rsplit_once(':').map_or("", |(host, _)| host);
-    if !certificates.active().material.is_for_host(host.trim_matches(['[', ']'])) {
-        return Err(StartError::AdvertisedHost { advertised: advertised.clone() });
-    }
+    let certificates = Arc::new(load_certificates(&config)?);
     let api_listener = bind(config.api.listen)?;
     let peer_listener = bind(config.peer.listen)?;
     let sigv4_listener = config.sigv4.map(bind).transpose()?;

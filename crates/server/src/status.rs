@@ -48,8 +48,12 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     let has_lower_threshold = hosted.seal().uncommitted_threshold().is_some();
     let configured_seal = node.config.seal.kind;
     let seal = hosted.seal().stored_epochs().pop().map_or(configured_seal, |(_, kind)| kind);
+    let (disk_free_bytes, disk_size_bytes) = hosted.dir.disk_usage().unwrap_or_default();
     NodeStatusResponse {
         name: hosted.name.clone(),
+        clock_ms: hosted.replica.own_clock_ms(),
+        disk_free_bytes,
+        disk_size_bytes,
         raft_id: hosted.raft_id().0,
         state: state.as_str().to_owned(),
         seal: seal.as_str().to_owned(),
@@ -143,6 +147,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let own_id = hosted.raft_id().0;
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
+    response.restart_readiness = hosted.restart_readiness(&node.config);
     response.initialized = hosted.is_initialized();
     response.feature_level = conclave_store::FEATURE_LEVEL;
     let members = hosted.members().unwrap_or_default().members;
@@ -297,6 +302,9 @@ fn node_status(member: Member, role: &str, report: Option<NodeStatusResponse>) -
         detail: report.detail,
         unseal_progress: report.unseal_progress,
         term: report.term,
+        clock_ms: report.clock_ms,
+        disk_free_bytes: report.disk_free_bytes,
+        disk_size_bytes: report.disk_size_bytes,
         drained: report.drained,
         certificate_not_after: report.certificate_not_after,
         ca_not_after: report.ca_not_after,

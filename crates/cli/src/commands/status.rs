@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     app::App,
+    commands::restart_readiness,
     error::CliError,
     output::{lines, or_dash, table},
     time::{utc, utc_secs},
@@ -56,17 +57,25 @@ pub(crate) async fn fetch_and_show(
     client: &Client,
     local_only: bool,
 ) -> Result<(StatusResponse, bool), CliError> {
-    let request = StatusRequest { local_only };
-    let (status, is_proven) =
-        match app.wait("waiting for the cluster", query_open_nodes(client, request)).await {
-            Some(status) => (status, app.domain().is_some()),
-            None => {
-                let reply = app.wait("waiting for the cluster", client.status(request)).await;
-                (reply.map_err(|error| error.keep_verified(|_, _| None, NO_STATUS))?.value, false)
-            }
-        };
+    let (status, is_proven) = fetch(app, client, local_only).await?;
     show(app, &status, is_proven)?;
     Ok((status, is_proven))
+}
+
+/// Like [`fetch_and_show`], without output.
+pub(super) async fn fetch(
+    app: &App,
+    client: &Client,
+    local_only: bool,
+) -> Result<(StatusResponse, bool), CliError> {
+    let request = StatusRequest { local_only };
+    match app.wait("waiting for the cluster", query_open_nodes(client, request)).await {
+        Some(status) => Ok((status, app.domain().is_some())),
+        None => {
+            let reply = app.wait("waiting for the cluster", client.status(request)).await;
+            Ok((reply.map_err(|error| error.keep_verified(|_, _| None, NO_STATUS))?.value, false))
+        }
+    }
 }
 
 /// Fetches the members from an open node, and warns if the list may be stale.
@@ -114,12 +123,12 @@ fn is_current(status: &StatusResponse) -> bool {
     status.nodes.iter().any(|node| node.id == status.answered_by && node.has_quorum)
 }
 
-fn has_quorum(status: &StatusResponse) -> bool {
+pub(super) fn has_quorum(status: &StatusResponse) -> bool {
     status.nodes.iter().any(|node| node.has_quorum)
 }
 
 /// Names the missing voters and the remedy.
-fn explain_no_quorum(status: &StatusResponse) -> String {
+pub(super) fn explain_no_quorum(status: &StatusResponse) -> String {
     let voters = || status.nodes.iter().filter(|node| node.role == "voter");
     let total = voters().count();
     let mut text = match total {
@@ -161,6 +170,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
         } else {
             let shares = format!("{} of {}", status.operator_threshold, status.operator_shares);
             let operators = format!("{shares}, generation {}", status.operator_generation);
+            let readiness = status.restart_readiness.as_ref().map(restart_readiness::summary);
             let text = lines([
                 ("cluster", or_dash(&status.cluster)),
                 ("domain", or_dash(&status.domain)),
@@ -171,6 +181,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
                 ("share epoch", share_epoch(status)),
                 ("node shares needed to open", status.share_threshold.to_string()),
                 ("operator shares needed", operators),
+                ("restart readiness", or_dash(&readiness.unwrap_or_default())),
                 ("domain key", domain_key(status)),
                 ("audit key", or_dash(&status.audit_verifier_key)),
             ]);
@@ -286,6 +297,9 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "detail": node.detail,
         "unseal_progress": node.unseal_progress,
         "term": node.term,
+        "clock_ms": node.clock_ms,
+        "disk_free_bytes": node.disk_free_bytes,
+        "disk_size_bytes": node.disk_size_bytes,
         "drained": node.drained,
         "has_quorum": node.has_quorum,
         "checkpoint_index": node.checkpoint_index,
@@ -314,6 +328,7 @@ fn to_json(status: &StatusResponse) -> Value {
         "operator_generation": status.operator_generation,
         "operator_threshold": status.operator_threshold,
         "operator_shares": status.operator_shares,
+        "restart_readiness": status.restart_readiness.as_ref().map(restart_readiness::to_json),
         "domain_key": status.domain_key,
         "domain_key_since": utc(status.domain_key_since_ms),
         "older_domain_keys": status.older_domain_keys,

@@ -19,5 +19,6 @@ mod faults;
 mod harness;
 mod keys;
 mod membership;
+mod operations;
 mod seals;
 mod tls;

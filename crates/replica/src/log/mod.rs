@@ -39,3 +39,4 @@ pub use self::format::ids::LogOwner;
 pub use self::store::{LogStore, READ_BYTES_MAX};
 
 pub(crate) use self::store::MacWriter;
+pub(crate) use self::writer::Backlog;

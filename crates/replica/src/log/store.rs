@@ -217,6 +217,10 @@ impl LogStore {
         self.inner.allocator.disk_space()
     }
 
+    pub(crate) fn backlog(&self) -> Arc<Backlog> {
+        self.inner.backlog.clone()
+    }
+
     /// The returned handle does not keep the log open.
     pub(crate) fn mac_writer(&self) -> MacWriter {
         MacWriter(Arc::downgrade(&self.inner))

@@ -13,6 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use tokio::sync::{Notify, oneshot};
 
@@ -20,6 +21,7 @@ use super::format::record::LogChange;
 use super::journal::Journal;
 use super::memory::{AppendNumber, MemoryLog};
 use crate::disk::DiskMac;
+use crate::histogram::Histogram;
 use crate::rollback::DurablePosition;
 use crate::types::{Entry, Flushed, LogId, Vote};
 
@@ -58,14 +60,20 @@ pub(super) enum WriteRequest {
     },
 }
 
-/// Bytes of appends that were queued and are not durable.
+/// Bytes of appends that were queued and are not durable, and the speed of the disk.
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     bytes: AtomicUsize,
     shrank: Notify,
+    /// The durations of the durable writes.
+    pub(crate) write_times: Histogram,
 }
 
 impl Backlog {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
     pub(super) fn add(&self, bytes: usize) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -219,7 +227,9 @@ impl Writer {
             changes.iter().try_for_each(|change| journal.add(change, key.as_deref()))?;
             journal.commit(key.as_deref())
         };
+        let began = Instant::now();
         let outcome = catch_unwind(AssertUnwindSafe(commit));
+        self.backlog.write_times.observe(began.elapsed());
         outcome.unwrap_or_else(|panic| Err(io::Error::other(panic_text(&panic))))
     }
 }

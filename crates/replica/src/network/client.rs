@@ -20,6 +20,7 @@ use super::caller::is_possible;
 use super::peers::{PeerClient, Peers};
 use crate::clock::{ClusterClock, SAMPLE_AGE_MAX};
 use crate::codec;
+use crate::histogram::Histogram;
 use crate::readiness::ReadinessTracker;
 use crate::rollback::RollbackDetector;
 use crate::types::{LogId, PeerNode, RaftId, Types, Vote};
@@ -38,6 +39,7 @@ pub(crate) struct PeerNetwork {
     pub(super) clock: Arc<ClusterClock>,
     pub(super) rollback: Arc<RollbackDetector>,
     pub(super) readiness: Arc<ReadinessTracker>,
+    pub(super) round_trips: Arc<Histogram>,
     pub(super) target: RaftId,
     pub(super) node: PeerNode,
 }
@@ -123,8 +125,11 @@ impl PeerNetwork {
             if heartbeat { option.hard_ttl() } else { option.hard_ttl().max(APPEND_TIMEOUT) };
         let request = self.append_message(&rpc, entries);
         let (clock, target) = (self.clock.clone(), self.target);
+        let round_trips = self.round_trips.clone();
         let call = async move {
+            let sent = Instant::now();
             let result = client.append_entries(request).await;
+            let result = result.inspect(|_| round_trips.observe(sent.elapsed()));
             if let Ok(response) = &result
                 && response.get_ref().clock_ms != 0
             {

@@ -4,7 +4,7 @@
 //! cluster, the domain and the target's Raft id. A node that took over an address or fell back to
 //! an older disk can therefore refuse calls for another node.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::error::Error;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,6 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::config::ReplicaConfig;
+use crate::histogram::Histogram;
 use crate::types::{PeerNode, RaftId};
 
 /// The largest message between nodes. An AppendEntries request has at most `APPEND_BYTES` plus one
@@ -46,6 +47,8 @@ pub(crate) struct Peers {
     channels: Mutex<HashMap<(String, String), Channel>>,
     /// The nodes that did not answer the last call.
     silent: Mutex<HashSet<RaftId>>,
+    /// The round trips of AppendEntries, by the name of the peer.
+    round_trips: Mutex<BTreeMap<String, Arc<Histogram>>>,
 }
 
 impl Peers {
@@ -55,6 +58,7 @@ impl Peers {
             identity: DomainIdentity::new(&config.cluster, config.domain_id),
             channels: Mutex::default(),
             silent: Mutex::default(),
+            round_trips: Mutex::default(),
         }
     }
 
@@ -83,6 +87,19 @@ impl Peers {
             }
             _ => {}
         }
+    }
+
+    /// The histogram for the round trips to `node`.
+    pub(crate) fn round_trips_to(&self, node: &PeerNode) -> Arc<Histogram> {
+        let mut all = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= CHANNELS_MAX {
+            all.retain(|_, histogram| Arc::strong_count(histogram) > 1);
+        }
+        all.entry(node.name.clone()).or_default().clone()
+    }
+
+    pub(crate) fn round_trips(&self) -> BTreeMap<String, Arc<Histogram>> {
+        self.round_trips.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn reconnect(&self) {

@@ -48,6 +48,7 @@ impl RaftNetworkFactory<Types> for NetworkFactory {
             clock: self.clock.clone(),
             rollback: self.rollback.clone(),
             readiness: self.readiness.clone(),
+            round_trips: self.peers.round_trips_to(node),
             target,
             node: node.clone(),
         }

@@ -22,6 +22,7 @@ use tokio::time::sleep_until;
 
 use self::batcher::{BATCH_TIMEOUT, Batcher, InFlight, TxnResult};
 use crate::core::Core;
+use crate::histogram::Histogram;
 use crate::state_machine::ProposerEvent;
 
 pub use self::outcome::{ProposeError, TxnOutcome};
@@ -45,6 +46,8 @@ pub(crate) struct Proposer {
     capacity: Arc<Semaphore>,
     submissions: mpsc::UnboundedSender<Submission>,
     core: Arc<Core>,
+    /// The time from the submission of a txn to its outcome.
+    pub(crate) commit_times: Arc<Histogram>,
 }
 
 impl Proposer {
@@ -56,7 +59,13 @@ impl Proposer {
     ) -> (Proposer, JoinHandle<()>) {
         let (submissions, submitted) = mpsc::unbounded_channel();
         let handle = tokio::spawn(run(core.clone(), nonce, submitted, events));
-        (Proposer { capacity: Arc::new(Semaphore::new(QUEUE_MAX)), submissions, core }, handle)
+        let capacity = Arc::new(Semaphore::new(QUEUE_MAX));
+        (Proposer { capacity, submissions, core, commit_times: Arc::default() }, handle)
+    }
+
+    /// The number of queued and in-flight txns.
+    pub(crate) fn queue_len(&self) -> usize {
+        QUEUE_MAX - self.capacity.available_permits()
     }
 
     pub(crate) async fn propose(
@@ -72,8 +81,11 @@ impl Proposer {
         };
         let (reply, response) = oneshot::channel();
         let submission = (body, deadline, Ticket { reply, _permit: permit, _held: held });
+        let began = Instant::now();
         self.submissions.send(submission).map_err(|_| ProposeError::Stopped)?;
-        response.await.unwrap_or(Err(ProposeError::OutcomeUnknown))
+        let result = response.await.unwrap_or(Err(ProposeError::OutcomeUnknown));
+        self.commit_times.observe(began.elapsed());
+        result
     }
 }
 

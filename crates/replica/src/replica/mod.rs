@@ -14,6 +14,7 @@
 //! Methods that reach openraft return boxed futures. Otherwise every crate that awaits such an
 //! `async fn` would compile the body again, and with the body most of openraft.
 
+mod measurements;
 mod membership;
 mod start;
 mod status;

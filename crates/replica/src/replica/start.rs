@@ -101,6 +101,7 @@ impl Replica {
         };
         let log_end = log.log_end();
         let (disk_space, mac_writer) = (log.disk_space(), log.mac_writer());
+        let log_backlog = log.backlog();
         let raft = openraft::Raft::new(config.raft_id, raft_config, network, log, machine).await;
         let raft = raft.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
         let shortest = Duration::from_millis(config.election_min_ms);
@@ -113,6 +114,7 @@ impl Replica {
             applied,
             snapshots,
             disk_space,
+            log_backlog,
             mac_writer,
             mac,
             log_end,

@@ -26,7 +26,7 @@ pub const VALID_MS_DEFAULT: u64 = 60 * 60 * 1000;
 /// The maximum validity of an approval, in milliseconds.
 pub const VALID_MS_MAX: u64 = 7 * 24 * VALID_MS_DEFAULT;
 /// The tolerated lead of an operator's clock over cluster time, in milliseconds.
-const CLOCK_SKEW_MS: u64 = 15 * 60 * 1000;
+pub(crate) const CLOCK_SKEW_MS: u64 = 15 * 60 * 1000;
 
 /// The prefix of an approval's base64url text.
 const PREFIX: &str = "conclave-approval-1:";
@@ -94,7 +94,7 @@ pub fn check(
 
 /// Verifies an approval and returns the operator's number, or `None` if the approval is for a
 /// different action.
-fn check_one(
+pub(super) fn check_one(
     action: &Action,
     signed: &SignedApproval,
     domain: DomainId,

@@ -10,6 +10,7 @@ pub mod approval;
 mod key;
 pub mod pool;
 pub mod share;
+pub mod share_proof;
 mod split;
 
 pub use key::{OperatorKey, OperatorKeyRecord, OperatorKeyRecordError, RecoveryError};

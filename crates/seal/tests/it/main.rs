@@ -10,5 +10,6 @@ mod golden;
 mod joining;
 mod keyring;
 mod operators;
+mod restart_readiness;
 mod rotation;
 mod theft;

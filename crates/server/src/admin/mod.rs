@@ -8,4 +8,5 @@ pub(crate) mod drain;
 pub(crate) mod drain_command;
 pub(crate) mod give_role;
 pub(crate) mod procedure;
+pub(crate) mod prove_share;
 pub(crate) mod root_key;

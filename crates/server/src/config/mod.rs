@@ -7,6 +7,7 @@ mod error;
 mod limits;
 mod memory;
 mod probe;
+mod restart_readiness;
 mod seal;
 
 use std::net::{Ipv6Addr, SocketAddr};
@@ -23,6 +24,7 @@ use self::error::check_range;
 use self::limits::{Limits, RawLimits};
 use self::memory::RawMemory;
 use self::probe::{Probe, RawProbe};
+use self::restart_readiness::{RawRestartReadiness, RestartReadinessSettings};
 use self::seal::{RawSeal, Seal};
 
 pub use error::ConfigError;
@@ -53,6 +55,8 @@ struct RawConfig {
     limits: RawLimits,
     #[serde(default)]
     memory: RawMemory,
+    #[serde(default)]
+    restart_readiness: RawRestartReadiness,
     probe: Option<RawProbe>,
     #[serde(default)]
     seal: RawSeal,
@@ -165,6 +169,8 @@ pub struct Config {
     pub limits: Limits,
     /// The preferred kind of memory page for secrets.
     pub secret_pages: PageKind,
+    /// The maximum ages of share proofs and backups.
+    pub restart_readiness: RestartReadinessSettings,
     /// The optional health listener without TLS.
     pub probe: Option<Probe>,
     /// The protection of this node's share on disk.
@@ -275,6 +281,7 @@ impl Config {
             raft,
             limits: Limits::check(&raw.limits)?,
             secret_pages: raw.memory.best_pages(),
+            restart_readiness: RestartReadinessSettings::check(raw.restart_readiness)?,
             probe: raw.probe.as_ref().map(Probe::check).transpose()?,
             seal: Seal::check(raw.seal, base_dir)?,
         })

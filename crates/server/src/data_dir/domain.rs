@@ -82,6 +82,13 @@ impl DomainDir {
         keys.find_map(|key| decrypt_disk_keys(&key.encrypted, under, &context)?.pop())
     }
 
+    /// The free and the total bytes of the file system, as an unprivileged process sees them.
+    pub(crate) fn disk_usage(&self) -> Option<(u64, u64)> {
+        let disk = rustix::fs::statvfs(&self.path).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Some((bytes(disk.f_bavail), bytes(disk.f_blocks)))
+    }
+
     /// Whether this node has ever had a share, or was recovered.
     pub(crate) fn was_member(&self) -> Result<bool, DataDirError> {
         let shares = self.path.join("shares");

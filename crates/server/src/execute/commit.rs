@@ -24,7 +24,7 @@ use conclave_replica::{MembershipError, ProposeError, QuotaGuard, TxnOutcome};
 use conclave_store::{LogIndex, Revision, TxnBody, member_change};
 
 use crate::error::{RequestError, invalid, outcome_unknown, unavailable};
-use crate::execute::compute_pool::compute_in_pool;
+use crate::execute::compute_pool::{computations_len, compute_in_pool};
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::hosted::HostedDomain;
 
@@ -44,6 +44,16 @@ static COSTLY_DECISIONS: LazyLock<PrincipalQueues> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     PrincipalQueues::new("costly requests", processors.div_ceil(2), 1_024)
 });
+
+/// The name and the length of each queue on the way into the Raft log.
+pub(crate) fn queue_lengths(hosted: &HostedDomain) -> [(&'static str, usize); 4] {
+    [
+        ("requests", COMMITS.total_len()),
+        ("costly_requests", COSTLY_DECISIONS.total_len()),
+        ("computations", computations_len()),
+        ("proposals", hosted.replica.proposal_queue_len()),
+    ]
+}
 
 /// The principal behind a decision, for fair queueing.
 #[derive(Clone, Copy)]

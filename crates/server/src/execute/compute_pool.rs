@@ -59,6 +59,11 @@ pub(crate) async fn compute_in_pool(
     KEY_USE.run(principal, move || computation.run()).await
 }
 
+/// The number of running and waiting computations in both pools.
+pub(crate) fn computations_len() -> usize {
+    KEY_GENERATION.queues.total_len() + KEY_USE.queues.total_len()
+}
+
 impl ComputePool {
     /// `nice` is the priority of the threads: 0 is normal, 19 is the lowest.
     fn new(name: &'static str, at_once: usize, queues: PrincipalQueues, nice: i32) -> Self {

@@ -52,6 +52,11 @@ impl PrincipalQueues {
         Ok(turn)
     }
 
+    /// The number of running and waiting turns of all principals.
+    pub(crate) fn total_len(&self) -> usize {
+        self.queues().values().map(|queue| queue.len).sum()
+    }
+
     fn enqueue(&self, principal: &str) -> Result<Arc<Semaphore>, RequestError> {
         let mut queues = self.queues();
         let new = || Queue { len: 0, turns: Arc::new(Semaphore::new(self.running_max)) };

@@ -47,6 +47,19 @@ pub(crate) async fn execute_request(
     age: Duration,
     request: Request,
 ) -> Result<ExecutedRequest, RequestError> {
+    let (action, began) = (request.action(), Instant::now());
+    let executed = admit_and_commit(node, caller, age, request).await;
+    let error = executed.as_ref().err().map(|error| error.kind);
+    node.request_counters.times.observe(action, error, began.elapsed());
+    executed
+}
+
+async fn admit_and_commit(
+    node: &Node,
+    caller: &Caller,
+    age: Duration,
+    request: Request,
+) -> Result<ExecutedRequest, RequestError> {
     let hosted = node.require_quorum()?;
     let _request_guard = node.gate.enter()?;
     // A new key pair depends on no record, so generate the pair once, before the first decision.

@@ -8,7 +8,7 @@
 
 use conclave_crypto::Secret;
 use conclave_crypto::sharing::Share;
-use conclave_hsm::{Hsm, HsmError, KeyLabel, Settings};
+use conclave_hsm::{Hsm, HsmError, HsmState, KeyLabel, Settings};
 use conclave_seal::{DomainId, EpochNumber, RaftId, WrappedShare};
 
 /// The connection to the HSM for a node in a domain.
@@ -73,6 +73,11 @@ impl HsmToken {
     /// The state of the connection, for `conclave status`.
     pub(crate) fn status(&self) -> String {
         self.hsm.status().to_string()
+    }
+
+    /// Whether the node is logged in, and no call hangs.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.hsm.status().state == HsmState::Ready
     }
 
     fn prefix(&self) -> String {

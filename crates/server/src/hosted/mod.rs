@@ -15,6 +15,7 @@ pub(crate) mod hsm_token;
 mod keys;
 mod progress;
 pub(crate) mod records;
+pub(crate) mod restart_readiness;
 pub(crate) mod status_texts;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};

@@ -1,4 +1,7 @@
 //! The metrics of a node.
+//!
+//! To add a metric, call `counter`, `gauge` or a function of `families`, and add a row to the table
+//! in `docs/operations.md`. A test compares the table with a real scrape.
 
 use std::sync::atomic::Ordering;
 
@@ -9,6 +12,9 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::hosted::HostedDomain;
+use crate::monitoring::families::optional_gauge;
+use crate::monitoring::load::{register_load, register_process};
+use crate::monitoring::restart_readiness::register_restart_readiness;
 use crate::node::Node;
 
 /// Builds a new registry for each scrape, so no gauge needs updates in between.
@@ -49,6 +55,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
     let help = "Connections on which a peer falsely claimed to be open";
     counter(&mut registry, "peer_false_proofs", help, false_proofs);
     register_certificates(&mut registry, &node.certificates);
+    register_process(&mut registry, node);
     register_memory(&mut registry);
     let has_quorum = node.hosted().is_some_and(|hosted| hosted.replica.has_quorum());
     for (name, help, value) in [
@@ -62,6 +69,8 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
         gauge(&mut registry, name, help, value.into(), Unit::Other("bool".to_owned()));
     }
     if let Some(hosted) = node.hosted() {
+        register_load(&mut registry, &hosted);
+        register_restart_readiness(&mut registry, &hosted, &node.config);
         register_replica(&mut registry, &hosted, has_quorum);
         register_domain_keys(&mut registry, &hosted);
     }
@@ -73,10 +82,12 @@ fn register_replica(registry: &mut Registry, hosted: &HostedDomain, has_quorum: 
         counter(registry, &format!("replica_{name}"), "Counted by the replica", value);
     }
     let status = hosted.replica.status();
-    if let Some(spare) = status.spare_voters {
-        let unit = Unit::Other("voters".to_owned());
-        gauge(registry, "spare", "Active voters beyond a majority", spare.into(), unit);
-    }
+    optional_gauge(
+        registry,
+        "spare_voters",
+        "Active voters beyond a majority",
+        status.spare_voters,
+    );
     let is_leader = has_quorum && status.leader == Some(status.raft_id);
     for (name, help, value, unit) in [
         ("raft_term", "Raft term", status.term, "terms"),
@@ -99,11 +110,13 @@ fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
     let older = i64::try_from(epochs.older.len()).unwrap_or(i64::MAX);
     gauge(registry, "domain_key", "The domain key in use", epochs.current.into(), keys.clone());
     gauge(registry, "domain_keys_older", "Older domain keys that are not retired", older, keys);
-    if let Some(left) = hosted.reencryption.left(epochs.current) {
-        let left = i64::try_from(left).unwrap_or(i64::MAX);
-        let (help, unit) = ("Records under older domain keys", Unit::Other("records".to_owned()));
-        gauge(registry, "records_to_reencrypt", help, left, unit);
-    }
+    let left = hosted.reencryption.left(epochs.current);
+    optional_gauge(
+        registry,
+        "records_to_reencrypt_records",
+        "Records under older domain keys",
+        left,
+    );
 }
 
 /// Secrets are unlocked if the limit on locked memory was reached.

@@ -1,5 +1,8 @@
 //! Health checks and Prometheus metrics.
 
+mod families;
+mod load;
 mod metrics;
 pub(crate) mod probe;
+mod restart_readiness;
 pub(crate) mod routes;

@@ -1,6 +1,12 @@
 //! Counters for the metrics of requests.
 
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use conclave_kms::Action;
+use conclave_replica::Histogram;
+
+use crate::error::ErrorKind;
 
 /// The numbers of requests by outcome.
 #[derive(Debug, Default)]
@@ -14,4 +20,50 @@ pub(crate) struct RequestCounters {
     pub(crate) throttled: AtomicU64,
     /// Rejected by the SigV4 listener, without a valid signature.
     pub(crate) unauthenticated: AtomicU64,
+    pub(crate) times: RequestTimes,
+}
+
+/// The values of the label `outcome`.
+const OUTCOMES: [&str; 6] = ["success", "denied", "refused", "unavailable", "unknown", "error"];
+
+/// A histogram for each operation and outcome. The table is fixed, so a request takes no lock.
+#[derive(Debug)]
+pub(crate) struct RequestTimes(Vec<[Histogram; OUTCOMES.len()]>);
+
+impl Default for RequestTimes {
+    fn default() -> Self {
+        Self(Action::ALL.iter().map(|_| Default::default()).collect())
+    }
+}
+
+impl RequestTimes {
+    /// Counts a request. `error` is `None` after a success.
+    pub(crate) fn observe(&self, action: Action, error: Option<ErrorKind>, duration: Duration) {
+        let Some([success, denied, refused, unavailable, unknown, failed]) =
+            self.0.get(action as usize)
+        else {
+            return;
+        };
+        let histogram = match error {
+            None => success,
+            Some(ErrorKind::PermissionDenied | ErrorKind::Unauthenticated) => denied,
+            Some(ErrorKind::Unavailable) => unavailable,
+            Some(ErrorKind::OutcomeUnknown) => unknown,
+            Some(ErrorKind::Internal) => failed,
+            Some(_) => refused,
+        };
+        histogram.observe(duration);
+    }
+
+    /// The operation, the outcome and the histogram of each combination that has occurred.
+    pub(crate) fn each(&self) -> impl Iterator<Item = (&'static str, &'static str, &Histogram)> {
+        let all = Action::ALL.iter().flat_map(|&action| {
+            let row = self.0.get(action as usize).into_iter().flatten();
+            OUTCOMES
+                .into_iter()
+                .zip(row)
+                .map(move |(outcome, times)| (action.name(), outcome, times))
+        });
+        all.filter(|(.., times)| !times.is_empty())
+    }
 }

@@ -20,6 +20,9 @@ pub enum StartError {
     /// rustls refused the TLS material.
     #[error(transparent)]
     Tls(#[from] conclave_pki::ConfigError),
+    /// The PIN of the HSM is unusable.
+    #[error(transparent)]
+    Pin(#[from] conclave_hsm::PinError),
     /// The certificate does not cover the advertised API address.
     #[error(
         "api.advertise is {advertised}, and the node's certificate is not for that host: issue the certificate with --host, or correct api.advertise"

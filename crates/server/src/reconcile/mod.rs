@@ -6,6 +6,7 @@ mod leader_health;
 mod reencrypt;
 mod removal_check;
 mod scheduler;
+mod share_check;
 mod shares;
 pub(crate) mod throttle_audit;
 
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
 use self::reencrypt::start_reencryption;
 use self::scheduler::start_scheduler;
+use self::share_check::start_share_check;
 use self::shares::start_share_reconcilers;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
@@ -32,6 +34,7 @@ pub(crate) fn start_reconcilers(
     let mut observed = ObservedRecords::default();
     follow_records_or_wipe(hosted, &mut observed);
     start_share_reconcilers(node, hosted, stop.clone());
+    start_share_check(node, hosted, stop.clone());
     tokio::spawn(run_opener(Arc::downgrade(hosted), stop.clone()));
     start_reencryption(hosted, stop.clone());
     start_scheduler(node, hosted, stop.clone());

@@ -17,6 +17,7 @@ use conclave_proto::v1::{
     RotateRootResponse, SealRequest, SealResponse, StatusRequest, StatusResponse, UnsealRequest,
     UnsealResponse,
 };
+use conclave_proto::v1::{ProveShareRequest, ProveShareResponse};
 use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
 use tonic::{Request, Response, Status};
@@ -26,6 +27,7 @@ use crate::admin::change_seal::approve_seal;
 use crate::admin::drain_command::set_drained;
 use crate::admin::give_role::give_role;
 use crate::admin::procedure::AdminProcedure;
+use crate::admin::prove_share::prove_share;
 use crate::admin::root_key::{exclude_node, rotate_root};
 use crate::error::{ErrorKind, RequestError, internal, invalid, precondition};
 use crate::execute::caller::{CallMeta, caller_of, check_rate};
@@ -191,6 +193,19 @@ impl Cluster for ClusterApi {
         };
         run_to_completion(approved).await?;
         Ok(Response::new(ChangeSealResponse {}))
+    }
+
+    async fn prove_share(
+        &self,
+        request: Request<ProveShareRequest>,
+    ) -> Result<Response<ProveShareResponse>, Status> {
+        let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
+        let _request_guard = self.0.gate.enter()?;
+        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ProveShare);
+        let (proved, revision) = prove_share(&procedure, request.into_inner()).await?;
+        let mut response = Response::new(proved);
+        put_revision(response.metadata_mut(), &hosted.domain_name(), revision);
+        Ok(response)
     }
 
     async fn status(

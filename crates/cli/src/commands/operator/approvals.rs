@@ -19,10 +19,9 @@ use clap::{ArgGroup, Args};
 use conclave_proto::seal::{AddNode, ChangeSeal, DealOperatorShares, GiveRole, SignedApproval};
 use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
-use conclave_seal::operator_share::OperatorShare;
 use serde_json::json;
 
-use super::shares::read_share;
+use super::shares::parse_share;
 use crate::app::App;
 use crate::error::CliError;
 use crate::files;
@@ -172,9 +171,7 @@ pub(crate) fn sign(
     share_file: &Path,
     hours: Hours,
 ) -> Result<SignedApproval, CliError> {
-    let share = OperatorShare::from_text(&read_share(share_file)?);
-    let share =
-        share.map_err(|error| CliError::Usage(format!("{}: {error}", share_file.display())))?;
+    let share = parse_share(share_file)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let now_ms = u64::try_from(now).unwrap_or_default();
     Ok(approval::sign(action, &share, now_ms, hours.0 * HOUR_MS))

@@ -102,7 +102,8 @@ pub(crate) async fn run(
         writeln!(
             out,
             "The operator shares of generation {} are in {dir}, any {threshold} of the {total} unseal.\n\
-             There are no other copies: give each share to a different person, then delete the files.",
+             There are no other copies: give each share to a different person, then delete the files.\n\
+             Each person then runs `conclave operator prove`. Older backups need the old shares: make a new backup.",
             prepared.generation
         )?;
         match &plan.compromised {

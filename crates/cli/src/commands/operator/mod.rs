@@ -1,6 +1,6 @@
 //! `conclave operator`: initializes the cluster, unseals and seals nodes, and replaces keys and
-//! shares. The rotations and `change-seal` try all endpoints, and `approve` works offline. The
-//! other commands address the first endpoint.
+//! shares. The rotations, `prove`, `change-seal` and `unseal --all` use all endpoints, and
+//! `approve` works offline. The other commands address the first endpoint.
 //!
 //! - The *domain key* encrypts the records of a *domain* (one Raft group), and the *root key* wraps
 //!   the domain key.
@@ -14,8 +14,10 @@
 pub(crate) mod approvals;
 pub(crate) mod deal;
 mod init;
+mod prove;
 pub(crate) mod shares;
 mod unseal;
+mod unseal_all;
 
 use std::path::PathBuf;
 
@@ -49,8 +51,17 @@ pub(crate) enum OperatorCommand {
         /// A file with one share; repeat for several. By default, the command prompts for shares.
         #[arg(long = "share-file", value_name = "FILE")]
         share_files: Vec<PathBuf>,
+        /// Unseal every sealed node among the endpoints whose start code is given.
+        #[arg(long, requires = "share_files")]
+        all: bool,
         #[command(flatten)]
         start_codes: StartCodes,
+    },
+    /// Prove that you still have your operator share. The share stays on this machine.
+    Prove {
+        /// The file with your share; repeat if you hold several.
+        #[arg(long = "share-file", value_name = "FILE", required = true)]
+        share_files: Vec<PathBuf>,
     },
     /// Approve an action with your operator share, for the person who runs the command.
     Approve(ApproveArgs),
@@ -97,7 +108,11 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
     let connect = || app.client().map(|client| client.at_first());
     match command {
         OperatorCommand::Init(args) => init::run(app, &connect()?, &args).await,
-        OperatorCommand::Unseal { share_files, start_codes } => {
+        OperatorCommand::Prove { share_files } => prove::run(app, &share_files).await,
+        OperatorCommand::Unseal { share_files, all: true, start_codes } => {
+            unseal_all::run(app, &share_files, &start_codes).await
+        }
+        OperatorCommand::Unseal { share_files, all: false, start_codes } => {
             let client = connect()?;
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             unseal::run(app, &client, &start_key, &share_files).await

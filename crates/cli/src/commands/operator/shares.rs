@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conclave_pki::write_private;
+use conclave_seal::operator_share::OperatorShare;
 use zeroize::Zeroizing;
 
 use crate::{
@@ -103,6 +104,12 @@ pub(super) fn write_domain_id(new_shares: &NewSharesArgs, domain_id: &str) -> Re
 
 pub(crate) fn read_shares(files: &[PathBuf]) -> Result<Vec<Zeroizing<String>>, CliError> {
     files.iter().map(|path| read_share(path)).collect()
+}
+
+/// Reads and decodes a share, to sign with the share on this machine.
+pub(super) fn parse_share(path: &Path) -> Result<OperatorShare, CliError> {
+    OperatorShare::from_text(&read_share(path)?)
+        .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
 }
 
 pub(crate) fn read_share(path: &Path) -> Result<Zeroizing<String>, CliError> {

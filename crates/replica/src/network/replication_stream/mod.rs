@@ -124,7 +124,7 @@ struct ReplicationStream {
 struct PendingRequest {
     prev: Option<LogId>,
     last: Option<LogId>,
-    deadline: Instant,
+    sent_at: Instant,
     /// The request's place in the window.
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -162,7 +162,8 @@ impl ReplicationStream {
             let end = self.responses.try_next().await.err()?;
             return Some(Err(Unreachable::new(&end).into()));
         };
-        let response = match timeout_at(sent.deadline, self.responses.message()).await {
+        let deadline = sent.sent_at + RESPONSE_TIMEOUT;
+        let response = match timeout_at(deadline, self.responses.message()).await {
             Ok(Ok(Some(response))) => response,
             Ok(Ok(None)) => {
                 let closed = Status::unavailable("the peer closed the stream");
@@ -171,6 +172,7 @@ impl ReplicationStream {
             Ok(Err(status)) => return Some(Err(Unreachable::new(&status).into())),
             Err(elapsed) => return Some(Err(Unreachable::new(&elapsed).into())),
         };
+        self.network.round_trips.observe(sent.sent_at.elapsed());
         let response = self.network.process_append_response(response);
         Some(match response {
             Ok(response) => to_append_result(response, sent.prev, sent.last),
@@ -202,8 +204,8 @@ impl RequestSender {
         let last = last_log_id(&request);
         let message = self.network.append_message(&request, entries);
         self.rest = rest;
-        let deadline = Instant::now() + RESPONSE_TIMEOUT;
-        self.sent.send(PendingRequest { prev, last, deadline, _permit: permit }).ok()?;
+        let sent_at = Instant::now();
+        self.sent.send(PendingRequest { prev, last, sent_at, _permit: permit }).ok()?;
         Some(message)
     }
 

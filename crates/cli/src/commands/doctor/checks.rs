@@ -1,0 +1,365 @@
+//! The checks of `conclave doctor`: pure functions from the status to a list of problems.
+//!
+//! The limits equal the limits in `docs/monitoring/alerts.yml`. An impostor can write any text into
+//! the status of a sealed node, so no next step contains text from the status.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
+
+use super::problem::Problem;
+use crate::commands::status::{explain_no_quorum, has_quorum};
+use crate::time::{utc, utc_secs};
+
+const CERTIFICATE_SECONDS_MIN: i64 = 21 * 24 * 60 * 60;
+const DISK_FREE_PERCENT_MIN: u64 = 10;
+const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
+/// A busy cluster appends thousands of entries while the status is collected.
+const LAG_ENTRIES_MAX: u64 = 10_000;
+
+/// The code of the problem that has its own exit code.
+pub(super) const NO_QUORUM: &str = "no-quorum";
+/// The code of the problem that is normal during a rolling upgrade.
+pub(super) const MIXED_VERSIONS: &str = "mixed-versions";
+
+/// Everything that the checks look at.
+pub(super) struct Observation {
+    pub(super) status: StatusResponse,
+    /// Whether a domain id is given, and the answering node has not proved the id.
+    pub(super) is_unproven: bool,
+    /// This machine's clock before and after the request for the status, as Unix time.
+    pub(super) time_ms: RangeInclusive<u64>,
+    /// The expiry of the client certificate, in Unix seconds.
+    pub(super) client_not_after: i64,
+}
+
+type Check = fn(&Observation, &mut Vec<Problem>);
+
+/// The name and the function of each check.
+pub(super) const CHECKS: [(&str, Check); 10] = [
+    ("quorum", check_quorum),
+    ("nodes", check_nodes),
+    ("replicas", check_replicas),
+    ("versions", check_versions),
+    ("certificates", check_certificates),
+    ("disks", check_disks),
+    ("clocks", check_clocks),
+    ("shares", check_shares),
+    ("backup", check_backup),
+    ("restart readiness", check_restart_readiness),
+];
+
+fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
+    let status = &seen.status;
+    if !status.initialized {
+        let message = "the answering node belongs to no initialized domain".to_owned();
+        let next = "check the endpoints. For a new cluster, run `conclave operator init`";
+        problems.push(Problem::failure("not-initialized", "", message, next));
+    } else if !has_quorum(status) {
+        let message = "no quorum: the domain serves no request".to_owned();
+        problems.push(Problem::failure(NO_QUORUM, "", message, &explain_no_quorum(status)));
+    }
+    if seen.is_unproven {
+        let message = "no endpoint has proved to be an open node, so this report may come from another machine".to_owned();
+        let next = "check the endpoints and the domain id. Delete nothing because of this report";
+        problems.push(Problem::failure("report-unproven", "", message, next));
+    }
+}
+
+fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    let applied_max =
+        status.nodes.iter().filter(|node| node.has_quorum).map(|node| node.applied_index).max();
+    for NodeStatus { id, state, detail, .. } in status.nodes.iter().filter(|it| it.state != "open")
+    {
+        problems.push(match state.as_str() {
+            "unreachable" => Problem::failure(
+                "node-down",
+                id,
+                format!("{id} does not answer {}", status.answered_by),
+                "start the node, or repair the network. If the disk is lost, run `conclave node replace`",
+            ),
+            "unproven" => Problem::failure(
+                "node-unproven",
+                id,
+                format!("{id} claims to be open, without proof"),
+                "find out which machine answers at the node's peer address",
+            ),
+            _ => Problem::failure(
+                "node-sealed",
+                id,
+                format!("{id} is {state} ({detail})"),
+                "run `conclave operator unseal --all`, or repair the node's HSM",
+            ),
+        });
+    }
+    for node in status.nodes.iter().filter(|node| node.state == "open") {
+        let NodeStatus { id, detail, .. } = node;
+        let lag = applied_max.unwrap_or(0).saturating_sub(node.applied_index);
+        if !node.has_quorum && has_quorum(status) {
+            let message = format!("{id} is open, but cannot commit ({detail})");
+            let next = "check the node's peer connections in both directions, and read its log";
+            problems.push(Problem::failure("node-cut-off", id, message, next));
+        } else if lag > LAG_ENTRIES_MAX {
+            let message = format!("{id} is {lag} log entries behind");
+            let next =
+                "wait until the node has caught up; otherwise check its disk and its network";
+            problems.push(Problem::failure("node-lagging", id, message, next));
+        } else if node.has_quorum && !detail.is_empty() {
+            let message = format!("{id} reports: {detail}");
+            problems.push(Problem::warning("node-notice", id, message, "read the node's log"));
+        }
+        if node.drained {
+            let message = format!("{id} is drained and serves no clients");
+            let next = "after the maintenance, run `conclave node undrain`";
+            problems.push(Problem::warning("node-drained", id, message, next));
+        }
+    }
+    for NodeStatus { id, .. } in status.nodes.iter().filter(|node| node.role == "admitted") {
+        let message = format!("{id} is admitted, but is not a voter yet");
+        let next = "repeat `conclave node add`, or run `conclave node remove`";
+        problems.push(Problem::warning("node-not-voter", id, message, next));
+    }
+}
+
+/// Nodes at the same position must have the same hashes.
+fn check_replicas(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    let mut hashes: BTreeMap<_, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for node in &status.nodes {
+        for (what, position, hash) in [
+            ("records", node.checkpoint_index, &node.state_digest),
+            ("audit logs", node.audit_size, &node.audit_head),
+        ] {
+            if position != 0 && !hash.is_empty() {
+                hashes.entry((what, position)).or_default().entry(hash).or_default().push(&node.id);
+            }
+        }
+    }
+    for ((what, position), groups) in hashes.iter().filter(|(_, groups)| groups.len() > 1) {
+        let groups: Vec<String> = groups.values().map(|names| names.join(", ")).collect();
+        let message =
+            format!("the {what} differ at position {position}: {}", groups.join(" against "));
+        let next =
+            "keep all disks, and run `conclave audit verify`. Replace the nodes of the minority";
+        problems.push(Problem::failure("replicas-differ", what, message, next));
+    }
+}
+
+fn check_versions(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    let nodes = || status.nodes.iter().filter(|node| !node.version.is_empty());
+    if nodes().map(|node| &node.version).collect::<BTreeSet<_>>().len() > 1 {
+        let versions: Vec<_> =
+            nodes().map(|node| format!("{} {}", node.id, node.version)).collect();
+        let message = format!("the nodes run different versions: {}", versions.join(", "));
+        problems.push(Problem::warning(MIXED_VERSIONS, "", message, "finish the upgrade"));
+    }
+}
+
+fn check_certificates(seen: &Observation, problems: &mut Vec<Problem>) {
+    let now = i64::try_from(seen.time_ms.end() / 1000).unwrap_or(i64::MAX);
+    let mut check = |code, subject: &str, what: String, not_after: i64, next| {
+        if not_after != 0 && not_after.saturating_sub(now) < CERTIFICATE_SECONDS_MIN {
+            let message = format!("{what} is valid only until {}", utc_secs(not_after));
+            problems.push(Problem::warning(code, subject, message, next));
+        }
+    };
+    for NodeStatus { id, certificate_not_after, ca_not_after, .. } in &seen.status.nodes {
+        let next =
+            "run `conclave pki issue node`, and replace the files; the node needs no restart";
+        check(
+            "certificate-expiry",
+            id,
+            format!("the certificate of {id}"),
+            *certificate_not_after,
+            next,
+        );
+        let next = "replace the CA; see \"Certificates\" in operations.md";
+        check("ca-expiry", id, format!("the CA of {id}"), *ca_not_after, next);
+    }
+    let (what, next) = ("your client certificate".to_owned(), "run `conclave pki issue client`");
+    check("client-certificate-expiry", "", what, seen.client_not_after, next);
+}
+
+fn check_disks(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    for NodeStatus { id, disk_free_bytes: free, disk_size_bytes: size, .. } in &status.nodes {
+        if *free < size / 100 * DISK_FREE_PERCENT_MIN {
+            let message = format!(
+                "the disk of {id} is nearly full: {} of {} MiB are free",
+                free >> 20,
+                size >> 20
+            );
+            let next = "enlarge the disk, or free space outside the data directory";
+            problems.push(Problem::warning("disk-nearly-full", id, message, next));
+        }
+    }
+}
+
+/// Compares with this machine's clock, which also works without a quorum.
+fn check_clocks(seen: &Observation, problems: &mut Vec<Problem>) {
+    for NodeStatus { id, clock_ms, .. } in seen.status.nodes.iter().filter(|it| it.clock_ms != 0) {
+        let ahead = clock_ms.saturating_sub(*seen.time_ms.end());
+        let behind = seen.time_ms.start().saturating_sub(*clock_ms);
+        let (offset, direction) = (ahead, "ahead of").max((behind, "behind"));
+        if offset > CLOCK_OFFSET_MS_MAX {
+            let message = format!(
+                "the clock of {id} is {} s {direction} this machine's clock",
+                offset / 1000
+            );
+            let next = "repair NTP on the node. If all nodes are named, check this machine first";
+            problems.push(Problem::warning("clock-wrong", id, message, next));
+        }
+    }
+}
+
+fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    if status.pending_epoch != 0 {
+        let (epoch, missing) = (status.pending_epoch, status.pending_missing.join(", "));
+        let message = format!("share epoch {epoch} is pending, and waits for {missing}");
+        let next = "start and unseal these nodes, or run `conclave node exclude`";
+        problems.push(Problem::warning("dealing-pending", "", message, next));
+    }
+    let Some(readiness) = &status.restart_readiness else { return };
+    for share in readiness.operator_shares.iter().filter(|share| !share.is_proved) {
+        let subject = format!("operator share {}", share.share);
+        let message = match share.proved_ms {
+            0 => format!("{subject} was never proved"),
+            ms => format!("{subject} was not proved since {}", utc(ms)),
+        };
+        let next = "the holder runs `conclave operator prove`. If the share is lost, run `conclave operator deal`";
+        problems.push(Problem::warning("share-not-proved", &subject, message, next));
+    }
+    for share in &readiness.node_shares {
+        let (id, since) = (&share.node, utc(share.checked_ms));
+        problems.push(match share.state() {
+            NodeShareState::HsmFailed => Problem::failure(
+                "hsm-failed",
+                id,
+                format!("the HSM of {id} does not unwrap the node's share, since {since}"),
+                "keep the node running, and read the reason in its log. Repair the HSM. If only the key is lost, run `conclave operator rotate-root`",
+            ),
+            NodeShareState::Damaged => Problem::failure(
+                "share-file-damaged",
+                id,
+                format!("the share file of {id} is missing or changed, since {since}"),
+                "keep the node running, and check its disk. `conclave operator rotate-root` writes a new file",
+            ),
+            NodeShareState::Unchecked => Problem::warning(
+                "hsm-unchecked",
+                id,
+                format!("the HSM of {id} has passed no check in the last 24 hours"),
+                "open the node; an open node with a quorum checks its HSM at once",
+            ),
+            _ => continue,
+        });
+    }
+}
+
+fn check_backup(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    let Some(readiness) = &status.restart_readiness else { return };
+    let time = utc(readiness.backup_ms);
+    let (code, message) = match readiness.backup() {
+        BackupState::Fresh => return,
+        BackupState::Old => ("backup-old", format!("the newest verified backup is from {time}")),
+        BackupState::SharesReplaced => (
+            "backup-old",
+            format!(
+                "the newest verified backup, from {time}, needs operator shares that were replaced"
+            ),
+        ),
+        _ => ("backup-missing", "the domain has no verified backup".to_owned()),
+    };
+    let next = "run `conclave backup create --to DIR`, and check `[backup]` in the configuration";
+    problems.push(Problem::warning(code, "", message, next));
+}
+
+fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    let Some(readiness) = &status.restart_readiness else { return };
+    let proved = readiness.operator_shares.iter().filter(|share| share.is_proved).count();
+    let needed = status.operator_threshold;
+    let counts = format!("{proved} operator shares are proved, and {needed} are needed");
+    let next = "have all holders run `conclave operator prove`";
+    if readiness.ways.is_empty() {
+        let message = format!("no proved way to open again after a restart: {counts}");
+        let next = format!("keep the nodes running, and {next}");
+        problems.push(Problem::failure("no-way-to-reopen", "", message, &next));
+    } else if proved < needed as usize {
+        let message =
+            format!("only the HSMs can open the domain, and no backup can be restored: {counts}");
+        problems.push(Problem::warning("too-few-operators", "", message, next));
+    }
+    if !readiness.single_losses.is_empty() {
+        let losses = readiness.single_losses.join(" or ");
+        let message = format!("the domain could not open again after the loss of {losses}");
+        let next = "add a margin: prove more operator shares, repair the HSMs, and make a backup";
+        problems.push(Problem::warning("single-loss", "", message, next));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    /// The code and the subject of each problem, after a change to a healthy cluster.
+    fn problems_after(change: impl FnOnce(&mut Observation)) -> Vec<String> {
+        let node = |id: &str| NodeStatus {
+            id: id.to_owned(),
+            role: "voter".to_owned(),
+            state: "open".to_owned(),
+            version: "1.0.0".to_owned(),
+            has_quorum: true,
+            applied_index: 50_000,
+            checkpoint_index: 40_000,
+            state_digest: "aa".to_owned(),
+            audit_size: 90_000,
+            audit_head: "bb".to_owned(),
+            clock_ms: NOW_MS,
+            ..NodeStatus::default()
+        };
+        let nodes = ["n1", "n2", "n3"].map(node).to_vec();
+        let mut seen = Observation {
+            status: StatusResponse { initialized: true, nodes, ..StatusResponse::default() },
+            is_unproven: false,
+            time_ms: NOW_MS..=NOW_MS,
+            client_not_after: i64::MAX,
+        };
+        change(&mut seen);
+        let mut problems = Vec::new();
+        CHECKS.iter().for_each(|(_, check)| check(&seen, &mut problems));
+        problems.iter().map(|it| format!("{} {}", it.code, it.subject).trim().to_owned()).collect()
+    }
+
+    #[test]
+    fn each_fault_of_a_node_causes_exactly_one_problem() {
+        type Fault = fn(&mut NodeStatus);
+        let faults: [(Fault, &str); 10] = [
+            (|node| node.applied_index = 100, "node-lagging n3"),
+            (|node| node.has_quorum = false, "node-cut-off n3"),
+            (|node| node.drained = true, "node-drained n3"),
+            (|node| node.state = "unproven".to_owned(), "node-unproven n3"),
+            (|node| node.role = "admitted".to_owned(), "node-not-voter n3"),
+            (|node| node.version = "1.1.0".to_owned(), "mixed-versions"),
+            (|node| node.state_digest = "cc".to_owned(), "replicas-differ records"),
+            (|node| node.audit_head = "cc".to_owned(), "replicas-differ audit logs"),
+            (|node| node.ca_not_after = 1, "ca-expiry n3"),
+            (|node| node.clock_ms -= 11_000, "clock-wrong n3"),
+        ];
+        for (fault, expected) in faults {
+            assert_eq!(problems_after(|seen| fault(&mut seen.status.nodes[2])), [expected]);
+        }
+        assert_eq!(problems_after(|seen| seen.client_not_after = 1), ["client-certificate-expiry"]);
+        assert_eq!(problems_after(|seen| seen.status.pending_epoch = 2), ["dealing-pending"]);
+    }
+
+    #[test]
+    fn a_busy_cluster_and_a_slow_status_are_no_problems() {
+        let problems = problems_after(|seen| {
+            seen.time_ms = NOW_MS - 30_000..=NOW_MS + 30_000;
+            let node = &mut seen.status.nodes[2];
+            (node.applied_index, node.audit_size) = (49_000, 89_000);
+            node.audit_head = "cc".to_owned();
+        });
+        assert_eq!(problems, [""; 0]);
+    }
+}

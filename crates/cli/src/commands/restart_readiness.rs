@@ -1,0 +1,40 @@
+//! Formats the *restart readiness* for `status` and `doctor`: the ways in which the domain could
+//! open again if all nodes stopped now.
+
+use conclave_proto::v1::RestartReadiness;
+use serde_json::{Value, json};
+
+use crate::time::utc;
+
+/// The line in `conclave status`.
+pub(super) fn summary(readiness: &RestartReadiness) -> String {
+    let (ways, losses) = (readiness.ways.join(", "), readiness.single_losses.join(" or "));
+    if ways.is_empty() {
+        "NO proved way to open again; see `conclave doctor`".to_owned()
+    } else if losses.is_empty() {
+        format!("can open again by {ways}; survives any single loss")
+    } else {
+        format!("can open again by {ways}; NOT after the loss of {losses}")
+    }
+}
+
+pub(super) fn to_json(readiness: &RestartReadiness) -> Value {
+    let time = |ms: u64| (ms != 0).then(|| utc(ms));
+    let word =
+        |name: &str, prefix: &str| name.trim_start_matches(prefix).to_lowercase().replace('_', "-");
+    let operator_shares = readiness.operator_shares.iter().map(
+        |it| json!({ "share": it.share, "proved": it.is_proved, "last_proof": time(it.proved_ms) }),
+    );
+    let node_shares = readiness.node_shares.iter().map(|it| {
+        let state = word(it.state().as_str_name(), "NODE_SHARE_STATE_");
+        json!({ "node": it.node, "state": state, "last_check": time(it.checked_ms) })
+    });
+    json!({
+        "ways": readiness.ways,
+        "single_losses": readiness.single_losses,
+        "operator_shares": operator_shares.collect::<Vec<_>>(),
+        "node_shares": node_shares.collect::<Vec<_>>(),
+        "backup": word(readiness.backup().as_str_name(), "BACKUP_STATE_"),
+        "last_backup": time(readiness.backup_ms),
+    })
+}

@@ -1,0 +1,3 @@
+//! The regular work of operators.
+
+mod monitoring;

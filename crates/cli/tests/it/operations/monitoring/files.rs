@@ -1,0 +1,95 @@
+//! The alert rules, the dashboard and the documents agree with the metrics of real nodes.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::observer::{document, promtool, scrape};
+use crate::harness::{Cluster, run};
+
+fn read(name: &str) -> String {
+    std::fs::read_to_string(document(name)).unwrap()
+}
+
+/// The metric names in a text. `conclave_{a,b}_c` stands for two names.
+fn names_in(text: &str) -> BTreeSet<String> {
+    let word = |text: &str| -> String {
+        text.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '_').collect()
+    };
+    let mut names = BTreeSet::new();
+    for (at, _) in text.match_indices("conclave_") {
+        let head = word(&text[at..]);
+        match text[at + head.len()..].strip_prefix('{').filter(|_| head.ends_with('_')) {
+            Some(rest) => {
+                let (choices, rest) = rest.split_once('}').unwrap();
+                names.extend(choices.split(',').map(|it| format!("{head}{it}{}", word(rest))));
+            }
+            None => drop(names.insert(head)),
+        }
+    }
+    names
+}
+
+fn value(scrape: &str, series: &str) -> f64 {
+    let line = scrape.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    line.unwrap_or_else(|| panic!("no {series} in {scrape}")).parse().unwrap()
+}
+
+#[test]
+fn the_rules_the_dashboard_and_the_documents_use_the_real_metric_names() {
+    let cluster = Cluster::start(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    run(cluster.cli_at(&leader).args(["key", "create"]));
+    let mut denied = cluster.cli_as("auditor");
+    denied.env("CONCLAVE_ENDPOINTS", format!("https://{}", cluster.node(&leader).api));
+    assert!(!denied.args(["key", "create"]).output().unwrap().status.success());
+    let scrape = scrape(&cluster, &leader).unwrap();
+
+    for outcome in ["success", "denied"] {
+        let labels = format!("operation=\"CreateKey\",outcome=\"{outcome}\"");
+        assert_eq!(
+            value(&scrape, &format!("conclave_request_duration_seconds_count{{{labels}}}")),
+            1.0
+        );
+    }
+    for series in [
+        "conclave_commit_duration_seconds_sum",
+        "conclave_fsync_duration_seconds_sum",
+        "conclave_fsync_duration_seconds_bucket{le=\"10.0\"}",
+        &format!("conclave_peer_round_trip_seconds_sum{{peer=\"{follower}\"}}"),
+    ] {
+        assert!(value(&scrape, series) > 0.0, "{series}");
+    }
+
+    let (mut families, mut series) = (BTreeSet::new(), BTreeSet::new());
+    for line in scrape.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
+        let (name, kind) = line.split_once(' ').unwrap();
+        let name = if kind == "counter" { format!("{name}_total") } else { name.to_owned() };
+        let suffixes: &[&str] =
+            if kind == "histogram" { &["_bucket", "_sum", "_count"] } else { &[""] };
+        series.extend(suffixes.iter().map(|suffix| format!("{name}{suffix}")));
+        assert!(families.insert(name), "{line} is registered twice");
+    }
+    for file in ["monitoring/alerts.yml", "monitoring/dashboard.json", "guides/monitoring.md"] {
+        let used = names_in(&read(file));
+        assert!(!used.is_empty() && used.is_subset(&series), "{file}: {:?}", &used - &series);
+    }
+    let operations = read("operations.md");
+    let rows = operations.lines().filter(|line| line.starts_with("| `conclave_"));
+    let documented = names_in(&rows.collect::<String>());
+    let (missing, unknown) = (&families - &documented, &documented - &families);
+    assert!(families == documented, "operations.md lacks {missing:?}; no node has {unknown:?}");
+}
+
+#[test]
+fn every_query_of_the_dashboard_is_valid() {
+    let dashboard = read("monitoring/dashboard.json").replace("$__rate_interval", "5m");
+    let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap().iter();
+    let targets = panels.filter_map(|panel| panel["targets"].as_array()).flatten();
+    let rule = |(number, target): (usize, &Value)| json!({ "record": format!("query{number}"), "expr": target["expr"] });
+    let rules: Vec<_> = targets.enumerate().map(rule).collect();
+    assert!(rules.len() > 20);
+    promtool(["check", "rules"], &json!({ "groups": [{ "name": "all", "rules": rules }] }))
+        .unwrap();
+}

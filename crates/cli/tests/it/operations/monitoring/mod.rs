@@ -1,0 +1,6 @@
+//! `conclave doctor`, restart readiness, the metrics, the alert rules and the dashboard.
+
+mod commands;
+mod files;
+mod observer;
+mod planted;

@@ -1,0 +1,179 @@
+//! Checks regularly that this node could get its share of the root key after a restart.
+//!
+//! An open node has all keys in memory, and would not notice a deleted share file or a lost HSM key
+//! before the next start. So the node reads its share files again, and has the HSM unwrap each
+//! share. The result goes into a public record, where every node finds it.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use conclave_hsm::PinSource;
+use conclave_proto::record::{NodeShareCheck, ShareCheckResult, ShareProofs};
+use conclave_seal::{EpochNumber, SealKind, StoredShare};
+use conclave_store::Kind;
+use conclave_transport::shutdown_requested;
+use tokio::sync::watch;
+use tracing::{debug, error, info};
+
+use crate::error::RequestError;
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
+use crate::hosted::HostedDomain;
+use crate::hosted::hsm_token::HsmToken;
+use crate::hosted::restart_readiness::millis;
+use crate::node::Node;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause after a failed check, so a repair shows soon.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A change of these values causes a check at once.
+#[derive(PartialEq)]
+struct Triggers {
+    shares: Vec<(EpochNumber, SealKind)>,
+    is_hsm_ready: bool,
+}
+
+/// The last check whose result is in the record.
+struct LastCheck {
+    triggers: Triggers,
+    at: Instant,
+    cluster_ms: u64,
+    pause: Duration,
+}
+
+/// A failed check, with the reason for the log and the audit entry.
+type CheckFailure = (ShareCheckResult, String);
+
+pub(crate) fn start_share_check(
+    node: &Node,
+    hosted: &Arc<HostedDomain>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let pin = node.config.seal.pkcs11.as_ref().map(|settings| settings.pin.clone());
+    let checks = run(Arc::downgrade(hosted), pin, node.config.restart_readiness.check_share_every);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = checks => {}
+            () = shutdown_requested(&mut stop) => {}
+        }
+    });
+}
+
+async fn run(hosted: Weak<HostedDomain>, pin: Option<PinSource>, interval: Duration) {
+    let mut last: Option<LastCheck> = None;
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let Some(hosted) = hosted.upgrade() else { return };
+        if !hosted.is_open() || !hosted.replica.has_quorum() || !hosted.is_member() {
+            continue;
+        }
+        let is_hsm_ready = hosted.token.as_ref().is_some_and(HsmToken::is_ready);
+        let triggers = Triggers { shares: hosted.seal().stored_epochs(), is_hsm_ready };
+        let cluster_ms = hosted.best_time_ms();
+        // The record ages by the cluster time, which can jump or stand still.
+        let is_current = |last: &LastCheck| {
+            last.triggers == triggers
+                && last.at.elapsed() < last.pause
+                && cluster_ms.abs_diff(last.cluster_ms) < millis(last.pause)
+        };
+        if last.as_ref().is_some_and(is_current) {
+            continue;
+        }
+        let shares = stored_shares(&hosted);
+        let checked = check_shares(&hosted, pin.as_ref(), &shares).await;
+        // A dealing may have replaced a file or an HSM key during the check.
+        if shares != stored_shares(&hosted) {
+            continue;
+        }
+        let pause = if checked.is_ok() { interval } else { interval.min(RETRY_INTERVAL) };
+        match record_check(&hosted, checked, interval).await {
+            Ok(()) => last = Some(LastCheck { triggers, at: Instant::now(), cluster_ms, pause }),
+            Err(error) => {
+                debug!(reason = error.message, "cannot record a share check, trying again")
+            }
+        }
+    }
+}
+
+fn stored_shares(hosted: &HostedDomain) -> Vec<StoredShare> {
+    let seal = hosted.seal();
+    let epochs = seal.stored_epochs().into_iter();
+    epochs.filter_map(|(epoch, _)| seal.stored_share(epoch).cloned()).collect()
+}
+
+/// Compares the share files with `shares`, their copies in memory, and unwraps with the HSM.
+async fn check_shares(
+    hosted: &HostedDomain,
+    pin: Option<&PinSource>,
+    shares: &[StoredShare],
+) -> Result<ShareCheckResult, CheckFailure> {
+    let damaged = |reason: String| (ShareCheckResult::Damaged, reason);
+    let hsm_failed = |reason: String| (ShareCheckResult::HsmFailed, reason);
+    let dir = hosted.dir.clone();
+    let files = tokio::task::spawn_blocking(move || dir.shares()).await;
+    let files = files.map_err(|error| damaged(error.to_string()))?;
+    let files = files.map_err(|error| damaged(error.to_string()))?;
+    for stored in shares {
+        let epoch = stored.share.epoch;
+        let file = files.iter().find(|(number, _)| *number == epoch.0);
+        let on_disk = file.and_then(|(_, bytes)| StoredShare::parse(bytes).ok());
+        if on_disk.is_none_or(|on_disk| on_disk.encode() != stored.encode()) {
+            return Err(damaged(format!("the file shares/{epoch} is missing or changed")));
+        }
+    }
+    let mut result = ShareCheckResult::Intact;
+    for StoredShare { share, plan, .. } in shares {
+        if share.wrap.kind() != SealKind::Pkcs11 {
+            continue;
+        }
+        let no_hsm = || hsm_failed("the configuration has no [seal.pkcs11] section".to_owned());
+        // The session outlives a deleted PIN file, but a restart needs the PIN.
+        pin.ok_or_else(no_hsm)?.read().map_err(|error| hsm_failed(error.to_string()))?;
+        let unwrapped = hosted.token.as_ref().ok_or_else(no_hsm)?.unwrap(share).await;
+        let unwrapped = unwrapped.map_err(|error| hsm_failed(error.to_string()))?;
+        let verified = share.verify_unwrapped(unwrapped.expose(), &plan.dealing, hosted.raft_id());
+        verified.map_err(|error| hsm_failed(error.to_string()))?;
+        result = ShareCheckResult::Unwrapped;
+    }
+    Ok(result)
+}
+
+/// Commits a changed result. The success of an HSM expires, and so is also committed again.
+async fn record_check(
+    hosted: &HostedDomain,
+    checked: Result<ShareCheckResult, CheckFailure>,
+    interval: Duration,
+) -> Result<(), RequestError> {
+    let (result, reason) = checked.map_or_else(|failure| failure, |result| (result, String::new()));
+    let (raft_id, checked_ms) = (hosted.raft_id().0, hosted.best_time_ms());
+    let proofs: ShareProofs = hosted.public_record(Kind::ShareProofs).unwrap_or_default();
+    let recorded = proofs.nodes.iter().find(|check| check.raft_id == raft_id);
+    let has_changed = recorded.map_or(ShareCheckResult::Intact, |it| it.result()) != result;
+    let is_aging = result == ShareCheckResult::Unwrapped
+        && recorded.is_some_and(|it| it.checked_ms.abs_diff(checked_ms) >= millis(interval / 2));
+    if !has_changed && !is_aging {
+        return Ok(());
+    }
+    if !reason.is_empty() {
+        error!(
+            reason,
+            "this node could not open after a restart: keep the node running, and run `conclave doctor`"
+        );
+    } else if has_changed {
+        info!("this node's share has passed its check");
+    }
+    let members = hosted.members().unwrap_or_default().members;
+    let (write, guards) = hosted.edit_share_proofs(|proofs| {
+        let is_member = |id| members.iter().any(|member| member.raft_id == id);
+        proofs.nodes.retain(|check| check.raft_id != raft_id && is_member(check.raft_id));
+        proofs.nodes.push(NodeShareCheck { raft_id, checked_ms, result: result.into() });
+        proofs.nodes.sort_by_key(|check| check.raft_id);
+    });
+    let event = SystemEvent {
+        action: "CheckShare",
+        resources: vec![hosted.name.clone()],
+        refused: reason,
+        ..SystemEvent::default()
+    };
+    commit_event_without_retry(hosted, &event, &[write], guards).await.map(drop)
+}

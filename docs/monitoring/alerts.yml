@@ -1,0 +1,173 @@
+# Prometheus alert rules for Conclave; see ../guides/monitoring.md.
+# Use one scrape job for each cluster, with a name that begins with "conclave".
+groups:
+  - name: conclave-availability
+    rules:
+      - alert: ConclaveNoQuorum
+        expr: max by (job) (conclave_quorum_bool) == 0 or max by (job) (up{job=~"conclave.*"}) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no quorum and serves no request"
+          description: "Run `conclave doctor`. Start, connect or unseal a majority of the nodes."
+      - alert: ConclaveNodeDown
+        expr: up{job=~"conclave.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          description: "Start the node, or repair the network. If all nodes are named, check the scraper's certificate."
+      - alert: ConclaveNodeSealed
+        expr: conclave_open_bool == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is sealed"
+          description: "Run `conclave operator unseal --all`, or repair the node's HSM."
+      - alert: ConclaveNodeNotReady
+        expr: conclave_ready_bool == 0 unless conclave_open_bool == 0 unless on (job) max by (job) (conclave_quorum_bool) == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients"
+          description: "The node is drained, cut off, out of disk space or in no domain. Run `conclave doctor`."
+      - alert: ConclaveNoSpareVoter
+        expr: min by (job) (conclave_spare_voters) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} stops if one more node fails"
+          description: "Start and unseal the missing nodes before any other maintenance."
+      - alert: ConclaveNodeLagging
+        expr: max by (job, peer) (conclave_peer_lag_entries) > 10000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.peer }} is {{ $value }} log entries behind"
+          description: "Check the node's disk and network."
+      - alert: ConclaveFrequentElections
+        expr: max by (job) (increase(conclave_replica_term_changes_total[15m])) > 5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} keeps electing leaders"
+          description: "Look for slow disks and slow networks on the dashboard."
+      - alert: ConclaveRequestsFailing
+        expr: sum by (job) (rate(conclave_request_duration_seconds_count{outcome=~"unavailable|unknown|error"}[5m])) / sum by (job) (rate(conclave_request_duration_seconds_count[5m])) > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than 1 % of the requests to {{ $labels.job }} fail"
+          description: "Clients retry at other nodes. Run `conclave doctor`, and look at the queues on the dashboard."
+      - alert: ConclaveSlowCommits
+        expr: histogram_quantile(0.99, rate(conclave_commit_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Commits at {{ $labels.instance }} take more than 500 ms"
+          description: "Compare fsync times and peer round trips on the dashboard."
+      - alert: ConclaveSlowDisk
+        expr: histogram_quantile(0.99, rate(conclave_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Durable writes at {{ $labels.instance }} take more than 100 ms"
+          description: "Move other work off the disk, or use a faster disk."
+
+  - name: conclave-machines
+    rules:
+      - alert: ConclaveCertificateExpiring
+        expr: conclave_certificate_expiry_seconds - time() < 21 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within three weeks"
+          description: "Run `conclave pki issue node`, and replace the files. The node needs no restart."
+      - alert: ConclaveCaExpiring
+        expr: conclave_ca_expiry_seconds - time() < 21 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The CA of {{ $labels.instance }} expires within three weeks"
+          description: "Replace the CA; see Certificates in operations.md."
+      - alert: ConclaveDiskNearlyFull
+        expr: conclave_disk_free_bytes / conclave_disk_size_bytes < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has less than 10 % free space"
+          description: "Enlarge the disk, or free space outside the data directory."
+      - alert: ConclaveClockWrong
+        expr: abs(conclave_clock_seconds - timestamp(conclave_clock_seconds)) > 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
+          description: "Repair NTP on the node. If all nodes are named, check the clock of Prometheus first."
+      - alert: ConclaveSecretsUnlocked
+        expr: conclave_secrets_unlocked_values > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has secrets in memory that is not locked"
+          description: "Raise LimitMEMLOCK, and restart the node."
+      - alert: ConclaveFalsePeerProofs
+        expr: increase(conclave_peer_false_proofs_total[10m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A machine falsely tells {{ $labels.instance }} that it is an open node"
+          description: "Stop any removed node. Otherwise a node certificate is stolen; `conclave status` names the serial."
+
+  # All nodes report the same replicated records. These rules skip nodes without a quorum, whose records may be old.
+  - name: conclave-restart-readiness
+    rules:
+      - alert: ConclaveNoWayToReopen
+        expr: max by (job) (conclave_restart_way_bool unless on (job, instance) conclave_quorum_bool == 0) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no proved way to open again after a restart"
+          description: "Keep the nodes running. Have all holders run `conclave operator prove`, and repair the HSMs."
+      - alert: ConclaveSingleLossFromLockout
+        expr: max by (job, loss) (conclave_restart_single_loss_bool unless on (job, instance) conclave_quorum_bool == 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} could not open again after the loss of {{ $labels.loss }}"
+          description: "Prove more operator shares, repair the HSMs, and make a backup."
+      - alert: ConclaveTooFewOperators
+        expr: max by (job) (conclave_restart_way_bool{way="operators"} unless on (job, instance) conclave_quorum_bool == 0) == 0 and on (job) max by (job) (conclave_restart_way_bool{way="hsm"} unless on (job, instance) conclave_quorum_bool == 0) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Only the HSMs can open {{ $labels.job }}, and no backup can be restored"
+          description: "Have all holders run `conclave operator prove`."
+      - alert: ConclaveShareNotProved
+        expr: max by (job, share) (conclave_operator_share_proved_bool unless on (job, instance) conclave_quorum_bool == 0) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Operator share {{ $labels.share }} was not proved in time"
+          description: "The holder runs `conclave operator prove`. If the share is lost, run `conclave operator deal`."
+      - alert: ConclaveHsmDoesNotUnwrap
+        expr: max by (job, node) (conclave_hsm_unwraps_bool unless on (job, instance) conclave_quorum_bool == 0) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The HSM of {{ $labels.node }} has failed or missed its check"
+          description: "Keep the node running, read the reason in its log, and repair the HSM."
+      - alert: ConclaveShareFileDamaged
+        expr: max by (job, node) (conclave_share_file_intact_bool unless on (job, instance) conclave_quorum_bool == 0) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The share file of {{ $labels.node }} is missing or changed"
+          description: "Keep the node running, and check its disk. `conclave operator rotate-root` writes a new file."
+      - alert: ConclaveBackupOld
+        expr: max by (job) (conclave_backup_fresh_bool unless on (job, instance) conclave_quorum_bool == 0) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has no recent verified backup"
+          description: "Run `conclave backup create --to DIR`, and check [backup] in the configuration."
