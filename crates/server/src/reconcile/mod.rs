@@ -19,6 +19,7 @@ use self::reencrypt::start_reencryption;
 use self::scheduler::start_scheduler;
 use self::share_check::start_share_check;
 use self::shares::start_share_reconcilers;
+use crate::backup::schedule::start_backup_job;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::unseal::open::run_opener;
@@ -38,5 +39,6 @@ pub(crate) fn start_reconcilers(
     tokio::spawn(run_opener(Arc::downgrade(hosted), stop.clone()));
     start_reencryption(hosted, stop.clone());
     start_scheduler(node, hosted, stop.clone());
+    start_backup_job(node, hosted, stop.clone());
     tokio::spawn(reconcile_keyring(Arc::downgrade(node), Arc::downgrade(hosted), observed, stop));
 }

@@ -1,3 +1,5 @@
-//! The regular work of operators.
+//! The daily work of operators: backups, monitoring, audit shipping, drills and upgrades.
 
+mod backup;
 mod monitoring;
+mod restore;
