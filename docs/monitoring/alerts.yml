@@ -171,3 +171,10 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no recent verified backup"
           description: "Run `conclave backup create --to DIR`, and check [backup] in the configuration."
+      - alert: ConclaveBackupJobFailing
+        expr: increase(conclave_backup_failures_total[30m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup job of {{ $labels.instance }} fails"
+          description: "Read the reason in the node's log, and check the destination in [backup]."

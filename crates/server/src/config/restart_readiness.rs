@@ -36,8 +36,9 @@ impl RestartReadinessSettings {
         let short = (12 * HOUR, "takes a duration from 1s to 12h, such as 15m");
         let check = |key, text: Option<String>, default, (max, expected): (u64, _)| {
             let Some(value) = text else { return Ok(Duration::from_secs(default)) };
-            let seconds = parse_seconds(&value).filter(|seconds| (1..=max).contains(seconds));
-            seconds.map(Duration::from_secs).ok_or(ConfigError::Value { key, value, expected })
+            let allowed = Duration::from_secs(1)..=Duration::from_secs(max);
+            let duration = humantime::parse_duration(&value).ok().filter(|it| allowed.contains(it));
+            duration.ok_or(ConfigError::Value { key, value, expected })
         };
         Ok(Self {
             proof_age_max: check(
@@ -60,12 +61,4 @@ impl RestartReadinessSettings {
             )?,
         })
     }
-}
-
-fn parse_seconds(text: &str) -> Option<u64> {
-    let units = [('s', 1), ('m', 60), ('h', HOUR), ('d', DAY)];
-    let parse = |(unit, seconds): (char, u64)| {
-        text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(seconds)
-    };
-    units.into_iter().find_map(parse)
 }

@@ -170,6 +170,8 @@ impl Observer {
             let at = |minute: i64| match name {
                 "conclave_clock_seconds" => value - now + 60.0 * minute as f64,
                 _ if name.ends_with("_expiry_seconds") => value - now,
+                // A counter was 0 at the start of its process.
+                _ if name.ends_with("_total") && minute == 0 => 0.0,
                 _ => value,
             };
             if rules.contains(name) && (!name.contains("_disk_") || has_own_disk(cluster, id)) {

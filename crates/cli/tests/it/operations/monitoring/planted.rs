@@ -25,13 +25,14 @@ fn expect_unproved(observer: &mut Observer, share: usize) {
 }
 
 #[test]
-fn lost_operators_and_hsms_are_reported_before_a_restart_needs_them() {
+fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
     if !faults::ready() {
         return;
     }
     let mut cluster = Cluster::start_with_hsms(3);
     let hsm_of_n2 = cluster.make_hsm_faulty("n2");
     configure(&cluster, "n2", "[restart_readiness]\ncheck_share_every = \"2s\"");
+    configure(&cluster, "n1", "[backup]\nto = \"backups\"\nevery = \"10s\"");
     let clocks = restart_with_fake_clocks(&mut cluster);
     let mut observer = Observer::new(&cluster);
     let ways = |observer: &Observer, cluster: &Cluster| {
@@ -40,7 +41,7 @@ fn lost_operators_and_hsms_are_reported_before_a_restart_needs_them() {
 
     // Init proves no share.
     (1..=5).for_each(|share| expect_unproved(&mut observer, share));
-    observer.add("too-few-operators", "TooFewOperators").add("backup-missing", "BackupOld");
+    observer.add("too-few-operators", "TooFewOperators");
     assert_eq!(ways(&observer, &cluster), json!(["hsm"]));
 
     // The holder of share 5 misses the second round of proofs.
@@ -51,7 +52,7 @@ fn lost_operators_and_hsms_are_reported_before_a_restart_needs_them() {
     observer.prove(&cluster, &[1, 2, 3]);
     observer.remove("share-not-proved", "ShareNotProved").remove("too-few", "TooFew");
     expect_unproved(&mut observer, 5);
-    assert_eq!(ways(&observer, &cluster), json!(["hsm", "operators"]));
+    assert_eq!(ways(&observer, &cluster), json!(["hsm", "operators", "backup"]));
 
     // The token of n3 vanishes, long before the next regular check. The HSM of n2 stays connected,
     // and fails only to decrypt.
@@ -60,10 +61,16 @@ fn lost_operators_and_hsms_are_reported_before_a_restart_needs_them() {
     hsm_of_n2.set(&Faults { functions, fail_always: Some(DEVICE_ERROR), ..Faults::default() });
     observer.add("hsm-failed n2", r#"HsmDoesNotUnwrap node="n2""#);
     observer.add("hsm-failed n3", r#"HsmDoesNotUnwrap node="n3""#);
-    assert_eq!(ways(&observer, &cluster), json!(["operators"]));
+    assert_eq!(ways(&observer, &cluster), json!(["operators", "backup"]));
     assert!(cluster.log_of("n3").contains("could not open after a restart"));
 
-    // k people are left.
+    // k people are left, and the backup job writes nothing any more.
+    let backups = cluster.dir.path().join("n1/backups");
+    wait_for("a file in place of the backup folder", LONG, || {
+        let _ = fs::remove_dir_all(&backups);
+        fs::write(&backups, "").ok()
+    });
+    observer.add("backup-old", "BackupOld").add("", r#"BackupJobFailing instance="n1""#);
     observer.travel(&clocks, 160);
     observer.prove(&cluster, &[1, 2]);
     expect_unproved(&mut observer, 4);
@@ -120,13 +127,16 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     }
     let mut cluster = Cluster::start(3);
     configure(&cluster, "n2", "[restart_readiness]\ncheck_share_every = \"1s\"");
-    let clocks = restart_with_fake_clocks(&mut cluster);
     let _disks = cluster.move_to_disks(&["n1"]);
+    let clocks = restart_with_fake_clocks(&mut cluster);
     let mut observer = Observer::new(&cluster);
     observer.prove(&cluster, &[1, 2, 3, 4, 5]);
     observer.add("backup-missing", "BackupOld");
     assert_eq!(observer.wait_exactly(&cluster).0, 0);
     assert_eq!(doctor(cluster.cli(), &["--strict"]).0, 1);
+    run(cluster.cli().args(["backup", "create", "--to"]).arg(cluster.dir.path().join("backups")));
+    // A healthy cluster has no problem and no alert.
+    observer.remove("backup-missing", "BackupOld").wait_exactly(&cluster);
     let before = cluster.dir.path().join("before.json").display().to_string();
     assert_eq!(doctor(cluster.cli(), &["--before", &before]).0, 0);
 
@@ -148,7 +158,12 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     tool("fallocate", &["-l", &bytes.to_string(), mount.join("filler").to_str().unwrap()]);
     observer.add("disk-nearly-full n1", r#"DiskNearlyFull instance="n1""#).wait_exactly(&cluster);
 
-    clocks[2].shift(120).unwrap();
+    // Two days pass. The next commit moves the cluster time.
+    observer.travel(&clocks, 2);
+    observer.prove(&cluster, &[1]);
+    observer.add("backup-old", "BackupOld").wait_exactly(&cluster);
+
+    clocks[2].shift(2 * 86_400 + 120).unwrap();
     observer.add("clock-wrong n3", r#"ClockWrong instance="n3""#).wait_exactly(&cluster);
 
     // The share file of n2 vanishes. The advised remedy works.
@@ -168,7 +183,7 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     cluster.kill("n1");
     let (code, report) = doctor(cluster.cli(), &["--timeout", "1"]);
     assert_eq!((code, problems(&report)), (6, ["no-quorum".to_owned()].into()));
-    cluster.restart("n1");
+    cluster.launch("n1", &clocks[0].env());
     observer.remove("certificate-expiry", "CertificateExpiring").remove("", "NoSpareVoter");
     observer.remove("", "BackupOld");
     observer.add("no-quorum", "NoQuorum").add("report-unproven", "");
