@@ -15,6 +15,7 @@
 //! `async fn` would compile the body again, and with the body most of openraft.
 
 mod backup;
+mod measurements;
 mod membership;
 mod start;
 mod status;

@@ -9,6 +9,7 @@ mod error;
 mod limits;
 mod memory;
 mod probe;
+mod restart_readiness;
 mod seal;
 
 use std::net::{Ipv6Addr, SocketAddr};
@@ -27,6 +28,7 @@ use self::error::check_range;
 use self::limits::{Limits, RawLimits};
 use self::memory::RawMemory;
 use self::probe::{Probe, RawProbe};
+use self::restart_readiness::{RawRestartReadiness, RestartReadinessSettings};
 use self::seal::{RawSeal, Seal};
 
 pub(crate) use backup::BackupSchedule;
@@ -60,6 +62,8 @@ struct RawConfig {
     limits: RawLimits,
     #[serde(default)]
     memory: RawMemory,
+    #[serde(default)]
+    restart_readiness: RawRestartReadiness,
     probe: Option<RawProbe>,
     backup: Option<RawBackup>,
     #[serde(default)]
@@ -175,6 +179,8 @@ pub struct Config {
     pub limits: Limits,
     /// The preferred kind of memory page for secrets.
     pub secret_pages: PageKind,
+    /// The maximum ages of share proofs and backups.
+    pub restart_readiness: RestartReadinessSettings,
     /// The optional health listener without TLS.
     pub probe: Option<Probe>,
     /// The optional backup job.
@@ -290,6 +296,7 @@ impl Config {
             raft,
             limits: Limits::check(&raw.limits)?,
             secret_pages: raw.memory.best_pages(),
+            restart_readiness: RestartReadinessSettings::check(raw.restart_readiness)?,
             probe: raw.probe.as_ref().map(Probe::check).transpose()?,
             seal: Seal::check(raw.seal, base_dir)?,
         })

@@ -1,6 +1,9 @@
 //! Health checks and Prometheus metrics.
 
 mod audit_metrics;
+mod families;
+mod load;
 mod metrics;
 pub(crate) mod probe;
+mod restart_readiness;
 pub(crate) mod routes;

@@ -2,6 +2,7 @@
 
 mod audit;
 mod backup;
+mod monitoring;
 mod restore;
 mod rolling_upgrade;
 mod upgrade;
