@@ -20,7 +20,7 @@ mod reference;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 12] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -30,6 +30,8 @@ const FILES: [&str; 10] = [
     "conclave/v1/cluster.proto",
     "conclave/v1/backup.proto",
     "conclave/v1/aws.proto",
+    "conclave/record/v1/drill.proto",
+    "conclave/v1/drill.proto",
     "conclave/seal/v1/seal.proto",
 ];
 

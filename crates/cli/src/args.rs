@@ -51,7 +51,7 @@ const OPTIONS_POINTER: &str =
 const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  the service refused the request, or `policy` or `apply` found a problem
+  1  the service refused the request, or `policy`, `apply` or `drill` found a problem
   2  usage: wrong flags, or a local file that cannot be read or written
   3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
   4  outcome unknown: the request was sent and may have been applied
@@ -86,6 +86,9 @@ pub(crate) enum Command {
     Recover(commands::recover::RecoverCommand),
     /// Show the health of the cluster and its nodes.
     Status,
+    /// Rehearse a failover on the live cluster, or the restore of a backup.
+    #[command(subcommand)]
+    Drill(commands::drill::DrillCommand),
     /// Create and manage keys; sign and verify.
     #[command(subcommand)]
     Key(commands::key::KeyCommand),

@@ -64,6 +64,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     | Command::Backup(_)
     | Command::Recover(_)
     | Command::Pki(_)
+    | Command::Drill(_)
     | Command::Agent(_) = command
     {
         let _ = ProcessHardening::apply();
@@ -79,6 +80,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
         Command::Status => commands::status::run(app).await,
+        Command::Drill(command) => commands::drill::run(app, command).await,
         Command::Key(command) => commands::key::run(app, command).await,
         Command::Grant(command) => commands::grant::run(app, command).await,
         Command::Alias(command) => commands::alias::run(app, command).await,

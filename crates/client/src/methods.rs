@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use conclave_proto::v1::{
     self, audit_client::AuditClient, audit_server, aws_server, backup_client::BackupClient,
-    backup_server, cluster_server, kms_server,
+    backup_server, cluster_server, drills_server, kms_server,
 };
 use futures::{FutureExt, future::BoxFuture};
 use http::uri::PathAndQuery;
@@ -236,6 +236,17 @@ unary! { cluster_server::SERVICE_NAME:
     Write RotateDomainKey rotate_domain_key(RotateDomainKeyRequest) -> RotateDomainKeyResponse;
     /// Gives the caller a temporary role, with the approvals of k operators.
     Write GiveRole give_role(GiveRoleRequest) -> GiveRoleResponse;
+}
+
+unary! { drills_server::SERVICE_NAME:
+    /// Runs the preflight of a drill, and schedules the fault.
+    Procedure StartDrill start_drill(StartDrillRequest) -> StartDrillResponse;
+    /// Ends the running drill and its fault.
+    Write AbortDrill abort_drill(AbortDrillRequest) -> AbortDrillResponse;
+    /// Records the result of a drill and the digest of its report.
+    Write FinishDrill finish_drill(FinishDrillRequest) -> FinishDrillResponse;
+    /// Returns the running drill and the latest results.
+    Read ListDrills list_drills(ListDrillsRequest) -> ListDrillsResponse;
 }
 
 unary! { audit_server::SERVICE_NAME:

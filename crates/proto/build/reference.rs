@@ -13,6 +13,7 @@ use crate::names::{KMS, OWN_OPERATIONS, is_date, json_name, map_entry};
 
 const CLUSTER: &str = "conclave/v1/cluster.proto";
 const BACKUP: &str = "conclave/v1/backup.proto";
+const DRILL: &str = "conclave/v1/drill.proto";
 const AWS: &str = "conclave/v1/aws.proto";
 
 const HEAD: &str = "\
@@ -30,7 +31,7 @@ In gRPC, an absent field is empty, zero or false, unless the field is *optional*
 /// The whole page.
 pub(crate) fn page(set: &FileDescriptorSet) -> String {
     let types = Types::of(set);
-    let files = [KMS, CLUSTER, BACKUP, AWS]
+    let files = [KMS, CLUSTER, BACKUP, DRILL, AWS]
         .map(|name| set.file.iter().find(|file| file.name() == name).expect("all are compiled"));
     let mut page = HEAD.to_owned();
     let mut used = NestedTypes::default();

@@ -15,6 +15,7 @@
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
 //! | `reconcile` | background loops |
 //! | `backup` | the data of backups, and the backup job |
+//! | `drill` | rehearsed faults |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
 //! | `admin` | audited procedures, dealing root keys, draining |
 //! | `unseal` | from the stored share to an open node |
@@ -28,6 +29,7 @@ mod admin;
 mod backup;
 mod config;
 mod data_dir;
+mod drill;
 mod error;
 mod execute;
 #[doc(hidden)]
@@ -62,6 +64,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
 use crate::admin::drain::drain_for_shutdown;
+use crate::drill::target::{follow_drills, stay_down_for_drill};
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
 use crate::monitoring::probe::serve_probes;
@@ -101,10 +104,10 @@ pub fn run_with_self_tests(path: &Path, self_tests: &[KnownAnswer]) -> Result<()
     };
     let runtime = runtime.worker_threads(threads).enable_all().build();
     let runtime = runtime.map_err(|source| StartError::Threads { threads, source })?;
-    runtime.block_on(serve(config, self_tests))
+    runtime.block_on(serve(config, path, self_tests))
 }
 
-async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
+async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     start_logging(&config);
     protect_memory(config.secret_pages);
     let tested = self_test::check(self_tests);
@@ -120,6 +123,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     if !certificates.active().material.is_for_host(host.trim_matches(['[', ']'])) {
         return Err(StartError::AdvertisedHost { advertised: advertised.clone() });
     }
+    stay_down_for_drill(&certificates).await;
     let api_listener = bind(config.api.listen)?;
     let peer_listener = bind(config.peer.listen)?;
     let sigv4_listener = config.sigv4.map(bind).transpose()?;
@@ -146,6 +150,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
     tokio::spawn(Arc::clone(&certificates).run_reloader(hangup));
     tokio::spawn(audit_throttling(Arc::downgrade(&node), stopped.clone()));
+    tokio::spawn(follow_drills(Arc::downgrade(&node), path.to_owned(), stopped.clone()));
     tokio::spawn(warn_of_unlocked_secrets(stopped.clone()));
     if let Some((listener, metrics)) = probe_listener {
         let router = probe_router(Arc::clone(&node), metrics);

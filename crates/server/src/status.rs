@@ -96,6 +96,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         hsm_status: hosted.token.as_ref().map(HsmToken::status).unwrap_or_default(),
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
+        drill_id: hosted.leased_drill().map(|drill| drill.id).unwrap_or_default(),
     }
 }
 
@@ -143,6 +144,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let own_id = hosted.raft_id().0;
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
+    response.drill = hosted.running_drill();
     response.initialized = hosted.is_initialized();
     response.feature_level = conclave_store::FEATURE_LEVEL;
     let members = hosted.members().unwrap_or_default().members;

@@ -46,6 +46,7 @@ use crate::certificates::ActiveTls;
 use crate::connection::{AnonymousConnection, Connection};
 use crate::counters::ListenerCounters;
 use crate::fair_share::FairShare;
+use crate::isolation::{IsolatableStream, wait_while_isolated};
 use crate::permits::{ConnectionPermit, Permits};
 use crate::profile::{CONNECTIONS_PER_NODE_MAX, IDLE_TIMEOUT, Profile};
 use crate::shutdown::shutdown_requested;
@@ -84,6 +85,7 @@ impl<A: App> ConnectionTask<A> {
         mut permit: ConnectionPermit,
         permits: &Permits,
     ) {
+        wait_while_isolated().await;
         let Some(stream) = self.handshake(stream).await else { return };
         let (chain, identity) = self.peer_certificate(&stream).unzip();
         let is_accepted = match &identity {
@@ -187,6 +189,7 @@ impl<A: App> ConnectionTask<A> {
         let app = Arc::clone(&self.app);
         let is_outdated = || proven.as_ref().is_some_and(|proof| !app.accepts(proof));
         let tracker = DeadlineTracker::new(self.profile.timeouts, is_http_2);
+        let stream = IsolatableStream::new(stream, false);
         let (stream, flusher) = coalesce_writes(TrackedStream::new(stream, &tracker));
         let stream = TokioIo::new(stream);
         let late = Arc::new(Notify::new());

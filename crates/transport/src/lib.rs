@@ -5,6 +5,7 @@
 //!   request. The SigV4 listener asks for no certificate, and adds an [`AnonymousConnection`].
 //! - [`Certificates`] holds the TLS files and reloads them at run time.
 //! - [`lazy_channel`], [`connect_tls`] and [`call`] are the outgoing side.
+//! - [`Isolation`] cuts the process off from the network during a drill.
 
 mod app;
 mod certificates;
@@ -14,6 +15,7 @@ mod counters;
 mod descriptors;
 mod dialer;
 mod fair_share;
+mod isolation;
 mod listener;
 mod permits;
 mod profile;
@@ -27,6 +29,7 @@ pub use connection::{AnonymousConnection, Connection};
 pub use counters::ListenerCounters;
 pub use descriptors::reserve_descriptors;
 pub use dialer::{CallError, OptionalInterceptor, call, connect_tls, lazy_channel};
+pub use isolation::{IsolatableStream, Isolation, wait_while_isolated};
 pub use listener::{Listener, bind, serve};
 pub use permits::Quota;
 pub use profile::{API_PROFILE, PEER_PROFILE, Profile, SIGV4_PROFILE};

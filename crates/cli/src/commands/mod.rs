@@ -7,6 +7,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod completions;
 pub(crate) mod crypto;
+pub(crate) mod drill;
 pub(crate) mod grant;
 pub(crate) mod key;
 pub(crate) mod node;

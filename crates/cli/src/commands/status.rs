@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use crate::{
     app::App,
     error::CliError,
-    output::{lines, or_dash, table},
+    output::{lines, or_dash, printable, table},
     time::{utc, utc_secs},
 };
 
@@ -148,6 +148,7 @@ fn explain_no_quorum(status: &StatusResponse) -> String {
 
 fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliError> {
     let mut json = to_json(status);
+    json["drill"] = json!(status.drill.as_ref().map(|drill| &drill.id));
     json["proven"] = json!(is_proven);
     app.show(&json, |out| {
         if app.domain().is_some() && !is_proven {
@@ -175,6 +176,12 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
                 ("audit key", or_dash(&status.audit_verifier_key)),
             ]);
             writeln!(out, "{text}")?;
+        }
+        // An impostor must not pass an outage off as a drill.
+        if let Some(drill) = status.drill.as_ref().filter(|_| is_proven || app.domain().is_none()) {
+            let targets: Vec<_> = drill.targets.iter().map(|it| printable(&it.name)).collect();
+            let targets = targets.join(", ");
+            writeln!(out, "A drill is running on {targets}. `conclave drill abort` ends it.\n")?;
         }
         writeln!(out, "{}", nodes_table(&status.nodes))?;
         let sealed = status.nodes.iter().filter(|_| status.initialized).filter_map(hint);

@@ -55,10 +55,11 @@ pub(super) struct Layout {
 
 impl Layout {
     /// Writes the certificates and configurations into a new or empty directory. `regions` has an
-    /// item for each node.
+    /// item for each node, and `zones` too unless it is empty.
     pub(super) fn create(
         dir: Option<&Path>,
         regions: &[RegionName],
+        zones: &[String],
         snapshot_entries: Option<u64>,
         seal: DevSeal,
         with_sigv4: bool,
@@ -128,7 +129,8 @@ impl Layout {
                 env: BTreeMap::new(),
                 name,
             };
-            let mut text = configuration(&plan, snapshot_entries);
+            let zone = zones.get(plans.len()).unwrap_or(&plan.name);
+            let mut text = configuration(&plan, zone, snapshot_entries);
             if let Some(softhsm) = &softhsm {
                 let token = softhsm.create_token(&node_dir.join("hsm"), &plan.name)?;
                 text.push_str(&token.section);
@@ -249,13 +251,12 @@ impl Layout {
 
 /// Renders a node's configuration. Each node gets one worker thread, because all nodes share the
 /// processors of one machine.
-fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
+fn configuration(plan: &NodePlan, zone: &str, snapshot_entries: Option<u64>) -> String {
     let mut text = format!(
         "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
-         zone = \"{name}\"\nworker_threads = 1\n\n\
+         zone = {zone:?}\nworker_threads = 1\n\n[drill]\npause_secs = 0\n\n\
          [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
          [tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n",
-        name = plan.name,
         api = plan.api,
         peer = plan.peer,
     );

@@ -6,7 +6,7 @@
 mod init;
 mod layout;
 mod nodes;
-mod ports;
+pub(crate) mod ports;
 #[cfg(test)]
 mod ports_tests;
 mod softhsm;
@@ -35,6 +35,9 @@ pub(crate) struct DevArgs {
     /// The region of each node, such as eu,eu,us. By default, every node has the region local.
     #[arg(long, value_delimiter = ',', value_name = "REGION,...")]
     regions: Vec<RegionName>,
+    /// The zone of each node, such as a,a,b,b,c. By default, each node has a zone with its name.
+    #[arg(long, value_delimiter = ',', value_name = "ZONE,...")]
+    zones: Vec<String>,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
@@ -68,6 +71,7 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     let layout = Layout::create(
         args.dir.as_deref(),
         &node_regions(args)?,
+        &args.zones,
         args.snapshot_entries,
         args.seal,
         args.sigv4,
@@ -85,6 +89,11 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
 /// The regions of the nodes, one for each node.
 fn node_regions(args: &DevArgs) -> Result<Vec<RegionName>, CliError> {
     let nodes = usize::from(args.nodes);
+    if ![0, nodes].contains(&args.zones.len()) {
+        return Err(CliError::Usage(format!(
+            "--zones needs one zone for each of the {nodes} nodes"
+        )));
+    }
     match args.regions.len() {
         0 => Ok(vec!["local".parse()?; nodes]),
         count if count == nodes => Ok(args.regions.clone()),

@@ -4,6 +4,7 @@
 //! is valid. The comments in `docs/conclave.toml` are the reference.
 
 mod backup;
+pub(crate) mod drill;
 mod error;
 mod limits;
 mod memory;
@@ -21,6 +22,7 @@ use conclave_replica::{ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS};
 use serde::Deserialize;
 
 use self::backup::RawBackup;
+use self::drill::{DrillSettings, RawDrill};
 use self::error::check_range;
 use self::limits::{Limits, RawLimits};
 use self::memory::RawMemory;
@@ -58,6 +60,8 @@ struct RawConfig {
     memory: RawMemory,
     probe: Option<RawProbe>,
     backup: Option<RawBackup>,
+    #[serde(default)]
+    drill: RawDrill,
     #[serde(default)]
     seal: RawSeal,
 }
@@ -173,6 +177,8 @@ pub struct Config {
     pub probe: Option<Probe>,
     /// The optional backup job.
     pub backup: Option<BackupSchedule>,
+    /// The conditions for drills.
+    pub drill: DrillSettings,
     /// The protection of this node's share on disk.
     pub seal: Seal,
 }
@@ -284,6 +290,7 @@ impl Config {
             limits: Limits::check(&raw.limits)?,
             secret_pages: raw.memory.best_pages(),
             probe: raw.probe.as_ref().map(Probe::check).transpose()?,
+            drill: DrillSettings::check(&raw.drill)?,
             seal: Seal::check(raw.seal, base_dir)?,
         })
     }

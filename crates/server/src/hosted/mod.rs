@@ -11,6 +11,7 @@
 
 pub(crate) mod audit_log;
 pub(crate) mod dealing_inputs;
+pub(crate) mod drills;
 pub(crate) mod hsm_token;
 mod keys;
 mod progress;

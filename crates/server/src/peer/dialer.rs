@@ -11,7 +11,9 @@ use conclave_crypto::Key;
 use conclave_pki::{ClusterName, Identity, NodeName, peer_identity};
 use conclave_replica::PeerDialer;
 use conclave_seal::{DomainId, EpochNumber};
-use conclave_transport::{Certificates, connect_tls, lazy_channel};
+use conclave_transport::{
+    Certificates, IsolatableStream, connect_tls, lazy_channel, wait_while_isolated,
+};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tonic::transport::{Channel, Endpoint};
@@ -37,6 +39,8 @@ pub(crate) struct Dialer {
     certificates: Arc<Certificates>,
     pub(crate) cluster: ClusterName,
     credentials: Arc<Credentials>,
+    /// Whether the connections ignore the isolation of a drill.
+    is_exempt: bool,
 }
 
 impl Dialer {
@@ -45,7 +49,16 @@ impl Dialer {
         cluster: ClusterName,
         credentials: Arc<Credentials>,
     ) -> Self {
-        Self { certificates, cluster, credentials }
+        Self { certificates, cluster, credentials, is_exempt: false }
+    }
+
+    /// Returns a dialer whose connections work during a drill. The dialer has no root key, so the
+    /// connections cannot carry Raft.
+    pub(crate) fn exempt_from_isolation(certificates: &Arc<Certificates>) -> Self {
+        let identity = certificates.active().material.identity().clone();
+        let credentials = Arc::new(Credentials::new(identity.name().to_owned()));
+        let cluster = identity.cluster().clone();
+        Self { certificates: Arc::clone(certificates), cluster, credentials, is_exempt: true }
     }
 
     /// Returns a dialer with `root` as its only root key, regardless of the node's own root keys.
@@ -83,8 +96,11 @@ impl Dialer {
         name: NodeName,
         addr: String,
         required: RequiredProof,
-    ) -> io::Result<ProvenStream<TlsStream<TcpStream>>> {
-        let Self { certificates, credentials, .. } = self;
+    ) -> io::Result<ProvenStream<IsolatableStream<TlsStream<TcpStream>>>> {
+        let Self { certificates, credentials, is_exempt, .. } = self;
+        if !is_exempt {
+            wait_while_isolated().await;
+        }
         if required == RequiredProof::Open && credentials.roots().is_empty() {
             return Err(io::Error::other("this node is sealed"));
         }
@@ -105,7 +121,7 @@ impl Dialer {
         }
         // A node that was removed keeps its old root key, and must not answer in place of a member.
         let is_proven = move || required != RequiredProof::Open || credentials.accepts(&proof);
-        Ok(ProvenStream::new(stream, sealed, is_proven))
+        Ok(ProvenStream::new(IsolatableStream::new(stream, is_exempt), sealed, is_proven))
     }
 }
 

@@ -15,6 +15,7 @@ use conclave_proto::v1::audit_server::AuditServer;
 use conclave_proto::v1::aws_server::AwsServer;
 use conclave_proto::v1::backup_server::BackupServer;
 use conclave_proto::v1::cluster_server::ClusterServer;
+use conclave_proto::v1::drills_server::DrillsServer;
 use conclave_transport::{App, Connection};
 use tonic::service::{InterceptorLayer, Routes};
 use tonic::{Request, Status};
@@ -29,6 +30,7 @@ use crate::rpc::audit::AuditApi;
 use crate::rpc::aws::{AgentApi, aws_router};
 use crate::rpc::backup::BackupApi;
 use crate::rpc::cluster::ClusterApi;
+use crate::rpc::drill::DrillsApi;
 use crate::rpc::kms::KmsService;
 use crate::rpc::metadata::connection_of;
 
@@ -76,6 +78,7 @@ fn api_router(node: &Arc<Node>) -> Router {
     let cluster = ClusterServer::new(ClusterApi(Arc::clone(node)));
     let audit = AuditServer::new(AuditApi(Arc::clone(node)));
     let backup = BackupServer::new(BackupApi(Arc::clone(node)));
+    let drills = DrillsServer::new(DrillsApi(Arc::clone(node)));
     // The agent adds some headers of the request to the body.
     let agent = AwsServer::new(AgentApi(Arc::clone(node)));
     Routes::new(gate.layer(kms))
@@ -83,6 +86,7 @@ fn api_router(node: &Arc<Node>) -> Router {
         .add_service(gate.layer(cluster.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(audit.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(backup.max_decoding_message_size(REQUEST_BYTES_MAX)))
+        .add_service(gate.layer(drills.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(health.max_decoding_message_size(REQUEST_BYTES_MAX))
         .into_axum_router()
         .merge(aws_router(Arc::clone(node)))

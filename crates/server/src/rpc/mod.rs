@@ -10,6 +10,7 @@ mod aws;
 mod backup;
 mod cluster;
 mod codec;
+mod drill;
 mod error;
 mod kms;
 mod members;

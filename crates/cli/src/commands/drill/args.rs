@@ -1,0 +1,92 @@
+//! The options of `conclave drill`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use conclave_backup::Location;
+
+use crate::key_arg::OptionalKeyArg;
+use crate::time::parse_seconds;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DrillCommand {
+    /// Take the leader away, and measure the failover.
+    Leader(FailoverArgs),
+    /// Take one node away.
+    Node {
+        /// The name of the node.
+        name: String,
+        #[command(flatten)]
+        args: FailoverArgs,
+    },
+    /// Take all nodes of a zone away.
+    Zone {
+        /// The zone, as in `conclave node list`.
+        zone: String,
+        #[command(flatten)]
+        args: FailoverArgs,
+    },
+    /// Restore a backup into a throw-away node on this machine, and decrypt with that node.
+    ///
+    /// KEY is a symmetric key that is older than the backup; by default, the first key of the canary.
+    /// The node holds all keys of the domain in memory, so use a machine as trusted as a node.
+    Restore(RestoreArgs),
+    /// End the running drill and its fault.
+    Abort,
+    /// List the latest drills.
+    List,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ReportArgs {
+    /// Run only the preflight.
+    #[arg(long)]
+    pub(super) check: bool,
+    /// The longest acceptable recovery time, such as 500ms or 2s. The default is 2s for the leader
+    /// or a node, 3s for a zone, and 60s for a restore.
+    #[arg(long = "rto", value_name = "DURATION", value_parser = parse_ms)]
+    pub(super) rto_ms: Option<u64>,
+    /// The directory for the report, as HTML and as JSON.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub(super) report_dir: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct FailoverArgs {
+    #[command(flatten)]
+    pub(super) report: ReportArgs,
+    /// The duration of the fault, 3s to 60s.
+    #[arg(long = "duration", value_name = "DURATION", default_value = "5s", value_parser = parse_ms)]
+    pub(super) lease_ms: u64,
+    /// How long to measure before the fault and after the recovery, 1s to 60s.
+    #[arg(long = "baseline", value_name = "DURATION", default_value = "3s", value_parser = parse_ms)]
+    pub(super) baseline_ms: u64,
+    /// Cut off nodes with an HSM too, instead of stopping them.
+    #[arg(long)]
+    pub(super) isolate: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    pub(super) report: ReportArgs,
+    /// The backups: a folder, or s3://BUCKET/PREFIX.
+    #[arg(long, value_name = "LOCATION")]
+    pub(super) from: Location,
+    /// The id of the backup. The default is the newest backup.
+    #[arg(long, value_name = "ID")]
+    pub(super) backup: Option<String>,
+    /// A file with an operator share; repeat for k shares. The shares stay on this machine.
+    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    pub(super) share_files: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(super) key: OptionalKeyArg,
+}
+
+fn parse_ms(text: &str) -> Result<u64, String> {
+    let ms = match text.strip_suffix("ms") {
+        Some(number) => number.parse().ok(),
+        None => parse_seconds(text).ok().map(|seconds| u64::from(seconds) * 1000),
+    };
+    ms.ok_or_else(|| "write a duration as 500ms, 2s or 5m".to_owned())
+}

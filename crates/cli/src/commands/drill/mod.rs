@@ -1,0 +1,72 @@
+//! `conclave drill`: rehearses the loss of nodes on the live cluster, or the restore of a backup.
+//!
+//! The command is the drill's *controller*. The nodes inject and heal a fault by themselves, so the
+//! controller only starts the drill, measures as a client (`canary`), judges (`failover`, `restore`),
+//! and publishes the `report`.
+
+mod args;
+mod canary;
+mod failover;
+mod html;
+mod publish;
+mod report;
+mod restore;
+mod sandbox;
+mod verdict;
+
+use conclave_proto::record::DrillResult;
+use conclave_proto::v1::{AbortDrillRequest, ListDrillsRequest, ListDrillsResponse};
+use serde_json::json;
+
+pub(crate) use self::args::DrillCommand;
+use self::report::{Summary, format_ms};
+use crate::app::App;
+use crate::error::CliError;
+use crate::output::{or_dash, printable, table};
+
+pub(crate) async fn run(app: &App, command: DrillCommand) -> Result<(), CliError> {
+    match command {
+        DrillCommand::Leader(args) => failover::run(app, "leader", "", &args).await,
+        DrillCommand::Node { name, args } => failover::run(app, "node", &name, &args).await,
+        DrillCommand::Zone { zone, args } => failover::run(app, "zone", &zone, &args).await,
+        DrillCommand::Restore(args) => restore::run(app, &args).await,
+        DrillCommand::Abort => abort(app).await,
+        DrillCommand::List => list(app).await,
+    }
+}
+
+async fn abort(app: &App) -> Result<(), CliError> {
+    let client = app.client()?;
+    let id = app.wait("aborting", client.abort_drill(AbortDrillRequest::default())).await?.value.id;
+    let id = Some(id).filter(|id| !id.is_empty());
+    app.show(&json!({ "aborted": id }), |out| match &id {
+        Some(id) => writeln!(out, "Drill {} is aborted, and its fault ends now.", printable(id)),
+        None => writeln!(out, "No drill is running."),
+    })
+}
+
+async fn list(app: &App) -> Result<(), CliError> {
+    let ListDrillsResponse { running, results } =
+        app.client()?.list_drills(ListDrillsRequest {}).await?.value;
+    let running = running.map(|drill| DrillResult {
+        id: drill.id,
+        kind: drill.kind,
+        verdict: "running".to_owned(),
+        time_ms: drill.fault_ms,
+        ..DrillResult::default()
+    });
+    let drills: Vec<_> = results.into_iter().chain(running).map(Summary::from).collect();
+    let rows = drills.iter().map(|drill| {
+        [
+            drill.id.clone(),
+            drill.time.clone(),
+            drill.kind.clone(),
+            drill.verdict.clone(),
+            format_ms(drill.rto_ms),
+            drill.rpo(),
+            or_dash(&drill.report_sha256.chars().take(12).collect::<String>()),
+        ]
+    });
+    let table = table(["DRILL", "TIME", "KIND", "VERDICT", "RTO", "RPO", "REPORT SHA-256"], rows);
+    app.show(&json!({ "drills": drills }), |out| writeln!(out, "{table}"))
+}

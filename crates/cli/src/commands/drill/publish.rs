@@ -1,0 +1,159 @@
+//! The steps that all drills share: the preflight's output, the report's files and its audit entry.
+
+use std::io::Write;
+
+use conclave_client::Client;
+use conclave_crypto::sha256;
+use conclave_proto::record::DrillResult;
+use conclave_proto::v1::{FinishDrillRequest, ListDrillsRequest};
+use serde_json::json;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use super::args::ReportArgs;
+use super::html;
+use super::report::{Report, Summary, Verdict};
+use crate::app::App;
+use crate::error::CliError;
+use crate::files::{self, PUBLIC};
+use crate::output::{lines, printable, table, with_meta};
+
+pub(super) struct Publisher<'a> {
+    app: &'a App,
+    client: &'a Client,
+    args: &'a ReportArgs,
+    domain: String,
+    earlier: Vec<DrillResult>,
+}
+
+impl<'a> Publisher<'a> {
+    /// Fails before the drill if the caller may not run drills, or cannot write the report.
+    pub(super) async fn prepare(
+        app: &'a App,
+        client: &'a Client,
+        args: &'a ReportArgs,
+    ) -> Result<Self, CliError> {
+        let listed = app.wait("waiting for the cluster", client.list_drills(ListDrillsRequest {}));
+        let listed = listed.await?;
+        if !args.check {
+            let dir = &args.report_dir;
+            let created = std::fs::create_dir_all(dir).and_then(|()| tempfile::tempfile_in(dir));
+            created.map_err(|source| CliError::File {
+                verb: "write to",
+                path: dir.clone(),
+                source,
+            })?;
+        }
+        let domain = listed.revision.map(|revision| revision.domain).unwrap_or_default();
+        Ok(Self { app, client, args, domain, earlier: listed.value.results })
+    }
+
+    pub(super) fn show_preflight(&self, report: &Report) -> Result<(), CliError> {
+        let checks = table(Report::CHECK_COLUMNS, report.check_rows());
+        let plan = printable(&report.subject());
+        self.app.show_for_review(&format!("Plan: {plan}\n{checks}\n\n"), false)
+    }
+
+    /// Ends a run with `--check`.
+    pub(super) fn finish_check(&self, report: &Report) -> Result<(), CliError> {
+        let failed = report.failed_checks();
+        let Report { targets, backup, checks, .. } = report;
+        let json = json!({ "ready": failed.is_empty(), "targets": targets, "backup": backup, "checks": checks });
+        self.app.show(&json, |out| match failed.is_empty() {
+            true => writeln!(out, "The drill can run."),
+            false => Ok(()),
+        })?;
+        match failed.is_empty() {
+            true => Ok(()),
+            false => Err(not_done("the drill would be blocked", &failed)),
+        }
+    }
+
+    /// Writes the report, and records its digest in the audit log. Only a successful drill returns
+    /// `Ok`.
+    pub(super) async fn publish(&self, mut report: Report) -> Result<(), CliError> {
+        let is_comparable = |result: &&DrillResult| {
+            result.kind == report.kind && ["succeeded", "failed"].contains(&result.verdict.as_str())
+        };
+        report.previous = self.earlier.iter().rfind(is_comparable).cloned().map(Summary::from);
+        report.domain = self.domain.clone();
+        let html = html::render(&report);
+        report.html_sha256 = hex::encode(sha256(&[html.as_bytes()]));
+        let mut json = json!(report);
+        let text = format!("{json:#}\n");
+        let digest = sha256(&[text.as_bytes()]);
+        let name = format!("drill-{}-{}-{}", &report.time[..10], report.kind, report.id);
+        let [html_file, json_file] = ["html", "json"]
+            .map(|extension| self.args.report_dir.join(format!("{name}.{extension}")));
+        files::write_output(Some(&html_file), html.as_bytes(), PUBLIC)?;
+        files::write_output(Some(&json_file), text.as_bytes(), PUBLIC)?;
+
+        let result = DrillResult {
+            id: report.id.clone(),
+            kind: report.kind.to_owned(),
+            verdict: report.verdict.as_str().to_owned(),
+            rto_ms: report.rto_ms,
+            lost_writes: report.lost_writes,
+            backup_age_ms: report.backup_age_ms,
+            report_sha256: digest.to_vec(),
+            ..DrillResult::default()
+        };
+        let finished = self.client.finish_drill(FinishDrillRequest { result: Some(result) });
+        let finished = self.app.wait("recording the result", finished).await;
+        json["html_file"] = json!(html_file.display().to_string());
+        json["json_file"] = json!(json_file.display().to_string());
+        json["report_sha256"] = json!(hex::encode(digest));
+        if let Ok(reply) = &finished {
+            json = with_meta(json, reply);
+        }
+        self.app.show(&json, |out| {
+            write_summary(out, &report)?;
+            let files = lines([
+                ("report", html_file.display().to_string()),
+                ("as JSON", json_file.display().to_string()),
+                ("SHA-256", hex::encode(digest)),
+            ]);
+            write!(out, "\n{files}")
+        })?;
+        if finished.is_err() {
+            self.app.print_warning("The audit log may lack the digest of this report.");
+        }
+        finished?;
+        match report.verdict {
+            Verdict::Succeeded => Ok(()),
+            Verdict::Failed => Err(not_done("the drill failed", &report.findings)),
+            verdict => {
+                Err(not_done(&format!("the drill was {}", verdict.as_str()), &report.findings))
+            }
+        }
+    }
+}
+
+fn write_summary(out: &mut dyn Write, report: &Report) -> std::io::Result<()> {
+    if !report.latency.is_empty() {
+        writeln!(out, "\n{}\n", table(Report::LATENCY_COLUMNS, report.latency_rows()))?;
+    }
+    write!(out, "{}", lines(report.facts()))
+}
+
+fn not_done(outcome: &str, findings: &[String]) -> CliError {
+    let findings: String = findings.iter().map(|it| format!("\n- {}", printable(it))).collect();
+    CliError::NotDone(format!("{outcome}:{findings}"))
+}
+
+/// SIGINT and SIGTERM, which interrupt a drill. The drill still gets its report.
+pub(super) struct Signals([Signal; 2]);
+
+impl Signals {
+    pub(super) fn listen() -> Result<Self, CliError> {
+        let listen = |kind| signal(kind).map_err(CliError::Runtime);
+        Ok(Self([listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?]))
+    }
+
+    pub(super) async fn next(&mut self) {
+        let [interrupt, terminate] = &mut self.0;
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! The report of a drill. The serialized form is the JSON report.
+
+use conclave_proto::record::{DrillResult, DrillTarget};
+use conclave_proto::v1::PreflightCheck;
+use serde::Serialize;
+
+use crate::time::{now_ms, utc};
+
+/// The interval of [`Report::slowest_calls_ms`].
+pub(super) const SAMPLE_MS: u64 = 100;
+
+/// The outcome of a drill. Of several findings, the later variant decides.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Verdict {
+    #[default]
+    Succeeded,
+    Blocked,
+    Interrupted,
+    Failed,
+}
+
+impl Verdict {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Succeeded => "succeeded",
+            Self::Blocked => "blocked",
+            Self::Interrupted => "interrupted",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// Times within a drill are in milliseconds since its start.
+#[derive(Default, Serialize)]
+pub(super) struct Report {
+    pub(super) id: String,
+    pub(super) kind: &'static str,
+    pub(super) domain: String,
+    pub(super) time: String,
+    pub(super) verdict: Verdict,
+    /// The reasons for any verdict but `Succeeded`.
+    pub(super) findings: Vec<String>,
+    pub(super) targets: Vec<Target>,
+    pub(super) backup: Option<String>,
+    pub(super) rto_ms: Option<u64>,
+    pub(super) rto_target_ms: u64,
+    pub(super) acknowledged_writes: Option<u64>,
+    pub(super) lost_writes: Option<u64>,
+    pub(super) backup_age_ms: Option<u64>,
+    /// The last drill of the same kind that ran to its end.
+    pub(super) previous: Option<Summary>,
+    pub(super) checks: Vec<Check>,
+    pub(super) latency: Vec<Latency>,
+    pub(super) events: Vec<Event>,
+    pub(super) spans: Vec<Span>,
+    /// The start of each interval, and the latency of the slowest call that began in the interval.
+    pub(super) slowest_calls_ms: Vec<(u64, u64)>,
+    /// Extends the audited digest of the JSON report to the HTML report.
+    pub(super) html_sha256: String,
+}
+
+#[derive(Serialize)]
+pub(super) struct Target {
+    pub(super) name: String,
+    pub(super) fault: String,
+}
+
+#[derive(Serialize)]
+pub(super) struct Check {
+    pub(super) name: String,
+    pub(super) passed: bool,
+    pub(super) detail: String,
+}
+
+/// The canary's calls before, during or after the fault.
+#[derive(Serialize)]
+pub(super) struct Latency {
+    pub(super) phase: &'static str,
+    pub(super) calls: usize,
+    pub(super) failed: usize,
+    pub(super) p50_ms: f64,
+    pub(super) p99_ms: f64,
+    pub(super) max_ms: f64,
+}
+
+#[derive(Serialize)]
+pub(super) struct Event {
+    pub(super) at_ms: u64,
+    pub(super) text: String,
+}
+
+/// An outage of a target, or a step of a restore.
+#[derive(Serialize)]
+pub(super) struct Span {
+    pub(super) label: String,
+    pub(super) from_ms: u64,
+    pub(super) to_ms: u64,
+}
+
+/// The result of a drill, as the cluster keeps it.
+#[derive(Clone, Serialize)]
+pub(super) struct Summary {
+    pub(super) id: String,
+    pub(super) kind: String,
+    pub(super) time: String,
+    pub(super) verdict: String,
+    pub(super) rto_ms: Option<u64>,
+    lost_writes: Option<u64>,
+    backup_age_ms: Option<u64>,
+    pub(super) report_sha256: String,
+}
+
+impl Report {
+    pub(super) const CHECK_COLUMNS: [&str; 3] = ["CHECK", "RESULT", "DETAIL"];
+    pub(super) const LATENCY_COLUMNS: [&str; 6] =
+        ["PHASE", "CALLS", "FAILED", "P50 MS", "P99 MS", "MAX MS"];
+
+    pub(super) fn new(kind: &'static str, rto_target_ms: u64) -> Self {
+        let id = format!("{:016x}", uuid::Uuid::new_v4().as_u64_pair().1);
+        Self { id, kind, time: utc(now_ms()), rto_target_ms, ..Self::default() }
+    }
+
+    pub(super) fn add_finding(&mut self, verdict: Verdict, finding: String) {
+        self.verdict = self.verdict.max(verdict);
+        self.findings.push(finding);
+    }
+
+    /// Returns whether a check of the preflight has failed.
+    pub(super) fn block_on_failed_checks(&mut self) -> bool {
+        for finding in self.failed_checks() {
+            self.add_finding(Verdict::Blocked, finding);
+        }
+        self.verdict == Verdict::Blocked
+    }
+
+    pub(super) fn failed_checks(&self) -> Vec<String> {
+        let failed = self.checks.iter().filter(|check| !check.passed);
+        failed.map(|check| format!("{}: {}", check.name, check.detail)).collect()
+    }
+
+    pub(super) fn check_rto(&mut self) {
+        if self.rto_ms.is_none_or(|rto_ms| rto_ms > self.rto_target_ms) {
+            let (rto, target) = (format_ms(self.rto_ms), format_ms(Some(self.rto_target_ms)));
+            self.add_finding(
+                Verdict::Failed,
+                format!("the RTO is {rto}, and the target is {target}"),
+            );
+        }
+    }
+
+    /// The targets with their faults, or the backup.
+    pub(super) fn subject(&self) -> String {
+        let targets = self.targets.iter().map(|it| format!("{} {}", it.fault, it.name));
+        let backup = self.backup.iter().map(|id| format!("backup {id}"));
+        targets.chain(backup).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The main results, as names and values.
+    pub(super) fn facts(&self) -> [(&'static str, String); 6] {
+        let target = format_ms(Some(self.rto_target_ms));
+        let mut rpo = format_rpo(self.lost_writes, self.backup_age_ms);
+        rpo.extend(self.acknowledged_writes.map(|writes| format!(" of {writes} acknowledged")));
+        [
+            ("drill", format!("{} ({}: {})", self.id, self.kind, self.subject())),
+            ("time", self.time.clone()),
+            ("verdict", self.verdict.as_str().to_owned()),
+            ("RTO", format!("{} (target: {target})", format_ms(self.rto_ms))),
+            ("RPO", rpo),
+            ("last drill", self.comparison()),
+        ]
+    }
+
+    pub(super) fn check_rows(&self) -> impl Iterator<Item = [String; 3]> {
+        self.checks.iter().map(|check| {
+            let result = if check.passed { "ok" } else { "BLOCKS" };
+            [check.name.clone(), result.to_owned(), check.detail.clone()]
+        })
+    }
+
+    pub(super) fn latency_rows(&self) -> impl Iterator<Item = [String; 6]> {
+        self.latency.iter().map(|it| {
+            let [p50, p99, max] = [it.p50_ms, it.p99_ms, it.max_ms].map(|ms| format!("{ms:.1}"));
+            [it.phase.to_owned(), it.calls.to_string(), it.failed.to_string(), p50, p99, max]
+        })
+    }
+
+    fn comparison(&self) -> String {
+        let Some(last) = &self.previous else { return "none of this kind".to_owned() };
+        let (rto, rpo) = (format_ms(last.rto_ms), last.rpo());
+        let text = format!("{} at {}, RTO {rto}, RPO {rpo}", last.verdict, last.time);
+        match self.rto_ms.zip(last.rto_ms) {
+            Some((now, then)) if now > then => format!("{text}; now {} ms slower", now - then),
+            Some((now, then)) => format!("{text}; now {} ms faster", then - now),
+            None => text,
+        }
+    }
+}
+
+impl Summary {
+    pub(super) fn rpo(&self) -> String {
+        format_rpo(self.lost_writes, self.backup_age_ms)
+    }
+}
+
+impl From<DrillResult> for Summary {
+    fn from(result: DrillResult) -> Self {
+        let DrillResult { id, kind, verdict, rto_ms, lost_writes, backup_age_ms, .. } = result;
+        let (time, report_sha256) = (utc(result.time_ms), hex::encode(result.report_sha256));
+        Self { id, kind, time, verdict, rto_ms, lost_writes, backup_age_ms, report_sha256 }
+    }
+}
+
+impl From<DrillTarget> for Target {
+    fn from(DrillTarget { name, fault, .. }: DrillTarget) -> Self {
+        Self { name, fault }
+    }
+}
+
+impl From<PreflightCheck> for Check {
+    fn from(PreflightCheck { name, passed, detail }: PreflightCheck) -> Self {
+        Self { name, passed, detail }
+    }
+}
+
+/// Formats a duration in a readable unit, or as a dash.
+pub(super) fn format_ms(ms: Option<u64>) -> String {
+    match ms {
+        None => "-".to_owned(),
+        Some(ms @ ..10_000) => format!("{ms} ms"),
+        Some(ms @ ..600_000) => format!("{} s", ms / 1000),
+        Some(ms) => format!("{} min", ms / 60_000),
+    }
+}
+
+fn format_rpo(lost_writes: Option<u64>, backup_age_ms: Option<u64>) -> String {
+    lost_writes.map_or_else(|| format_ms(backup_age_ms), |lost| format!("{lost} writes lost"))
+}

@@ -1,0 +1,144 @@
+//! `conclave drill restore`: restores a backup into a sandbox, and decrypts a fresh ciphertext of
+//! the live cluster there.
+//!
+//! The RTO is the time from the first read of the backup to the plaintext. The RPO is the age of
+//! the backup.
+
+use std::time::Instant;
+
+use conclave_backup::Repository;
+use conclave_client::Client;
+use conclave_proto::v1;
+use conclave_seal::operator_share::OperatorShare;
+use conclave_server::recovery::{self, RecoveryInput};
+use zeroize::Zeroizing;
+
+use super::args::RestoreArgs;
+use super::canary::canary_alias;
+use super::publish::{Publisher, Signals};
+use super::report::{Check, Report, Span, Verdict};
+use super::sandbox::Sandbox;
+use crate::app::App;
+use crate::commands::operator::shares::read_shares;
+use crate::commands::status::members;
+use crate::error::CliError;
+use crate::time::{now_ms, utc};
+
+const RTO_TARGET_MS: u64 = 60_000;
+
+pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
+    let shares = read_shares(&args.share_files)?;
+    let live = app.client_without_request_id()?;
+    let publisher = Publisher::prepare(app, &live, &args.report).await?;
+    let region = members(app, &live).await?.first().and_then(|node| node.region.parse().ok());
+    let mut signals = Signals::listen()?;
+    let mut drill = RestoreDrill {
+        args,
+        shares,
+        live: &live,
+        sandbox: Sandbox::create(app.tls()?.identity(), region)?,
+        report: Report::new("restore", args.report.rto_ms.unwrap_or(RTO_TARGET_MS)),
+        began: Instant::now(),
+    };
+    let finding = tokio::select! {
+        ran = app.wait("restoring", drill.run()) => ran.err().map(|it| (Verdict::Failed, it.to_string())),
+        () = signals.next() => {
+            Some((Verdict::Interrupted, "the drill was ended by a signal to this command".to_owned()))
+        }
+    };
+    let RestoreDrill { sandbox, mut report, .. } = drill;
+    sandbox.destroy().await?;
+    publisher.show_preflight(&report)?;
+    match finding {
+        Some((_, finding)) if args.report.check => return Err(CliError::NotDone(finding)),
+        None if args.report.check => return publisher.finish_check(&report),
+        Some((verdict, finding)) => report.add_finding(verdict, finding),
+        None if report.block_on_failed_checks() => {}
+        None => report.check_rto(),
+    }
+    publisher.publish(report).await
+}
+
+struct RestoreDrill<'a> {
+    args: &'a RestoreArgs,
+    shares: Vec<Zeroizing<String>>,
+    live: &'a Client,
+    sandbox: Sandbox,
+    report: Report,
+    began: Instant,
+}
+
+impl RestoreDrill<'_> {
+    /// Takes the steps of a real restore. An unusable backup or share fails the drill, because a
+    /// real restore would fail too.
+    async fn run(&mut self) -> Result<(), CliError> {
+        let repository = Repository::open(&self.args.from)?;
+        let id = &repository.select(self.args.backup.as_deref()).await?.pop().unwrap_or_default();
+        self.report.backup = Some(id.clone());
+        let share = OperatorShare::from_text(self.shares.first().map_or("", |text| text));
+        let domain = share.map_err(|error| CliError::Usage(error.to_string()))?.domain;
+        let signed = repository.manifest(id).await.map_err(|defect| defect.of(id))?;
+        let manifest = signed.authenticate(domain).map_err(|defect| defect.of(id))?;
+        let backup = repository.download(manifest).await?;
+        let backup_ms = manifest.checkpoint.time_ms;
+        self.report.backup_age_ms = Some(now_ms().saturating_sub(backup_ms));
+        self.add_check("backup", true, format!("complete and signed, from {}", utc(backup_ms)));
+        recovery::open_backup(&signed, &backup, &self.shares)?;
+        self.add_check("shares", true, "the operator shares open the backup".to_owned());
+        let Some(ciphertext_blob) = self.encrypt_live(backup_ms).await? else { return Ok(()) };
+        if self.args.report.check {
+            return Ok(());
+        }
+        self.end_step("read and verify");
+
+        let (file, audit) = (backup.snapshot(), backup.audit_dir().to_owned());
+        let source = RecoveryInput::Snapshot { file, audit };
+        let summary = recovery::inspect(&source).await?;
+        recovery::begin(&source, &summary, &self.sandbox.config(), &self.shares).await?;
+        self.end_step("build the data directory");
+        self.sandbox.start_node().await?;
+        self.end_step("start the node");
+        let client = self.sandbox.client.clone();
+        self.sandbox.start_codes().check(&client).await?.recover(&client, &self.shares).await?;
+        self.end_step("recover the domain");
+        let request = v1::DecryptRequest { ciphertext_blob, ..Default::default() };
+        if client.decrypt(request).await?.value.plaintext != self.report.id.as_bytes() {
+            return Err(CliError::NotDone(
+                "the restored node returned a wrong plaintext".to_owned(),
+            ));
+        }
+        self.report.rto_ms = Some(self.end_step("decrypt"));
+        Ok(())
+    }
+
+    /// Encrypts the drill's id on the live cluster. `None` if the backup cannot have the key.
+    async fn encrypt_live(&mut self, backup_ms: u64) -> Result<Option<Vec<u8>>, CliError> {
+        let key_id = self.args.key.clone().name().unwrap_or_else(|| canary_alias(1));
+        let request = v1::DescribeKeyRequest { key_id: key_id.clone(), ..Default::default() };
+        let key = match self.live.describe_key(request).await {
+            Err(error) if error.name() == "NotFoundException" => None,
+            described => described?.value.key_metadata,
+        };
+        if key.is_none_or(|key| key.creation_date_ms > backup_ms) {
+            let advice = "give an older key with --key, or make a backup after a failover drill";
+            self.add_check("key", false, format!("{key_id} is not in the backup; {advice}"));
+            return Ok(None);
+        }
+        self.add_check("key", true, format!("{key_id} is older than the backup"));
+        let plaintext = self.report.id.clone().into_bytes();
+        let request = v1::EncryptRequest { key_id, plaintext, ..Default::default() };
+        Ok(Some(self.live.encrypt(request).await?.value.ciphertext_blob))
+    }
+
+    fn add_check(&mut self, name: &str, passed: bool, detail: String) {
+        self.report.checks.push(Check { name: name.to_owned(), passed, detail });
+    }
+
+    /// Adds a step to the timeline. Returns the milliseconds since the start.
+    fn end_step(&mut self, label: &str) -> u64 {
+        let from_ms = self.report.spans.last().map_or(0, |span| span.to_ms);
+        let to_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.report.spans.push(Span { label: label.to_owned(), from_ms, to_ms });
+        to_ms
+    }
+}

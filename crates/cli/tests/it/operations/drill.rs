@@ -1,0 +1,326 @@
+//! Drills on live clusters: the measurements, the limits of a fault, and the restore drill.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::sha256;
+use conclave_proto::v1::StartDrillRequest;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use crate::harness::steady::Load;
+use crate::harness::{Cluster, LONG, count_from, is_soak_run, json, load, run, wait_for};
+
+/// A fault that ends within half of its longest lease was ended early.
+const LONGEST: [&str; 2] = ["--duration", "60s"];
+const EARLY: Duration = Duration::from_secs(30);
+
+fn drill(cluster: &Cluster, args: &[&str]) -> Command {
+    let mut command = cluster.cli();
+    command.args(["--output", "json", "drill"]).args(args);
+    command.arg("--report-dir").arg(cluster.dir.path().join("reports"));
+    if args[0] != "restore" {
+        command.args(["--baseline", "1s"]);
+    }
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// The report of a finished command, which must have the given verdict.
+#[track_caller]
+fn report(output: Output, verdict: &str) -> Value {
+    let error = String::from_utf8_lossy(&output.stderr);
+    let report: Value = serde_json::from_slice(&output.stdout).expect(&error);
+    assert_eq!(report["verdict"], verdict, "{error}\n{}", report["events"]);
+    assert_eq!(output.status.code(), Some(i32::from(verdict != "succeeded")), "{error}");
+    report
+}
+
+/// Runs a drill that must be blocked, and returns the report and the names of the failed checks.
+#[track_caller]
+fn blocked(command: &mut Command) -> (Value, String) {
+    let report = report(command.output().unwrap(), "blocked");
+    let failed = report["checks"].as_array().unwrap().iter().filter(|it| it["passed"] == false);
+    let failed: Vec<_> = failed.map(|check| check["name"].as_str().unwrap()).collect();
+    let failed = failed.join(" ");
+    (report, failed)
+}
+
+fn back_up(cluster: &Cluster) -> PathBuf {
+    let dir = cluster.dir.path().join("backups");
+    run(cluster.cli().args(["backup", "create", "--to"]).arg(&dir));
+    dir
+}
+
+fn wait_until_ready(cluster: &Cluster) {
+    wait_for("a preflight that passes", LONG, || {
+        json(&mut drill(cluster, &["leader", "--check"])).ok()
+    });
+}
+
+/// Starts a controller, and waits until the log of `target` has one more line with `fault`.
+fn start_fault(cluster: &Cluster, target: &str, fault: &str, args: &[&str]) -> Child {
+    wait_until_ready(cluster);
+    let count = || cluster.log_of(target).matches(fault).count();
+    let before = count();
+    let controller = drill(cluster, &[&["node", target], args].concat()).spawn().unwrap();
+    wait_for("the fault", LONG, || (count() > before).then_some(()));
+    controller
+}
+
+fn serves(cluster: &Cluster, id: &str) -> bool {
+    let mut random = cluster.cli_at(id);
+    random.args(["--timeout", "1", "random", "--bytes", "1"]).output().unwrap().status.success()
+}
+
+fn wait_until_serving(cluster: &Cluster, id: &str, limit: Duration) {
+    wait_for(&format!("{id} to serve"), limit, || serves(cluster, id).then_some(()));
+}
+
+fn kill(mut controller: Child) {
+    controller.kill().unwrap();
+    controller.wait().unwrap();
+}
+
+/// Checks that the audit log has the digest of the JSON file, which has the digest of the HTML file.
+fn assert_audited(cluster: &Cluster, report: &Value) {
+    let read = |field: &str| std::fs::read(report[field].as_str().unwrap()).unwrap();
+    let file: Value = serde_json::from_slice(&read("json_file")).unwrap();
+    assert_eq!(file["html_sha256"], hex::encode(sha256(&[&read("html_file")])));
+    let request_id = report["request_id"].as_str().unwrap();
+    let found =
+        json(cluster.cli().args(["--output", "json", "audit", "list", "--request-id", request_id]));
+    let parameters = found.unwrap()["entries"][0]["parameters"].as_array().unwrap().clone();
+    let parameter = |name: &str| &parameters.iter().find(|it| it["name"] == name).unwrap()["value"];
+    assert_eq!(*parameter("reportSha256"), hex::encode(sha256(&[&read("json_file")])));
+    assert_eq!((parameter("drill"), parameter("verdict")), (&file["id"], &file["verdict"]));
+}
+
+/// Runs drills of each kind under the load of 16 clients. Only a soak run demands the promised RTO.
+fn measure(cluster: &Cluster, kinds: &[&str], fault: &str) {
+    back_up(cluster);
+    let load = Load::start(cluster);
+    for kind in kinds {
+        let limit_ms = if *kind == "zone" { 3_000 } else { 2_000 };
+        let rto = format!("{}ms", if is_soak_run() { limit_ms } else { 10_000 });
+        let (mut slowest_ms, mut last_id) = (0, Value::Null);
+        let rounds = count_from("CONCLAVE_DRILLS", 1);
+        for _ in 0..rounds {
+            wait_until_ready(cluster);
+            let (leader, follower) = (cluster.leader(), cluster.follower());
+            // The loss of the leader's zone is the worst case. Zone c has only one node.
+            let zone = if ["n3", "n4"].contains(&&*leader) { "b" } else { "a" };
+            let (args, targets) = match *kind {
+                "zone" => (vec!["zone", zone], 2),
+                "node" => (vec!["node", &follower], 1),
+                _ => (vec!["leader"], 1),
+            };
+            let report =
+                report(drill(cluster, &args).args(["--rto", &rto]).output().unwrap(), "succeeded");
+            let faults: Vec<_> =
+                report["targets"].as_array().unwrap().iter().map(|it| &it["fault"]).collect();
+            assert_eq!(faults, vec![fault; targets]);
+            assert_eq!(report["lost_writes"], 0);
+            assert!(report["acknowledged_writes"].as_u64() > Some(0));
+            assert_eq!(report["latency"].as_array().unwrap().len(), 3, "before, during and after");
+            assert_eq!(report["previous"]["id"], last_id);
+            assert_audited(cluster, &report);
+            slowest_ms = slowest_ms.max(report["rto_ms"].as_u64().unwrap());
+            last_id = report["id"].clone();
+        }
+        println!("{kind}, {fault}: the slowest RTO of {rounds} drills is {slowest_ms} ms, RPO 0");
+    }
+    load.stop_and_verify(cluster);
+}
+
+fn start_zones(seal: &str) -> Cluster {
+    Cluster::start_with(5, &["--zones", "a,a,b,b,c", "--seal", seal])
+}
+
+#[test]
+fn nodes_with_operator_seals_are_cut_off_under_load_and_lose_no_write() {
+    match count_from("CONCLAVE_DRILLS", 1) {
+        1 => measure(&Cluster::start(3), &["leader"], "isolate"),
+        _ => measure(&start_zones("operator"), &["leader", "node", "zone"], "isolate"),
+    }
+}
+
+#[test]
+fn nodes_with_hsms_are_stopped_under_load_and_lose_no_write() {
+    let kinds = ["zone", "leader", "node"];
+    let count = if count_from("CONCLAVE_DRILLS", 1) == 1 { 1 } else { kinds.len() };
+    measure(&start_zones("pkcs11"), &kinds[..count], "stop");
+}
+
+#[test]
+fn the_nodes_refuse_a_drill_that_is_unsafe_or_not_allowed() {
+    let mut cluster = Cluster::start_with(3, &["--zones", "a,a,b"]);
+    assert_eq!(blocked(&mut drill(&cluster, &["leader"])).1, "backup");
+    back_up(&cluster);
+    wait_until_ready(&cluster);
+    let (report_of_zone, failed) = blocked(&mut drill(&cluster, &["zone", "a"]));
+    assert_eq!(failed, "margin shares");
+    assert_audited(&cluster, &report_of_zone);
+
+    let runtime = Runtime::new().unwrap();
+    for (principal, lease_ms, error) in
+        [("key-user", 3_000, "AccessDeniedException"), ("operator", 60_001, "ValidationException")]
+    {
+        let (id, kind) = ("0".repeat(16), "leader".to_owned());
+        let request =
+            StartDrillRequest { id, kind, delay_ms: 1_000, lease_ms, ..Default::default() };
+        let started = runtime.block_on(async {
+            load::client_as(&cluster, principal, 0, LONG).start_drill(request).await
+        });
+        assert_eq!(started.unwrap_err().name(), error);
+    }
+    assert!(cluster.nodes.iter().all(|node| !cluster.log_of(&node.id).contains("drill:")));
+
+    // A caller cannot get around the settings of a target by calling another node.
+    cluster.kill("n3");
+    assert_eq!(blocked(&mut drill(&cluster, &["node", "n2"])).1, "nodes margin shares");
+    let config = std::fs::read_to_string(&cluster.node("n3").config).unwrap();
+    let config = config.replace("[drill]", "[drill]\nblocked_dates = ['2000-01-01..2999-12-31']");
+    std::fs::write(&cluster.node("n3").config, config).unwrap();
+    cluster.restart("n3");
+    cluster.unseal("n3");
+    cluster.set_endpoints(&["n1"]);
+    wait_until_ready(&cluster);
+    let output = drill(&cluster, &["node", "n3", "--duration", "3s"]).output().unwrap();
+    report(output, "failed");
+    assert!(cluster.log_of("n3").contains("is in drill.blocked_dates"));
+    cluster.set_endpoints(&["n3"]);
+    assert_eq!(blocked(&mut drill(&cluster, &["node", "n2"])).1, "date");
+}
+
+#[test]
+fn an_isolation_ends_with_its_lease_an_abort_a_new_root_key_or_a_second_fault() {
+    const CUT_OFF: &str = "this node is cut off";
+    let mut cluster = Cluster::start(3);
+    back_up(&cluster);
+    let abort =
+        |cluster: &Cluster| json(cluster.cli().args(["--output", "json", "drill", "abort"]));
+
+    kill(start_fault(&cluster, "n3", CUT_OFF, &[]));
+    assert!(!serves(&cluster, "n3"));
+    wait_until_serving(&cluster, "n3", LONG);
+    assert!(blocked(&mut drill(&cluster, &["node", "n2"])).1.ends_with("drills"));
+    assert!(abort(&cluster).unwrap()["aborted"].is_string());
+
+    let controller = start_fault(&cluster, "n3", CUT_OFF, &LONGEST);
+    assert_eq!(cluster.status_at("n1").unwrap()["drill"], abort(&cluster).unwrap()["aborted"]);
+    wait_until_serving(&cluster, "n3", EARLY);
+    assert_audited(&cluster, &report(controller.wait_with_output().unwrap(), "interrupted"));
+
+    kill(start_fault(&cluster, "n3", CUT_OFF, &LONGEST));
+    let began = Instant::now();
+    run(cluster.cli_at("n1").args(["operator", "rotate-root"]));
+    wait_until_serving(&cluster, "n3", EARLY.saturating_sub(began.elapsed()));
+
+    // The second fault takes the quorum away, so only the target itself can end the drill.
+    let controller = start_fault(&cluster, "n3", CUT_OFF, &LONGEST);
+    cluster.kill("n2");
+    wait_until_serving(&cluster, "n3", EARLY);
+    let report = report(controller.wait_with_output().unwrap(), "interrupted");
+    assert!(report["findings"][0].as_str().unwrap().contains("second fault: n2"), "{report}");
+    assert_eq!(report["lost_writes"], 0);
+    let listed = json(cluster.cli().args(["--output", "json", "drill", "list"])).unwrap();
+    let verdicts: Vec<_> =
+        listed["drills"].as_array().unwrap().iter().map(|it| &it["verdict"]).collect();
+    assert_eq!(verdicts, ["interrupted"; 4]);
+}
+
+#[test]
+fn a_stopped_node_returns_without_controller_and_without_people() {
+    const STAYS_DOWN: &str = "drill: this node stays down";
+    let mut cluster = Cluster::start_with_hsms(3);
+    back_up(&cluster);
+    let target = cluster.node("n3").clone();
+    let start_code = || std::fs::read(target.start_code_file()).unwrap();
+
+    // A node that could not start again refuses to stop.
+    let config = std::fs::read(&target.config).unwrap();
+    std::fs::write(&target.config, "broken").unwrap();
+    wait_until_ready(&cluster);
+    report(drill(&cluster, &["node", "n3", "--duration", "3s"]).output().unwrap(), "failed");
+    assert!(cluster.log_of("n3").contains("the node would not start again"));
+    std::fs::write(&target.config, config).unwrap();
+
+    let first_process = start_code();
+    kill(start_fault(&cluster, "n3", STAYS_DOWN, &[]));
+    run(Command::new("kill").args(["-HUP", &target.pid.to_string()]));
+    wait_until_serving(&cluster, "n3", LONG);
+    assert_ne!(start_code(), first_process);
+    run(cluster.cli().args(["drill", "abort"]));
+
+    kill(start_fault(&cluster, "n3", STAYS_DOWN, &LONGEST));
+    assert!(std::net::TcpStream::connect(&target.api).is_err());
+    cluster.kill("n2");
+    wait_until_serving(&cluster, "n3", EARLY);
+    assert!(cluster.log_of("n3").contains("second fault: n2"));
+}
+
+#[test]
+fn a_restore_drill_decrypts_leaves_nothing_behind_and_spares_the_live_cluster() {
+    let cluster = Cluster::start(3);
+    let scratch = tempfile::tempdir().unwrap();
+    let files = || std::fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().path());
+    let restore = |backups: &Path, shares: &[usize]| {
+        let mut command = drill(&cluster, &["restore", "--key", "alias/data"]);
+        command.env("TMPDIR", scratch.path()).arg("--from").arg(backups);
+        for number in shares {
+            command.arg("--share-file").arg(cluster.share_file(*number));
+        }
+        command
+    };
+    let backups = back_up(&cluster);
+    run(cluster.cli().args(["key", "create", "--alias", "alias/data"]));
+    assert_eq!(blocked(&mut restore(&backups, &[1, 2, 3])).1, "key");
+    back_up(&cluster);
+    report(restore(&backups, &[1, 2]).output().unwrap(), "failed");
+
+    let (rounds, mut slowest_ms) = (count_from("CONCLAVE_DRILLS", 1), 0);
+    for _ in 0..rounds {
+        let report = report(restore(&backups, &[1, 2, 3]).output().unwrap(), "succeeded");
+        assert!(report["backup_age_ms"].as_u64() > Some(0));
+        assert_audited(&cluster, &report);
+        slowest_ms = slowest_ms.max(report["rto_ms"].as_u64().unwrap());
+    }
+    println!("restore: the slowest RTO of {rounds} drills is {slowest_ms} ms");
+    assert_eq!(files().count(), 0);
+
+    for signal in ["-TERM", "-KILL"] {
+        let controller = restore(&backups, &[1, 2, 3]).spawn().unwrap();
+        // Polls without a pause, because the node lives for less than a second.
+        let began = Instant::now();
+        let sandbox = loop {
+            assert!(began.elapsed() < LONG, "the restored node did not start");
+            if let Some(sandbox) = files().find(|dir| dir.join("log").exists()) {
+                break sandbox;
+            }
+        };
+        run(Command::new("kill").args([signal, &controller.id().to_string()]));
+        let output = controller.wait_with_output().unwrap();
+        if signal == "-TERM" {
+            report(output, "interrupted");
+        }
+        wait_for("the removal of the sandbox", LONG, || (!sandbox.exists()).then_some(()));
+        wait_for("the end of the restored node", LONG, || (!is_in_use(&sandbox)).then_some(()));
+    }
+
+    let status = cluster.status().unwrap();
+    assert_eq!((status["nodes"].as_array().unwrap().len(), &status["share_epoch"]), (3, &1.into()));
+    for node in &cluster.nodes {
+        assert!(serves(&cluster, &node.id));
+        assert!(!cluster.log_of(&node.id).contains("restore-drill"));
+    }
+}
+
+/// Whether the command line of a process mentions `dir`.
+fn is_in_use(dir: &Path) -> bool {
+    let processes = std::fs::read_dir("/proc").unwrap().flatten();
+    let mut lines =
+        processes.filter_map(|it| std::fs::read_to_string(it.path().join("cmdline")).ok());
+    lines.any(|line| line.contains(dir.to_str().unwrap()))
+}

@@ -1,0 +1,261 @@
+//! Starts, aborts and finishes drills. Each call is authorized and audited, and changes only the
+//! record of drills.
+
+use std::collections::BTreeMap;
+
+use conclave_proto::record::{Drill, DrillResult, DrillTarget, Drills, Member};
+use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, StatusResponse};
+use conclave_store::{Kind, RecordId, Revision, View, Write};
+use prost::Message;
+
+use crate::admin::procedure::AdminProcedure;
+use crate::drill::preflight::{Preflight, failures};
+use crate::drill::request::{DrillPlan, ReportedResult, Scope};
+use crate::error::{RequestError, precondition, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::drills::{lease_end_ms, membership_digest};
+use crate::hosted::records::Guards;
+use crate::status::cluster_status;
+
+const RESULTS_PER_KIND_MAX: usize = 8;
+/// How many log entries a healthy node may lack.
+const LAG_MAX: u64 = 1_024;
+
+/// Runs the preflight, and schedules the fault unless a check fails.
+pub(crate) async fn start_drill(
+    procedure: &AdminProcedure<'_>,
+    plan: &DrillPlan,
+) -> Result<StartDrillResponse, RequestError> {
+    let AdminProcedure { node, hosted, .. } = procedure;
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    let mut guards = hosted.membership_guards();
+    let membership = membership_digest(&guards).to_vec();
+    let (mut drills, drills_guard) = read_drills(hosted);
+    guards.extend(drills_guard);
+    let running = hosted.running_drill();
+    if running.as_ref().is_some_and(|running| running.id == plan.id) {
+        // An earlier attempt of this call has taken effect.
+        let now_ms = cluster_time(hosted)?;
+        return Ok(StartDrillResponse { checks: Vec::new(), drill: running, now_ms });
+    }
+    if running.is_none() {
+        end_running(&mut drills, cluster_time(hosted)?);
+    }
+    if drills.results.iter().any(|result| result.id == plan.id) {
+        return Err(precondition(format!("drill {} has ended; start a new drill", plan.id)));
+    }
+
+    let applied_index = hosted.replica.status().applied_index;
+    let status = cluster_status(node, false).await;
+    let drill = Drill {
+        id: plan.id.clone(),
+        kind: plan.kind.clone(),
+        targets: find_targets(plan, &status)?,
+        fault_ms: cluster_time(hosted)? + plan.delay_ms,
+        lease_ms: plan.lease_ms,
+        membership,
+    };
+    let is_healthy = |member: &Member| {
+        status.nodes.iter().any(|node| {
+            (node.id == member.name && node.state == "open" && node.has_quorum)
+                && (!node.drained && node.detail.is_empty())
+                && node.applied_index.saturating_add(LAG_MAX) >= applied_index
+        })
+    };
+    let preflight = Preflight::read(hosted, &node.config.drill, &drill, is_healthy)?;
+    let mut checks = preflight.checks();
+    checks.push(preflight.check_pause(running.as_ref(), drills.last_end_ms));
+
+    let faults: Vec<_> =
+        drill.targets.iter().map(|it| format!("{}={}", it.name, it.fault)).collect();
+    let mut parameters = vec![
+        ("drill", plan.id.clone()),
+        ("kind", plan.kind.clone()),
+        ("faults", faults.join(",")),
+        ("leaseMs", plan.lease_ms.to_string()),
+    ];
+    let blocked = failures(&checks);
+    let (step, writes) = match (plan.check_only, &blocked) {
+        (true, _) => ("check", Vec::new()),
+        (false, Some(_)) => ("blocked", Vec::new()),
+        (false, None) => {
+            ("start", write_drills(&Drills { running: Some(drill.clone()), ..drills }))
+        }
+    };
+    parameters.push(("step", step.to_owned()));
+    parameters.extend(blocked.map(|reasons| ("blocked", reasons)));
+    let names: Vec<_> = drill.targets.iter().map(|target| target.name.as_str()).collect();
+    procedure.commit_step(guards, writes, &parameters, &names).await?;
+    Ok(StartDrillResponse { checks, drill: Some(drill), now_ms: cluster_time(hosted)? })
+}
+
+/// Ends the drill `id`, or any drill. Returns the id of the ended drill.
+pub(crate) async fn abort_drill(
+    procedure: &AdminProcedure<'_>,
+    id: Option<&str>,
+) -> Result<String, RequestError> {
+    procedure.refresh().await?;
+    let (mut drills, guards) = read_drills(procedure.hosted);
+    let running = drills.running.as_ref().map(|drill| drill.id.clone());
+    let aborted = running.filter(|running| id.is_none_or(|id| id == running));
+    let mut writes = Vec::new();
+    if aborted.is_some() {
+        end_running(&mut drills, cluster_time(procedure.hosted)?);
+        writes = write_drills(&drills);
+    }
+    let aborted = aborted.unwrap_or_default();
+    let parameters = [("step", "abort".to_owned()), ("drill", aborted.clone())];
+    procedure.commit_step(guards, writes, &parameters, &[]).await?;
+    Ok(aborted)
+}
+
+/// Records the result of a drill. The audit entry has the digest of the report.
+pub(crate) async fn finish_drill(
+    procedure: &AdminProcedure<'_>,
+    ReportedResult(result): ReportedResult,
+) -> Result<Revision, RequestError> {
+    procedure.refresh().await?;
+    let (mut drills, guards) = read_drills(procedure.hosted);
+    let mut parameters = vec![
+        ("step", "finish".to_owned()),
+        ("drill", result.id.clone()),
+        ("kind", result.kind.clone()),
+        ("verdict", result.verdict.clone()),
+        ("reportSha256", hex::encode(&result.report_sha256)),
+    ];
+    for (name, value) in [
+        ("rtoMs", result.rto_ms),
+        ("lostWrites", result.lost_writes),
+        ("backupAgeMs", result.backup_age_ms),
+    ] {
+        parameters.extend(value.map(|value| (name, value.to_string())));
+    }
+    add_result(&mut drills, DrillResult { time_ms: cluster_time(procedure.hosted)?, ..result })?;
+    Ok(procedure.commit_step(guards, write_drills(&drills), &parameters, &[]).await?)
+}
+
+pub(crate) async fn list_drills(
+    procedure: &AdminProcedure<'_>,
+) -> Result<(ListDrillsResponse, Revision), RequestError> {
+    procedure.refresh().await?;
+    let (running, results) = (procedure.hosted.running_drill(), procedure.hosted.drills().results);
+    let parameters = [("step", "list".to_owned())];
+    let revision = procedure.commit_step(Guards::new(), Vec::new(), &parameters, &[]).await?;
+    Ok((ListDrillsResponse { running, results }, revision))
+}
+
+/// Selects the voters in the plan's scope. Only a node with an HSM stops, because any other node
+/// would need people to open again.
+fn find_targets(
+    plan: &DrillPlan,
+    status: &StatusResponse,
+) -> Result<Vec<DrillTarget>, RequestError> {
+    let is_target = |node: &&NodeStatus| match &plan.scope {
+        Scope::Leader => node.id == status.leader,
+        Scope::Node(name) => node.id == *name,
+        Scope::Zone(zone) => node.zone == *zone,
+    };
+    let target = |node: &NodeStatus| {
+        let fault = if node.seal == "pkcs11" && !plan.isolate { "stop" } else { "isolate" };
+        DrillTarget { name: node.id.clone(), fault: fault.to_owned() }
+    };
+    let voters = status.nodes.iter().filter(|node| node.role == "voter");
+    let targets: Vec<_> = voters.filter(is_target).map(target).collect();
+    match &plan.scope {
+        _ if !targets.is_empty() => Ok(targets),
+        Scope::Leader => Err(unavailable("an election is running; retry")),
+        Scope::Node(name) => {
+            Err(precondition(format!("{name} is no voter; see `conclave node list`")))
+        }
+        Scope::Zone(zone) => {
+            Err(precondition(format!("the zone {zone} has no voter; see `conclave node list`")))
+        }
+    }
+}
+
+/// Moves the running drill to the results. The drill counts as interrupted until a report arrives.
+fn end_running(drills: &mut Drills, now_ms: u64) {
+    let Some(drill) = drills.running.take() else { return };
+    drills.last_end_ms = lease_end_ms(&drill).min(now_ms);
+    let (id, kind, verdict) = (drill.id, drill.kind, "interrupted".to_owned());
+    push_result(drills, DrillResult { id, kind, verdict, time_ms: now_ms, ..Default::default() });
+}
+
+/// Adds a reported result. A drill has one report, and a failover must have started here.
+fn add_result(drills: &mut Drills, result: DrillResult) -> Result<(), RequestError> {
+    if drills.running.as_ref().is_some_and(|running| running.id == result.id) {
+        end_running(drills, result.time_ms);
+    }
+    match drills.results.iter_mut().find(|known| known.id == result.id) {
+        Some(known) if known.kind == result.kind && known.report_sha256.is_empty() => {
+            *known = result
+        }
+        Some(known) if DrillResult { time_ms: result.time_ms, ..known.clone() } == result => {}
+        Some(_) => return Err(precondition(format!("drill {} has another report", result.id))),
+        // Only the audit log keeps blocked drills, so they cannot push out the measurements.
+        None if result.verdict == "blocked" => {}
+        None if result.kind == "restore" => push_result(drills, result),
+        None => return Err(precondition(format!("drill {} was never started", result.id))),
+    }
+    Ok(())
+}
+
+fn push_result(drills: &mut Drills, result: DrillResult) {
+    let results = &mut drills.results;
+    let of_kind: Vec<_> =
+        (0..results.len()).filter(|at| results[*at].kind == result.kind).collect();
+    if of_kind.len() >= RESULTS_PER_KIND_MAX {
+        results.remove(of_kind[0]);
+    }
+    results.push(result);
+}
+
+/// The record with its guard. The guard is read first, so a concurrent change fails the commit.
+fn read_drills(hosted: &HostedDomain) -> (Drills, Guards) {
+    let id = RecordId::singleton(Kind::Drills);
+    let guard = hosted.replica.view().guard(&id);
+    (hosted.drills(), BTreeMap::from([(id, guard)]))
+}
+
+fn write_drills(drills: &Drills) -> Vec<Write> {
+    vec![Write::put(RecordId::singleton(Kind::Drills), drills.encode_to_vec())]
+}
+
+fn cluster_time(hosted: &HostedDomain) -> Result<u64, RequestError> {
+    hosted.replica.now_ms().ok_or_else(|| unavailable("cluster time is not known yet; retry"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn result(id: &str, kind: &str, verdict: &str) -> DrillResult {
+        let (id, kind, verdict) = (id.to_owned(), kind.to_owned(), verdict.to_owned());
+        DrillResult { id, kind, verdict, report_sha256: vec![1; 32], ..Default::default() }
+    }
+
+    #[test]
+    fn a_failover_has_one_report_and_must_have_started() {
+        let running = Drill { id: "a".to_owned(), kind: "zone".to_owned(), ..Default::default() };
+        let mut drills = Drills { running: Some(running), ..Default::default() };
+        assert!(add_result(&mut drills, result("b", "zone", "succeeded")).is_err());
+        add_result(&mut drills, result("b", "zone", "blocked")).unwrap();
+        assert!(drills.running.is_some() && drills.results.is_empty());
+        for _ in 0..2 {
+            add_result(&mut drills, result("a", "zone", "failed")).unwrap();
+        }
+        assert!(add_result(&mut drills, result("a", "zone", "succeeded")).is_err());
+        assert_eq!((drills.running, drills.results), (None, vec![result("a", "zone", "failed")]));
+    }
+
+    #[test]
+    fn many_results_of_one_kind_keep_the_other_kinds() {
+        let mut drills =
+            Drills { results: vec![result("a", "zone", "failed")], ..Default::default() };
+        for id in 0..20 {
+            add_result(&mut drills, result(&id.to_string(), "restore", "succeeded")).unwrap();
+        }
+        let ids: Vec<_> = drills.results.iter().map(|result| result.id.as_str()).collect();
+        assert_eq!(ids.join(" "), "a 12 13 14 15 16 17 18 19");
+    }
+}

@@ -1,0 +1,77 @@
+//! The checked requests of a drill's controller.
+
+use std::ops::RangeInclusive;
+
+use conclave_proto::record::DrillResult;
+use conclave_proto::v1::{FinishDrillRequest, StartDrillRequest};
+
+use crate::error::{RequestError, invalid};
+
+/// The time from the start of a drill to the fault. Every target must get the record in this time.
+pub(super) const DELAY_MS: RangeInclusive<u64> = 1_000..=60_000;
+/// The duration of a fault. The survivors need 2 s to report a silent node as unreachable.
+pub(super) const LEASE_MS: RangeInclusive<u64> = 3_000..=60_000;
+const TARGET_BYTES_MAX: usize = 63;
+
+/// The nodes that a drill takes away.
+pub(super) enum Scope {
+    Leader,
+    Node(String),
+    Zone(String),
+}
+
+/// A request to start a drill.
+pub(crate) struct DrillPlan {
+    pub(super) id: String,
+    pub(super) kind: String,
+    pub(super) scope: Scope,
+    pub(super) delay_ms: u64,
+    pub(super) lease_ms: u64,
+    pub(super) isolate: bool,
+    pub(super) check_only: bool,
+}
+
+impl DrillPlan {
+    pub(crate) fn parse(request: StartDrillRequest) -> Result<Self, RequestError> {
+        let StartDrillRequest { id, kind, target, delay_ms, lease_ms, isolate, check_only } =
+            request;
+        check_id(&id)?;
+        let is_name = (1..=TARGET_BYTES_MAX).contains(&target.len())
+            && target.bytes().all(|byte| byte.is_ascii_graphic());
+        let scope = match kind.as_str() {
+            "leader" if target.is_empty() => Scope::Leader,
+            "node" if is_name => Scope::Node(target),
+            "zone" if is_name => Scope::Zone(target),
+            _ => return Err(invalid("a drill takes the leader, or a node or a zone by name")),
+        };
+        if !DELAY_MS.contains(&delay_ms) || !LEASE_MS.contains(&lease_ms) {
+            return Err(invalid("a fault begins after 1 to 60 s, and lasts 3 to 60 s"));
+        }
+        Ok(Self { id, kind, scope, delay_ms, lease_ms, isolate, check_only })
+    }
+}
+
+/// The result of a drill, as claimed by the controller.
+pub(crate) struct ReportedResult(pub(super) DrillResult);
+
+impl ReportedResult {
+    pub(crate) fn parse(request: FinishDrillRequest) -> Result<Self, RequestError> {
+        let result = request.result.unwrap_or_default();
+        check_id(&result.id)?;
+        let is_valid = ["leader", "node", "zone", "restore"].contains(&result.kind.as_str())
+            && ["succeeded", "failed", "interrupted", "blocked"].contains(&result.verdict.as_str())
+            && result.report_sha256.len() == 32;
+        match is_valid {
+            true => Ok(Self(result)),
+            false => Err(invalid("a result needs a kind, a verdict and the SHA-256 of the report")),
+        }
+    }
+}
+
+/// Checks the form of a drill's id.
+pub(crate) fn check_id(id: &str) -> Result<(), RequestError> {
+    match id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        true => Ok(()),
+        false => Err(invalid("the id of a drill has 16 hexadecimal digits")),
+    }
+}

@@ -1,0 +1,170 @@
+//! Injects the fault of a drill into this node. Both faults are abrupt: the node neither drains nor
+//! transfers the leadership.
+//!
+//! - *Isolate*: the process runs on and keeps its keys, but no byte passes its connections.
+//! - *Stop*: the process replaces itself with `execve`, and so loses its memory and its sockets as
+//!   after SIGKILL. The new program waits for the end of the lease, and then starts sealed. The
+//!   process id stays, so the healing needs no supervisor.
+
+use std::env;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_proto::record::Drill;
+use conclave_seal::SealKind;
+use conclave_transport::{Certificates, Isolation, shutdown_requested};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tracing::{error, warn};
+
+use crate::admin::drain::is_leader;
+use crate::config::Config;
+use crate::drill::lease::{FaultLease, Survivor};
+use crate::drill::preflight::{Preflight, failures};
+use crate::drill::request::DELAY_MS;
+use crate::hosted::HostedDomain;
+use crate::hosted::drills::lease_end_ms;
+use crate::node::Node;
+
+/// Carries the lease across `execve`.
+const LEASE_VARIABLE: &str = "CONCLAVE_DRILL_LEASE";
+/// Shorter than the shortest delay of a fault.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Keeps a node down that a drill has stopped. Returns at once after any other start.
+pub(crate) async fn stay_down_for_drill(certificates: &Arc<Certificates>) {
+    if let Some(lease) = inherited_lease() {
+        // Without a handler, the signal to reload the certificates would end the process.
+        let _hangup = signal(SignalKind::hangup());
+        warn!(drill = lease.drill_id, "drill: this node stays down until the lease ends");
+        let reason = lease.wait_for_end(certificates).await;
+        warn!(drill = lease.drill_id, reason, "drill: this node starts again");
+    }
+}
+
+/// Injects the fault of each drill with this node as a target, at most once.
+pub(crate) async fn follow_drills(
+    node: Weak<Node>,
+    config_path: PathBuf,
+    mut stop: watch::Receiver<bool>,
+) {
+    let follow = async {
+        let mut last_id = inherited_lease().map(|lease| lease.drill_id);
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let Some(node) = node.upgrade() else { return };
+            let Some(hosted) = node.hosted().filter(|hosted| hosted.is_open()) else { continue };
+            let Some(drill) = hosted.leased_drill() else { continue };
+            let Some(target) = drill.targets.iter().find(|it| it.name == node.name) else {
+                continue;
+            };
+            if last_id.replace(drill.id.clone()).as_ref() == Some(&drill.id) {
+                continue;
+            }
+            let injected = match target.fault.as_str() {
+                "stop" => stop_process(&node, &hosted, &drill, &config_path).await,
+                _ => isolate(&node, &hosted, &drill).await,
+            };
+            if let Err(reason) = injected {
+                error!(drill = drill.id, reason, "drill: this node refuses the fault");
+            }
+        }
+    };
+    tokio::select! {
+        () = follow => {}
+        () = shutdown_requested(&mut stop) => {}
+    }
+}
+
+async fn isolate(node: &Node, hosted: &HostedDomain, drill: &Drill) -> Result<(), String> {
+    let lease = acquire_lease(node, hosted, drill).await?;
+    let isolation = Isolation::begin();
+    warn!(
+        drill = drill.id,
+        lease.duration_ms, "drill: this node is cut off from peers and clients"
+    );
+    let reason = lease.wait_for_end(&node.certificates).await;
+    drop(isolation);
+    warn!(drill = drill.id, reason, "drill: this node is connected again");
+    Ok(())
+}
+
+/// Returns only with an error.
+async fn stop_process(
+    node: &Node,
+    hosted: &HostedDomain,
+    drill: &Drill,
+    config_path: &Path,
+) -> Result<(), String> {
+    let program = check_restart(hosted, config_path).await;
+    let program = program.map_err(|reason| format!("the node would not start again: {reason}"))?;
+    let lease = acquire_lease(node, hosted, drill).await?;
+    let encoded = serde_json::to_string(&lease).map_err(|error| error.to_string())?;
+    warn!(drill = drill.id, lease.duration_ms, "drill: this node stops");
+    let error =
+        Command::new(program).args(env::args_os().skip(1)).env(LEASE_VARIABLE, encoded).exec();
+    Err(format!("execve failed: {error}"))
+}
+
+/// Checks that a new process would open without people. Returns the path of the program.
+async fn check_restart(hosted: &HostedDomain, config_path: &Path) -> Result<PathBuf, String> {
+    // Linux appends " (deleted)" to the path of a replaced program. A drill must not be an upgrade.
+    let program = env::current_exe().ok().filter(|program| program.is_file());
+    let program = program.ok_or("the program file was replaced or removed")?;
+    let config = Config::load(config_path).map_err(|error| error.to_string())?;
+    Certificates::load(&config.tls).map_err(|error| error.to_string())?;
+    let epoch = hosted.share_epochs().ok_or("no share epoch is known")?.complete.number;
+    let share = hosted.seal().stored_share(epoch).map(|stored| stored.share.clone());
+    let share = share.filter(|share| share.wrap.kind() == SealKind::Pkcs11);
+    let (Some(share), Some(token), Some(_)) = (share, &hosted.token, &config.seal.pkcs11) else {
+        return Err("no configured HSM protects its share".to_owned());
+    };
+    token
+        .unwrap(&share)
+        .await
+        .map_err(|error| format!("its HSM cannot unwrap its share: {error}"))?;
+    Ok(program)
+}
+
+/// Waits for the time of the fault, and repeats the preflight. The applied record may be old, so
+/// every survivor must confirm the drill too.
+async fn acquire_lease(
+    node: &Node,
+    hosted: &HostedDomain,
+    drill: &Drill,
+) -> Result<FaultLease, String> {
+    let until = |time_ms: u64| hosted.replica.now_ms().map_or(0, |now| time_ms.saturating_sub(now));
+    tokio::time::sleep(Duration::from_millis(until(drill.fault_ms).min(*DELAY_MS.end()))).await;
+    let mut members = hosted.members().unwrap_or_default().members;
+    members.retain(|member| drill.targets.iter().all(|target| target.name != member.name));
+    let survivors = members.into_iter();
+    let lease = FaultLease {
+        drill_id: drill.id.clone(),
+        duration_ms: 0,
+        domain_id: hosted.domain_id().0,
+        known_id: hosted.known_id().0,
+        raft_id: hosted.raft_id().0,
+        survivors: survivors
+            .map(|it| Survivor { name: it.name, peer: it.peer, raft_id: it.raft_id })
+            .collect(),
+    };
+    lease.confirm(&node.certificates).await?;
+    let preflight = Preflight::read(hosted, &node.config.drill, drill, |_| true);
+    if let Some(reasons) = failures(&preflight.map_err(|error| error.message)?.checks()) {
+        return Err(reasons);
+    }
+    if drill.kind == "leader" && !is_leader(hosted) {
+        return Err("another node has become the leader".to_owned());
+    }
+    match until(lease_end_ms(drill)).min(drill.lease_ms) {
+        0 => Err("the lease has ended".to_owned()),
+        duration_ms => Ok(FaultLease { duration_ms, ..lease }),
+    }
+}
+
+fn inherited_lease() -> Option<FaultLease> {
+    serde_json::from_str(&env::var(LEASE_VARIABLE).ok()?).ok()
+}

@@ -1,0 +1,52 @@
+//! Reads of the public record of drills, as applied on this node.
+
+use conclave_crypto::sha256;
+use conclave_proto::record::{Drill, Drills};
+use conclave_store::{Kind, RecordId, View};
+
+use crate::hosted::HostedDomain;
+use crate::hosted::records::Guards;
+
+/// How long after the fault a drill waits for its report, and keeps other drills out.
+const REPORT_TIMEOUT_MS: u64 = 180_000;
+
+/// Every change of the members or of their shares begins with a write to one of these records.
+const MEMBERSHIP_RECORDS: [Kind; 4] =
+    [Kind::Members, Kind::Admissions, Kind::ShareEpoch, Kind::ShareCounter];
+
+impl HostedDomain {
+    pub(crate) fn drills(&self) -> Drills {
+        self.public_record(Kind::Drills).unwrap_or_default()
+    }
+
+    /// The drill in the record, unless the report is overdue or the members have changed.
+    pub(crate) fn running_drill(&self) -> Option<Drill> {
+        let drill = self.drills().running?;
+        let is_overdue = self.replica.now_ms()? > lease_end_ms(&drill) + REPORT_TIMEOUT_MS;
+        let is_current = drill.membership == membership_digest(&self.membership_guards());
+        (is_current && !is_overdue).then_some(drill)
+    }
+
+    /// The running drill, until the end of its lease.
+    pub(crate) fn leased_drill(&self) -> Option<Drill> {
+        let now_ms = self.replica.now_ms()?;
+        self.running_drill().filter(|drill| now_ms < lease_end_ms(drill))
+    }
+
+    /// The guards for the records of the members and their shares.
+    pub(crate) fn membership_guards(&self) -> Guards {
+        let view = self.replica.view();
+        MEMBERSHIP_RECORDS.map(RecordId::singleton).map(|id| (id, view.guard(&id))).into()
+    }
+}
+
+/// The value of `Drill::membership`.
+pub(crate) fn membership_digest(guards: &Guards) -> [u8; 32] {
+    let digests: Vec<_> = guards.values().map(|guard| guard.map_or([0; 16], |it| it.0)).collect();
+    sha256(&[digests.as_flattened()])
+}
+
+/// The cluster time at which the fault of `drill` ends.
+pub(crate) fn lease_end_ms(drill: &Drill) -> u64 {
+    drill.fault_ms.saturating_add(drill.lease_ms)
+}

@@ -1,0 +1,92 @@
+//! The `Drills` service. A commit is the only effect of each call, so a caller may disconnect at
+//! any time.
+
+use std::sync::Arc;
+
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::v1::drills_server::Drills;
+use conclave_proto::v1::{
+    AbortDrillRequest, AbortDrillResponse, FinishDrillRequest, FinishDrillResponse,
+    ListDrillsRequest, ListDrillsResponse, StartDrillRequest, StartDrillResponse,
+};
+use conclave_store::Revision;
+use tonic::{Request, Response, Status};
+
+use crate::admin::procedure::AdminProcedure;
+use crate::drill::procedure::{abort_drill, finish_drill, list_drills, start_drill};
+use crate::drill::request::{DrillPlan, ReportedResult, check_id};
+use crate::error::RequestError;
+use crate::execute::caller::{CallMeta, caller_of};
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::rpc::metadata::{client_of, put_revision};
+
+pub(crate) struct DrillsApi(pub(crate) Arc<Node>);
+
+/// The parts of a call that a procedure borrows.
+struct DrillCall<'a> {
+    node: &'a Arc<Node>,
+    hosted: Arc<HostedDomain>,
+    caller: Caller,
+}
+
+impl DrillsApi {
+    fn accept<T>(&self, request: &Request<T>) -> Result<DrillCall<'_>, RequestError> {
+        let caller = caller_of(&client_of(request)?, &CallMeta::parse(request.metadata())?);
+        Ok(DrillCall { node: &self.0, hosted: self.0.require_quorum()?, caller })
+    }
+}
+
+impl DrillCall<'_> {
+    fn procedure(&self) -> AdminProcedure<'_> {
+        AdminProcedure::new(self.node, &self.hosted, &self.caller, AdminAction::RunDrill)
+    }
+
+    fn respond<T>(&self, message: T, revision: Revision) -> Response<T> {
+        let mut response = Response::new(message);
+        put_revision(response.metadata_mut(), &self.hosted.domain_name(), revision);
+        response
+    }
+}
+
+#[tonic::async_trait]
+impl Drills for DrillsApi {
+    async fn start_drill(
+        &self,
+        request: Request<StartDrillRequest>,
+    ) -> Result<Response<StartDrillResponse>, Status> {
+        let call = self.accept(&request)?;
+        let plan = DrillPlan::parse(request.into_inner())?;
+        Ok(Response::new(start_drill(&call.procedure(), &plan).await?))
+    }
+
+    async fn abort_drill(
+        &self,
+        request: Request<AbortDrillRequest>,
+    ) -> Result<Response<AbortDrillResponse>, Status> {
+        let call = self.accept(&request)?;
+        let id = Some(request.into_inner().id).filter(|id| !id.is_empty());
+        id.as_deref().map(check_id).transpose()?;
+        let id = abort_drill(&call.procedure(), id.as_deref()).await?;
+        Ok(Response::new(AbortDrillResponse { id }))
+    }
+
+    async fn finish_drill(
+        &self,
+        request: Request<FinishDrillRequest>,
+    ) -> Result<Response<FinishDrillResponse>, Status> {
+        let call = self.accept(&request)?;
+        let result = ReportedResult::parse(request.into_inner())?;
+        let revision = finish_drill(&call.procedure(), result).await?;
+        Ok(call.respond(FinishDrillResponse {}, revision))
+    }
+
+    async fn list_drills(
+        &self,
+        request: Request<ListDrillsRequest>,
+    ) -> Result<Response<ListDrillsResponse>, Status> {
+        let call = self.accept(&request)?;
+        let (drills, revision) = list_drills(&call.procedure()).await?;
+        Ok(call.respond(drills, revision))
+    }
+}
