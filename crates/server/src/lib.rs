@@ -15,6 +15,7 @@
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
 //! | `reconcile`, `config_check` | background loops; `conclave server --check` |
 //! | `backup` | the data of backups, and the backup job |
+//! | `drill` | rehearsed faults |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
 //! | `admin` | audited procedures, dealing root keys, draining |
 //! | `unseal` | from the stored share to an open node |
@@ -29,6 +30,7 @@ mod backup;
 mod config;
 mod config_check;
 mod data_dir;
+mod drill;
 mod error;
 mod execute;
 #[doc(hidden)]
@@ -63,6 +65,7 @@ use tracing::{error, info, warn};
 
 use crate::admin::drain::drain_for_shutdown;
 use crate::config_check::load_certificates;
+use crate::drill::target::{follow_drills, stay_down_for_drill};
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
 use crate::monitoring::probe::serve_probes;
@@ -103,10 +106,10 @@ pub fn run_with_self_tests(path: &Path, self_tests: &[KnownAnswer]) -> Result<()
     };
     let runtime = runtime.worker_threads(threads).enable_all().build();
     let runtime = runtime.map_err(|source| StartError::Threads { threads, source })?;
-    runtime.block_on(serve(config, self_tests))
+    runtime.block_on(serve(config, path, self_tests))
 }
 
-async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
+async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     start_logging(&config);
     protect_memory(config.secret_pages);
     let tested = self_test::check(self_tests);
@@ -114,6 +117,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
         error!(%failed, "this node stays sealed");
     }
     let certificates = Arc::new(load_certificates(&config)?);
+    stay_down_for_drill(&certificates).await;
     let api_listener = bind(config.api.listen)?;
     let peer_listener = bind(config.peer.listen)?;
     let sigv4_listener = config.sigv4.map(bind).transpose()?;
@@ -140,6 +144,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
     tokio::spawn(Arc::clone(&certificates).run_reloader(hangup));
     tokio::spawn(audit_throttling(Arc::downgrade(&node), stopped.clone()));
+    tokio::spawn(follow_drills(Arc::downgrade(&node), path.to_owned(), stopped.clone()));
     tokio::spawn(warn_of_unlocked_secrets(stopped.clone()));
     if let Some((listener, metrics)) = probe_listener {
         let router = probe_router(Arc::clone(&node), metrics);

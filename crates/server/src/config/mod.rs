@@ -5,6 +5,7 @@
 
 pub(crate) mod audit;
 mod backup;
+pub(crate) mod drill;
 mod error;
 mod limits;
 mod memory;
@@ -24,6 +25,7 @@ use serde::Deserialize;
 
 use self::audit::{Audit, RawAudit};
 use self::backup::RawBackup;
+use self::drill::{DrillSettings, RawDrill};
 use self::error::check_range;
 use self::limits::{Limits, RawLimits};
 use self::memory::RawMemory;
@@ -66,6 +68,8 @@ struct RawConfig {
     restart_readiness: RawRestartReadiness,
     probe: Option<RawProbe>,
     backup: Option<RawBackup>,
+    #[serde(default)]
+    drill: RawDrill,
     #[serde(default)]
     seal: RawSeal,
 }
@@ -185,6 +189,8 @@ pub struct Config {
     pub probe: Option<Probe>,
     /// The optional backup job.
     pub backup: Option<BackupSchedule>,
+    /// The conditions for drills.
+    pub drill: DrillSettings,
     /// The protection of this node's share on disk.
     pub seal: Seal,
 }
@@ -298,6 +304,7 @@ impl Config {
             secret_pages: raw.memory.best_pages(),
             restart_readiness: RestartReadinessSettings::check(raw.restart_readiness)?,
             probe: raw.probe.as_ref().map(Probe::check).transpose()?,
+            drill: DrillSettings::check(&raw.drill)?,
             seal: Seal::check(raw.seal, base_dir)?,
         })
     }

@@ -200,7 +200,7 @@ pub(super) fn read_history(
 /// Whether the entry changed a key, an access right or the cluster. An unknown action counts as a
 /// change.
 fn is_change(entry: &Entry) -> bool {
-    const READS_AND_USES: [&str; 15] = [
+    const READS_AND_USES: [&str; 16] = [
         "Get",
         "List",
         "Describe",
@@ -216,6 +216,7 @@ fn is_change(entry: &Entry) -> bool {
         "Decapsulate",
         "CreateBackup",
         "ProveShare",
+        "RunDrill",
     ];
     let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
     let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;

@@ -18,8 +18,7 @@ const ROLE_POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Action": "*", "R
 
 #[test]
 fn every_kind_of_record_has_a_schema() {
-    let unused = [Kind::ShareProofs, Kind::AuditCursors, Kind::Drills];
-    for kind in Kind::ALL.into_iter().filter(|kind| !unused.contains(kind)) {
+    for kind in Kind::ALL {
         assert!(record_schema(kind).is_some(), "{kind:?}");
     }
 }
