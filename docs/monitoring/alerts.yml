@@ -178,3 +178,13 @@ groups:
         annotations:
           summary: "The backup job of {{ $labels.instance }} fails"
           description: "Read the reason in the node's log, and check the destination in [backup]."
+
+  - name: conclave-audit
+    rules:
+      - alert: ConclaveAuditShippingFailing
+        expr: max by (job, target) (conclave_audit_shipping_failing_seconds) > 300
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The audit target {{ $labels.target }} of {{ $labels.job }} gets no events"
+          description: "Read the reason in the leader's log. The nodes keep the events until the target is back."

@@ -14,13 +14,13 @@
 //! the manifest has a hash of every other object.
 //!
 //! - `manifest`: signs, parses and authenticates manifests.
-//! - `repository`: opens a location, and finds manifests. `storage` and `folder` do the I/O.
+//! - `repository`: opens a location, and finds manifests. `storage` and `local` do the I/O.
 //! - `verify`: checks a backup against its manifest, and downloads a backup.
 //! - `create` and `retention`: add and remove backups.
 
 mod create;
 mod error;
-mod folder;
+mod local;
 mod manifest;
 mod repository;
 mod retention;

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::error::{BackupError, Defect};
-use crate::folder::Folder;
+use crate::local::LocalStorage;
 use crate::manifest::{MANIFEST_BYTES_MAX, SignedManifest};
 use crate::storage::{ObjectReader, Storage, has_s3_credentials};
 
@@ -80,7 +80,7 @@ impl Repository {
     /// If the folder does not exist, or the `AWS_*` variables are invalid.
     pub fn open(location: &Location) -> Result<Self, BackupError> {
         let storage = match location {
-            Location::Folder(path) => Folder::open(path).map(Arc::new).map(Storage::Folder),
+            Location::Folder(path) => LocalStorage::open(path).map(Arc::new).map(Storage::Folder),
             Location::S3 { bucket, prefix } if has_s3_credentials() => Storage::s3(bucket, prefix),
             Location::S3 { .. } => return Err(BackupError::NoCredentials(location.to_string())),
         };

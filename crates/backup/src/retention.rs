@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::create::CreatedBackup;
 use crate::error::{BackupError, Defect};
-use crate::folder::PARTIAL;
+use crate::local::PARTIAL;
 use crate::manifest::Manifest;
 use crate::repository::{Repository, manifest_object};
 use crate::storage::blocking;

@@ -10,7 +10,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWriteExt};
 
-use crate::folder::Folder;
+use crate::local::LocalStorage;
 
 /// The size of one request to S3. Each request must end within 30 seconds.
 const TRANSFER_BYTES: usize = 8 << 20;
@@ -20,7 +20,7 @@ pub(crate) type ObjectReader = Box<dyn AsyncBufRead + Send + Unpin>;
 /// A missing object is the error [`io::ErrorKind::NotFound`].
 #[derive(Debug)]
 pub(crate) enum Storage {
-    Folder(Arc<Folder>),
+    Folder(Arc<LocalStorage>),
     S3(Arc<dyn ObjectStore>),
 }
 
@@ -38,7 +38,7 @@ impl Storage {
         subfolder: &'static str,
     ) -> io::Result<Vec<(String, SystemTime)>> {
         match self {
-            Self::Folder(folder) => in_folder(folder, subfolder, Folder::list).await,
+            Self::Folder(folder) => in_folder(folder, subfolder, LocalStorage::list).await,
             Self::S3(s3) => {
                 let objects = s3.list_with_delimiter(Some(&subfolder.into())).await?.objects;
                 let objects = objects.into_iter();
@@ -51,7 +51,7 @@ impl Storage {
     pub(crate) async fn read(&self, object: &str) -> io::Result<(ObjectReader, u64)> {
         match self {
             Self::Folder(folder) => {
-                let (file, bytes) = in_folder(folder, object, Folder::read).await?;
+                let (file, bytes) = in_folder(folder, object, LocalStorage::read).await?;
                 let file = tokio::fs::File::from_std(file);
                 Ok((Box::new(tokio::io::BufReader::with_capacity(1 << 20, file)), bytes))
             }
@@ -72,7 +72,7 @@ impl Storage {
         let mut content = tokio::io::BufReader::with_capacity(1 << 20, content);
         match self {
             Self::Folder(folder) => {
-                let (new, file) = in_folder(folder, object, Folder::create).await?;
+                let (new, file) = in_folder(folder, object, LocalStorage::create).await?;
                 let mut file = tokio::fs::File::from_std(file);
                 tokio::io::copy_buf(&mut content, &mut file).await?;
                 file.flush().await?;
@@ -95,7 +95,7 @@ impl Storage {
 
     pub(crate) async fn delete(&self, object: &str) -> io::Result<()> {
         match self {
-            Self::Folder(folder) => in_folder(folder, object, Folder::delete).await,
+            Self::Folder(folder) => in_folder(folder, object, LocalStorage::delete).await,
             Self::S3(s3) => Ok(s3.delete(&object.into()).await?),
         }
     }
@@ -125,9 +125,9 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 }
 
 async fn in_folder<T: Send + 'static>(
-    folder: &Arc<Folder>,
+    folder: &Arc<LocalStorage>,
     name: &str,
-    method: fn(&Folder, &str) -> T,
+    method: fn(&LocalStorage, &str) -> T,
 ) -> T {
     let (folder, name) = (Arc::clone(folder), name.to_owned());
     blocking(move || method(&folder, &name)).await

@@ -15,7 +15,7 @@ pub(crate) const PARTIAL: &str = ".partial";
 
 /// An open root folder. All methods block.
 #[derive(Debug)]
-pub(crate) struct Folder(OwnedFd);
+pub(crate) struct LocalStorage(OwnedFd);
 
 /// A file that appears under its name with [`NewFile::commit`].
 pub(crate) struct NewFile {
@@ -24,7 +24,7 @@ pub(crate) struct NewFile {
     partial_name: String,
 }
 
-impl Folder {
+impl LocalStorage {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         Ok(Self(fs::open(path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?))
     }
