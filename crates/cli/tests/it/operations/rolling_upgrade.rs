@@ -114,8 +114,10 @@ fn select_binary(cluster: &mut Cluster, id: &str, binary: Option<&str>) {
 /// Clients that rewrite and use their keys without a pause. A failed request ends the test.
 struct Load {
     runtime: Runtime,
-    workers: Vec<(Arc<Worker>, JoinHandle<BTreeMap<String, Fields>>)>,
+    workers: Vec<(Arc<Worker>, JoinHandle<FieldsByKey>)>,
 }
+
+type FieldsByKey = BTreeMap<String, Fields>;
 
 #[derive(Default)]
 struct Worker {
