@@ -69,6 +69,13 @@ impl Repository {
         self.download_snapshot(manifest).await?;
         let id = &manifest.id;
         self.write(&manifest_object(id), manifest_file.as_slice()).await?;
+        // Until now, the retention of another writer was free to delete a shared object.
+        for object in manifest.objects() {
+            if let Err(defect) = self.reader(&object).await {
+                self.delete(&manifest_object(id)).await?;
+                return Err(defect.of(id).into());
+            }
+        }
         let stored = self.manifest(id).await.map_err(|defect| defect.of(id))?;
         let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();
         Ok(CreatedBackup { manifest, written_bytes, repaired })

@@ -181,7 +181,7 @@ impl Repository {
         content: impl AsyncRead + Unpin,
     ) -> Result<(), BackupError> {
         let written = self.storage.write(object, content).await;
-        written.map_err(|error| self.location.failed("write to", error))
+        written.map_err(|error| self.location.failed("write to", format!("{object}: {error}")))
     }
 
     pub(crate) async fn delete(&self, object: &str) -> Result<(), BackupError> {

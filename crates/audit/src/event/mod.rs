@@ -95,7 +95,11 @@ impl EventSource {
             event_type: if is_by_node { "AwsServiceEvent" } else { "AwsApiCall" },
             recipient_account_id: &self.account,
         };
-        serde_json::to_string(&event).expect("numbers and texts always are JSON")
+        let json = serde_json::to_string(&event).expect("numbers and texts always are JSON");
+        // Some consumers split lines at these characters too.
+        json.replace('\u{85}', "\\u0085")
+            .replace('\u{2028}', "\\u2028")
+            .replace('\u{2029}', "\\u2029")
     }
 
     fn user_identity(&self, entry: &Entry) -> Value {

@@ -64,7 +64,9 @@ pub enum Finding {
     )]
     Expected { expected: Expectation, root: Hash },
     /// The log is shorter than an expectation.
-    #[error("the export is truncated: it ends after {size} entries, but {expected} were expected")]
+    #[error(
+        "the export is truncated, too old or in the wrong order: it ends after {size} entries, but {expected} were expected"
+    )]
     Truncated { expected: u64, size: u64 },
     #[error("the export is truncated: no checkpoint follows its {size} entries")]
     NoCheckpoint { size: u64 },

@@ -2,7 +2,8 @@
 //!
 //! The command commits a later start of the kept history, and each replica then deletes its files.
 //! A node cannot see whether the caller keeps the export. So the leader enforces limits that no
-//! caller can lift: the minimum retention, the configured shipping targets, and the newest backup.
+//! caller can lift: the minimum retention and the configured shipping targets. A further limit is
+//! the newest backup that an operator has reported.
 
 use std::sync::Arc;
 

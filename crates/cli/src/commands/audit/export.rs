@@ -6,10 +6,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_audit::{Checkpoint, Head, export::Line};
+use conclave_audit::{Checkpoint, Hash, Head, export::Line};
 use serde_json::json;
 
-use super::{follow, history::HistoryReader, stream::ExportStream};
+use super::{
+    follow,
+    history::{HistoryReader, for_each_line, open},
+    stream::ExportStream,
+};
 use crate::{
     app::App,
     error::CliError,
@@ -61,6 +65,7 @@ async fn export(app: &App, start: Option<&Head>, path: &Path) -> Result<(), CliE
             path.display()
         )));
     }
+    let mut replaced_end = last_entry_hash(path)?;
     let mut file = AtomicFile::create(path, SECRET)?;
     file.write(&Line::Header(header.clone()).encode())?;
 
@@ -70,13 +75,21 @@ async fn export(app: &App, start: Option<&Head>, path: &Path) -> Result<(), CliE
         let line = stream.next().await?;
         let line = line.ok_or(CliError::Protocol("the export ends without a checkpoint"))?;
         file.write(&line.encode())?;
-        if let Line::Checkpoint(note) = line {
-            break note;
+        match line {
+            Line::Checkpoint(note) => break note,
+            Line::Entry(entry) if Some(entry.hash) == replaced_end => replaced_end = None,
+            _ => {}
         }
         size += 1;
         progress.set_message(format!("exporting: {} entries", size - first));
     };
     progress.finish_and_clear();
+    if replaced_end.is_some() {
+        let path = path.display();
+        return Err(CliError::Usage(format!(
+            "{path} exists, and is an export of another history; name a new file"
+        )));
+    }
     file.commit()?;
 
     // The verifier key comes from the export itself, so the checkpoint is only a claim. `audit
@@ -96,4 +109,18 @@ async fn export(app: &App, start: Option<&Head>, path: &Path) -> Result<(), CliE
             lines([("file", file.clone()), ("log", origin.to_owned()), ("entries", entries)]);
         writeln!(out, "{text}Next: conclave audit verify --in {earlier}{file}")
     })
+}
+
+/// The chain hash at the end of an existing export.
+fn last_entry_hash(path: &Path) -> Result<Option<Hash>, CliError> {
+    let mut last = None;
+    if path.is_file() {
+        for_each_line(path, open(path)?, |line| {
+            if let Ok(Line::Entry(entry)) = Line::parse(line) {
+                last = Some(entry.hash);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(last)
 }

@@ -39,6 +39,9 @@ impl HistoryReader {
         mut visit: impl FnMut(&Line, Option<&Head>),
     ) -> Result<(), CliError> {
         for path in paths {
+            if path.metadata().is_ok_and(|found| found.is_file() && found.len() == 0) {
+                return Err(CliError::Unproven(format!("the export {} is empty", path.display())));
+            }
             for_each_line(path, open(path)?, |bytes| match Line::parse(bytes) {
                 Ok(line) => {
                     visit(&line, self.verifier.head());

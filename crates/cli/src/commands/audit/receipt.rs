@@ -80,6 +80,10 @@ pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError
     if args.index.is_none() && request_id.is_empty() {
         return Err(CliError::Usage("name the entry with --request-id or --index".to_owned()));
     }
+    // The file may be an export, and so the only copy of archived entries.
+    if args.out.metadata().is_ok_and(|found| found.is_file() && found.len() > 0) {
+        return Err(CliError::Usage(format!("{} exists; name a new file", args.out.display())));
+    }
     let mut builder = ReceiptBuilder { index: args.index, request_id, ..ReceiptBuilder::default() };
     let mut history = HistoryReader::partial(app)?;
     let visit = |line: &Line, before: Option<&Head>| builder.visit(line, before);

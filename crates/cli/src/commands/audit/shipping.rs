@@ -85,6 +85,9 @@ pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
     }
     // Files without any event must not pass.
     let IndexRange { from, to } = args.range;
+    if to.is_some_and(|to| to < from) {
+        return Err(CliError::Usage("--to must not be less than --from".to_owned()));
+    }
     let report = finder.finish(from..to.unwrap_or(from).saturating_add(1));
     let missing: Vec<_> = report.missing.iter().map(|gap| (gap.start, gap.end - 1)).collect();
     let json = json!({
@@ -108,7 +111,7 @@ pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
         for index in report.conflicts.iter().take(SHOWN_MAX) {
             writeln!(out, "CONFLICT: the events around entry {index} are from two histories")?;
         }
-        if missing.is_empty() {
+        if missing.is_empty() && report.conflicts.is_empty() {
             writeln!(out, "No gap from entry {from} to entry {}.", report.end.saturating_sub(1))?;
         }
         Ok(())

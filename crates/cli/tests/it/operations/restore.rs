@@ -108,7 +108,11 @@ fn each_backup_under_load_restores_exactly_its_writes_under_another_seal() {
 
         // The restored domain has another history than the later backups.
         if round == 0 {
-            run(cluster.cli().args(["audit", "export", "--out"]).arg(&history));
+            let mut export = cluster.cli();
+            export.args(["audit", "export", "--out"]).arg(&history);
+            assert!(json(&mut export).unwrap_err().contains("an export of another history"));
+            std::fs::remove_file(&history).unwrap();
+            run(&mut export);
             let mut verify = backup(cluster.cli(), "verify", &dir);
             verify.arg("--history").arg(&history);
             assert_eq!(verify.output().unwrap().status.code(), Some(5));

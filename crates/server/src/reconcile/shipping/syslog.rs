@@ -2,8 +2,8 @@
 //!
 //! Syslog has no acknowledgement, and a write succeeds as soon as the kernel has the bytes. So each
 //! batch has its own connection, which this node ends with `close_notify`. The receiver's
-//! `close_notify` in reply is the acknowledgement: the receiving process has read the whole batch.
-//! The reply does not show that the receiver has stored the batch.
+//! `close_notify` in reply is the acknowledgement. A receiver that closes for another reason at the
+//! same moment looks alike, and the reply does not show that the receiver has stored the batch.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_audit::Utc;
-use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -29,6 +28,8 @@ const PRIORITY: u8 = 13 * 8 + 6;
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for the reply. The receiver must first work through the sockets' buffers.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A `close_notify` within this time after a batch is no reply to this node's `close_notify`.
+const EARLY_CLOSE_WAIT: Duration = Duration::from_millis(250);
 const WRITE_BYTES: usize = 16 << 10;
 
 /// Sends batches to one receiver.
@@ -75,7 +76,7 @@ impl SyslogSender {
         }
         timeout(STEP_TIMEOUT, stream.flush()).await??;
         let mut reply = [0];
-        if let Some(early) = stream.read(&mut reply).now_or_never() {
+        if let Ok(early) = timeout(EARLY_CLOSE_WAIT, stream.read(&mut reply)).await {
             early?;
             return Err(io::Error::other("the receiver ended the connection during a batch"));
         }

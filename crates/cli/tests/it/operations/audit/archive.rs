@@ -59,6 +59,8 @@ fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
     assert_fails(audit(&cluster, "operator", "archive --yes --in 3.jsonl"), 1, "earlier exports");
     assert_limited(&cluster, "1.jsonl", "the export ends");
     let all = "1.jsonl 2.jsonl 3.jsonl";
+    assert_limited(&cluster, all, "the newest backup ends");
+    create(cluster.cli(), &backups);
     assert_limited(&cluster, all, "retention_days_min = 90");
 
     // A file is in the place of the target's directory.
@@ -76,8 +78,6 @@ fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
         let status = auditor(&cluster, "status");
         (status["targets"][0]["lag"].as_u64()? < 10).then_some(())
     });
-    assert_limited(&cluster, all, "the newest backup ends");
-    create(cluster.cli(), &backups);
     let first = archive(&cluster, all)["first"].as_u64().unwrap();
     assert!(first > SEGMENT_ENTRIES / 2);
 

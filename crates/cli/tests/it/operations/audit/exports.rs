@@ -48,6 +48,10 @@ fn incremental_exports_form_one_history_and_a_receipt_proves_one_operation() {
     auditor(&cluster, "receipt --request-id the-operation --out live");
     assert_fails(audit(&cluster, "key-user", "receipt --index 0 --out no"), 1, "AccessDenied");
 
+    assert_fails(audit(&cluster, "auditor", "receipt --index 0 --out 1.jsonl"), 2, "exists");
+    write(&cluster, "empty", "");
+    assert_fails(audit(&cluster, "auditor", "verify --in 1.jsonl empty"), 5, "is empty");
+
     cluster.kill("n1");
     assert_eq!(auditor(&cluster, "verify --in 1.jsonl 2.jsonl 3.jsonl")["expect"], third["expect"]);
     let expect = first["expect"].as_str().unwrap();
