@@ -70,6 +70,8 @@ impl Location {
 #[derive(Debug)]
 pub struct Repository {
     pub(crate) location: Location,
+    /// The folder for downloads. By default, the temporary folder of the system.
+    pub scratch: PathBuf,
     storage: Storage,
 }
 
@@ -85,7 +87,7 @@ impl Repository {
             Location::S3 { .. } => return Err(BackupError::NoCredentials(location.to_string())),
         };
         let storage = storage.map_err(|error| location.failed("open", error))?;
-        Ok(Self { location: location.clone(), storage })
+        Ok(Self { location: location.clone(), scratch: std::env::temp_dir(), storage })
     }
 
     /// Like [`Repository::open`], and creates a missing folder with mode 700.

@@ -108,7 +108,9 @@ impl Repository {
         &self,
         manifest: &Manifest,
     ) -> Result<DownloadedBackup, BackupError> {
-        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
+        let dir = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(&self.scratch)?;
         let path = dir.path().join("snapshot");
         self.copy_snapshot(manifest, tokio::fs::File::create(&path).await?).await?;
         let (domain, object) = (manifest.domain.0, manifest.snapshot_object());

@@ -287,6 +287,9 @@ async fn add(
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
+        if nodes.iter().all(|node| node.state == "open") {
+            return Ok(());
+        }
         writeln!(
             out,
             "Next: `conclave operator unseal` at each new node that is sealed, so that the node can store \

@@ -346,17 +346,24 @@ fn to_json(status: &StatusResponse) -> Value {
     })
 }
 
-/// The command that unseals `node`. `None` unless the node is sealed.
+/// The command that opens `node`. `None` unless the node is sealed.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, state, unseal_progress, .. } = node;
     // An impostor must not inject arguments into the suggested command.
     let (id, endpoint): (NodeName, Endpoint) =
         (id.parse().ok()?, format!("https://{api}").parse().ok()?);
+    let recover = format!("`conclave operator recover --endpoints {endpoint}`");
     (state == "sealed").then(|| {
-        format!(
-            "{id} is sealed ({unseal_progress} operator shares given so far): run \
-             `conclave operator unseal --endpoints {endpoint}`"
-        )
+        if node.role == "recovered" {
+            format!("{id} waits for the end of its recovery: run {recover}")
+        } else if node.detail.starts_with("its HSM cannot unwrap") {
+            format!("{id} is sealed: repair its HSM. If the HSMs of a majority are lost, replace no node, and run {recover}")
+        } else {
+            format!(
+                "{id} is sealed ({unseal_progress} operator shares given so far): run \
+                 `conclave operator unseal --endpoints {endpoint}`"
+            )
+        }
     })
 }
 

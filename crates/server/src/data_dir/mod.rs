@@ -69,11 +69,7 @@ impl DataDir {
     pub(crate) fn load_or_create_enrolment_key(&self) -> Result<HpkePrivateKey, DataDirError> {
         let path = self.path.join("enrolment");
         if let Some(bytes) = read_file(&path)? {
-            let bytes = Zeroizing::new(bytes);
-            let mut file = decode_file::<Enrolment>(&path, &bytes)?;
-            check_format(&path, file.format)?;
-            let key = Zeroizing::new(std::mem::take(&mut file.private_key));
-            return HpkePrivateKey::from_bytes(&key).map_err(|_| damaged(&path, "not a key"));
+            return parse_enrolment_key(&path, bytes);
         }
         let key = HpkePrivateKey::generate(&mut SystemEntropy);
         self.put_enrolment_key(&key)?;
@@ -95,8 +91,10 @@ impl DataDir {
         }
         let (found, without_identity) = scan_domains(&self.path.join("domains"))?;
         for path in without_identity {
-            // An init or admission was interrupted before its first file, so the directory is
-            // empty.
+            if ["shares", "recovered"].iter().any(|name| path.join(name).exists()) {
+                return Err(damaged(&path.join("identity"), "the file is missing"));
+            }
+            // An init or admission was interrupted before its first file, or during its removal.
             fs::remove_dir_all(&path).map_err(io_at(&path))?;
         }
         Ok(found)
@@ -129,12 +127,42 @@ impl DataDir {
 
     /// Removes the directory of a domain after an unfinished init or admission.
     pub(crate) fn remove_domain(&self, domain: &DomainDir) -> Result<(), DataDirError> {
-        // The identity file goes first. Without this file, the other files have no meaning.
+        // Shares without an identity file count as damage, so the shares go first. Without both,
+        // the other files have no meaning.
+        let shares = domain.path.join("shares");
+        if shares.exists() {
+            fs::remove_dir_all(&shares).map_err(io_at(&shares))?;
+            sync_dir(&domain.path)?;
+        }
         let identity = domain.path.join("identity");
         fs::remove_file(&identity).map_err(io_at(&identity))?;
         sync_dir(&domain.path)?;
         fs::remove_dir_all(&domain.path).map_err(io_at(&domain.path))
     }
+}
+
+/// Checks the files that the next start needs besides the shares. Does not read the Raft log.
+pub(crate) fn check_start_files(domain: &DomainDir) -> Result<(), DataDirError> {
+    let read = |path: &Path| read_file(path)?.ok_or_else(|| damaged(path, "the file is missing"));
+    let path = domain.path.join("identity");
+    let identity = decode_file::<NodeIdentity>(&path, &read(&path)?)?;
+    if (&identity.domain_id[..], identity.raft_id) != (&domain.domain_id[..], domain.raft_id) {
+        return Err(damaged(&path, "the file has changed"));
+    }
+    let path = domain.path.ancestors().nth(2).unwrap_or(&domain.path).join("enrolment");
+    parse_enrolment_key(&path, read(&path)?)?;
+    let path = domain.path.join("raft");
+    match fs::read_dir(&path).map_err(io_at(&path))?.next() {
+        Some(_) => Ok(()),
+        None => Err(damaged(&path, "the Raft log is missing")),
+    }
+}
+
+fn parse_enrolment_key(path: &Path, bytes: Vec<u8>) -> Result<HpkePrivateKey, DataDirError> {
+    let mut file = decode_file::<Enrolment>(path, &Zeroizing::new(bytes))?;
+    check_format(path, file.format)?;
+    let key = Zeroizing::new(std::mem::take(&mut file.private_key));
+    HpkePrivateKey::from_bytes(&key).map_err(|_| damaged(path, "not a key"))
 }
 
 /// Finds the domain in a data directory without writing. The returned lock prevents a node from
@@ -175,7 +203,7 @@ fn scan_domains(domains: &Path) -> Result<(Option<DomainDir>, Vec<PathBuf>), Dat
             without_identity.push(path);
             continue;
         };
-        let identity = decode_file::<NodeIdentity>(&path, &bytes)?;
+        let identity = decode_file::<NodeIdentity>(&path.join("identity"), &bytes)?;
         check_format(&path, identity.format)?;
         let domain_id = identity
             .domain_id
@@ -224,6 +252,26 @@ mod tests {
         assert_eq!(epochs, [2, 3]);
         dir.remove_domain(&domain).unwrap();
         assert!(dir.find_domain().unwrap().is_none());
+    }
+
+    #[test]
+    fn a_missing_identity_file_is_reported_and_erases_nothing() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(temp.path()).unwrap();
+        dir.load_or_create_enrolment_key().unwrap();
+        let domain = dir.create_domain([7; 16], 3, "n3").unwrap();
+        domain.put_share(1, b"wrapped").unwrap();
+        fs::create_dir_all(domain.path.join("raft/segment")).unwrap();
+        for file in
+            [temp.path().join("enrolment"), domain.path.join("raft"), domain.path.join("identity")]
+        {
+            check_start_files(&domain).unwrap();
+            fs::rename(&file, temp.path().join("aside")).unwrap();
+            assert!(check_start_files(&domain).is_err(), "{file:?}");
+            assert_eq!(dir.find_domain().is_err(), file.ends_with("identity"));
+            fs::rename(temp.path().join("aside"), &file).unwrap();
+        }
+        assert_eq!(dir.find_domain().unwrap().unwrap().shares().unwrap().len(), 1);
     }
 
     #[test]

@@ -183,7 +183,15 @@ fn end_running(drills: &mut Drills, now_ms: u64) {
 
 /// Adds a reported result. A drill has one report, and a failover must have started here.
 fn add_result(drills: &mut Drills, result: DrillResult) -> Result<(), RequestError> {
-    if drills.running.as_ref().is_some_and(|running| running.id == result.id) {
+    let running = drills.running.as_ref().filter(|running| running.id == result.id);
+    let is_cut_short = match running {
+        Some(drill) => result.time_ms < drill.fault_ms.saturating_add(drill.lease_ms / 2),
+        None => drills.results.iter().any(|it| it.id == result.id && it.report_sha256.is_empty()),
+    };
+    if is_cut_short && result.verdict == "succeeded" {
+        return Err(precondition(format!("drill {} has not run to its end", result.id)));
+    }
+    if running.is_some() {
         end_running(drills, result.time_ms);
     }
     match drills.results.iter_mut().find(|known| known.id == result.id) {
@@ -246,6 +254,18 @@ mod tests {
         }
         assert!(add_result(&mut drills, result("a", "zone", "succeeded")).is_err());
         assert_eq!((drills.running, drills.results), (None, vec![result("a", "zone", "failed")]));
+    }
+
+    #[test]
+    fn a_drill_cannot_succeed_before_its_fault_or_after_an_abort() {
+        let (id, kind) = ("a".to_owned(), "zone".to_owned());
+        let running = Drill { id, kind, fault_ms: 100, lease_ms: 3_000, ..Default::default() };
+        let mut drills = Drills { running: Some(running), ..Default::default() };
+        let success = |time_ms| DrillResult { time_ms, ..result("a", "zone", "succeeded") };
+        assert!(add_result(&mut drills, success(100)).is_err());
+        add_result(&mut drills.clone(), success(4_000)).unwrap();
+        end_running(&mut drills, 200);
+        assert!(add_result(&mut drills, success(4_000)).is_err());
     }
 
     #[test]

@@ -13,11 +13,12 @@ use std::process::Command;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use conclave_proto::record::Drill;
-use conclave_seal::SealKind;
+use conclave_hsm::PinSource;
+use conclave_proto::record::{Drill, ShareCheckResult};
 use conclave_transport::{Certificates, Isolation, shutdown_requested};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::{error, warn};
 
 use crate::admin::drain::is_leader;
@@ -27,6 +28,7 @@ use crate::drill::preflight::{Preflight, failures};
 use crate::drill::request::DELAY_MS;
 use crate::hosted::HostedDomain;
 use crate::hosted::drills::lease_end_ms;
+use crate::hosted::share_check::{check_shares, stored_shares};
 use crate::node::Node;
 
 /// Carries the lease across `execve`.
@@ -99,7 +101,7 @@ async fn stop_process(
     drill: &Drill,
     config_path: &Path,
 ) -> Result<(), String> {
-    let program = check_restart(hosted, config_path).await;
+    let program = check_restart(node, hosted, config_path).await;
     let program = program.map_err(|reason| format!("the node would not start again: {reason}"))?;
     let lease = acquire_lease(node, hosted, drill).await?;
     let encoded = serde_json::to_string(&lease).map_err(|error| error.to_string())?;
@@ -110,23 +112,30 @@ async fn stop_process(
 }
 
 /// Checks that a new process would open without people. Returns the path of the program.
-async fn check_restart(hosted: &HostedDomain, config_path: &Path) -> Result<PathBuf, String> {
+async fn check_restart(
+    node: &Node,
+    hosted: &HostedDomain,
+    config_path: &Path,
+) -> Result<PathBuf, String> {
     // Linux appends " (deleted)" to the path of a replaced program. A drill must not be an upgrade.
     let program = env::current_exe().ok().filter(|program| program.is_file());
     let program = program.ok_or("the program file was replaced or removed")?;
     let config = Config::load(config_path).map_err(|error| error.to_string())?;
     Certificates::load(&config.tls).map_err(|error| error.to_string())?;
-    let epoch = hosted.share_epochs().ok_or("no share epoch is known")?.complete.number;
-    let share = hosted.seal().stored_share(epoch).map(|stored| stored.share.clone());
-    let share = share.filter(|share| share.wrap.kind() == SealKind::Pkcs11);
-    let (Some(share), Some(token), Some(_)) = (share, &hosted.token, &config.seal.pkcs11) else {
-        return Err("no configured HSM protects its share".to_owned());
-    };
-    token
-        .unwrap(&share)
-        .await
-        .map_err(|error| format!("its HSM cannot unwrap its share: {error}"))?;
-    Ok(program)
+    // A test login could lock the HSM, so only the PIN that has worked is trusted.
+    let pin = config.seal.pkcs11.as_ref().map(|settings| &settings.pin);
+    let pin_file = if let Some(PinSource::File(path)) = pin { Some(path.as_path()) } else { None };
+    for path in [config_path].into_iter().chain(pin_file) {
+        let age = path.metadata().and_then(|file| file.modified()).map(|at| at.elapsed());
+        if !age.is_ok_and(|age| age.is_ok_and(|age| age > node.started.elapsed())) {
+            return Err(format!("{} has changed since the start", path.display()));
+        }
+    }
+    match check_shares(hosted, pin, &stored_shares(hosted)).await {
+        Ok(ShareCheckResult::Unwrapped) => Ok(program),
+        Ok(_) => Err("no configured HSM protects its share".to_owned()),
+        Err((_, reason)) => Err(reason),
+    }
 }
 
 /// Waits for the time of the fault, and repeats the preflight. The applied record may be old, so
@@ -137,7 +146,18 @@ async fn acquire_lease(
     drill: &Drill,
 ) -> Result<FaultLease, String> {
     let until = |time_ms: u64| hosted.replica.now_ms().map_or(0, |now| time_ms.saturating_sub(now));
-    tokio::time::sleep(Duration::from_millis(until(drill.fault_ms).min(*DELAY_MS.end()))).await;
+    let fault_at =
+        Instant::now() + Duration::from_millis(until(drill.fault_ms).min(*DELAY_MS.end()));
+    while Instant::now() < fault_at {
+        tokio::time::sleep_until(fault_at.min(Instant::now() + POLL_INTERVAL)).await;
+        if hosted.leased_drill().is_none_or(|leased| leased.id != drill.id) {
+            return Err("the drill has ended".to_owned());
+        }
+    }
+    // A restart would end a drain.
+    if let Some(reason) = node.not_ready_reason() {
+        return Err(reason);
+    }
     let mut members = hosted.members().unwrap_or_default().members;
     members.retain(|member| drill.targets.iter().all(|target| target.name != member.name));
     let survivors = members.into_iter();

@@ -18,6 +18,7 @@ mod keys;
 mod progress;
 pub(crate) mod records;
 pub(crate) mod restart_readiness;
+pub(crate) mod share_check;
 pub(crate) mod status_texts;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};

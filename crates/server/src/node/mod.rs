@@ -153,6 +153,7 @@ impl Node {
             // The node never stored a share, so an init or admission was interrupted. The next
             // attempt assigns a new Raft id: the other nodes remember the vote and the log end of
             // the old id, and would take an empty log for a rollback.
+            tracing::warn!("removing an unfinished init or admission: the disk has no share");
             dir.remove_domain(begun)?;
             domain = None;
         }

@@ -72,7 +72,8 @@ impl RestoreDrill<'_> {
     /// Takes the steps of a real restore. An unusable backup or share fails the drill, because a
     /// real restore would fail too.
     async fn run(&mut self) -> Result<(), CliError> {
-        let repository = Repository::open(&self.args.from)?;
+        let mut repository = Repository::open(&self.args.from)?;
+        repository.scratch = self.sandbox.dir().to_owned();
         let id = &repository.select(self.args.backup.as_deref()).await?.pop().unwrap_or_default();
         self.report.backup = Some(id.clone());
         let share = OperatorShare::from_text(self.shares.first().map_or("", |text| text));

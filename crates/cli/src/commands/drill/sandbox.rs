@@ -7,7 +7,7 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
@@ -93,6 +93,10 @@ impl Sandbox {
         let client =
             Client::new(ClientConfig { endpoints, domain: None, tls, timeout: CALL_TIMEOUT })?;
         Ok(Self { client, node: None, dir, _ports: ports, _janitor: janitor })
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     pub(super) fn config(&self) -> PathBuf {

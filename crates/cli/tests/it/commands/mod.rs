@@ -8,4 +8,5 @@ mod cli;
 mod dev;
 mod limits;
 mod quickstart;
+mod reference;
 mod usability;

@@ -239,13 +239,14 @@ fn a_stopped_node_returns_without_controller_and_without_people() {
     let target = cluster.node("n3").clone();
     let start_code = || std::fs::read(target.start_code_file()).unwrap();
 
-    // A node that could not start again refuses to stop.
+    // A node that might not start again refuses to stop.
     let config = std::fs::read(&target.config).unwrap();
-    std::fs::write(&target.config, "broken").unwrap();
+    let changed = target.config.metadata().unwrap().modified().unwrap();
+    std::fs::write(&target.config, [&config[..], b"\n"].concat()).unwrap();
     wait_until_ready(&cluster);
     report(drill(&cluster, &["node", "n3", "--duration", "3s"]).output().unwrap(), "failed");
-    assert!(cluster.log_of("n3").contains("the node would not start again"));
-    std::fs::write(&target.config, config).unwrap();
+    assert!(cluster.log_of("n3").contains("has changed since the start"));
+    std::fs::File::open(&target.config).unwrap().set_modified(changed).unwrap();
 
     let first_process = start_code();
     kill(start_fault(&cluster, "n3", STAYS_DOWN, &[]));
@@ -305,7 +306,7 @@ fn a_restore_drill_decrypts_leaves_nothing_behind_and_spares_the_live_cluster() 
         if signal == "-TERM" {
             report(output, "interrupted");
         }
-        wait_for("the removal of the sandbox", LONG, || (!sandbox.exists()).then_some(()));
+        wait_for("the removal of the sandbox", LONG, || (files().count() == 0).then_some(()));
         wait_for("the end of the restored node", LONG, || (!is_in_use(&sandbox)).then_some(()));
     }
 
