@@ -8,6 +8,13 @@ import time
 
 CLIENTS = [1, 16, 64, 256]
 WRITERS = [16, 64]
+INTRODUCTION = """\
+# Conclave, OpenBao and etcd
+
+This page is for people trying Conclave. Afterwards, you can compare the throughput and the failover time of the three systems.
+`scripts/compare` repeats the measurement and writes the table.
+
+"""
 SYSTEMS = ["conclave", "openbao", "etcd"]
 NAMES = {"conclave": "Conclave", "openbao": "OpenBao", "etcd": "etcd"}
 DURABLE = {
@@ -32,7 +39,7 @@ def write_results(rounds, tools, args):
              "they are fastest, and to all nodes of Conclave; clients that lose the leader try all nodes.")
     (args.out / "compare.json").write_text(json.dumps({"about": about, "rounds": rounds}, indent=1) + "\n")
     table = markdown(rounds, about)
-    (args.out / "compare.md").write_text(table)
+    (args.out / "compare.md").write_text(INTRODUCTION + table)
     (args.out / "compare.svg").write_text(plot(rounds, about))
     print("\n" + table)
     print(f"written to {args.out}")

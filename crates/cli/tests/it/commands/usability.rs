@@ -25,6 +25,25 @@ fn global_options_are_shown_once() {
 }
 
 #[test]
+fn the_reference_has_the_exit_codes_of_the_help() {
+    let help = stdout(conclave(), "--help");
+    let lines = help.lines().skip_while(|line| *line != "Exit codes:").skip(1);
+    let in_help: Vec<_> = lines.map_while(|line| line.trim().split_once("  ")).collect();
+    assert!(!in_help.is_empty(), "{help}");
+
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/command-line.md");
+    let page = fs::read_to_string(path).unwrap();
+    let (_, rest) = page.split_once("\n## Exit codes\n").unwrap();
+    let mut in_page = Vec::new();
+    let rows = rest.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
+    for row in rows.take_while(|line| line.starts_with('|')) {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        in_page.push((cells[1], cells[2]));
+    }
+    assert_eq!(in_page, in_help, "command-line.md differs from `conclave --help`");
+}
+
+#[test]
 fn every_command_names_a_key_in_the_same_ways() {
     for (command, help) in help_texts("") {
         let is_positional = section(&help, "Arguments:").any(|name| name.contains("KEY"));

@@ -74,11 +74,11 @@ fn the_rules_the_dashboard_and_the_documents_use_the_real_metric_names() {
         let used = names_in(&read(file));
         assert!(!used.is_empty() && used.is_subset(&series), "{file}: {:?}", &used - &series);
     }
-    let operations = read("operations.md");
-    let rows = operations.lines().filter(|line| line.starts_with("| `conclave_"));
+    let reference = read("reference/metrics.md");
+    let rows = reference.lines().filter(|line| line.starts_with("| `conclave_"));
     let documented = names_in(&rows.collect::<String>());
     let (missing, unknown) = (&families - &documented, &documented - &families);
-    assert!(families == documented, "operations.md lacks {missing:?}; no node has {unknown:?}");
+    assert!(families == documented, "metrics.md lacks {missing:?}; no node has {unknown:?}");
 }
 
 #[test]
