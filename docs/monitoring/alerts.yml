@@ -89,7 +89,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The CA of {{ $labels.instance }} expires within three weeks"
-          description: "Replace the CA; see Certificates in operations.md."
+          description: "Replace the CA; see docs/guides/certificates.md."
       - alert: ConclaveDiskNearlyFull
         expr: conclave_disk_free_bytes / conclave_disk_size_bytes < 0.1
         for: 5m

@@ -36,7 +36,7 @@ pub enum HsmError {
     #[error("{found} tokens {selector} are present; select one with seal.pkcs11.token_serial")]
     TokenAmbiguous { selector: TokenSelector, found: usize },
     #[error(
-        "the token does not support {mechanism}; see `pkcs11-tool --module … --list-mechanisms` and docs/hsm.md"
+        "the token does not support {mechanism}; see `pkcs11-tool --module … --list-mechanisms` and docs/guides/hsm.md"
     )]
     MechanismMissing { mechanism: &'static str },
     #[error(transparent)]

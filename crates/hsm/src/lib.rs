@@ -10,7 +10,7 @@
 //!
 //! The crate does not know about domains, epochs or shares: the caller provides labels and
 //! associated data. The crate stores no key or PIN. Operators create tokens with the vendor's tools
-//! (`docs/hsm.md`).
+//! (`docs/guides/hsm.md`).
 
 mod clock;
 mod connector;

@@ -1,7 +1,7 @@
 //! The metrics of a node.
 //!
 //! To add a metric, call `counter`, `gauge` or a function of `families`, and add a row to the table
-//! in `docs/operations.md`. A test compares the table with a real scrape.
+//! in `docs/reference/metrics.md`. A test compares the table with a real scrape.
 
 use std::sync::atomic::Ordering;
 

@@ -173,7 +173,7 @@ fn check_certificates(seen: &Observation, problems: &mut Vec<Problem>) {
             *certificate_not_after,
             next,
         );
-        let next = "replace the CA; see \"Certificates\" in operations.md";
+        let next = "replace the CA; see docs/guides/certificates.md";
         check("ca-expiry", id, format!("the CA of {id}"), *ca_not_after, next);
     }
     let (what, next) = ("your client certificate".to_owned(), "run `conclave pki issue client`");

@@ -96,8 +96,8 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
         )?;
         writeln!(
             out,
-            "There are no other copies: give each share to a different person, then delete the files.\n\
-             Each person then confirms the share: `conclave operator prove --share-file FILE`"
+            "There are no other copies: give each share to a different person.\n\
+             Each person then confirms the share: `conclave operator prove --share-file FILE`. Then delete the files here."
         )?;
         writeln!(
             out,
