@@ -151,7 +151,8 @@ fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
         writeln!(out, "{}  goes to the machine with the CA key", csr.display())?;
         writeln!(
             out,
-            "Next, there: conclave pki issue node {name} --request {name}.csr --dir DIR --host HOST"
+            "Next, there, for a node: conclave pki issue node {name} --request {name}.csr --dir DIR --host HOST\n\
+             For a client: conclave pki issue client {name} --request {name}.csr --dir DIR"
         )
     })
 }

@@ -155,15 +155,17 @@ impl LostChanges {
                 text += "  … (--output json lists all)\n";
             }
         }
-        if !text.is_empty() {
+        if text.is_empty() {
+            text += &format!("\nUntil {until}, no change is known that the restore would undo.\n");
+        } else {
             text.insert_str(0, "\nThe restore undoes these changes:\n");
         }
         if self.tips.len() > 1 {
             text += "\nAn earlier restore has split the history. The list covers all known histories.\n";
         }
         format!(
-            "{text}\nAll changes after {until} are undone too, and cannot be listed. If you have a \
-             later export of the audit log, give it with --history.\n"
+            "{text}\nAll changes after {until} are undone too, and cannot be listed. An export of \
+             the audit log from after this time would show more (--history).\n"
         )
     }
 
