@@ -179,6 +179,8 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     assert_eq!(observer.wait_exactly(&cluster).0, 1);
 
     // After a power cut, only n1 comes back. The sealed node still knows the other problems.
+    // A disk learns of a commit only with later entries, so write some before the cut.
+    observer.prove(&cluster, &[1, 2, 3]);
     cluster.kill("n2");
     cluster.kill("n1");
     let (code, report) = doctor(cluster.cli(), &["--timeout", "1"]);
