@@ -17,7 +17,7 @@ pub(crate) const PARTIAL: &str = ".partial";
 #[derive(Debug)]
 pub(crate) struct LocalStorage(OwnedFd);
 
-/// A file that appears under its name with [`NewFile::commit`].
+/// An unfinished file, which gets the final name from [`NewFile::commit`].
 pub(crate) struct NewFile {
     dir: OwnedFd,
     name: String,

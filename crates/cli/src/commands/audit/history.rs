@@ -85,7 +85,7 @@ pub(super) fn open(path: &Path) -> Result<File, CliError> {
     File::open(path).map_err(|source| CliError::File { verb: "read", path: path.into(), source })
 }
 
-/// Passes each line with its newline to `take`. A line above [`MAX_LINE`] comes in pieces.
+/// Passes the lines, including newlines, to `take`. A line above [`MAX_LINE`] comes in pieces.
 pub(super) fn for_each_line(
     path: &Path,
     file: impl Read,

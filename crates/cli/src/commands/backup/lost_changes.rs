@@ -24,7 +24,7 @@ use crate::{
     time::utc,
 };
 
-/// The text has this many changes of each action. The JSON has all changes.
+/// The maximum number of changes per action in the text. The JSON has all changes.
 const SHOWN_PER_ACTION: usize = 20;
 
 /// The successful changes after a backup.

@@ -48,7 +48,7 @@ impl Baseline {
         files::write_output(Some(path), text.as_bytes(), files::PUBLIC)
     }
 
-    /// A line for each value that has changed.
+    /// One line per changed value.
     pub(super) fn changes(&self, status: &StatusResponse) -> Vec<String> {
         let (before, after) = (&self.facts, &facts(status));
         let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();

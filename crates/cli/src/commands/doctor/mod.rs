@@ -40,7 +40,7 @@ pub(crate) struct DoctorArgs {
 /// The result of a run.
 #[derive(Default)]
 struct Report {
-    /// The problems of each check that has run.
+    /// The problems of the completed checks.
     checks: Vec<(&'static str, Vec<Problem>)>,
     /// The differences from the baseline.
     changes: Vec<String>,

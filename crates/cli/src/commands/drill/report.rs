@@ -48,7 +48,7 @@ pub(super) struct Report {
     pub(super) acknowledged_writes: Option<u64>,
     pub(super) lost_writes: Option<u64>,
     pub(super) backup_age_ms: Option<u64>,
-    /// The last drill of the same kind that ran to its end.
+    /// The last completed drill of the same kind.
     pub(super) previous: Option<Summary>,
     pub(super) checks: Vec<Check>,
     pub(super) latency: Vec<Latency>,
