@@ -9,4 +9,6 @@ mod dev;
 mod limits;
 mod quickstart;
 mod reference;
+mod reference_formats;
+mod reference_numbers;
 mod usability;

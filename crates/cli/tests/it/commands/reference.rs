@@ -3,21 +3,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-
-use conclave_store::Kind;
+use std::path::{Path, PathBuf};
 
 use crate::harness::conclave;
+use crate::harness::files::read_tree;
 
-fn page(name: &str) -> String {
-    fs::read_to_string(format!("{}/../../docs/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+pub(super) fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-#[test]
-fn the_formats_name_every_kind_of_record_with_its_number() {
-    let formats = page("formats.md");
-    for kind in Kind::ALL {
-        assert!(formats.contains(&format!("\n| {kind:?} | {} |", kind.byte())), "{kind:?}");
+pub(super) fn page(name: &str) -> String {
+    fs::read_to_string(repository().join("docs").join(name)).unwrap()
+}
+
+/// The text of a file, or of all Rust files in a folder. A relative path begins in `crates`.
+pub(super) fn source(path: impl AsRef<Path>) -> String {
+    let path = repository().join("crates").join(path);
+    if path.is_file() {
+        return fs::read_to_string(path).unwrap();
     }
+    let mut files = read_tree(&path);
+    files.retain(|path, _| path.extension() == Some("rs".as_ref()));
+    files.into_values().map(|bytes| String::from_utf8(bytes).unwrap()).collect()
 }
 
 /// A node answers an unknown key with the list of all keys in the section.

@@ -1,0 +1,176 @@
+//! The numbers in `reference/limits.md` and `formats.md` equal the constants in the code.
+//!
+//! Most constants are private, so the tests read the source. A line of a table has the form
+//! `TEXT => PATH CODE`. In `TEXT`, `#` stands for a number on the page. `PATH` is a file or a
+//! folder under `crates`. `CODE` is the name of a constant, or source text with a `#` for each number.
+
+use regex::{Regex, escape};
+
+use super::reference::{page, source};
+
+const LIMITS: &str = r#"
+`operator init` | # => server/src INITIAL_MEMBERS_MAX
+`node add` | # => server/src ADDED_MAX
+in a cluster | # => seal/src MEMBERS_MAX
+operator shares | # => seal/src OPERATOR_SHARES_MAX
+`limits.keys`, by default # => server/src raw.keys, #,
+# concurrent TLS handshakes => transport/src HANDSHAKES_MAX
+# from one address => transport/src HANDSHAKES_PER_SOURCE_MAX
+reserves # descriptors => transport/src RESERVED
+request body | # => transport/src HANDSHAKE_TIMEOUT
+request body | # => transport/src HEAD_TIMEOUT
+request body | # => transport/src BODY_TIMEOUT
+# of silence => transport/src/connection_task.rs PING_INTERVAL
+of silence | # => transport/src/connection_task.rs PING_INTERVAL
+read a response | # => transport/src STALL_TIMEOUT
+is idle, with HTTP/1.1 | # => transport/src IDLE_TIMEOUT
+# at once, then => server/src UNSEALS_BURST
+then # per second => server/src UNSEALS_PER_SECOND
+Every #, a node writes => server/src SUMMARY_INTERVAL
+API listener | # | # => server/src new("open requests", #, #)
+quorum | # | # => server/src new("requests", #, #)
+half of the processors | # => server/src new("costly requests", processors.div_ceil(2), #)
+all processors | # => server/src new("RSA operations", processors, #)
+key generations | # | # => server/src new("RSA keys to generate", #, #)
+exports | # | # => server/src new("open audit listings or exports", #, #)
+from disk | # | # => server/src new("reads of the audit log", #, #)
+running backups | # | # => server/src new("running backups", #, #)
+deciding | # => transport/src CLIENT_SHARE
+credentials share # | => transport/src STRANGERS_SHARE
+unread responses | # => transport/src UNREAD_BYTES_MAX
+connections | # of => transport/src/permits.rs self.connections # }
+credentials share #. => transport/src/permits.rs self.connections.# }
+"#;
+
+const FORMATS: &str = r#"
+segments of #, filled => replica/src SEGMENT_BYTES
+sectors of # bytes => replica/src SECTOR
+pages of # sectors => replica/src PAGE_SECTORS
+| # entry | => replica/src ENTRY
+| # truncate | => replica/src TRUNCATE
+| # purge | => replica/src PURGE
+| # vote | => replica/src VOTE
+| # committed | => replica/src COMMITTED
+| # prologue | => replica/src OPENING
+| # MAC | => replica/src TAG
+`raft.v1.Entry`, at most # => replica/src ENTRY_BYTES_MAX
+# txns and => store/src MAX_TXNS_PER_BATCH
+# a batch => store/src MAX_BATCH_BYTES
+# a blob => store/src MAX_BLOB_BYTES
+# guards, => store/src MAX_GUARDS_PER_TXN
+# writes and => store/src MAX_WRITES_PER_TXN
+# record uses => store/src MAX_USES_PER_TXN
+# bytes an idempotency record => store/src MAX_RESPONSE_BYTES
+# outcomes => store/src MAX_OUTCOMES_PER_SESSION
+# sessions => store/src MAX_SESSIONS
+# idempotency keys => store/src MAX_IDEMPOTENCY_KEYS
+# between a decision => store/src MAX_DECISION_SKEW_MS
+last # removed names => server/src FORMER_MAX
+newest # verified backups => server/src BACKUPS_MAX
+last # results => server/src RESULTS_PER_KIND_MAX
+(C2SP): nonce [#] => crypto/src/symmetric/aead.rs NONCE_LEN
+tag [#]; the nonce => crypto/src/symmetric/aead.rs TAG_LEN
+up to # if imported => kms/src MAC_KEY_BYTES_MAX
+k ≤ m ≤ # => seal/src OPERATOR_SHARES_MAX
+text, at most # bytes => seal/src TEXT_LEN_MAX
+WrappedShare`, at most # => seal/src WRAPPED_SHARE_LEN_MAX
+within # of `signed_ms` => seal/src CLOCK_SKEW_MS
+a MAC, valid for # => seal/src NONCE_VALID_MS
+encoding only, at most # => audit/src MAX_ENTRY
+the whole entry | # => audit/src MAX_ENTRY
+of conditions | # => audit/src MAX_TEXT
+of all checks | # => audit/src MAX_ITEMS
+one condition key | # => audit/src MAX_ITEMS
+frames would exceed # => store/src SEGMENT_BYTES
+At most # a line => audit/src MAX_LINE
+SnapshotItem` of at most # => replica/src ITEM_BYTES_MAX
+in chunks of # => replica/src CHUNK_BYTES
+encrypts at most # => kms/src PLAINTEXT_BYTES_MAX
+and frames of # => envelope/src FRAME_LEN
+expires after # => kms/src IMPORT_TOKEN_LIFETIME_MS
+a retry's; ≤ # => server/src ATTEMPT_AGE_MAX
+# for `Replication` => replica/src MESSAGE_BYTES_MAX
+# for `Members` => server/src MEMBERS_REQUEST_BYTES_MAX
+commands and state | # => store/src FEATURE_LEVEL
+log segment header | # => replica/src/log FORMAT
+`recovered` | # => server/src/data_dir FORMAT
+wrapped share | # => seal/src/shares FORMAT
+HSM's token | # => hsm/src FORMAT
+encrypted record | # => seal/src ENCRYPTED_RECORD_FORMAT
+import token | # => kms/src [0xC0, 0x4E, 0x49, 0x#]
+snapshot header | # => store/src FORMAT
+audit segment header | # => audit/src/segment.rs FORMAT
+| export | # => audit/src/export FORMAT
+| receipt | # => audit/src/receipt.rs FORMAT
+backup manifest | # => backup/src FORMAT
+grant token | # => kms/src/params FORMAT
+share text | # => seal/src/operator/share.rs = "conclave-operator-share-#:";
+| ciphertext | # => kms/src/ciphertext.rs [0xC0, 0x4E, 0x56, 0x#]
+"#;
+
+#[test]
+fn every_figure_in_the_limits_equals_its_constant() {
+    let rest = compare_numbers("reference/limits.md", LIMITS);
+    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|\[decision [^)]*").unwrap();
+    let rest = no_limits.replace_all(&rest, "");
+    assert!(!rest.contains(|c: char| c.is_ascii_digit()), "a figure is not in `LIMITS`: {rest}");
+}
+
+#[test]
+fn the_sizes_and_versions_in_the_formats_equal_their_constants() {
+    compare_numbers("formats.md", FORMATS);
+}
+
+/// Returns the page without the compared numbers.
+fn compare_numbers(name: &str, table: &str) -> String {
+    let one_line = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let page = one_line(page(name));
+    let mut rest = page.clone();
+    for line in table.trim().lines() {
+        let (text, code) = line.split_once(" => ").unwrap();
+        let (path, code) = code.split_once(' ').unwrap();
+        let number = r"\b(\d+(?:[,/]\d+)*(?: %| (?:KiB|MiB|s|minutes|hours)\b)?)";
+        let text = Regex::new(&escape(text).replace(r"\#", number)).unwrap();
+        let code = match code.contains('#') {
+            true => escape(code).replace(r"\#", r"((?:div_ceil)?[\d_/*() ]+?)"),
+            false => format!(r"const {code}: \w+ = ([^;]+);"),
+        };
+        let source = one_line(source(path));
+        let code = Regex::new(&code).unwrap();
+        let definitions: Vec<_> = code.captures_iter(&source).collect();
+        assert_eq!(definitions.len(), 1, "the code needs exactly one match: {line}");
+        let documented = text.captures(&page).unwrap_or_else(|| panic!("not in {name}: {line}"));
+        assert_eq!(documented.len(), definitions[0].len(), "{line}");
+        for (number, defined) in documented.iter().zip(definitions[0].iter()).skip(1) {
+            let (number, defined) = (number.unwrap(), defined.unwrap().as_str());
+            let difference = evaluate(number.as_str()) - evaluate(defined);
+            assert!(
+                difference.abs() < 1e-6,
+                "{name} has {}, not {defined}: {line}",
+                number.as_str()
+            );
+            rest.replace_range(number.range(), &"#".repeat(number.len()));
+        }
+    }
+    rest
+}
+
+/// The value of a product such as `64 MiB`, `64 << 20` or `3/4`. Durations are in milliseconds.
+fn evaluate(product: &str) -> f64 {
+    let product = product.replace("Duration::from_secs", "s").replace("div_ceil(", "/");
+    let product = product.replace("<< ", "<").replace("/ ", "/").replace('/', " /");
+    let product = product.replace([',', '_'], "");
+    let value = |factor: &str| match factor {
+        "KiB" | "<10" => 1024.0,
+        "MiB" | "<20" => 1024.0 * 1024.0,
+        "s" => 1000.0,
+        "minutes" => 60_000.0,
+        "hours" => 3_600_000.0,
+        "%" => 0.01,
+        _ => match factor.strip_prefix('/') {
+            Some(divisor) => 1.0 / divisor.parse::<f64>().expect(&product),
+            None => factor.parse().expect(&product),
+        },
+    };
+    product.split([' ', '*', '(', ')']).filter(|factor| !factor.is_empty()).map(value).product()
+}
