@@ -112,7 +112,7 @@ pub(crate) enum Command {
     ///
     /// The key is optional. If a key is given, ciphertexts of other keys are refused.
     Decrypt(commands::crypto::decrypt::DecryptArgs),
-    /// Encrypt a ciphertext under another key or context, inside the cluster.
+    /// Encrypt a small ciphertext under another key or context, inside the cluster.
     ReEncrypt(commands::crypto::re_encrypt::ReEncryptArgs),
     /// Generate a data key, to encrypt any amount of data locally.
     DataKey(commands::crypto::data_key::DataKeyArgs),

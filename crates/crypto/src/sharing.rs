@@ -212,7 +212,9 @@ pub enum SharingError {
     #[error("the threshold must be at least 1")]
     ThresholdZero,
     /// Fewer shares than the threshold could never be combined.
-    #[error("{count} shares never reach a threshold of {threshold}; deal more or lower it")]
+    #[error(
+        "{count} shares never reach a threshold of {threshold}; create more shares or lower the threshold"
+    )]
     TooFewShares {
         /// The number of shares needed to combine.
         threshold: u8,
@@ -229,7 +231,7 @@ pub enum SharingError {
         x: u8,
     },
     /// The coefficients do not fit the threshold.
-    #[error("the dealing needs {wanted} bytes of coefficients, not {found}")]
+    #[error("the split needs {wanted} bytes of coefficients, not {found}")]
     CoefficientsLength {
         /// The required length, in bytes.
         wanted: usize,

@@ -280,7 +280,7 @@ fn share_request_message(
 pub enum ReleaseError {
     /// The node holds no share, or the requester is the releaser itself.
     #[error(
-        "the newest dealing has no share for the node with Raft id {raft_id}; if it is a member, bring it back with `conclave node replace`"
+        "the newest share epoch has no share for the node with Raft id {raft_id}; if it is a member, bring it back with `conclave node replace`"
     )]
     NotAHolder { raft_id: RaftId },
     /// The nonce has expired, or was issued by a different process or to a different requester.

@@ -70,10 +70,10 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         version: env!("CARGO_PKG_VERSION").to_owned(),
         detail: match &replica.readiness {
             Readiness::Ready if replica.disk_space == DiskSpace::Exhausted => {
-                "its disk is full: the Raft log waits for room".to_owned()
+                "its disk is full: the Raft log waits for free space".to_owned()
             }
             Readiness::Ready if replica.disk_space == DiskSpace::Low => {
-                "its disk is almost full: make room now".to_owned()
+                "its disk is almost full: free some space now".to_owned()
             }
             Readiness::Sealed | Readiness::Ready if hosted.is_recovery_pending() => {
                 RECOVERY_PENDING.to_owned()
@@ -148,7 +148,6 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let own_id = hosted.raft_id().0;
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
-    response.restart_readiness = hosted.restart_readiness(&node.config);
     response.drill = hosted.running_drill();
     response.initialized = hosted.is_initialized();
     response.feature_level = hosted.feature_level();
@@ -227,6 +226,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         }
         response.nodes.push(node);
     }
+    response.restart_readiness = hosted.restart_readiness(&node.config, &response.nodes);
     response
 }
 

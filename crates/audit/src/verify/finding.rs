@@ -71,7 +71,7 @@ pub enum Finding {
     #[error("the export is truncated: no checkpoint follows its {size} entries")]
     NoCheckpoint { size: u64 },
     #[error(
-        "no audit key was given, and an export cannot vouch for itself: pass the verifier key that `conclave operator init` printed (CONCLAVE_AUDIT_KEY), from where you keep it, not from the export"
+        "no audit key was given, and an export cannot authenticate itself: pass the verifier key that `conclave operator init` printed (CONCLAVE_AUDIT_KEY), from where you keep it, not from the export"
     )]
     NoKey,
     #[error("the checkpoint cannot be verified with the audit key: {reason}")]

@@ -35,14 +35,16 @@ pub(super) fn truncate_to(
     if let Some(Segment { number, first, .. }) = segments.pop() {
         let path = segment_path(dir, number);
         let header = Header { number, first_index: first, domain };
-        let segment = scan(&path, header, &mut anchors, keep.size)?;
-        truncate_file(&path, segment.bytes)?;
-        segments.push(segment);
+        segments.push(scan(&path, header, &mut anchors, keep.size)?);
     }
     let at = *anchors.last().unwrap_or(&before);
     if at != keep {
         let (dir, found, named) = (dir.to_owned(), at.size, keep.size);
         return Err(AuditLogError::Differs { dir, found, named });
+    }
+    // Change files only after the chain has matched the snapshot.
+    if let Some(last) = segments.last() {
+        truncate_file(&segment_path(dir, last.number), last.bytes)?;
     }
     for path in files.into_values() {
         fs::remove_file(&path).on(&path)?;

@@ -101,6 +101,14 @@ fn cut_back_to_the_snapshot_and_written_again() {
 }
 
 #[test]
+fn the_snapshot_of_another_history_cuts_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, ends) = written(dir.path(), 15);
+    assert!(matches!(open(dir.path(), chain_of(2, 5).1[5]), Err(AuditLogError::Differs { .. })));
+    assert_eq!(open(dir.path(), ends[15]).unwrap().scrub().run(|| true).map(drop).ok(), Some(()));
+}
+
+#[test]
 fn a_torn_end_beyond_the_snapshot_is_cut() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 15);

@@ -1,5 +1,6 @@
 //! Opens the files of a replica, starts Raft, and spawns the background tasks.
 
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex as StdMutex};
 use std::time::{Duration, Instant};
@@ -171,9 +172,19 @@ fn open(
     counters: Arc<Counters>,
 ) -> Result<Opened, StartError> {
     let owner = LogOwner { domain: config.domain_id, raft_id: config.raft_id };
-    let log = LogStore::open_with(&config.log_dir(), owner, mac.clone())?;
+    // `AppliedState::open` cuts the audit log back to the snapshot, and the Raft log then restores
+    // the rest. So refuse a disk that cannot restore the rest, before the cut.
+    let (log_dir, audit_dir) = (config.log_dir(), config.audit_dir());
+    if audit_dir.try_exists().on(&audit_dir)? && !log_dir.try_exists().on(&log_dir)? {
+        return Err(StartError::Missing { what: "Raft log", dir: log_dir });
+    }
+    let log = LogStore::open_with(&log_dir, owner, mac.clone())?;
     let (snapshots, restored) = SnapshotStore::open(config, mac.clone())?;
     let restored = restored.unwrap_or_else(|| RestoredState::initial(config));
+    let purged = log.log_state().on(&log_dir)?.last_purged_log_id;
+    if purged.map(|id| id.index) > restored.last_applied.map(|id| id.index) {
+        return Err(StartError::Missing { what: "newest snapshot", dir: config.snapshot_dir() });
+    }
     let applied = AppliedState::open(config, restored, events, clock, counters)?;
     applied.fill(snapshots.records()?.map(|record| record.map_err(Into::into)))?;
     Ok((Arc::new(applied), Arc::new(snapshots), log))
@@ -191,6 +202,10 @@ pub enum StartError {
     Log(#[from] crate::log::OpenError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
+    #[error(
+        "the {what} is missing from {dir}; put it back from a copy. Or, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
+    )]
+    Missing { what: &'static str, dir: PathBuf },
     /// The audit log or the blob index cannot be opened.
     #[error(transparent)]
     Apply(#[from] ApplyError),

@@ -34,7 +34,7 @@ pub enum DealingError {
         "only {have} members have stored their new shares, and {wanted} are needed; start and unseal the missing nodes, then repeat the command"
     )]
     TooFew { have: usize, wanted: usize },
-    #[error("no dealing waits for the node with Raft id {member}")]
+    #[error("no pending share epoch waits for the node with Raft id {member}")]
     NotMissing { member: RaftId },
     /// A public key of a member or of the operators is a weak X25519 key.
     #[error(transparent)]

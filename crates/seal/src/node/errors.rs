@@ -51,18 +51,16 @@ pub enum CollectError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum StoreShareError {
-    #[error("the delivered share does not match the plan of the dealing")]
+    #[error("the delivered share does not match the plan of the share epoch")]
     OtherPlan,
     #[error("the plan does not give this share to the node with Raft id {me}")]
     WrongCoordinate { me: RaftId },
-    #[error(
-        "share epoch {plan} is superseded by the committed epoch {newest}; start a new dealing"
-    )]
+    #[error("share epoch {plan} is superseded by the committed epoch {newest}; repeat the command")]
     Superseded { plan: EpochNumber, newest: EpochNumber },
     #[error("the plan changes the operators' key without a new generation of operator shares")]
     OtherOperators,
     #[error(
-        "the share is wrapped for operator generation {found}, but the plan has generation {wanted}; start a new dealing"
+        "the share is wrapped for operator generation {found}, but the plan has generation {wanted}; repeat the command"
     )]
     OtherGeneration { found: OperatorGeneration, wanted: OperatorGeneration },
     #[error(transparent)]

@@ -194,7 +194,8 @@ impl NodeSeal {
             (SealState::Sealed, None) => match &self.epochs {
                 None => "waiting for the domain's records".to_owned(),
                 Some(epochs) if !epochs.is_holder(self.me) => {
-                    "holds no share: not a member yet, or left out of the newest dealing".to_owned()
+                    "holds no share: not a member yet, or excluded from the newest share epoch"
+                        .to_owned()
                 }
                 Some(epochs) => {
                     let newest = epochs.newest().number;

@@ -106,7 +106,7 @@ pub fn decrypt_delivery(
 pub enum DeliveryError {
     /// The delivery is for a different key, domain, epoch or Raft id.
     #[error(
-        "the share was not encrypted to this node's enrolment key; fetch the node's current key and deal again"
+        "the share was not encrypted to this node's enrolment key; fetch the node's current key and repeat the command"
     )]
     WrongRecipient,
     #[error(transparent)]

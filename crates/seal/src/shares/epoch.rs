@@ -328,7 +328,7 @@ impl ShareEpoch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum DealError {
-    #[error("a root key is dealt to 1 to {MEMBERS_MAX} members, not to {found}")]
+    #[error("a share epoch has 1 to {MEMBERS_MAX} members, not {found}")]
     Members { found: usize },
     #[error("node with Raft id {raft_id} is named twice; name each member once")]
     MemberTwice { raft_id: RaftId },
@@ -370,7 +370,7 @@ pub enum ShareEpochError {
     NumberZero,
     /// The pending dealing is nested or out of order, or the complete dealing lacks
     /// acknowledgements.
-    #[error("the share-epoch record has an invalid pending dealing")]
+    #[error("the share-epoch record has an invalid pending share epoch")]
     Pending,
     /// An acknowledgement has no known seal, or a seal has no acknowledgement.
     #[error("the share-epoch record has an invalid seal for Raft id {raft_id}")]

@@ -129,7 +129,10 @@ impl AdminProcedure<'_> {
                         && self.has_same_members(&change)
                         && last_dealt() == expected =>
                 {
-                    info!(attempt, "the dealing conflicts with a concurrent change, starting over");
+                    info!(
+                        attempt,
+                        "the new share epoch conflicts with a concurrent change, starting over"
+                    );
                     attempt += 1;
                     // Do not wait for the reconciler. After a failed reload, the next attempt
                     // reports the reason.
@@ -212,7 +215,7 @@ impl AdminProcedure<'_> {
         } else {
             self.commit_step(guards, writes, &parameters, &names).await?
         };
-        info!(epoch = %number, members = ?names, missing, "a new root key was dealt");
+        info!(epoch = %number, members = ?names, missing, "a new root key was split into node shares");
         self.adopt_root(&dealt, revision.log_index.0).await?;
         Ok(number)
     }
@@ -278,7 +281,7 @@ impl AdminProcedure<'_> {
     ) -> Result<SealKind, RequestError> {
         let members = &change.members.members;
         let member = members.iter().find(|member| member.raft_id == delivery.to.0);
-        let member = member.ok_or_else(|| unavailable("a share was dealt to an unknown member"))?;
+        let member = member.ok_or_else(|| unavailable("a node share is for an unknown member"))?;
         let theft = change.theft.as_ref();
         if theft.is_some_and(|theft| !theft.start_keys.contains_key(&delivery.to)) {
             return Err(unavailable(format!("the start code of {} was not given", member.name)));

@@ -17,8 +17,12 @@ use prost::Message;
 
 use crate::data_dir::error::{DataDirError, damaged, io_at};
 use crate::data_dir::files::{
-    check_format, create_private_dir, decode_file, read_file, sync_dir, write_atomically,
+    check_format, create_private_dir, decode_file, exists, read_file, sync_dir, write_atomically,
 };
+
+/// An empty directory that marks a domain in which the node never had a share. A single rename
+/// removes the mark and creates `shares`, so no crash leaves a domain with neither.
+pub(super) const INCOMPLETE: &str = "incomplete";
 
 /// The directory `domains/<hex id>`.
 #[derive(Clone, Debug)]
@@ -43,6 +47,11 @@ pub(super) fn read_recovered(domain: &Path) -> Result<Option<Recovered>, DataDir
     let recovered = decode_file::<Recovered>(&path, &bytes)?;
     check_format(&path, recovered.format)?;
     Ok(Some(recovered))
+}
+
+/// Whether the node began an init or admission in the directory `domain`, and never had a share.
+pub(super) fn is_incomplete(domain: &Path) -> Result<bool, DataDirError> {
+    Ok(exists(&domain.join(INCOMPLETE))? && !exists(&domain.join("shares"))?)
 }
 
 impl DomainDir {
@@ -89,13 +98,6 @@ impl DomainDir {
         Some((bytes(disk.f_bavail), bytes(disk.f_blocks)))
     }
 
-    /// Whether this node has ever had a share, or was recovered.
-    pub(crate) fn was_member(&self) -> Result<bool, DataDirError> {
-        let shares = self.path.join("shares");
-        let has_shares = shares.try_exists().map_err(io_at(&shares))?;
-        Ok(self.recovered.is_some() || has_shares)
-    }
-
     /// The encrypted shares by share epoch.
     pub(crate) fn shares(&self) -> Result<Vec<(u64, Vec<u8>)>, DataDirError> {
         let dir = self.path.join("shares");
@@ -124,6 +126,9 @@ impl DomainDir {
     /// Stores an encrypted share durably.
     pub(crate) fn put_share(&self, epoch: u64, bytes: &[u8]) -> Result<(), DataDirError> {
         let dir = self.path.join("shares");
+        if is_incomplete(&self.path)? {
+            fs::rename(self.path.join(INCOMPLETE), &dir).map_err(io_at(&dir))?;
+        }
         create_private_dir(&dir)?;
         sync_dir(&self.path)?;
         write_atomically(&dir.join(epoch.to_string()), bytes)

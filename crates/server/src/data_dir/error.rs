@@ -41,6 +41,22 @@ pub enum DataDirError {
         /// The damage.
         reason: &'static str,
     },
+    /// A part of a domain is missing.
+    #[error(
+        "{path} is missing; put it back from a copy. Or, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
+    )]
+    Missing {
+        /// The file or directory.
+        path: PathBuf,
+    },
+    /// A domain has appeared on the disk of a node that started without a domain.
+    #[error(
+        "{path} holds a domain already; restart the node to use that domain, or move the data directory aside"
+    )]
+    Occupied {
+        /// The directory of the domain.
+        path: PathBuf,
+    },
     /// A recovery into this directory was not finished.
     #[error(
         "{path} holds a recovery that was not finished: run `conclave recover begin` again, or empty the directory"

@@ -42,6 +42,18 @@ fn remove_if_present(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
+/// Removes the directory `path` with its contents, if the directory exists.
+pub(super) fn remove_tree(path: &Path) -> Result<(), DataDirError> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(io_at(path)),
+    }
+}
+
+pub(super) fn exists(path: &Path) -> Result<bool, DataDirError> {
+    path.try_exists().map_err(io_at(path))
+}
+
 /// Refuses links in `path`.
 pub(super) fn refuse_links(path: &Path) -> Result<(), DataDirError> {
     let metadata = path.symlink_metadata().map_err(io_at(path))?;

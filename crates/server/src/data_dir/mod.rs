@@ -5,13 +5,18 @@
 //! | `lock` | locked while the node runs |
 //! | `enrolment` | the HPKE enrolment key, generated once |
 //! | `domains/<hex id>/identity` | the domain id and the node's Raft id |
+//! | `domains/<hex id>/incomplete` | an empty directory, renamed to `shares` for the first share |
 //! | `domains/<hex id>/shares/<epoch>` | the node's wrapped shares |
 //! | `domains/<hex id>/recovered` | the source of a recovery, if any |
 //! | `domains/<hex id>/…` | the replica's log, snapshots and audit segments |
+//! | `deleting` | a domain that the node has given up |
 //!
 //! A *domain* is a Raft group with its records and its root key, and a directory has at most one
 //! domain. A wrapped share is the node's encrypted Shamir share of the root key number `<epoch>`.
 //! Members encrypt each new root key to the node's enrolment key.
+//!
+//! The disk may be the last copy of the domain. So a start deletes a domain only under a mark that
+//! the node has written, `incomplete` or `deleting`, and never because a file is missing.
 //!
 //! The only plaintext secret in the directory is the enrolment key, which decrypts only messages
 //! inside connections between *open* nodes, the nodes that hold the root key.
@@ -31,12 +36,15 @@ use conclave_proto::seal::{Enrolment, NodeIdentity};
 use prost::Message;
 use zeroize::Zeroizing;
 
-use self::domain::{DomainDir, read_recovered};
+use self::domain::{DomainDir, INCOMPLETE, is_incomplete, read_recovered};
 use self::error::{DataDirError, damaged, io_at};
 use self::files::{
-    FORMAT, check_format, create_private_dir, decode_file, read_file, refuse_links, sync_dir,
-    write_atomically,
+    FORMAT, check_format, create_private_dir, decode_file, exists, read_file, refuse_links,
+    remove_tree, sync_dir, write_atomically,
 };
+
+/// The name of a domain's directory during the deletion.
+const DELETING: &str = "deleting";
 
 /// A locked data directory.
 #[derive(Debug)]
@@ -84,20 +92,35 @@ impl DataDir {
         write_atomically(&self.path.join("enrolment"), &bytes)
     }
 
-    /// Returns the directory of the domain, if the node has a domain.
+    /// Returns the directory of the domain, if the node has a domain. Removes the leftovers of an
+    /// interrupted init, admission or deletion.
     pub(crate) fn find_domain(&self) -> Result<Option<DomainDir>, DataDirError> {
         if self.has_unfinished()? {
             return Err(DataDirError::Unfinished { path: self.path.clone() });
         }
+        remove_tree(&self.path.join(DELETING))?;
         let (found, without_identity) = scan_domains(&self.path.join("domains"))?;
         for path in without_identity {
-            if ["shares", "recovered"].iter().any(|name| path.join(name).exists()) {
-                return Err(damaged(&path.join("identity"), "the file is missing"));
+            // A crash before the creation of the mark leaves an empty directory.
+            let is_empty = fs::read_dir(&path).map_err(io_at(&path))?.next().is_none();
+            if !is_empty && !is_incomplete(&path)? {
+                return Err(DataDirError::Missing { path: path.join("identity") });
             }
-            // An init or admission was interrupted before its first file, or during its removal.
-            fs::remove_dir_all(&path).map_err(io_at(&path))?;
+            self.remove_domain(&path)?;
         }
-        Ok(found)
+        let Some(domain) = found else { return Ok(None) };
+        if is_incomplete(&domain.path)? {
+            // The next attempt assigns a new Raft id: the other nodes remember the vote and the log
+            // end of the old id, and would take an empty log for a rollback.
+            tracing::warn!("removing an unfinished init or admission: the node never had a share");
+            self.remove_domain(&domain.path)?;
+            return Ok(None);
+        }
+        let shares = domain.path.join("shares");
+        if domain.recovered.is_none() && !exists(&shares)? {
+            return Err(DataDirError::Missing { path: shares });
+        }
+        Ok(Some(domain))
     }
 
     /// Creates the directory for a domain, during init or admission.
@@ -108,11 +131,11 @@ impl DataDir {
         name: &str,
     ) -> Result<DomainDir, DataDirError> {
         let path = self.path.join("domains").join(hex::encode(domain_id));
-        // Remove the leftovers of an interrupted attempt.
-        while let Some(left) = self.find_domain()? {
-            self.remove_domain(&left)?;
+        if let Some(found) = self.find_domain()? {
+            return Err(DataDirError::Occupied { path: found.path });
         }
-        create_private_dir(&path)?;
+        create_private_dir(&path.join(INCOMPLETE))?;
+        sync_dir(&path)?;
         let identity = NodeIdentity {
             format: FORMAT,
             domain_id: domain_id.to_vec(),
@@ -125,19 +148,14 @@ impl DataDir {
         Ok(DomainDir { path, domain_id, raft_id, recovered: None })
     }
 
-    /// Removes the directory of a domain after an unfinished init or admission.
-    pub(crate) fn remove_domain(&self, domain: &DomainDir) -> Result<(), DataDirError> {
-        // Shares without an identity file count as damage, so the shares go first. Without both,
-        // the other files have no meaning.
-        let shares = domain.path.join("shares");
-        if shares.exists() {
-            fs::remove_dir_all(&shares).map_err(io_at(&shares))?;
-            sync_dir(&domain.path)?;
-        }
-        let identity = domain.path.join("identity");
-        fs::remove_file(&identity).map_err(io_at(&identity))?;
-        sync_dir(&domain.path)?;
-        fs::remove_dir_all(&domain.path).map_err(io_at(&domain.path))
+    /// Removes the directory of a domain. The rename comes first, so a crash leaves either the
+    /// whole domain or a directory that the next start may delete.
+    pub(crate) fn remove_domain(&self, domain: &Path) -> Result<(), DataDirError> {
+        let deleting = self.path.join(DELETING);
+        fs::rename(domain, &deleting).map_err(io_at(domain))?;
+        sync_dir(&self.path.join("domains"))?;
+        sync_dir(&self.path)?;
+        remove_tree(&deleting)
     }
 }
 
@@ -250,7 +268,7 @@ mod tests {
         assert_eq!((domain.domain_id, domain.raft_id), ([7; 16], 3));
         let epochs: Vec<u64> = domain.shares().unwrap().iter().map(|(epoch, _)| *epoch).collect();
         assert_eq!(epochs, [2, 3]);
-        dir.remove_domain(&domain).unwrap();
+        dir.remove_domain(&domain.path).unwrap();
         assert!(dir.find_domain().unwrap().is_none());
     }
 
@@ -272,6 +290,36 @@ mod tests {
             fs::rename(temp.path().join("aside"), &file).unwrap();
         }
         assert_eq!(dir.find_domain().unwrap().unwrap().shares().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn a_domain_that_lost_its_shares_is_refused_and_kept() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(temp.path()).unwrap();
+        let domain = dir.create_domain([7; 16], 3, "n3").unwrap();
+        domain.put_share(1, b"wrapped").unwrap();
+        fs::write(domain.path.join("log"), "entries").unwrap();
+        assert!(matches!(dir.create_domain([8; 16], 4, "n3"), Err(DataDirError::Occupied { .. })));
+        for lost in ["shares", "identity"] {
+            fs::rename(domain.path.join(lost), temp.path().join(lost)).unwrap();
+            let found = dir.find_domain();
+            assert!(matches!(found, Err(DataDirError::Missing { path }) if path.ends_with(lost)));
+            assert!(domain.path.join("log").exists());
+        }
+    }
+
+    #[test]
+    fn a_start_clears_an_interrupted_creation_or_deletion() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(temp.path()).unwrap();
+        let is_cleared = |path: &Path| dir.find_domain().unwrap().is_none() && !path.exists();
+        for left in ["domains/07", "domains/07/incomplete", "deleting/shares"] {
+            fs::create_dir_all(temp.path().join(left)).unwrap();
+            assert!(is_cleared(&temp.path().join(left)), "{left}");
+        }
+        let domain = dir.create_domain([7; 16], 3, "n3").unwrap();
+        fs::write(domain.path.join("log"), "entries").unwrap();
+        assert!(is_cleared(&domain.path));
     }
 
     #[test]

@@ -10,7 +10,9 @@ use prost::Message;
 
 use crate::data_dir::DataDir;
 use crate::data_dir::error::{DataDirError, io_at};
-use crate::data_dir::files::{FORMAT, create_private_dir, sync_dir, write_atomically};
+use crate::data_dir::files::{
+    FORMAT, create_private_dir, exists, remove_tree, sync_dir, write_atomically,
+};
 
 const UNFINISHED: &str = "recovering";
 const DOMAINS: &str = "domains";
@@ -31,17 +33,12 @@ pub(crate) struct UnfinishedRecovery<'a> {
 impl DataDir {
     /// Whether the making of a domain's directory was begun here and not finished.
     pub(super) fn has_unfinished(&self) -> Result<bool, DataDirError> {
-        let domains = self.path.join(UNFINISHED).join(DOMAINS);
-        domains.try_exists().map_err(io_at(&domains))
+        exists(&self.path.join(UNFINISHED).join(DOMAINS))
     }
 
     /// Removes the leftovers of an earlier recovery.
     pub(crate) fn clear_unfinished(&self) -> Result<(), DataDirError> {
-        let path = self.path.join(UNFINISHED);
-        match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(io_at(&path)),
-        }
+        remove_tree(&self.path.join(UNFINISHED))
     }
 
     /// Returns false if the directory has data. Otherwise removes the enrolment key, which a node

@@ -57,7 +57,7 @@ impl<'a> Preflight<'a> {
         {
             Some("a change of the members")
         } else if epochs.pending.is_some() {
-            Some("the dealing of a root key")
+            Some("a rotation of the root key")
         } else if epochs.domain_key_due || domain_keys.is_none_or(|keys| !keys.older.is_empty()) {
             Some("the rotation of the domain key")
         } else {

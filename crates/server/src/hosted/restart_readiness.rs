@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use conclave_proto::record::{Member, ShareProofs};
-use conclave_proto::v1::RestartReadiness;
+use conclave_proto::record::{Member, ShareCheckResult, ShareProofs};
+use conclave_proto::v1::{NodeStatus, RestartReadiness};
 use conclave_seal::RaftId;
 use conclave_seal::restart_readiness::{Evidence, assess};
 use conclave_store::{Kind, RecordId, View, Write};
@@ -13,25 +13,46 @@ use prost::Message;
 use crate::config::Config;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
+use crate::hosted::status_texts::reports_hsm_failure;
 
 impl HostedDomain {
     /// The restart readiness according to the records applied here. `None` before init.
-    pub(crate) fn restart_readiness(&self, config: &Config) -> Option<RestartReadiness> {
+    ///
+    /// A sealed node cannot record a failed check. So an HSM failure in the status of this node or
+    /// in `nodes` overrides a recorded success.
+    pub(crate) fn restart_readiness(
+        &self,
+        config: &Config,
+        nodes: &[NodeStatus],
+    ) -> Option<RestartReadiness> {
         let (operator, dealing) = (self.operator_key()?, self.share_epochs()?.complete);
         let members = self.members()?.members;
         let holder = |member: &Member| {
             let raft_id = RaftId(member.raft_id);
             Some((raft_id, member.name.clone(), dealing.holder(raft_id)?.acknowledged?))
         };
+        let failing = nodes.iter().filter(|node| reports_hsm_failure(&node.detail));
+        let mut failing: Vec<u64> = failing.map(|node| node.raft_id).collect();
+        if !self.is_open() && reports_hsm_failure(&self.detail()) {
+            failing.push(self.raft_id().0);
+        }
+        let now_ms = self.best_time_ms();
+        let mut proofs: ShareProofs = self.public_record(Kind::ShareProofs).unwrap_or_default();
+        for check in &mut proofs.nodes {
+            if check.result() == ShareCheckResult::Unwrapped && failing.contains(&check.raft_id) {
+                check.set_result(ShareCheckResult::HsmFailed);
+                check.checked_ms = now_ms;
+            }
+        }
         Some(assess(&Evidence {
-            now_ms: self.best_time_ms(),
+            now_ms,
             proof_age_ms_max: millis(config.restart_readiness.proof_age_max),
             backup_age_ms_max: millis(config.restart_readiness.backup_age_max),
             generation: operator.generation,
             split: operator.split,
             holders: members.iter().filter_map(holder).collect(),
             nodes_needed: usize::from(dealing.threshold).max(members.len() / 2 + 1),
-            proofs: self.public_record(Kind::ShareProofs).unwrap_or_default(),
+            proofs,
             backups: self.public_record(Kind::Backups).unwrap_or_default(),
         }))
     }

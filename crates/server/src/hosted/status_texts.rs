@@ -11,7 +11,7 @@ pub(crate) const REMOVED: &str = "removed from its domain; if `conclave node lis
 pub(crate) const LEFT_BEHIND: &str = "operators recovered the domain on another node after a loss of quorum; if `conclave status` there agrees, stop this node and empty its data directory";
 
 /// The status of a member that got no share of the newest root key.
-pub(crate) const EXCLUDED: &str = "left out of the newest dealing; `conclave node replace` brings it back with an empty data directory";
+pub(crate) const EXCLUDED: &str = "excluded from the newest share epoch; `conclave node replace` brings it back with an empty data directory";
 
 /// The status of a recovered node before `conclave operator recover`.
 pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave operator recover` with k operator shares \
@@ -20,3 +20,15 @@ pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `concl
 /// The status of a node that stores a share of an uncommitted root key with a lower threshold than
 /// the committed root key.
 pub(crate) const LOWER_THRESHOLD: &str = "an unfinished removal has lowered the share threshold; repeat `conclave node remove`, or run `conclave operator rotate-root`";
+
+/// The start of the status of a sealed node whose HSM fails.
+pub(crate) const HSM_FAILED: &str = "its HSM cannot unwrap its share";
+
+/// The status of a sealed node that needs an HSM and has none.
+pub(crate) const NO_HSM: &str =
+    "its share is under an HSM, and its configuration has no [seal.pkcs11] section";
+
+/// Whether the status of a node says that no HSM unwraps the node's share.
+pub(crate) fn reports_hsm_failure(detail: &str) -> bool {
+    detail.contains(HSM_FAILED) || detail.contains(NO_HSM)
+}

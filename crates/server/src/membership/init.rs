@@ -181,7 +181,7 @@ pub(crate) async fn commit_init(
             .deliveries
             .iter()
             .find(|delivery| delivery.to == raft_id)
-            .ok_or_else(|| unavailable("a member was dealt no share"))?;
+            .ok_or_else(|| unavailable("a member has no node share"))?;
         let request: StoreShareRequest = delivery.to_request(&pending.domain_init.plan());
         // Only the process with the start code has the root key by now.
         let target = Some((domain_id, raft_id));

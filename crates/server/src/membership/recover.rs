@@ -104,7 +104,7 @@ pub(crate) async fn recover_with_shares(
     let share_epoch = match alone {
         true => become_sole_member(node, hosted, caller, &operator, &shares).await?,
         false => {
-            info!("recovered: deal a new root key to the nodes next");
+            info!("recovered: run `conclave operator rotate-root` next");
             number
         }
     };

@@ -13,7 +13,7 @@ pub(super) fn register_restart_readiness(
     hosted: &HostedDomain,
     config: &Config,
 ) {
-    let Some(readiness) = hosted.restart_readiness(config) else { return };
+    let Some(readiness) = hosted.restart_readiness(config, &[]) else { return };
     let ways = WAYS.map(|way| (label("way", way), readiness.ways.iter().any(|it| it == way)));
     gauges(registry, "restart_way_bool", "1 if the domain could open again in this way", ways);
     let losses = readiness.single_losses.iter().map(|loss| (label("loss", loss), true));

@@ -146,17 +146,7 @@ impl Node {
         let cluster = identity.cluster().clone();
         let dir = DataDir::open(&config.data_dir)?;
         create_cache_dir(&config.cache_dir.join(&name))?;
-        let mut domain = dir.find_domain()?;
-        if let Some(begun) = &domain
-            && !begun.was_member()?
-        {
-            // The node never stored a share, so an init or admission was interrupted. The next
-            // attempt assigns a new Raft id: the other nodes remember the vote and the log end of
-            // the old id, and would take an empty log for a rollback.
-            tracing::warn!("removing an unfinished init or admission: the disk has no share");
-            dir.remove_domain(begun)?;
-            domain = None;
-        }
+        let domain = dir.find_domain()?;
         // A member ignores its join token: an attacker with a copy could impersonate the token's
         // start code.
         let token = config.join_token.as_deref().filter(|_| domain.is_none());
@@ -288,7 +278,7 @@ impl Node {
             if let Some(token) = &hosted.token {
                 token.stop().await;
             }
-            self.dir.remove_domain(&hosted.dir)?;
+            self.dir.remove_domain(&hosted.dir.path)?;
         }
         Ok(())
     }

@@ -183,7 +183,7 @@ impl Members for MembersApi {
         let dealing = plan.dealing.clone();
         if plan.check(hosted.domain_id(), hosted.known_id()).is_err() {
             return Err(Status::permission_denied(
-                "an open node of this domain must sign a dealing",
+                "an open node of this domain must sign a new share epoch",
             ));
         }
         let (connection, domain) = (connection_of(&request)?, hosted.clone());

@@ -26,6 +26,7 @@ use crate::error::{RequestError, precondition, unavailable};
 use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::hosted::status_texts::{HSM_FAILED, NO_HSM};
 use crate::node::Node;
 use crate::unseal::effects::{apply_effects, apply_effects_for_request};
 
@@ -106,7 +107,7 @@ fn check_dealer(
     };
     if !is_possible {
         return Err(precondition(format!(
-            "the domain has not reserved share epoch {number}, or has begun a later dealing"
+            "the domain has not reserved share epoch {number}, or has begun a later share epoch"
         )));
     }
     dealer()?;
@@ -138,16 +139,14 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
     let Some(share) = hosted.seal().next_share_to_unwrap().cloned() else { return };
     let is_wanted = || hosted.seal().next_share_to_unwrap().is_some();
     let Some(token) = &hosted.token else {
-        hosted.set_detail(
-            "its share is under an HSM, and its configuration has no [seal.pkcs11] section",
-        );
+        hosted.set_detail(NO_HSM);
         return;
     };
     let unwrapped = match token.unwrap(&share).await {
         Ok(unwrapped) => unwrapped,
         Err(reason) => {
             if is_wanted() {
-                hosted.set_detail(format!("its HSM cannot unwrap its share: {reason}"));
+                hosted.set_detail(format!("{HSM_FAILED}: {reason}"));
             }
             return;
         }
@@ -166,7 +165,7 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
             // Wake the reconciler, which requests the other members' shares.
             hosted.shares_changed.notify_one();
         }
-        Err(reason) => hosted.set_detail(reason.to_string()),
+        Err(reason) => hosted.set_detail(format!("{HSM_FAILED}: {reason}")),
     }
 }
 

@@ -18,6 +18,9 @@ use crate::{
     time::{PastTime, utc},
 };
 
+/// The width of the column REASON, enough for the usual causes of a denial.
+const REASON_CHARS_MAX: usize = 50;
+
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
@@ -161,9 +164,21 @@ fn to_row(item: &ListAuditResponse) -> [String; 8] {
         entry.action.clone(),
         or_dash(&entry.resources.join(", ")),
         outcome(&entry).to_owned(),
-        or_dash(&entry.reason),
+        or_dash(&short_reason(&entry.reason)),
         or_dash(&entry.request_id),
     ]
+}
+
+/// The first sentence of a reason, cut to the width of the column. A denial begins at its cause,
+/// because other columns show the principal, the action and the resource.
+fn short_reason(reason: &str) -> String {
+    let denial = reason.split_once(" on resource: ").and_then(|(_, rest)| rest.split_once(' '));
+    let cause = denial.map_or(reason, |(_, cause)| cause);
+    let sentence = cause.split_once(". ").map_or(cause, |(first, _)| first);
+    if sentence.chars().count() <= REASON_CHARS_MAX {
+        return sentence.to_owned();
+    }
+    sentence.chars().take(REASON_CHARS_MAX - 1).chain(['…']).collect()
 }
 
 /// The principal, with a conspicuous mark if the principal held temporary roles.
@@ -246,6 +261,12 @@ pub(super) fn outcome(entry: &Entry) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_reason_is_cut_between_characters() {
+        assert_eq!(short_reason(&"é".repeat(50)), "é".repeat(50));
+        assert_eq!(short_reason(&"é".repeat(51)), "é".repeat(49) + "…");
+    }
 
     #[test]
     fn temporary_roles_stand_out_in_the_table() {

@@ -21,7 +21,7 @@ use crate::{
 
 /// Enough for the largest plaintext plus the overhead of the ciphertext format.
 pub(crate) const CIPHERTEXT_BYTES_MAX: usize = 16 * 1024;
-pub(crate) const CIPHERTEXT_HINT: &str = "the cluster takes only its own small ciphertexts. `conclave decrypt` also reads messages of the AWS Encryption SDK with key commitment";
+const CIPHERTEXT_HINT: &str = "the cluster takes only its own small ciphertexts. `conclave decrypt` also reads messages of the AWS Encryption SDK with key commitment";
 
 #[derive(Debug, Args)]
 pub(crate) struct DecryptArgs {
@@ -69,12 +69,7 @@ pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
         )
         .await;
     }
-    if ciphertext.len() > CIPHERTEXT_BYTES_MAX {
-        return Err(CliError::InputTooLarge {
-            bytes_max: CIPHERTEXT_BYTES_MAX,
-            hint: CIPHERTEXT_HINT,
-        });
-    }
+    check_size(&ciphertext)?;
     let request = DecryptRequest {
         ciphertext_blob: ciphertext.to_vec(),
         encryption_context,
@@ -99,4 +94,15 @@ pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
         revision: revision(&reply),
     };
     app.show(&decrypted, |_| Ok(()))
+}
+
+/// Refuses an input that is too large for a ciphertext of the cluster.
+pub(super) fn check_size(ciphertext: &[u8]) -> Result<(), CliError> {
+    if ciphertext.len() > CIPHERTEXT_BYTES_MAX {
+        return Err(CliError::InputTooLarge {
+            bytes_max: CIPHERTEXT_BYTES_MAX,
+            hint: CIPHERTEXT_HINT,
+        });
+    }
+    Ok(())
 }

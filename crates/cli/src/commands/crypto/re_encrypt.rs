@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::crypto::decrypt::{CIPHERTEXT_BYTES_MAX, CIPHERTEXT_HINT},
+    commands::crypto::decrypt::{CIPHERTEXT_BYTES_MAX, check_size},
     error::CliError,
     files,
     key_arg::parse_key,
@@ -39,8 +39,15 @@ pub(crate) struct ReEncryptArgs {
 
 pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let ciphertext =
-        files::read_input(args.input.as_deref(), CIPHERTEXT_BYTES_MAX, CIPHERTEXT_HINT)?;
+    let (ciphertext, _) = files::read_start(args.input.as_deref(), CIPHERTEXT_BYTES_MAX + 1)?;
+    // The tag of a message's header covers the encrypted data key. A new tag would need the
+    // plaintext data key in this process, and would repeat an AES-GCM nonce.
+    if conclave_envelope::is_message(&ciphertext) {
+        return Err(CliError::NotDone(
+            "the input is encrypted under a data key, in the format for large files, and the cluster cannot re-encrypt this format. Run `conclave decrypt`, and then `conclave encrypt` with the new key".to_owned(),
+        ));
+    }
+    check_size(&ciphertext)?;
     let request = ReEncryptRequest {
         ciphertext_blob: ciphertext.to_vec(),
         source_encryption_context: context(args.context),

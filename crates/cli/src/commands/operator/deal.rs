@@ -72,7 +72,7 @@ pub(crate) async fn run(
 
     let dir = args.new_shares.dir().display();
     let commit = start_key.commit_operator_shares(client, &prepared.id);
-    let dealt = match app.wait("dealing", commit).await {
+    let dealt = match app.wait("replacing the operator shares", commit).await {
         Ok(dealt) => dealt,
         Err(error) => {
             app.print_note(&format!(

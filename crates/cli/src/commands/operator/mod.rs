@@ -82,13 +82,13 @@ pub(crate) enum OperatorCommand {
         #[command(flatten)]
         approvals: ApprovalArgs,
     },
-    /// Generate a new root key and deal its shares to all nodes.
+    /// Generate a new root key and give each node a new node share.
     RotateRoot,
     /// Replace the operator shares. Needs the approval of k current shares.
     Deal(DealArgs),
     /// Open a node with operator shares alone, when the node shares are lost.
     ///
-    /// Afterwards, deal new node shares with `conclave operator rotate-root`. A node created by
+    /// Afterwards, create new node shares with `conclave operator rotate-root`. A node created by
     /// `conclave recover begin` becomes the only member of the domain.
     Recover {
         /// A file with one share; repeat for k shares.
@@ -154,7 +154,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                      Next: run this command for another node"
                 }
                 false => {
-                    "Next: `conclave operator rotate-root` deals new shares to all nodes, each under \
+                    "Next: `conclave operator rotate-root` gives new node shares to all nodes, each under \
                      the seal it is configured with"
                 }
             };
@@ -164,7 +164,8 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
         }
         OperatorCommand::RotateRoot => {
             let client = app.client()?;
-            let reply = app.wait("dealing", client.rotate_root(RotateRootRequest {})).await?;
+            let reply =
+                app.wait("rotating the root key", client.rotate_root(RotateRootRequest {})).await?;
             let RotateRootResponse { share_epoch, missing } = &reply.value;
             let json = json!({ "share_epoch": share_epoch, "missing": missing });
             app.show(&with_meta(json, &reply), |out| match missing.as_slice() {

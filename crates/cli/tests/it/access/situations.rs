@@ -148,6 +148,7 @@ fn regions_departures_and_disabled_keys_hold_on_every_node() {
     shell.at_each_node([0, 0, 0], "lea", DECRYPT);
     shell.text(0, "operator", "principal remove lea");
     shell.at_each_node([1, 1, 1], "lea", DECRYPT);
+    assert_contains(&shell.text(1, "lea", DECRYPT), &["was removed", "principal create NEW-NAME"]);
     assert_contains(&shell.text(1, "operator", "principal create lea"), &["stays taken"]);
 
     // A copy of the data is useless after a disable, even with a valid certificate.

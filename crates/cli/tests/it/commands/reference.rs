@@ -57,3 +57,22 @@ fn the_configuration_reference_has_exactly_the_keys_that_a_node_accepts() {
         assert_eq!(documented, accepted, "{header}");
     }
 }
+
+/// The guides say "share epoch" and "node share". Only the code and its comments say "dealing".
+#[test]
+fn no_message_speaks_of_a_dealing() {
+    let crates = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap();
+    let mut paths: Vec<_> = crates.map(|entry| entry.unwrap().path().join("src")).collect();
+    while let Some(path) = paths.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            paths.extend(entries.map(|entry| entry.unwrap().path()));
+        }
+        let source = fs::read_to_string(&path).unwrap_or_default();
+        let lines = source.lines().take_while(|line| *line != "mod tests {");
+        for line in lines.filter(|line| !line.trim_start().starts_with("//")) {
+            let texts = line.split('"').skip(1).step_by(2);
+            let mut words = texts.flat_map(|text| text.split([' ', ',', ';', ':', '.']));
+            assert!(!words.any(|word| ["dealing", "dealt"].contains(&word)), "{path:?}: {line}");
+        }
+    }
+}

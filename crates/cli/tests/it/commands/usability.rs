@@ -187,6 +187,38 @@ fn hints_name_the_command_that_helps() {
 }
 
 #[test]
+fn re_encrypt_names_the_commands_for_a_large_file() {
+    let cluster = Cluster::start(1);
+    stdout(cluster.cli(), "key create --alias files");
+    let (plain, encrypted) =
+        (cluster.dir.path().join("plain"), cluster.dir.path().join("encrypted"));
+    // The first size fits into a request, and the second size does not.
+    for size in [5_000, 50_000] {
+        fs::write(&plain, vec![7; size]).unwrap();
+        run(cluster
+            .cli()
+            .args(["encrypt", "files", "--in"])
+            .arg(&plain)
+            .arg("--out")
+            .arg(&encrypted));
+        let line = format!("re-encrypt --to files --in {}", encrypted.display());
+        let error = stderr(cluster.cli(), &line, 1);
+        assert!(error.contains("`conclave decrypt`, and then `conclave encrypt`"), "{error}");
+    }
+}
+
+#[test]
+fn a_denial_keeps_the_audit_table_narrow() {
+    let cluster = Cluster::start(1);
+    stderr(cluster.cli_as("auditor"), "key create", 1);
+    let table = stdout(cluster.cli(), "audit list --outcome denied");
+    assert!(table.contains("  because a role is missing  "), "{table}");
+    assert!(table.lines().all(|line| line.len() < 200), "{table}");
+    let json = stdout(cluster.cli(), "--output json audit list --outcome denied");
+    assert!(json.contains("principal set-roles"), "{json}");
+}
+
+#[test]
 fn set_roles_never_interrupts_a_role_that_remains() {
     let cluster = Cluster::start(1);
     let denial = stderr(cluster.cli_as("auditor"), "key create", 1);

@@ -236,6 +236,21 @@ fn a_rolled_back_disk_stops_the_node() {
     load.stop_and_verify(&cluster);
 }
 
+/// The disk of a single node is the last copy of the domain.
+#[test]
+fn a_node_without_its_shares_folder_refuses_to_start_and_deletes_nothing() {
+    let mut cluster = Cluster::start(1);
+    cluster.kill("n1");
+    let (shares, aside) =
+        (cluster.domain_dir("n1").join("shares"), cluster.dir.path().join("aside"));
+    std::fs::rename(&shares, &aside).unwrap();
+    let words = cluster.try_restart("n1").refusal();
+    assert!(refusal(&words).contains("shares is missing"), "{words}");
+    std::fs::rename(&aside, &shares).unwrap();
+    cluster.restart("n1");
+    cluster.unseal_all(&["n1"]);
+}
+
 /// The leader, or else a follower.
 fn pick(cluster: &Cluster, leads: bool) -> String {
     if leads { cluster.leader() } else { cluster.follower() }

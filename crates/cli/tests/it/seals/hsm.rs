@@ -80,6 +80,33 @@ fn a_cluster_with_hsms_opens_unattended_within_ten_seconds_of_a_cold_start() {
     encrypt_often(&cluster, &key, &ALL, 10, 2);
 }
 
+/// Sealed nodes cannot commit, so the records still hold the successful checks.
+#[test]
+fn the_status_names_no_way_by_hsm_after_a_restart_without_the_hsms() {
+    let mut cluster = Cluster::start_with_hsms(3);
+    let wait_state = |cluster: &Cluster, state: &str| {
+        wait_for(&format!("all node shares to be {state}"), LONG, || {
+            let output = cluster.cli().args(["--output", "json", "status"]).output().unwrap();
+            let status: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
+            let readiness = &status["restart_readiness"];
+            let shares = readiness["node_shares"].as_array()?;
+            let count = shares.iter().filter(|share| share["state"] == state).count();
+            (count == ALL.len()).then(|| readiness["ways"].to_string())
+        })
+    };
+    assert_eq!(wait_state(&cluster, "unwrapped"), r#"["hsm"]"#);
+    // A disk learns of a commit only with later entries.
+    encrypt_often(&cluster, &new_key(&cluster), &ALL, 10, 2);
+    for id in ALL {
+        cluster.kill(id);
+        cluster.tokens(id).remove_tokens();
+    }
+    for id in ALL {
+        cluster.launch(id, &[]);
+    }
+    assert_eq!(wait_state(&cluster, "hsm-failed"), "[]");
+}
+
 /// After `operator seal`, the HSM must not unseal the node. Only operator shares can.
 #[test]
 fn an_hsm_does_not_unseal_a_node_that_an_operator_sealed() {

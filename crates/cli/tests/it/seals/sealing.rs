@@ -103,7 +103,7 @@ fn exactly_k_operator_shares_make_a_node_share_ready() {
     refused(&cluster, "n1", &share[..share.len() - 3], "mistyped");
     refused(&cluster, "n1", "a word", "not an operator share");
     let of_another_split = altered(body, |share| share.threshold = 2);
-    refused(&cluster, "n1", &of_another_split, "another dealing");
+    refused(&cluster, "n1", &of_another_split, "another set of operator shares");
     assert_eq!(cluster.own_status("n1").unwrap()["unseal_progress"], 2);
 
     // A share with a wrong secret is refused, and the right shares stay.

@@ -14,8 +14,14 @@ use crate::model::refusal::Refusal;
 pub(super) fn unknown_principal(txn: &mut TxnBuilder<'_>, action: Action) -> Refusal {
     txn.mark_principal_unknown();
     let principal = txn.caller.principal.clone();
+    let has_record = txn.reads.guard(txn.reads.principal_record_id(&principal)).is_some();
     let hint = match txn.caller.access_key_id {
         Some(id) => format!("because the access key {id} was deleted"),
+        None if has_record => format!(
+            "because the principal was removed. The name stays taken, so get a certificate with \
+             a new name. An operator can then run {}",
+            role_command("create", "NEW-NAME", &[], action)
+        ),
         None => format!(
             "because the principal does not exist. An operator can run {}",
             role_command("create", &principal, &[], action)

@@ -117,6 +117,8 @@ async fn a_deleted_log_or_rollback_file_is_detected() {
             true => fs::remove_dir_all(path).unwrap(),
             false => fs::remove_file(path).unwrap(),
         }
+        // A start refuses a missing log, so the attacker leaves an empty log.
+        drop(log(&cluster.data_dir(1)).await);
         assert!(!wrote_disk(&mut cluster).await, "{what}");
     }
 }

@@ -168,6 +168,38 @@ async fn a_damaged_history_or_snapshot_stops_the_node() {
     cluster.commit(1, 1_000).await;
 }
 
+/// The disk may be the last copy of the audit log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_without_the_snapshot_or_the_log_is_refused_and_keeps_the_audit_log() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    let node = cluster.node(1).clone();
+    let index = cluster.commit(1, 0).await.log_index.0;
+    node.trigger_snapshot().await.unwrap();
+    eventually("the log is purged", async || {
+        node.purge_log(index).await.unwrap();
+        (node.status().purged_index >= Some(index)).then_some(())
+    })
+    .await;
+    cluster.commit(1, 1).await;
+    drop(node);
+    cluster.stop(1).await;
+    let dir = cluster.data_dir(1);
+    let audit = segment_files(&dir);
+    for lost in ["snapshot", "raft"] {
+        std::fs::rename(dir.join(lost), dir.join("aside")).unwrap();
+        eventually("the log is closed", async || {
+            let started = Replica::start(cluster.config(1, &dir), cluster.links.dialer(1)).await;
+            assert!(segment_files(&dir) == audit, "a start without {lost} changed the audit log");
+            started.err().filter(|error| error.to_string().contains("is missing from"))
+        })
+        .await;
+        std::fs::rename(dir.join("aside"), dir.join(lost)).unwrap();
+    }
+    cluster.start(1).await;
+    cluster.leader().await;
+    cluster.commit(1, 2).await;
+}
+
 /// The current snapshot. A stop may also leave an older or an unfinished file.
 fn newest_snapshot(dir: &Path) -> std::path::PathBuf {
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
