@@ -176,6 +176,10 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
     });
     let api = tokio::spawn(conclave_transport::serve(api_listener, api, stopped.clone()));
     let peers = tokio::spawn(conclave_transport::serve(peer_listener, peers, stopped));
+    // A sealed node counts as started, because people unseal the node after `systemctl start`.
+    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
+        warn!(%error, "cannot tell systemd that the node has started; check NOTIFY_SOCKET");
+    }
     let ended = tokio::select! {
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
