@@ -47,8 +47,8 @@ impl fmt::Display for Report {
             0 if first > 0 => write!(f, "Keep {size}:{root} and pass it as --expect next time."),
             0 => write!(
                 f,
-                "Proven for the first {size} entries, as of {time}, not that nothing came \
-                 later. Keep {size}:{root} and pass it as --expect next time."
+                "The first {size} entries are verified, as of {time}. Later entries may \
+                 exist. Keep {size}:{root} and pass it as --expect next time."
             ),
             1 => write!(f, "It contains the log as it was expected. Next time: {size}:{root}"),
             n => write!(f, "It contains all {n} expected states. Next time: {size}:{root}"),

@@ -251,7 +251,7 @@ fn times_and_revisions_do_not_go_back() {
 fn an_older_export_is_only_found_by_what_is_expected() {
     let older = lines(3).concat();
     let report = verify(&older, &[]).unwrap();
-    assert!(report.to_string().contains("Proven for the first 3 entries"));
+    assert!(report.to_string().contains("The first 3 entries are verified"));
     assert_eq!(verify(&older, &[expect(4)]), Err(Finding::Truncated { expected: 4, size: 3 }));
     // The last entry is removed, but the newest checkpoint stays.
     let mut cut = lines(4);

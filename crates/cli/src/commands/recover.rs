@@ -185,7 +185,7 @@ fn to_text(summary: &SourceSummary) -> String {
          {uncertain}\
          - Of several disks, take the one with the highest term, then the highest entry.\n\
          - The other nodes must never run again on their old disks: a majority of them would create a second \
-         history. Destroy those disks first.\n",
+         history. Lock those disks away, and destroy them after the recovery.\n",
         utc(summary.time_ms),
         summary.audit_size,
     )

@@ -214,7 +214,7 @@ fn share_epoch(status: &StatusResponse) -> String {
     match status.pending_epoch {
         0 => status.share_epoch.to_string(),
         pending => format!(
-            "{}; {pending} is pending until {} have their shares",
+            "{}; epoch {pending} is pending, and waits for {}",
             status.share_epoch,
             status.pending_missing.join(", ")
         ),

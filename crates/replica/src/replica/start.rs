@@ -203,7 +203,7 @@ pub enum StartError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(
-        "the {what} is missing from {dir}; put it back from a copy. Or, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
+        "the {what} is missing from {dir}; if it was only moved, put it back. Otherwise, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
     )]
     Missing { what: &'static str, dir: PathBuf },
     /// The audit log or the blob index cannot be opened.

@@ -43,7 +43,7 @@ pub enum DataDirError {
     },
     /// A part of a domain is missing.
     #[error(
-        "{path} is missing; put it back from a copy. Or, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
+        "{path} is missing; if it was only moved, put it back. Otherwise, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
     )]
     Missing {
         /// The file or directory.

@@ -235,7 +235,7 @@ fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
                 "hsm-failed",
                 id,
                 format!("the HSM of {id} does not unwrap the node's share, since {since}"),
-                "keep the node running, and read the reason in its log. Repair the HSM. If only the key is lost, run `conclave operator rotate-root`",
+                "keep the node running, and read the reason in its log. Repair the HSM. If the HSM has lost the node's key, run `conclave operator rotate-root` while the node is open; replace a sealed node",
             ),
             NodeShareState::Damaged => Problem::failure(
                 "share-file-damaged",
