@@ -33,7 +33,7 @@ pub enum DataDirError {
     },
     /// The content of a file is damaged.
     #[error(
-        "{path} is damaged ({reason}); restore the file, or remove the node from the cluster, empty its data directory and add it again"
+        "{path} is damaged ({reason}); restore the file. Otherwise, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
     )]
     Damaged {
         /// The file.
