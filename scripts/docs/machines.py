@@ -1,4 +1,4 @@
-"""Throw-away Linux machines for scripts/docs/newcomer: three servers with systemd and sshd, and an operator's machine.
+"""Throw-away Linux machines for scripts/docs/newcomer: four servers with systemd and sshd, and an operator's machine.
 
 Each machine has a network namespace from `ip netns`, and an overlay over / as its disk. All mounts, namespaces and processes
 belong to one private mount and PID namespace, so the kernel removes them when the script ends in any way.
@@ -13,14 +13,16 @@ import subprocess
 import sys
 import tempfile
 
-NODES = ("n1", "n2", "n3")
+SERVERS = ("n1", "n2", "n3", "n4")
 OPERATOR = "laptop"
 USER = "newcomer"
 HOME = f"/home/{USER}"
-ADDRESSES = {name: f"192.0.2.{number}" for number, name in enumerate((*NODES, OPERATOR), 1)}
+ADDRESSES = {name: f"192.0.2.{number}" for number, name in enumerate((*SERVERS, OPERATOR), 1)}
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PACKAGES = {"/lib/systemd/systemd": "systemd", "/usr/sbin/sshd": "openssh-server", "/usr/bin/ssh": "openssh-client", "/usr/bin/sudo": "sudo",
-            "/bin/kill": "procps", "/bin/ip": "iproute2", "/usr/bin/make": "make"}
+            "/bin/kill": "procps", "/bin/ip": "iproute2", "/usr/bin/make": "make", "/usr/bin/softhsm2-util": "softhsm2",
+            "/usr/bin/pkcs11-tool": "opensc", "/usr/bin/prometheus": "prometheus", "/usr/bin/age": "age", "/usr/bin/curl": "curl", "/usr/bin/oathtool": "oathtool",
+            "/usr/sbin/rsyslogd": "rsyslog", "/usr/share/doc/rsyslog-openssl": "rsyslog-openssl"}
 # The machines share the kernel with the real machine, and must not change the kernel's clock, modules, log or devices.
 DROPPED_CAPABILITIES = "-sys_time,-sys_module,-sys_boot,-sys_rawio,-syslog,-audit_control,-audit_read,-mknod"
 
@@ -106,7 +108,7 @@ class Machines:
                 mount -t tmpfs -o mode=700 tmpfs "$root/root"
                 cp "$home/.bashrc" "$root/root/"
             """, name=name, root=self.root(name), image=self.root("image"), home=self.home(name), user=USER)
-        for name in NODES:
+        for name in SERVERS:
             (self.cgroup / name).mkdir()
             subprocess.Popen(self._enter(name, ["env", "-i", "container=newcomer", "/lib/systemd/systemd", "--unit=multi-user.target"], self.cgroup / name),
                              stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, start_new_session=True)
@@ -136,6 +138,8 @@ class Machines:
             {"mount -t cgroup2 cgroup2 sys/fs/cgroup" if cgroup else ""}
             pivot_root . mnt
             umount --lazy /mnt
+            # systemd hands credentials to a service through a propagated mount.
+            mount --make-rshared /
             exec setpriv --bounding-set {DROPPED_CAPABILITIES} --inh-caps -all {shlex.join(command)}
         """
         namespaces = ["nsenter", f"--net={self.root('image')}/run/netns/{name}", "unshare", "--mount", "--uts", "--ipc"]

@@ -7,6 +7,7 @@ import time
 
 FAILED = "<<failed>>"
 PROMPT = r"<<(?:prompt|more)>>"
+QUESTION = r"(?:\(not shown\)|to continue): $"
 # The trap also reports a command that fails in the middle of a loop or a pipeline.
 BASHRC = f"""
 case $- in *i*) ;; *) return ;; esac
@@ -16,34 +17,47 @@ export SYSTEMD_PAGER=cat
 trap 'echo "{FAILED}"' ERR
 PS1='<<prompt>>' PS2='<<more>>' PROMPT_COMMAND=
 """
-ESCAPE_SEQUENCE = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]|\r")
+# Escape sequences, and the shell's notices of background jobs.
+NOISE = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]|\r|^\[\d+\][ +-].*\n", re.M)
 
 
-class StepError(Exception):
-    """A command has failed, or its output differs from the document."""
+class CommandError(Exception):
+    """A command has failed, or has not ended."""
 
 
 class Terminal:
     def __init__(self, command):
-        pid, self.descriptor = pty.fork()
-        if pid == 0:
+        self.pid, self.descriptor = pty.fork()
+        if self.pid == 0:
             os.execvp(command[0], command)
+        # A copy in a later terminal would prevent the hang-up.
+        os.set_inheritable(self.descriptor, False)
         self._read_until(PROMPT, 60)
 
-    def run(self, command, timeout_secs=120, secrets=()):
-        """Types the lines of `command` and returns the output. Types the next of `secrets` at each hidden prompt."""
-        output, secrets = "", iter(secrets)
+    def run(self, command, timeout_secs=120, answers=(), fails=False):
+        """Types the lines of `command`, and the next of `answers` after each question. Returns the output."""
+        output, answers = "", iter(answers)
         for line in command.split("\n"):
             self._type(line)
-            while (text := self._read_until(PROMPT + r"|\(not shown\): $", timeout_secs)).endswith("(not shown): "):
-                output += text
-                # A program discards earlier input when it turns off the echo, and gives no sign of that moment.
-                time.sleep(0.5)
-                self._type(next(secrets, ""))
+            while re.search(QUESTION, text := self._read_until(f"{PROMPT}|{QUESTION}", timeout_secs)):
+                answer = next(answers, "")
+                if "not shown" in text.splitlines()[-1]:
+                    # A program discards earlier input when it turns off the echo, and gives no sign of that moment.
+                    time.sleep(0.5)
+                    output += text
+                else:
+                    output += f"{text}{answer}\n"
+                self._type(answer)
             output += re.sub(PROMPT, "", text)
-        if FAILED in output or "<<more>>" in text:
-            raise StepError(f"the command failed:\n{command}\n\n{output.replace(FAILED, '')}")
+        failed, output = FAILED in output or "<<more>>" in text, output.replace(FAILED, "")
+        if failed != fails:
+            raise CommandError(f"the command {'failed' if failed else 'succeeded, but should fail'}:\n{command}\n\n{output}")
         return output
+
+    def close(self):
+        """Hangs up, which also ends a throw-away cluster."""
+        os.close(self.descriptor)
+        os.waitpid(self.pid, 0)
 
     def _type(self, line):
         os.write(self.descriptor, f"{line}\n".encode())
@@ -52,10 +66,10 @@ class Terminal:
         data, text, deadline = b"", "", time.monotonic() + timeout_secs
         while not re.search(pattern, text):
             if not select.select([self.descriptor], [], [], max(0, deadline - time.monotonic()))[0]:
-                raise StepError(f"no prompt within {timeout_secs} s, after this output:\n{text}")
+                raise CommandError(f"no prompt within {timeout_secs} s, after this output:\n{text}")
             try:
                 data += os.read(self.descriptor, 65536)
             except OSError:
-                raise StepError(f"the shell has ended, after this output:\n{text}") from None
-            text = ESCAPE_SEQUENCE.sub("", data.decode(errors="replace"))
+                raise CommandError(f"the shell has ended, after this output:\n{text}") from None
+            text = NOISE.sub("", data.decode(errors="replace"))
         return text
