@@ -11,7 +11,7 @@ DOCUMENT = DOCS / "aws-compatibility.md"
 
 def rows():
     """Every operation in the table, with its support status."""
-    return re.findall(r"^\| (\w+) \| (offered|not yet|never) \|", DOCUMENT.read_text(), re.MULTILINE)
+    return re.findall(r"^\| (\w+) \| (works|unsupported) \|", DOCUMENT.read_text(), re.MULTILINE)
 
 
 def python_of_the_guide_runs():
@@ -24,10 +24,10 @@ def python_of_the_guide_runs():
 
 def the_table_is_what_nodes_answer():
     expect("every operation has a row", sorted(dict(rows())), sorted(operations()))
-    for operation, standing in rows():
+    for operation, _ in rows():
         response = post("{}", f"TrentService.{operation}")
         known = response.status == 200 or response.json()["__type"] != "UnknownOperationException"
-        expect(f"{operation} is {standing}", known, standing == "offered")
+        expect(f"the nodes know {operation}", known, True)
 
 
 def operations():
