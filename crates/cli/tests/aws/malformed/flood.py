@@ -231,7 +231,7 @@ def cases():
     context = {"purpose": "flood"}
     blob = NODES[0].encrypt(KeyId=key, Plaintext=b"x", EncryptionContext=context)["CiphertextBlob"]
     ring = {"key": key, "blob": base64.b64encode(blob).decode()}
-    operations = [Operation(name, ring) for name, standing in rows() if standing == "offered"]
+    operations = [Operation(name, ring) for name, _ in rows()]
     all_of = [
         list(itertools.chain.from_iterable(group(operation, source) for operation in operations))
         for group in GROUPS
