@@ -4,6 +4,7 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from botocore.exceptions import ClientError
 from harness import blocks, expect, node
 from tools.ways import CLUSTER, GUIDE, WAYS
 
@@ -11,9 +12,18 @@ KEYS = 9
 
 
 def states(description):
-    keys = node().get_paginator("list_keys").paginate().search("Keys[].KeyId")
-    keys = (node().describe_key(KeyId=key)["KeyMetadata"] for key in keys)
-    return sorted(key["KeyState"] for key in keys if key["Description"] == description)
+    found = []
+    for key in node().get_paginator("list_keys").paginate().search("Keys[].KeyId"):
+        try:
+            metadata = node().describe_key(KeyId=key)["KeyMetadata"]
+        except ClientError as error:
+            # Earlier sections leave keys whose policy shuts this caller out.
+            if error.response["Error"]["Code"] != "AccessDeniedException":
+                raise
+        else:
+            if metadata["Description"] == description:
+                found.append(metadata["KeyState"])
+    return sorted(found)
 
 
 def skip(reason):
