@@ -47,7 +47,7 @@ fn what_aws_has_too_has_its_json_names() {
     let aws: BTreeSet<&str> = compatible
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "))
-        .filter(|(_, rest)| ["offered", "not yet", "never"].iter().any(|it| rest.starts_with(it)))
+        .filter(|(_, rest)| ["works", "unsupported"].iter().any(|it| rest.starts_with(it)))
         .map(|(operation, _)| operation)
         .collect();
     assert!(aws.len() > 50, "{aws:?}");
