@@ -118,10 +118,12 @@ fn json_requests() -> Vec<Vec<u8>> {
 
 /// The operations come from the compatibility table, which is tested against real nodes.
 #[test]
-fn every_operation_that_is_offered_has_a_body() {
+fn every_aws_operation_has_a_body() {
     let compatible = include_str!("../../../../../docs/aws-compatibility.md");
-    let rows =
-        compatible.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | offered |"));
+    let rows = compatible.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
+    let is_status = |rest: &str| rest.starts_with("works |") || rest.starts_with("unsupported |");
+    let rows: Vec<_> = rows.filter(|(_, rest)| is_status(rest)).collect();
+    assert!(rows.len() > 50, "{rows:?}");
     for (operation, _) in rows {
         let request = format!("{operation}Request");
         assert!(
