@@ -103,7 +103,7 @@ pub(crate) struct Node {
     pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
     /// Serializes entering and abandoning a domain.
     pub(crate) domain_lock: tokio::sync::Mutex<()>,
-    /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a
+    /// A process hosts a single domain in its life. Root keys, tasks and prepared shares of a
     /// thief's domain would otherwise survive into the real domain.
     bound_domain: OnceLock<[u8; 16]>,
     /// The highest Raft id that this process has had. A replayed admission must not bring an id
@@ -256,7 +256,7 @@ impl Node {
         self.host_domain(dir).await
     }
 
-    /// Fails if this process has had another domain.
+    /// Fails if the process has already hosted a different domain.
     pub(crate) fn bind_to(&self, domain_id: [u8; 16]) -> Result<(), StartError> {
         match *self.bound_domain.get_or_init(|| domain_id) == domain_id {
             true => Ok(()),

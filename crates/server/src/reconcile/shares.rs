@@ -3,7 +3,7 @@
 //! members have acknowledged their shares, the dealing is *pending* and the old root key stays
 //! valid.
 //!
-//! Every node runs these steps in each round. Steps 2 to 5 need an *open* (unsealed) node.
+//! A round repeats the steps on every node. Steps 2 to 5 need an *open* (unsealed) node.
 //!
 //! 1. Collect the shares of other members for each missing root key. A restarted node opens this
 //!    way.
