@@ -9,6 +9,9 @@
 //! hash chain over all batches. Each batch ends with a MAC of this digest, so the last MAC
 //! authenticates the whole log.
 //!
+//! A full segment ends with a *closing batch*, which has no changes, and says that the log continues
+//! in the next segment. So a log that has lost its newest files does not look complete.
+//!
 //! The journal knows nothing about queues, callbacks or readers. See
 //! docs/decisions/0007-a-raft-log-of-our-own.md for the design.
 
@@ -29,7 +32,7 @@ use super::format::record::{
     encode_tag, framed_len,
 };
 use super::format::sector::{
-    BatchNumber, PAYLOAD, SECTOR, Salt, encode_sectors, file_offset, round_up_to_page, sectors_for,
+    BatchNumber, PAGE_SECTORS, PAYLOAD, SECTOR, Salt, encode_sectors, file_offset, round_up_to_page, sectors_for,
 };
 use super::format::segment::{FIRST_BATCH_SECTOR, Header};
 use super::memory::{MemoryLog, Slot};
@@ -40,6 +43,9 @@ use crate::disk::log_mac;
 
 /// Limits the payload of a batch, and thus the duration of a sync. A single entry may be larger.
 const BATCH_BYTES_MAX: usize = 2 << 20;
+
+/// The space that each segment reserves for its closing batch.
+const CLOSING_SECTORS: u32 = PAGE_SECTORS;
 
 /// The writing end of a log.
 pub(super) struct Journal {
@@ -64,8 +70,6 @@ pub(super) struct Journal {
     placed: Vec<(u64, Slot)>,
     /// A reused buffer.
     sector_buffer: Vec<u8>,
-    /// The encoded prologue if the current batch is the first of its segment; otherwise empty.
-    prologue: Vec<u8>,
 }
 
 struct ActiveSegment {
@@ -78,7 +82,7 @@ struct ActiveSegment {
 
 /// The largest record that fits into a segment of `segment_bytes`.
 pub(super) fn record_bytes_max(segment_bytes: u32) -> usize {
-    let sectors = segment_bytes as usize / SECTOR - FIRST_BATCH_SECTOR as usize;
+    let sectors = segment_bytes as usize / SECTOR - (FIRST_BATCH_SECTOR + CLOSING_SECTORS) as usize;
     sectors * PAYLOAD - SMALL_FRAME_MAX - TAG_FRAME
 }
 
@@ -148,7 +152,6 @@ impl Journal {
             marks: Vec::new(),
             placed: Vec::new(),
             sector_buffer: Vec::new(),
-            prologue: Vec::new(),
         };
         Ok((journal, log_end))
     }
@@ -194,26 +197,16 @@ impl Journal {
         if self.payload.is_empty() {
             return Ok(());
         }
-        self.prologue.clear();
-        let sectors = sectors_for(self.payload.len() + TAG_FRAME);
-        if self.active.next_sector as usize + sectors > self.active.sectors as usize {
-            self.roll()?;
+        let mut payload = std::mem::take(&mut self.payload);
+        let sectors = sectors_for(payload.len() + TAG_FRAME) as u32;
+        let mut prologue = Vec::new();
+        if self.active.next_sector + sectors + CLOSING_SECTORS > self.active.sectors {
+            self.roll(key)?;
+            encode_prologue(&Prologue { meta: self.durable, history: self.history }, &mut prologue);
         }
-        self.history = self.history.with_batch(self.next_batch, [&self.prologue, &self.payload]);
-        if let Some(key) = key {
-            encode_tag(&log_mac(key, &self.history.0), &mut self.payload);
-        }
-        let active = &mut self.active;
-        let first = active.next_sector;
-        let parts = [&self.prologue[..], &self.payload[..]];
-        encode_sectors(active.salt, first, self.next_batch, parts, &mut self.sector_buffer);
-        match active.file.write_at(u64::from(first) * SECTOR as u64, &self.sector_buffer) {
-            Err(_) if Bug::FsyncErrorIgnored.is_active() => {}
-            written => written?,
-        }
+        let first = self.active.next_sector;
+        self.write_batch(&prologue, &mut payload, key)?;
 
-        active.next_sector = round_up_to_page(first + (self.sector_buffer.len() / SECTOR) as u32);
-        self.next_batch = self.next_batch.next();
         self.durable = self.meta;
         let used_segment = self.used_segments.back_mut();
         let highest = self.marks.iter().map(|(index, ..)| *index).max();
@@ -221,11 +214,12 @@ impl Journal {
             used_segment.last_index = used_segment.last_index.max(highest);
         }
         for (index, start, bytes) in self.marks.drain(..) {
-            let offset = file_offset(first, self.prologue.len() + start);
-            let slot = Slot::new(active.number, offset, &self.payload[start..start + bytes]);
+            let offset = file_offset(first, prologue.len() + start);
+            let slot = Slot::new(self.active.number, offset, &payload[start..start + bytes]);
             self.placed.push((index, slot));
         }
-        self.payload.clear();
+        payload.clear();
+        self.payload = payload;
         self.shrink();
         self.discard_purged_segments();
         Ok(())
@@ -236,17 +230,46 @@ impl Journal {
         self.placed.drain(..)
     }
 
-    /// Switches to the next segment, and prepares its prologue.
-    fn roll(&mut self) -> io::Result<()> {
+    /// Durably writes one batch to the active segment. With a key, appends the MAC to `records`.
+    fn write_batch(
+        &mut self,
+        prologue: &[u8],
+        records: &mut Vec<u8>,
+        key: Option<&Key>,
+    ) -> io::Result<()> {
+        self.history = self.history.with_batch(self.next_batch, [prologue, records]);
+        match key {
+            Some(key) => encode_tag(&log_mac(key, &self.history.0), records),
+            // A byte of padding gives a closing batch its sector.
+            None => records.push(0),
+        }
+        let active = &mut self.active;
+        let first = active.next_sector;
+        let parts = [prologue, records];
+        encode_sectors(active.salt, first, self.next_batch, parts, &mut self.sector_buffer);
+        match active.file.write_at(u64::from(first) * SECTOR as u64, &self.sector_buffer) {
+            Err(_) if Bug::FsyncErrorIgnored.is_active() => {}
+            written => written?,
+        }
+        active.next_sector = round_up_to_page(first + (self.sector_buffer.len() / SECTOR) as u32);
+        self.next_batch = self.next_batch.next();
+        Ok(())
+    }
+
+    /// Closes the active segment, and switches to the next segment.
+    fn roll(&mut self, key: Option<&Key>) -> io::Result<()> {
+        // The next segment must exist before the closing batch refers to it.
         let (number, file) = self.allocator.take()?;
+        // After a crash in this function, the closing batch may already fill the reserved space.
+        if self.active.next_sector < self.active.sectors {
+            self.write_batch(&[], &mut Vec::new(), key)?;
+        }
         let sectors = (file.len()? / SECTOR as u64) as u32;
         let salt = Salt::of(&self.owner, number);
         self.files.insert(number, file.clone());
         self.used_segments.push_back(UsedSegment { segment: number, last_index: None });
         self.active =
             ActiveSegment { number, file, salt, next_sector: FIRST_BATCH_SECTOR, sectors };
-        let prologue = Prologue { meta: self.durable, history: self.history };
-        encode_prologue(&prologue, &mut self.prologue);
         Ok(())
     }
 

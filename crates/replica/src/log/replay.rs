@@ -4,7 +4,7 @@
 //! *records* (entries, votes and other changes). A batch starts on a page of 4,096 bytes, and fills
 //! whole sectors of 512 bytes. The first record of a segment is a *prologue*, which summarizes the
 //! earlier segments. The last record of a batch is usually a MAC of the *history digest*, a hash
-//! chain over all batches.
+//! chain over all batches. A full segment ends with a *closing batch*, which has no other record.
 //!
 //! After a power loss, the replay must tell an incomplete write from damage to acknowledged
 //! entries. A batch is written only after the sync of the previous batch, and each sector is
@@ -124,9 +124,13 @@ pub(super) fn replay_log(
         let header = read_segment(&*file, owner, number, &mut bytes)?;
         replay.replay_segment(header, file, &bytes)?;
     }
-    let Some(BatchEnd { batch, history, tag, next_sector, sectors }) = replay.end else {
+    let Some(BatchEnd { batch, history, tag, is_closing, next_sector, sectors }) = replay.end
+    else {
         return Err(Damage::Discontinuity { segment: first.0 }.into());
     };
+    if is_closing && replay.ready.is_empty() {
+        return Err(Damage::MissingSegment { segment: last.next().0 }.into());
+    }
     if let Some(index) = replay.memory.first_missing() {
         return Err(Damage::Missing { index }.into());
     }
@@ -199,6 +203,8 @@ struct BatchEnd {
     batch: BatchNumber,
     history: HistoryDigest,
     tag: Option<MacTag>,
+    /// Whether the batch says that the next segment exists.
+    is_closing: bool,
     next_sector: u32,
     sectors: u32,
 }
@@ -249,9 +255,14 @@ impl Replay<'_> {
                 .get_or_insert(UsedSegment { segment: header.number, last_index: None });
             let (history, tag) =
                 self.replay_batch(&segment, &batch, &mut used_segment.last_index)?;
-            let sectors = segment.sectors();
-            self.end =
-                Some(BatchEnd { batch: batch.number, history, tag, next_sector: at, sectors });
+            self.end = Some(BatchEnd {
+                batch: batch.number,
+                history,
+                tag,
+                is_closing: batch.is_closing(),
+                next_sector: at,
+                sectors: segment.sectors(),
+            });
         }
         match used_segment {
             Some(used_segment) => {
@@ -352,6 +363,12 @@ struct Batch {
     payload: Bytes,
     /// Whether all sectors of the batch were written.
     is_complete: bool,
+}
+
+impl Batch {
+    fn is_closing(&self) -> bool {
+        matches!(decode(&self.payload), Ok(None | Some((Record::MacTag(_), _))))
+    }
 }
 
 impl Segment<'_> {

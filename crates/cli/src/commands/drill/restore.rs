@@ -86,7 +86,7 @@ impl RestoreDrill<'_> {
         self.add_check("backup", true, format!("complete and signed, from {}", utc(backup_ms)));
         recovery::open_backup(&signed, &backup, &self.shares)?;
         self.add_check("shares", true, "the operator shares open the backup".to_owned());
-        let Some(ciphertext_blob) = self.encrypt_live(backup_ms).await? else { return Ok(()) };
+        let Some(ciphertext_blob) = self.check_key(backup_ms).await else { return Ok(()) };
         if self.args.report.check {
             return Ok(());
         }
@@ -112,23 +112,45 @@ impl RestoreDrill<'_> {
         Ok(())
     }
 
-    /// Encrypts the drill's id on the live cluster. `None` if the backup cannot have the key.
-    async fn encrypt_live(&mut self, backup_ms: u64) -> Result<Option<Vec<u8>>, CliError> {
+    /// Encrypts the drill's id on the live cluster. `None` blocks the drill: a missing key or
+    /// permission says nothing about the backup.
+    async fn check_key(&mut self, backup_ms: u64) -> Option<Vec<u8>> {
         let key_id = self.args.key.clone().name().unwrap_or_else(|| canary_alias(1));
+        let encrypted = self.encrypt_live(&key_id, backup_ms).await;
+        let advice = "give an older key with --key, or make a backup after a failover drill";
+        let detail = match &encrypted {
+            Ok(Some(_)) => format!("{key_id} is older than the backup"),
+            Ok(None) => format!("{key_id} is not in the backup; {advice}"),
+            Err(error) => format!("cannot use {key_id} on the live cluster: {error}"),
+        };
+        let ciphertext = encrypted.ok().flatten();
+        self.add_check("key", ciphertext.is_some(), detail);
+        ciphertext
+    }
+
+    /// `None` if the backup cannot have the key.
+    async fn encrypt_live(
+        &self,
+        key_id: &str,
+        backup_ms: u64,
+    ) -> Result<Option<Vec<u8>>, CliError> {
+        let key_id = key_id.to_owned();
         let request = v1::DescribeKeyRequest { key_id: key_id.clone(), ..Default::default() };
         let key = match self.live.describe_key(request).await {
             Err(error) if error.name() == "NotFoundException" => None,
             described => described?.value.key_metadata,
         };
         if key.is_none_or(|key| key.creation_date_ms > backup_ms) {
-            let advice = "give an older key with --key, or make a backup after a failover drill";
-            self.add_check("key", false, format!("{key_id} is not in the backup; {advice}"));
             return Ok(None);
         }
-        self.add_check("key", true, format!("{key_id} is older than the backup"));
         let plaintext = self.report.id.clone().into_bytes();
         let request = v1::EncryptRequest { key_id, plaintext, ..Default::default() };
-        Ok(Some(self.live.encrypt(request).await?.value.ciphertext_blob))
+        let ciphertext_blob = self.live.encrypt(request).await?.value.ciphertext_blob;
+        // The restored node will need the same permission.
+        let request =
+            v1::DecryptRequest { ciphertext_blob: ciphertext_blob.clone(), ..Default::default() };
+        self.live.decrypt(request).await?;
+        Ok(Some(ciphertext_blob))
     }
 
     fn add_check(&mut self, name: &str, passed: bool, detail: String) {

@@ -280,6 +280,10 @@ fn a_restore_drill_decrypts_leaves_nothing_behind_and_spares_the_live_cluster() 
     assert_eq!(blocked(&mut restore(&backups, &[1, 2, 3])).1, "key");
     back_up(&cluster);
     report(restore(&backups, &[1, 2]).output().unwrap(), "failed");
+    let mut only_operator = restore(&backups, &[1, 2, 3]);
+    only_operator.env("CONCLAVE_CLIENT_CERT", cluster.pki().join("operator.pem"));
+    only_operator.env("CONCLAVE_CLIENT_KEY", cluster.pki().join("operator.key"));
+    assert_eq!(blocked(&mut only_operator).1, "key");
 
     let (rounds, mut slowest_ms) = (count_from("CONCLAVE_DRILLS", 1), 0);
     for _ in 0..rounds {

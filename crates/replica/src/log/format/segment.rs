@@ -4,7 +4,7 @@ use super::ids::{LogOwner, SegmentNumber};
 use super::sector::{PAGE_SECTORS, SECTOR, Salt};
 
 pub(crate) const SEGMENT_BYTES: u32 = 16 << 20;
-/// The smallest size for tests: enough for the header, the first batch, and another batch.
+/// The smallest size for tests: enough for the header, two batches, and the closing batch.
 pub(crate) const SEGMENT_BYTES_MIN: u32 = 16 << 10;
 
 const MAGIC: [u8; 8] = *b"ccl-raft";

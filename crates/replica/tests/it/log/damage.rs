@@ -185,6 +185,19 @@ fn files_cut_short_missing_renamed_or_exchanged_are_refused() {
     assert!(refused(&more));
 }
 
+// A single node has no other voters that could notice the loss.
+#[test]
+fn a_log_without_its_newest_segments_is_refused() {
+    let mut files = image();
+    files.pop_last();
+    assert!(!refused(&files), "the blank segment has no data");
+    while let Some((name, _)) = files.pop_last().filter(|_| !files.is_empty()) {
+        let error = open_small(&SimDir::with(0, &files)).err().expect("the log is refused");
+        let missing = format!("segment {} is missing", name.trim_end_matches(".seg"));
+        assert!(error.to_string().contains(&missing), "{error}");
+    }
+}
+
 // An older image of a full segment leaves a hole. An older image of the active segment is a valid
 // prefix, and only the other voters can detect the rollback.
 #[test]

@@ -21,8 +21,8 @@ pub(crate) fn open(dir: &Path) -> LogStore {
     LogStore::open(&dir.join("raft"), OWNER).expect("an intact log")
 }
 
-/// The smallest segment size, to get many segments. Each segment holds three batches.
-pub(crate) const SMALL: u32 = 16 << 10;
+/// A small size, to get many segments. Each segment holds three batches and the closing batch.
+pub(crate) const SMALL: u32 = 20 << 10;
 
 /// Opens or creates the log on a simulated disk, in [`SMALL`] segments.
 pub(crate) fn open_small(dir: &disk::SimDir) -> Result<LogStore, OpenError> {
