@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use conclave_audit::segment;
 
-use crate::disk::FileError;
+use crate::disk::{FileError, REMEDY};
 
 /// An error of the audit log on this disk. After damage, the node must be replaced and gets a new
 /// Raft id.
@@ -13,23 +13,23 @@ use crate::disk::FileError;
 pub enum AuditLogError {
     #[error("audit log: {0}")]
     File(#[from] FileError),
-    #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
+    #[error("audit log: {}: {source}. {REMEDY}", file.display())]
     Header { file: PathBuf, source: segment::HeaderError },
     /// A file's header has the wrong segment number, domain or first index.
-    #[error("audit log: {} is not the expected segment; replace this node with `conclave node replace`", file.display())]
+    #[error("audit log: {} is not the expected segment. {REMEDY}", file.display())]
     Misplaced { file: PathBuf },
-    #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
+    #[error("audit log: {}: {source}. {REMEDY}", file.display())]
     Frame { file: PathBuf, source: segment::FrameError },
-    #[error("audit log: {} at byte {offset}: {source}; replace this node with `conclave node replace`", file.display())]
+    #[error("audit log: {} at byte {offset}: {source}. {REMEDY}", file.display())]
     Chain { file: PathBuf, offset: u64, source: conclave_audit::ChainError },
     /// The files do not end at the chain end of the last durable snapshot.
     #[error(
-        "audit log: {} has {found} entries and does not match the chain of {named} entries in the last snapshot; replace this node with `conclave node replace`", dir.display()
+        "audit log: {} has {found} entries and does not match the chain of {named} entries in the last snapshot. {REMEDY}", dir.display()
     )]
     Differs { dir: PathBuf, found: u64, named: u64 },
     /// The entries `first..end` have valid checksums, but differ from the hashes in memory.
     #[error(
-        "audit log: entries {first} to {end} changed while the node ran; find out who can write to this disk, and replace this node with `conclave node replace`"
+        "audit log: entries {first} to {end} changed while the node ran; find out who can write to this disk. {REMEDY}"
     )]
     Changed { first: u64, end: u64 },
     /// The background verification of the older files (the scrub) has not ended since the start.

@@ -8,6 +8,7 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::codec::CodecError;
+use crate::disk::REMEDY;
 use crate::types::LogId;
 
 /// Why a log cannot be opened. The files are unchanged.
@@ -25,7 +26,9 @@ pub enum OpenError {
          aside and let the node join under a new Raft id"
     )]
     LegacyFormat { path: PathBuf },
-    #[error("the Raft log {path:?} is damaged: {damage}. {REMEDY}")]
+    #[error(
+        "the Raft log {path:?} is damaged: {damage}. Do not delete files to repair the log. {REMEDY}"
+    )]
     Damaged { path: PathBuf, damage: Damage },
     #[error(
         "the Raft log {path:?} has format {found}, this version reads {known}; run the version that wrote the log"
@@ -33,17 +36,13 @@ pub enum OpenError {
     Format { path: PathBuf, found: u32, known: u32 },
 }
 
-const REMEDY: &str = "The files are unchanged. Do not delete the log and restart under the same \
-    Raft id. Move the whole data directory aside, and let the node rejoin under a new Raft id with \
-    `conclave node replace`";
-
 /// The kind and the place of damage in the log.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum Damage {
     #[error("the directory contains no segment")]
     NoSegment,
-    #[error("segment {segment:08x} is missing")]
+    #[error("segment {segment:08x} is missing; if the file was only moved, put it back")]
     MissingSegment { segment: u32 },
     #[error("segment {segment:08x} has {found} bytes, its header says {expected}")]
     Size { segment: u32, found: u64, expected: u64 },

@@ -32,7 +32,8 @@ use super::format::record::{
     encode_tag, framed_len,
 };
 use super::format::sector::{
-    BatchNumber, PAGE_SECTORS, PAYLOAD, SECTOR, Salt, encode_sectors, file_offset, round_up_to_page, sectors_for,
+    BatchNumber, PAGE_SECTORS, PAYLOAD, SECTOR, Salt, encode_sectors, file_offset,
+    round_up_to_page, sectors_for,
 };
 use super::format::segment::{FIRST_BATCH_SECTOR, Header};
 use super::memory::{MemoryLog, Slot};

@@ -16,7 +16,7 @@ use crate::clock::ClusterClock;
 use crate::config::{ConfigError, ReplicaConfig};
 use crate::core::Core;
 use crate::counters::Counters;
-use crate::disk::{DiskMac, FileError, OnFile, create_dir};
+use crate::disk::{DiskMac, FileError, OnFile, REMEDY, create_dir};
 use crate::election::{run_election_timer, watch_leaders};
 use crate::leader::{run_periodic_tasks, send_heartbeats};
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
@@ -175,7 +175,8 @@ fn open(
     // `AppliedState::open` cuts the audit log back to the snapshot, and the Raft log then restores
     // the rest. So refuse a disk that cannot restore the rest, before the cut.
     let (log_dir, audit_dir) = (config.log_dir(), config.audit_dir());
-    if audit_dir.try_exists().on(&audit_dir)? && !log_dir.try_exists().on(&log_dir)? {
+    let exists = |dir: &PathBuf| dir.try_exists().on(dir);
+    if (exists(&audit_dir)? || exists(&config.snapshot_dir())?) && !exists(&log_dir)? {
         return Err(StartError::Missing { what: "Raft log", dir: log_dir });
     }
     let log = LogStore::open_with(&log_dir, owner, mac.clone())?;
@@ -202,9 +203,7 @@ pub enum StartError {
     Log(#[from] crate::log::OpenError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    #[error(
-        "the {what} is missing from {dir}; if it was only moved, put it back. Otherwise, if the other nodes have a quorum, move the data directory aside and run `conclave node replace`. Keep the directory: it may be the last copy of the domain"
-    )]
+    #[error("the {what} is missing from {dir}; if it was only moved, put it back. {REMEDY}")]
     Missing { what: &'static str, dir: PathBuf },
     /// The audit log or the blob index cannot be opened.
     #[error(transparent)]

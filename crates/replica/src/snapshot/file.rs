@@ -15,7 +15,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use conclave_proto::store::{SnapshotHeader, SnapshotItem, snapshot_item};
 use prost::Message;
 
-use crate::disk::{FileError, OnFile, create_file};
+use crate::disk::{FileError, OnFile, REMEDY, create_file};
 
 /// The limit for an encoded item. The store's items are below 2 MiB.
 const ITEM_BYTES_MAX: usize = 4 << 20;
@@ -218,6 +218,6 @@ impl RunningDigest {
 pub enum SnapshotFileError {
     #[error("snapshot: {0}")]
     File(#[from] FileError),
-    #[error("snapshot {} is damaged: {what}; replace this node with `conclave node replace`", file.display())]
+    #[error("snapshot {} is damaged: {what}. {REMEDY}", file.display())]
     Damaged { file: PathBuf, what: &'static str },
 }

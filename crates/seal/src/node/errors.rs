@@ -21,7 +21,7 @@ pub enum UnsealError {
     Pool(#[from] PoolError),
     /// The operator shares were valid, but the node has no share to unwrap.
     #[error(
-        "this node holds no share of the root key: open it with `conclave operator recover`, or replace it with `conclave node replace`"
+        "this node holds no share of the root key. If the other nodes have a quorum, run `conclave node replace`. Otherwise keep the data directory, and run `conclave recover`"
     )]
     NoShare,
     #[error(

@@ -62,7 +62,9 @@ impl HostedDomain {
     /// could have forged an older share.
     fn check_disk(&self, seal: &NodeSeal, epoch: EpochNumber, root: &Key) -> Result<(), String> {
         const CHANGED: &str = "the Raft log or the snapshot was changed while this node was stopped; \
-                               investigate the change, and replace the node";
+                               keep the data directory, and investigate the change. If the other \
+                               nodes have a quorum, replace the node. Otherwise run `conclave \
+                               recover` with an intact disk or a backup";
         let kept = match seal.stored_share(epoch) {
             Some(stored) => {
                 Some(stored.disk_keys_by_root(root, self.raft_id()).unwrap_or_default())

@@ -33,7 +33,7 @@ pub enum StartError {
     },
     /// A share file is forged or modified.
     #[error(
-        "no node of this domain has made the file shares/{epoch}: somebody changed the disk of this node. Empty the data directory, and use `conclave node replace`"
+        "no node of this domain has made the file shares/{epoch}: somebody changed the disk of this node. Keep the data directory. If the other nodes have a quorum, move the directory aside, and run `conclave node replace`"
     )]
     ForeignShare {
         /// The share epoch.

@@ -234,6 +234,8 @@ fn a_segment_of_another_history_is_refused() {
                 Some(saved_vote) => log.save_vote(&saved_vote).await.unwrap(),
                 None => append(&mut log, vec![entry(2)]).await.unwrap(),
             }
+            // One more write closes the first segment.
+            log.save_vote(&vote(4)).await.unwrap();
         });
         disk.files()["00000001.seg"].clone()
     };
@@ -250,7 +252,7 @@ fn the_log_of_another_member_is_refused() {
     for owner in [LogOwner { raft_id: 2, ..OWNER }, LogOwner { domain: [7; 16], ..OWNER }] {
         let disk = Arc::new(SimDir::with(0, &files));
         let error = LogStore::open_on(disk, owner, SMALL).err().unwrap();
-        assert!(error.to_string().contains("rejoin under a new Raft id"), "{error}");
+        assert!(error.to_string().contains("conclave node replace"), "{error}");
         let damage = OpenError::Damaged { path: "(simulated)".into(), damage: Damage::NoSegment };
         assert_eq!(std::mem::discriminant(&error), std::mem::discriminant(&damage));
     }

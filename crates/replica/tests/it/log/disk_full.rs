@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use crate::log_support::disk::SimDir;
-use crate::log_support::{all, append, begin_append, entry, id, open_small, vote};
+use crate::log_support::{SMALL, all, append, begin_append, entry, id, open_small, vote};
 use conclave_replica::log::{DiskSpace, LogStore};
 use futures::FutureExt;
 use openraft::RaftLogReader;
@@ -40,7 +40,7 @@ async fn a_full_disk_only_delays() {
     let mut log = open_small(&disk).unwrap();
     append(&mut log, vec![entry(0)]).await.unwrap();
     log.purge(id(0)).await.unwrap();
-    disk.set_free_space(Some(3 * 16384));
+    disk.set_free_space(Some(3 * u64::from(SMALL)));
     let acked = fill(&mut log).await;
     assert!(acked >= 6, "what was there was used: {acked}");
 
@@ -70,7 +70,7 @@ async fn a_full_disk_only_delays() {
 #[tokio::test]
 async fn disk_space_is_low_before_it_is_exhausted() {
     let disk = SimDir::new(2);
-    disk.set_free_space(Some(2 * 16384));
+    disk.set_free_space(Some(2 * u64::from(SMALL)));
     let mut log = open_small(&disk).unwrap();
     // The first segment has space for two batches after the prologue, and the second for three.
     for index in 1..4 {
