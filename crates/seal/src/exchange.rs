@@ -280,20 +280,20 @@ fn share_request_message(
 pub enum ReleaseError {
     /// The node holds no share, or the requester is the releaser itself.
     #[error(
-        "the newest share epoch has no share for the node with Raft id {raft_id}; if it is a member, bring it back with `conclave node replace`"
+        "the node with Raft id {raft_id} has no share of the newest root key; if it is a member, bring it back with `conclave node replace`"
     )]
     NotAHolder { raft_id: RaftId },
     /// The nonce has expired, or was issued by a different process or to a different requester.
     #[error("the nonce is expired or invalid; request a new nonce")]
     Nonce,
-    #[error("this node has no share of epoch {requested}")]
+    #[error("this node has no share of root key {requested}")]
     OtherEpoch { requested: EpochNumber },
     #[error("the request for a share is malformed")]
     Malformed,
     /// The signature does not verify with the requester's verification key.
     #[error("the requester has not proven that it has unwrapped its own share")]
     Proof,
-    #[error("this node's share epoch changed during the request; retry")]
+    #[error("this node's root key changed during the request; retry")]
     OwnShare,
 }
 
@@ -301,7 +301,7 @@ pub enum ReleaseError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum ShareResponseError {
-    #[error("the received share belongs to a different epoch; retry")]
+    #[error("the received share belongs to a different root key; retry")]
     OtherEpoch,
     #[error("the share response does not belong to this request")]
     NotAuthentic,

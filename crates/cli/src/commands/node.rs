@@ -55,9 +55,9 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         deal: DealArgs,
     },
-    /// Complete a pending share epoch without a node.
+    /// Stop waiting for a node in a pending rotation of the root key.
     ///
-    /// The node remains a member, but has no share until `conclave operator rotate-root`.
+    /// The node remains a member, but has no share, and cannot serve until `conclave node replace`.
     Exclude {
         /// The name of the node.
         name: NodeName,
@@ -134,7 +134,11 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             let request = ExcludeNodeRequest { name: name.to_string() };
             let reply = app.wait("excluding", client.exclude_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
-                writeln!(out, "{name} is excluded from the pending share epoch and has no share")
+                writeln!(out, "The rotation no longer waits for {name}.")?;
+                writeln!(
+                    out,
+                    "{name} has no share, and cannot serve until `conclave node replace`."
+                )
             })
         }
         NodeCommand::Drain { name } => {

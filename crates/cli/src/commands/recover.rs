@@ -165,7 +165,7 @@ fn to_text(summary: &SourceSummary) -> String {
         ("audit entries", summary.audit_size.to_string()),
         ("audit head", hex::encode(summary.audit_head)),
         ("records", summary.records.to_string()),
-        ("share epoch", summary.share_epoch.to_string()),
+        ("root key", summary.share_epoch.to_string()),
         ("operator shares needed", operators),
     ]);
     let uncertain = match summary.uncertain_entries() {

@@ -179,10 +179,10 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
                 ("leader", or_dash(&status.leader)),
                 ("answered by", or_dash(&status.answered_by)),
                 ("nodes that may stop", or_dash(&spare_voters(status))),
-                ("share epoch", share_epoch(status)),
                 ("node shares needed to open", status.share_threshold.to_string()),
                 ("operator shares needed", operators),
                 ("restart readiness", or_dash(&readiness.unwrap_or_default())),
+                ("root key", root_key(status)),
                 ("domain key", domain_key(status)),
                 ("audit key", or_dash(&status.audit_verifier_key)),
             ]);
@@ -208,13 +208,13 @@ fn spare_voters(status: &StatusResponse) -> String {
     }
 }
 
-/// Describes the current *share epoch* (a numbered set of Shamir shares of the root key), and the
-/// nodes that have yet to store their shares of a pending epoch.
-fn share_epoch(status: &StatusResponse) -> String {
+/// Describes the number of the root key (the *share epoch*), and the nodes that have yet to store
+/// their shares of a pending root key.
+fn root_key(status: &StatusResponse) -> String {
     match status.pending_epoch {
         0 => status.share_epoch.to_string(),
         pending => format!(
-            "{}; epoch {pending} is pending, and waits for {}",
+            "{}; root key {pending} is pending, and waits for {}",
             status.share_epoch,
             status.pending_missing.join(", ")
         ),

@@ -12,7 +12,7 @@ use crate::shares::epoch::DealError;
 pub enum DealingError {
     #[error("the share epoch counter is damaged or behind the committed epoch")]
     Counter,
-    #[error("share epoch {number} is not after the newest one, {newest}; reserve a new number")]
+    #[error("root key {number} is not after the newest one, {newest}; reserve a new number")]
     NumberUsed { number: EpochNumber, newest: EpochNumber },
     /// The keyring's domain keys or identity key differ from the records.
     #[error("this node's keyring lags behind the records; retry in a moment")]
@@ -22,7 +22,7 @@ pub enum DealingError {
     IdentityKeys,
     /// Two generations of operator shares are already active.
     #[error(
-        "some nodes have not switched to the latest operator shares; wait until no share epoch is pending, or exclude lost nodes with `conclave node exclude`"
+        "some nodes have not switched to the latest operator shares; start and unseal the missing nodes, or stop waiting with `conclave node exclude`"
     )]
     OperatorsPending,
     /// Different operator shares were committed after the planned shares were generated.
@@ -34,7 +34,7 @@ pub enum DealingError {
         "only {have} members have stored their new shares, and {wanted} are needed; start and unseal the missing nodes, then repeat the command"
     )]
     TooFew { have: usize, wanted: usize },
-    #[error("no pending share epoch waits for the node with Raft id {member}")]
+    #[error("no rotation of the root key waits for the node with Raft id {member}")]
     NotMissing { member: RaftId },
     /// A public key of a member or of the operators is a weak X25519 key.
     #[error(transparent)]

@@ -191,7 +191,7 @@ pub enum DomainKeyError {
     Stale,
     /// A new domain key would need a wrap under both active root keys, but a keyring has only one.
     #[error(
-        "a share epoch is pending; wait until all nodes have their shares, or exclude lost nodes with `conclave node exclude`"
+        "a rotation of the root key is pending; start and unseal the missing nodes, or stop waiting with `conclave node exclude`"
     )]
     Pending,
     #[error("this version cannot read the domain-keys record; upgrade the node")]

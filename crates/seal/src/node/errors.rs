@@ -55,7 +55,7 @@ pub enum StoreShareError {
     OtherPlan,
     #[error("the plan does not give this share to the node with Raft id {me}")]
     WrongCoordinate { me: RaftId },
-    #[error("share epoch {plan} is superseded by the committed epoch {newest}; repeat the command")]
+    #[error("root key {plan} is superseded by root key {newest}; repeat the command")]
     Superseded { plan: EpochNumber, newest: EpochNumber },
     #[error("the plan changes the operators' key without a new generation of operator shares")]
     OtherOperators,

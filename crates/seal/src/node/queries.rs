@@ -187,19 +187,19 @@ impl NodeSeal {
                     let others =
                         self.secrets.collected.get(&dealing.number).map_or(0, BTreeMap::len);
                     let (threshold, number) = (dealing.threshold, dealing.number);
-                    format!("has {} of {threshold} shares of epoch {number}", others + 1)
+                    format!("has {} of {threshold} node shares of root key {number}", others + 1)
                 };
                 self.dealings_to_collect().into_iter().map(progress).collect::<Vec<_>>().join(", ")
             }
             (SealState::Sealed, None) => match &self.epochs {
                 None => "waiting for the domain's records".to_owned(),
                 Some(epochs) if !epochs.is_holder(self.me) => {
-                    "holds no share: not a member yet, or excluded from the newest share epoch"
+                    "holds no share: not a member yet, or excluded from the newest root key"
                         .to_owned()
                 }
                 Some(epochs) => {
                     let newest = epochs.newest().number;
-                    format!("lacks its share of epoch {newest}: replace the node")
+                    format!("lacks its share of root key {newest}: replace the node")
                 }
             },
             (SealState::Sealed, Some(_)) if self.operator_sealed => {

@@ -37,7 +37,7 @@ fn a_new_domain_opens_at_its_threshold_and_not_below() {
         assert_eq!(node.wait_reason(), "waiting for operator shares");
         assert!(unseal(&fixture, node).is_empty());
         assert_eq!(node.state(), SealState::ShareReady);
-        assert_eq!(node.wait_reason(), "has 1 of 2 shares of epoch 1");
+        assert_eq!(node.wait_reason(), "has 1 of 2 node shares of root key 1");
         assert_eq!(node.dealings_to_collect().len(), 1);
         assert_eq!(node.dealings_to_collect()[0].holders[at].raft_id, RaftId(at as u64 + 1));
     }

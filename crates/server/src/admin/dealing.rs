@@ -131,7 +131,7 @@ impl AdminProcedure<'_> {
                 {
                     info!(
                         attempt,
-                        "the new share epoch conflicts with a concurrent change, starting over"
+                        "the new root key conflicts with a concurrent change, starting over"
                     );
                     attempt += 1;
                     // Do not wait for the reconciler. After a failed reload, the next attempt

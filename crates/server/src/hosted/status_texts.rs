@@ -11,7 +11,7 @@ pub(crate) const REMOVED: &str = "removed from its domain; if `conclave node lis
 pub(crate) const LEFT_BEHIND: &str = "operators recovered the domain on another node after a loss of quorum; if `conclave status` there agrees, stop this node and empty its data directory";
 
 /// The status of a member that got no share of the newest root key.
-pub(crate) const EXCLUDED: &str = "excluded from the newest share epoch; `conclave node replace` brings it back with an empty data directory";
+pub(crate) const EXCLUDED: &str = "excluded from the newest root key; `conclave node replace` brings it back with an empty data directory";
 
 /// The status of a recovered node before `conclave operator recover`.
 pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave operator recover` with k operator shares \

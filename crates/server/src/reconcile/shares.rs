@@ -206,6 +206,6 @@ async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError
         ..SystemEvent::default()
     };
     commit_event_without_retry(hosted, &event, &writes, guards).await?;
-    info!(epoch = %number, "the pending share epoch is complete: older shares and root keys will be deleted");
+    info!(epoch = %number, "the rotation of the root key is complete: older shares and root keys will be deleted");
     Ok(())
 }

@@ -200,7 +200,7 @@ impl Members for MembersApi {
             .seal()
             .own_share(dealing.number)
             .and_then(|own| dealing.sign_acknowledgement(here.domain_id(), own, seal))
-            .ok_or_else(|| unavailable("the share epoch has just changed"))?;
+            .ok_or_else(|| unavailable("the root key has just changed"))?;
         Ok(Response::new(StoreShareResponse { seal: seal.as_str().to_owned(), signature }))
     }
 

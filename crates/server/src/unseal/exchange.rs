@@ -127,7 +127,7 @@ async fn fetch_share(
         let seal = hosted.seal();
         let own = seal
             .own_share(epoch.number)
-            .ok_or_else(|| unavailable("this node is sealed again, or the share epoch changed"))?;
+            .ok_or_else(|| unavailable("this node is sealed again, or the root key changed"))?;
         request_share(
             own,
             hosted.domain_id(),

@@ -47,7 +47,7 @@ async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
     let epoch = keyring.root_epoch();
     if hosted.is_open() {
         hosted.open(keyring);
-        info!(%epoch, "switched to the root key of a later share epoch");
+        info!(%epoch, "switched to a newer root key");
         return Ok(());
     }
     let event = SystemEvent {

@@ -87,7 +87,7 @@ pub(crate) async fn store_own_share(
     hosted.adopt_root(number, root);
     hosted.shares_changed.notify_one();
     let kept = hosted.seal().seal_kind(number);
-    kept.ok_or_else(|| unavailable("the share epoch has just changed"))
+    kept.ok_or_else(|| unavailable("the root key has just changed"))
 }
 
 /// Refuses an epoch that the records have not reserved, and a dealer without a valid root key. A
@@ -229,7 +229,7 @@ pub(crate) async fn destroy_unused_hsm_keys(hosted: &Arc<HostedDomain>) -> bool 
     match token.destroy_keys(|epoch| hosted.seal().is_hsm_key_unused(epoch)).await {
         Ok(0) => true,
         Ok(destroyed) => {
-            info!(destroyed, "keys of older share epochs were destroyed in the token");
+            info!(destroyed, "keys of older node shares were destroyed in the token");
             true
         }
         Err(_) => false,

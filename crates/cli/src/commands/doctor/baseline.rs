@@ -99,7 +99,7 @@ fn facts(status: &StatusResponse) -> BTreeMap<String, String> {
         ("domain id", hex::encode(&status.domain_id)),
         ("domain key", status.domain_key.to_string()),
         ("feature level", status.feature_level.to_string()),
-        ("share epoch", status.share_epoch.to_string()),
+        ("root key", status.share_epoch.to_string()),
         ("operator shares", format!("{} of {}", status.operator_threshold, status.operator_shares)),
         ("ways to open again", ways),
     ];

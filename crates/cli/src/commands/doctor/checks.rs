@@ -214,7 +214,7 @@ fn check_clocks(seen: &Observation, problems: &mut Vec<Problem>) {
 fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
     if status.pending_epoch != 0 {
         let (epoch, missing) = (status.pending_epoch, status.pending_missing.join(", "));
-        let message = format!("share epoch {epoch} is pending, and waits for {missing}");
+        let message = format!("root key {epoch} is pending, and waits for {missing}");
         let next = "start and unseal these nodes, or run `conclave node exclude`";
         problems.push(Problem::warning("dealing-pending", "", message, next));
     }

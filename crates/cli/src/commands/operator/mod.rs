@@ -171,13 +171,13 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             app.show(&with_meta(json, &reply), |out| match missing.as_slice() {
                 [] => writeln!(
                     out,
-                    "Share epoch {share_epoch} is complete: all nodes have their shares"
+                    "Root key {share_epoch} is in use: all nodes have their new shares"
                 ),
                 missing => writeln!(
                     out,
-                    "Share epoch {share_epoch} is pending: {} have yet to store their shares.\n\
-                     Each node gets its share on its return. Next: `conclave status`, or \
-                     `conclave node exclude NAME` for a node that will not return",
+                    "Root key {share_epoch} is pending, and waits for {}. The old shares still work.\n\
+                     Next: start and unseal each missing node. If you cannot wait, run `conclave \
+                     node exclude NAME`",
                     missing.join(", ")
                 ),
             })

@@ -227,7 +227,7 @@ pub enum Refusal {
     /// (a new *share epoch*). During the change, both root keys wrap the domain keys, which encrypt
     /// the records. A node may have only one of the root keys, and so cannot wrap a new domain key.
     #[error(
-        "a share epoch is pending; wait until all nodes have their shares, or exclude lost nodes \
+        "a rotation of the root key is pending; start and unseal the missing nodes, or stop waiting \
          with `conclave node exclude`"
     )]
     ShareEpochPending,

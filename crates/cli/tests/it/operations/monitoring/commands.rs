@@ -147,10 +147,7 @@ fn one_command_unseals_all_nodes_and_doctor_compares_before_and_after() {
         let (code, report) = doctor(cluster.cli(), &["--after", before]);
         (code == 0).then_some(report)
     });
-    assert!(
-        report["changes"].as_array().unwrap().contains(&json!("share epoch: 1 -> 2")),
-        "{report}"
-    );
+    assert!(report["changes"].as_array().unwrap().contains(&json!("root key: 1 -> 2")), "{report}");
 
     // The file describes a longer history, another history, and another cluster.
     let saved: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
