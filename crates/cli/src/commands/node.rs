@@ -58,6 +58,7 @@ pub(crate) enum NodeCommand {
     /// Stop waiting for a node in a pending rotation of the root key.
     ///
     /// The node remains a member, but has no share, and cannot serve until `conclave node replace`.
+    /// `conclave node remove` ends the wait too.
     Exclude {
         /// The name of the node.
         name: NodeName,

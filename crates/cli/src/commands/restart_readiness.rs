@@ -8,13 +8,15 @@ use crate::time::utc;
 
 /// The line in `conclave status`.
 pub(super) fn summary(readiness: &RestartReadiness) -> String {
-    let (ways, losses) = (readiness.ways.join(", "), readiness.single_losses.join(" or "));
+    let (ways, losses) = (readiness.ways.join(" or "), readiness.single_losses.join(" or "));
     if ways.is_empty() {
         "NO proved way to open again; see `conclave doctor`".to_owned()
     } else if losses.is_empty() {
-        format!("can open again by {ways}; survives any single loss")
+        format!(
+            "can open again through {ways}; also after the loss of one share, one node or the backup"
+        )
     } else {
-        format!("can open again by {ways}; NOT after the loss of {losses}")
+        format!("can open again through {ways}; NOT after the loss of {losses}")
     }
 }
 

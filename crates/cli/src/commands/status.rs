@@ -237,7 +237,7 @@ fn domain_key(status: &StatusResponse) -> String {
         None => "being counted".to_owned(),
         Some(left) => format!("{left} records to re-encrypt"),
     };
-    format!("{domain_key}{since}; {} not retired yet, {left}", older.join(", "))
+    format!("{domain_key}{since}; old key {} is not deleted yet, {left}", older.join(", "))
 }
 
 /// The table of nodes for `status` and `node add`.

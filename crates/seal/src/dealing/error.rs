@@ -22,7 +22,7 @@ pub enum DealingError {
     IdentityKeys,
     /// Two generations of operator shares are already active.
     #[error(
-        "some nodes have not switched to the latest operator shares; start and unseal the missing nodes, or stop waiting with `conclave node exclude`"
+        "some nodes have not switched to the latest operator shares; start and unseal the missing nodes, or remove them with `conclave node remove`"
     )]
     OperatorsPending,
     /// Different operator shares were committed after the planned shares were generated.

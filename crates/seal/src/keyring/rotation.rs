@@ -191,7 +191,7 @@ pub enum DomainKeyError {
     Stale,
     /// A new domain key would need a wrap under both active root keys, but a keyring has only one.
     #[error(
-        "a rotation of the root key is pending; start and unseal the missing nodes, or stop waiting with `conclave node exclude`"
+        "a rotation of the root key is pending; start and unseal the missing nodes, or remove them with `conclave node remove`"
     )]
     Pending,
     #[error("this version cannot read the domain-keys record; upgrade the node")]

@@ -34,7 +34,7 @@ pub enum RecoverError {
     NotInitialized(&'static str),
     /// The new node and the domain's audit log belong to different clusters.
     #[error(
-        "the domain's audit log is of {origin}, and the new node's certificate is of cluster {cluster}: use a certificate of the domain's cluster"
+        "the node's certificate has the wrong cluster name, {cluster}; issue a certificate for the cluster of {origin}"
     )]
     OtherCluster {
         /// The origin in the audit key.

@@ -215,7 +215,7 @@ fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
     if status.pending_epoch != 0 {
         let (epoch, missing) = (status.pending_epoch, status.pending_missing.join(", "));
         let message = format!("root key {epoch} is pending, and waits for {missing}");
-        let next = "start and unseal these nodes, or run `conclave node exclude`";
+        let next = "start and unseal these nodes, or run `conclave node remove`";
         problems.push(Problem::warning("dealing-pending", "", message, next));
     }
     let Some(readiness) = &status.restart_readiness else { return };

@@ -81,11 +81,11 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
     app.show(&with_meta(json, &reply), |out| {
         let dir = args.new_shares.dir().display();
         writeln!(out, "The cluster is initialized. {} is its first operator.", plan.principal)?;
-        writeln!(out, "\nFor each client, so that only open nodes of this domain get requests:")?;
+        writeln!(out, "\nGive the domain id to each client, so that the client refuses impostors:")?;
         writeln!(out, "  export CONCLAVE_DOMAIN={domain_id}")?;
         writeln!(
             out,
-            "For the configuration of each node, so that the node enters no other domain:"
+            "Add the id to each node's configuration, so that the node joins no other cluster:"
         )?;
         writeln!(out, "  domain = \"{domain_id}\"")?;
         writeln!(out, "\nThe audit log's verifier key; store the key outside the cluster:")?;

@@ -177,7 +177,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                     out,
                     "Root key {share_epoch} is pending, and waits for {}. The old shares still work.\n\
                      Next: start and unseal each missing node. If you cannot wait, run `conclave \
-                     node exclude NAME`",
+                     node remove NAME`",
                     missing.join(", ")
                 ),
             })
@@ -193,10 +193,10 @@ async fn rotate_domain_key(app: &App) -> Result<(), CliError> {
     let reply = app.wait("rotating", client.rotate_domain_key(request)).await?;
     let epoch = reply.value.domain_key;
     app.show(&with_meta(json!({ "domain_key": epoch }), &reply), |out| {
-        writeln!(out, "Domain key {epoch} encrypts all new records.")?;
+        writeln!(out, "Domain key {epoch} encrypts all new data.")?;
         writeln!(
             out,
-            "Older records are re-encrypted in the background, then the old domain keys are retired."
+            "The cluster now re-encrypts the older data, and then deletes the old domain key."
         )?;
         writeln!(out, "`conclave status` shows the progress.")
     })

@@ -227,8 +227,8 @@ pub enum Refusal {
     /// (a new *share epoch*). During the change, both root keys wrap the domain keys, which encrypt
     /// the records. A node may have only one of the root keys, and so cannot wrap a new domain key.
     #[error(
-        "a rotation of the root key is pending; start and unseal the missing nodes, or stop waiting \
-         with `conclave node exclude`"
+        "a rotation of the root key is pending; start and unseal the missing nodes, or remove them \
+         with `conclave node remove`"
     )]
     ShareEpochPending,
     /// A record has changed since the server prepared an administrative step, or since the caller
