@@ -12,9 +12,9 @@ use rustix::fs::OFlags;
 pub(crate) use self::mac::{DiskMac, MacTag, TAG_BYTES, log_mac, peer_positions_mac, snapshot_mac};
 
 /// The end of each error about damaged or missing files.
-pub(crate) const REMEDY: &str = "Keep the data directory: it may be the last copy of the domain. \
-    If the other nodes have a quorum, move the directory aside, and run `conclave node replace`. \
-    Otherwise run `conclave recover` with an intact disk or a backup";
+pub(crate) const REMEDY: &str = "If files were only moved, put them back. Otherwise keep the data \
+    directory, which may be the last copy of the domain. If the other nodes have a quorum, move \
+    the directory aside, and run `conclave node replace`. If not, see docs/guides/recover.md";
 
 /// Options that refuse a symbolic link. An attacker who writes to the data directory could link to
 /// a file with a secret.

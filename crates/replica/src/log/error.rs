@@ -42,7 +42,7 @@ pub enum OpenError {
 pub enum Damage {
     #[error("the directory contains no segment")]
     NoSegment,
-    #[error("segment {segment:08x} is missing; if the file was only moved, put it back")]
+    #[error("segment {segment:08x} is missing")]
     MissingSegment { segment: u32 },
     #[error("segment {segment:08x} has {found} bytes, its header says {expected}")]
     Size { segment: u32, found: u64, expected: u64 },

@@ -16,7 +16,7 @@ pub enum RecoveryError {
     Empty { path: PathBuf },
     /// The log does not continue the snapshot.
     #[error(
-        "{}: the log begins after entry {wanted}, where the snapshot ends; recover from another disk",
+        "{}: the log begins after entry {wanted}, where the snapshot ends; put the newest snapshot back, or recover from another disk",
         path.display()
     )]
     Gap { path: PathBuf, wanted: u64 },

@@ -203,7 +203,7 @@ pub enum StartError {
     Log(#[from] crate::log::OpenError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    #[error("the {what} is missing from {dir}; if it was only moved, put it back. {REMEDY}")]
+    #[error("the {what} is missing from {dir}. {REMEDY}")]
     Missing { what: &'static str, dir: PathBuf },
     /// The audit log or the blob index cannot be opened.
     #[error(transparent)]

@@ -21,7 +21,7 @@ pub enum UnsealError {
     Pool(#[from] PoolError),
     /// The operator shares were valid, but the node has no share to unwrap.
     #[error(
-        "this node holds no share of the root key. If the other nodes have a quorum, run `conclave node replace`. Otherwise keep the data directory, and run `conclave recover`"
+        "this node holds no share of the root key. If the share file was only moved, put it back. Otherwise keep the data directory. If the other nodes have a quorum, run `conclave node replace`; if not, run `conclave recover` with another disk, or restore a backup"
     )]
     NoShare,
     #[error(

@@ -55,6 +55,13 @@ pub(super) fn is_incomplete(domain: &Path) -> Result<bool, DataDirError> {
 }
 
 impl DomainDir {
+    /// Checks that the Raft log of an existing domain is present. The replica would otherwise
+    /// create an empty log, which keeps the operator from putting the real log back.
+    pub(crate) fn check_log(&self) -> Result<(), DataDirError> {
+        let path = self.path.join("raft");
+        if exists(&path)? { Ok(()) } else { Err(DataDirError::Missing { path }) }
+    }
+
     /// Checks that a recovered directory belongs to this node.
     pub(crate) fn check_owner(&self, name: &str) -> Result<(), DataDirError> {
         match &self.recovered {

@@ -61,10 +61,10 @@ impl HostedDomain {
     /// Only the share of `epoch` can authenticate the disk: an attacker with an older root key
     /// could have forged an older share.
     fn check_disk(&self, seal: &NodeSeal, epoch: EpochNumber, root: &Key) -> Result<(), String> {
-        const CHANGED: &str = "the Raft log or the snapshot was changed while this node was stopped; \
-                               keep the data directory, and investigate the change. If the other \
-                               nodes have a quorum, replace the node. Otherwise run `conclave \
-                               recover` with an intact disk or a backup";
+        const CHANGED: &str = "the Raft log or the snapshot was changed while this node was \
+            stopped, or the file peer-positions is changed or missing. If a file was only moved, \
+            put it back. Keep the data directory, and investigate. If the other nodes have a \
+            quorum, replace the node. Otherwise run `conclave recover`";
         let kept = match seal.stored_share(epoch) {
             Some(stored) => {
                 Some(stored.disk_keys_by_root(root, self.raft_id()).unwrap_or_default())

@@ -147,6 +147,7 @@ impl Node {
         let dir = DataDir::open(&config.data_dir)?;
         create_cache_dir(&config.cache_dir.join(&name))?;
         let domain = dir.find_domain()?;
+        domain.iter().try_for_each(|domain| domain.check_log())?;
         // A member ignores its join token: an attacker with a copy could impersonate the token's
         // start code.
         let token = config.join_token.as_deref().filter(|_| domain.is_none());

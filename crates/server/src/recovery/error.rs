@@ -27,7 +27,7 @@ pub enum RecoverError {
     #[error(transparent)]
     Material(#[from] conclave_pki::MaterialError),
     /// The directory belongs to no domain.
-    #[error("{path} belongs to no domain: nothing is to be recovered from it", path = .0.display())]
+    #[error("{path} has no domain, or lacks the file domains/ID/identity; check the path, and put back files that were moved", path = .0.display())]
     NoDomain(PathBuf),
     /// A required record is missing or unreadable.
     #[error("this disk has no fully initialized domain: it lacks {0}; recover from another disk")]
@@ -58,7 +58,7 @@ pub enum RecoverError {
     NoRoot,
     /// The message authentication codes are wrong or missing.
     #[error(
-        "somebody may have changed this disk while its node was stopped: its message authentication codes are wrong or missing. Recover from another disk, or with --snapshot from a copy that nobody else could write to"
+        "somebody may have changed this disk while its node was stopped: its message authentication codes are wrong, or its share file is missing. Put back files that were moved. Otherwise recover from another disk, or with --snapshot from a copy that nobody else could write to"
     )]
     Changed,
     /// The new directory is not empty.

@@ -119,7 +119,7 @@ pub(crate) async fn run(
         }
         writeln!(
             out,
-            "\nThe domain has a new id. Older ids still find the domain, but accept an attacker with previously stolen keys.\n\
+            "\nThe domain has a new id. Clients with an older id still work, but a thief with old keys can pose as the cluster to them.\n\
              For each client:\n  export CONCLAVE_DOMAIN={domain_id}\n\
              For the configuration of each node, once `conclave status` shows no node without a share:\n  domain = \"{domain_id}\""
         )

@@ -238,15 +238,21 @@ fn a_rolled_back_disk_stops_the_node() {
 
 /// The disk of a single node is the last copy of the domain.
 #[test]
-fn a_node_without_its_shares_folder_refuses_to_start_and_deletes_nothing() {
+fn a_node_with_missing_folders_refuses_to_start_until_they_are_back() {
     let mut cluster = Cluster::start(1);
     cluster.kill("n1");
-    let (shares, aside) =
-        (cluster.domain_dir("n1").join("shares"), cluster.dir.path().join("aside"));
-    std::fs::rename(&shares, &aside).unwrap();
-    let words = cluster.try_restart("n1").refusal();
-    assert!(refusal(&words).contains("shares is missing"), "{words}");
-    std::fs::rename(&aside, &shares).unwrap();
+    let (domain, aside) = (cluster.domain_dir("n1"), tempfile::tempdir_in(&cluster.dir).unwrap());
+    for lost in [&["shares"][..], &["raft", "snapshot", "audit"]] {
+        for name in lost {
+            std::fs::rename(domain.join(name), aside.path().join(name)).unwrap();
+        }
+        let words = cluster.try_restart("n1").refusal();
+        assert!(refusal(&words).contains(&format!("{} is missing", lost[0])), "{words}");
+        for name in lost {
+            assert!(!domain.join(name).exists(), "the start has created {name}");
+            std::fs::rename(aside.path().join(name), domain.join(name)).unwrap();
+        }
+    }
     cluster.restart("n1");
     cluster.unseal_all(&["n1"]);
 }
