@@ -40,6 +40,24 @@ restart() { for node; do on "$node" systemctl restart conclave && unseal "$node"
 # Stops a server, and empties its data directory.
 wipe() { on "$1" 'systemctl stop conclave; rm -rf /var/lib/conclave'; }
 
+# Leaves only n1, with a snapshot on its disk.
+lose_quorum() {
+  on n1 "printf '[raft]\nsnapshot_entries = 10\n' >>/etc/conclave/conclave.toml" && restart n1 || return
+  for _ in {1..20}; do as bob key create || return; done
+  eventually on n1 "find /var/lib/conclave -name '*.snap' | grep ." && wipe n2 && wipe n3
+}
+
+# Steps 2 and 3 of the recovery of n1, with the newest snapshot.
+recover_from_snapshot() {
+  local snapshot
+  snapshot="$(on n1 "find /var/lib/conclave.old -name '*.snap'" | sort | tail -1)"
+  scp -q share-? n1.example.test:/dev/shm/ &&
+    on n1 "install -d -m 700 -o conclave /var/lib/conclave; cd /dev/shm; chown conclave share-?
+      runuser -u conclave -- conclave recover begin --snapshot $snapshot --config /etc/conclave/conclave.toml ${shares[*]} --yes
+      rm share-?; systemctl start conclave" &&
+    read_start_codes n1 && conclave operator recover "${shares[@]}" && as carol audit verify
+}
+
 # interrupt_when COMMAND...: presses Ctrl-C as soon as the command succeeds.
 interrupt_when() { (eventually "$@"; kill -INT -- "-$(ps -o tpgid= -p $$ | tr -d ' ')") & }
 

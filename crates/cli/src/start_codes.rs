@@ -35,7 +35,7 @@ use crate::error::CliError;
 
 const NO_START_KEYS: &str = "the node does not send its start keys. Use a client certificate. If the node waits with a join \
     token, take `join_token` out of its configuration and start it again. Otherwise another machine may answer in its place";
-const NOT_AUTHENTIC: &str = "cannot confirm that this error comes from the node with this start code. Read the start code again, and \
+const NOT_AUTHENTIC: &str = "the reply does not match the start code, and may be forged. Read the start code again, and \
     repeat the command. If the code is the same, another machine may answer in place of the node: delete nothing";
 
 /// The options that supply start codes.

@@ -158,10 +158,10 @@ fn to_text(summary: &SourceSummary) -> String {
     let facts = lines([
         ("domain", format!("{} ({})", summary.domain, hex::encode(summary.domain_id))),
         ("members on record", summary.members.join(", ")),
-        ("last log entry", format!("{last_index} of term {last_term}")),
+        ("last log entry", format!("index {last_index}, term {last_term}")),
         ("known as committed", committed_index.to_string()),
         ("snapshot at", or_dash(&snapshot)),
-        ("cluster time there", utc(summary.time_ms)),
+        ("last write", utc(summary.time_ms)),
         ("audit entries", summary.audit_size.to_string()),
         ("audit head", hex::encode(summary.audit_head)),
         ("records", summary.records.to_string()),

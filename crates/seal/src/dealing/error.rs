@@ -31,7 +31,7 @@ pub enum DealingError {
     )]
     OperatorsChanged { planned: OperatorGeneration, present: OperatorGeneration },
     #[error(
-        "only {have} members have stored their new shares, and {wanted} are needed; start and unseal the missing nodes, then repeat the command"
+        "only {have} members are ready for a new root key, and {wanted} are needed; start and unseal the missing nodes, then repeat the command"
     )]
     TooFew { have: usize, wanted: usize },
     #[error("no rotation of the root key waits for the node with Raft id {member}")]

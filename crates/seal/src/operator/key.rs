@@ -294,7 +294,7 @@ impl OperatorKeyRecord {
 /// The operator key does not decrypt the root key in the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the operator key does not decrypt this domain's root key; use shares of the same domain and generation"
+    "these operator shares do not decrypt this domain's root key; use shares of the same domain and generation"
 )]
 pub struct RecoveryError;
 

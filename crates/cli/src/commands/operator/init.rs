@@ -88,7 +88,7 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
             "Add the id to each node's configuration, so that the node joins no other cluster:"
         )?;
         writeln!(out, "  domain = \"{domain_id}\"")?;
-        writeln!(out, "\nThe audit log's verifier key; store the key outside the cluster:")?;
+        writeln!(out, "\nKeep the audit key, which verifies the audit log, outside the cluster:")?;
         writeln!(out, "  export CONCLAVE_AUDIT_KEY='{key}'")?;
         writeln!(
             out,

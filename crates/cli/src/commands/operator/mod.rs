@@ -146,7 +146,8 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone });
             let next = match alone {
                 true => {
-                    "The node is now the only member, under a new root key.\nNext: `conclave node add` \
+                    "The node serves all keys, and is the only member. The operator shares stay valid.\n\
+                     The recovery has also rotated the root key.\nNext: `conclave node add` \
                      grows the domain again, and `conclave audit verify` checks its history"
                 }
                 false if state != "open" => {
@@ -193,10 +194,10 @@ async fn rotate_domain_key(app: &App) -> Result<(), CliError> {
     let reply = app.wait("rotating", client.rotate_domain_key(request)).await?;
     let epoch = reply.value.domain_key;
     app.show(&with_meta(json!({ "domain_key": epoch }), &reply), |out| {
-        writeln!(out, "Domain key {epoch} encrypts all new data.")?;
+        writeln!(out, "Domain key {epoch} is in use.")?;
         writeln!(
             out,
-            "The cluster now re-encrypts the older data, and then deletes the old domain key."
+            "The cluster now re-encrypts the stored keys, and then deletes the old domain key."
         )?;
         writeln!(out, "`conclave status` shows the progress.")
     })

@@ -21,7 +21,7 @@ fn a_retried_removal_succeeds_only_with_a_new_root_key() {
 
     cluster.tokens("n1").remove_tokens();
     let refused = try_remove(&cluster, "n2").unwrap_err();
-    assert!(refused.contains("have stored their new shares"), "{refused}");
+    assert!(refused.contains("are ready for a new root key"), "{refused}");
     cluster.tokens("n1").restore_tokens();
     wait_for("the removal", LONG, || try_remove(&cluster, "n2").ok());
     assert_ne!(cluster.status_at("n1").unwrap()["share_epoch"], 1);
