@@ -5,20 +5,20 @@ A command must fail if its output shows `error: ` or `^C`, and must succeed othe
 A `text` block with an arrow (►) is a picture. Every other block needs a hint.
 A hint is a comment that says what a reader learns from the text:
 
-    <!-- newcomer: on n1 n2 -->       the next block or `$` runs on these servers, as root; n1 stands for each server
-    <!-- newcomer: $ COMMAND -->      the reader does something that the text describes; reader.sh has helper functions
-    <!-- newcomer: save FILE -->      the reader writes the next block to a file; `append` adds the block to the file
-    <!-- newcomer: repeat -->         the reader repeats each command of the next block until the output appears
-    <!-- newcomer: for OLD type NEW -->   from now on, the reader replaces a placeholder
-    <!-- newcomer: do NAME ARGUMENT -->   the reader does something else: the method NAME of Reader
-    <!-- newcomer: skip REASON -->    nobody runs the next block here, and the script prints the reason
+    <!-- for the test: on n1 n2 -->           the next block or `$` runs on these servers, as root; n1 stands for each server
+    <!-- for the test: $ COMMAND -->          the reader does something that the text describes; reader.sh has helper functions
+    <!-- for the test: save FILE -->          the reader writes the next block to a file; `append` adds the block to the file
+    <!-- for the test: repeat -->             the reader repeats each command of the next block until the output appears
+    <!-- for the test: for OLD type NEW -->   from now on, the reader replaces a placeholder
+    <!-- for the test: do NAME ARGUMENT -->   the reader does something else: the method NAME of Reader
+    <!-- for the test: skip REASON -->        nobody runs the next block here, and the script prints the reason
 """
 import dataclasses
 import re
 import sys
 import textwrap
 
-ELEMENT = re.compile(r"^ *```(?P<language>\w*)\n(?P<block>.*?)\n *```$|<!-- newcomer: (?P<hint>.*?) -->|^## (?P<heading>[^\n]*)", re.S | re.M)
+ELEMENT = re.compile(r"^ *```(?P<language>\w*)\n(?P<block>.*?)\n *```$|<!-- for the test: (?P<hint>.*?) -->|^## (?P<heading>[^\n]*)", re.S | re.M)
 COMMAND_WITH_OUTPUT = re.compile(r"^\$ ((?:[^\n]*<<'END'\n.*?^END$)|(?:[^\n]*\\\n)*[^\n]*)(.*?)(?=^\$ |\Z)", re.S | re.M)
 
 

@@ -264,9 +264,9 @@ async fn create_join_token(
         let file = file.display();
         writeln!(out, "{file} is the join token of {name}: keep the file secret, and use it for one node only.")?;
         if approved < threshold as usize {
-            writeln!(out, "{approved} of {threshold} operators approved it. Each of the others runs")?;
+            writeln!(out, "The token has {approved} of {threshold} approvals. To approve, a share holder runs")?;
             writeln!(out, "  conclave operator approve --add-node {name} --start-code {name}={start_code} --valid-hours … --share-file …")?;
-            writeln!(out, "and appends the printed line to {file}.")?;
+            writeln!(out, "Append each printed approval to {file}.")?;
         }
         writeln!(out, "Put the file on a tmpfs of the new node, such as /run, never on its disk.")?;
         writeln!(out, "Configure the node with `join_token = \"FILE\"`, and start it.")
