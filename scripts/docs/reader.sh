@@ -55,7 +55,7 @@ recover_from_snapshot() {
     on n1 "install -d -m 700 -o conclave /var/lib/conclave; cd /dev/shm; chown conclave share-?
       runuser -u conclave -- conclave recover begin --snapshot $snapshot --config /etc/conclave/conclave.toml ${shares[*]} --yes
       rm share-?; systemctl start conclave" &&
-    read_start_codes n1 && conclave operator recover "${shares[@]}" && as carol audit verify
+    read_start_codes n1 && conclave recover finish "${shares[@]}" && as carol audit verify
 }
 
 # interrupt_when COMMAND...: presses Ctrl-C as soon as the command succeeds.

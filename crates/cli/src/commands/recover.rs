@@ -1,11 +1,10 @@
 //! `conclave recover`: builds a data directory from one disk or a snapshot, after the permanent
-//! loss of a majority. The commands work offline; `conclave operator recover` then opens the new
-//! node.
+//! loss of a majority. The first two commands work offline.
 //!
 //! 1. `inspect` shows the state in the source and the losses of a recovery.
 //! 2. `begin` writes a data directory in which a single node is the whole *domain* (the Raft group
 //!    with its keys). The directory holds no share of the root key.
-//! 3. The operator starts the node and runs `conclave operator recover` with *operator shares*, the
+//! 3. The operator starts the node and runs `finish` with *operator shares*, the
 //!    Shamir shares that people hold. The node then decrypts and replaces the root key.
 
 use std::{
@@ -19,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::operator::shares::read_shares,
+    commands::operator::{self, OperatorCommand, RecoverArgs, shares::read_shares},
     error::CliError,
     output::{lines, or_dash, printable},
     time::utc,
@@ -31,6 +30,8 @@ pub(crate) enum RecoverCommand {
     Inspect(SourceArgs),
     /// Create the data directory for a new single-node cluster. The source is not modified.
     Begin(BeginArgs),
+    /// Open the started node, after `recover begin` or `backup restore`.
+    Finish(RecoverArgs),
 }
 
 #[derive(Debug, Args)]
@@ -70,6 +71,8 @@ pub(crate) async fn run(app: &App, command: RecoverCommand) -> Result<(), CliErr
             app.show(&to_json(&summary), |out| out.write_all(to_text(&summary).as_bytes()))
         }
         RecoverCommand::Begin(args) => begin(app, &args).await,
+        // The node knows whether it was recovered, so the call is the same as for a lost HSM.
+        RecoverCommand::Finish(args) => operator::run(app, OperatorCommand::Recover(args)).await,
     }
 }
 
@@ -122,7 +125,7 @@ pub(crate) fn write_next_steps(
         out,
         "{} holds the domain now; {} leads it alone.\n\n\
          Next: start that node (`conclave server --config {}`), then\n\
-         `conclave operator recover --share-file FILE …` with {operator_threshold} operator shares \
+         `conclave recover finish --share-file FILE …` with {operator_threshold} operator shares \
          of generation {operator_generation}\n\
          opens the node with a new root key. Add more nodes with `conclave node add`.",
         created.data_dir.display(),

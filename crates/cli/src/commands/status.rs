@@ -355,7 +355,7 @@ fn hint(node: &NodeStatus) -> Option<String> {
     let recover = format!("`conclave operator recover --endpoints {endpoint}`");
     (state == "sealed").then(|| {
         if node.role == "recovered" {
-            format!("{id} waits for the end of its recovery: run {recover}")
+            format!("{id} waits for the end of its recovery: run `conclave recover finish --endpoints {endpoint}`")
         } else if node.detail.starts_with("its HSM cannot unwrap") {
             format!("{id} is sealed: repair its HSM. If the HSMs of a majority are lost, replace no node, and run {recover}")
         } else {

@@ -13,8 +13,8 @@ pub(crate) const LEFT_BEHIND: &str = "operators recovered the domain on another 
 /// The status of a member that got no share of the newest root key.
 pub(crate) const EXCLUDED: &str = "excluded from the newest root key; `conclave node replace` brings it back with an empty data directory";
 
-/// The status of a recovered node before `conclave operator recover`.
-pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave operator recover` with k operator shares \
+/// The status of a recovered node before `conclave recover finish`.
+pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave recover finish` with k operator shares \
      opens it and makes it the only member";
 
 /// The status of a node that stores a share of an uncommitted root key with a lower threshold than

@@ -21,7 +21,7 @@ mod unseal_all;
 
 use std::path::PathBuf;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use conclave_proto::v1::{
     ChangeSealRequest, RecoveredNode, RotateDomainKeyRequest, RotateRootRequest,
     RotateRootResponse, SealRequest,
@@ -88,19 +88,21 @@ pub(crate) enum OperatorCommand {
     Deal(DealArgs),
     /// Open a node with operator shares alone, when the node shares are lost.
     ///
-    /// Afterwards, create new node shares with `conclave operator rotate-root`. A node created by
-    /// `conclave recover begin` becomes the only member of the domain.
-    Recover {
-        /// A file with one share; repeat for k shares.
-        #[arg(long = "share-file", value_name = "FILE", required = true)]
-        share_files: Vec<PathBuf>,
-        #[command(flatten)]
-        start_codes: StartCodes,
-    },
+    /// Afterwards, create new node shares with `conclave operator rotate-root`.
+    Recover(RecoverArgs),
     /// Rotate the domain key. Records are re-encrypted in the background.
     RotateDomainKey,
     /// Show the state of the node at the first endpoint.
     Status,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArgs {
+    /// A file with one share; repeat for k shares.
+    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    share_files: Vec<PathBuf>,
+    #[command(flatten)]
+    start_codes: StartCodes,
 }
 
 pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliError> {
@@ -137,7 +139,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             })
         }
         OperatorCommand::Deal(args) => deal::run(app, &connect()?, &args, None).await,
-        OperatorCommand::Recover { share_files, start_codes } => {
+        OperatorCommand::Recover(RecoverArgs { share_files, start_codes }) => {
             let client = connect()?;
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             let shares = read_shares(&share_files)?;
@@ -172,7 +174,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             app.show(&with_meta(json, &reply), |out| match missing.as_slice() {
                 [] => writeln!(
                     out,
-                    "Root key {share_epoch} is in use: all nodes have their new shares"
+                    "Root key {share_epoch} is in use: all nodes have their new node shares"
                 ),
                 missing => writeln!(
                     out,

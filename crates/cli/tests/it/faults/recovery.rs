@@ -208,7 +208,7 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
     assert_eq!((&own["state"], &own["raft_id"]), (&"sealed".into(), &raft_id.into()));
     wait_for("the node to say what to do", LONG, || {
         let own = cluster.own_status(&survivor)?;
-        own["detail"].as_str()?.contains("conclave operator recover").then_some(())
+        own["detail"].as_str()?.contains("conclave recover finish").then_some(())
     });
 
     for (what, given) in [
