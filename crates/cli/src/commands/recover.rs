@@ -124,10 +124,10 @@ pub(crate) fn write_next_steps(
     writeln!(
         out,
         "{} holds the domain now; {} leads it alone.\n\n\
-         Next: start that node (`conclave server --config {}`), then\n\
-         `conclave recover finish --share-file FILE …` with {operator_threshold} operator shares \
-         of generation {operator_generation}\n\
-         opens the node with a new root key. Add more nodes with `conclave node add`.",
+         Next: start that node as usual, with {}. Then open the node with\n\
+         `conclave recover finish`, its start code, and {operator_threshold} operator shares \
+         of generation {operator_generation}.\n\
+         Add more nodes with `conclave node add`.",
         created.data_dir.display(),
         created.node,
         config.display(),

@@ -167,7 +167,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             )?;
         }
         if !status.initialized {
-            writeln!(out, "This cluster is not initialized yet: run `conclave operator init`.")?;
+            writeln!(out, "This node is empty. Next: {EMPTY_NODE_ADVICE}.")?;
         } else {
             let shares = format!("{} of {}", status.operator_threshold, status.operator_shares);
             let operators = format!("{shares}, generation {}", status.operator_generation);
@@ -199,6 +199,11 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
         sealed.into_iter().try_for_each(|hint| writeln!(out, "{hint}"))
     })
 }
+
+/// An empty node cannot know whether it is new or has lost its disk.
+pub(crate) const EMPTY_NODE_ADVICE: &str = "check the endpoints, and that the node's disk is \
+    mounted. If this disk is lost, run `conclave node replace`. If all disks are lost, run \
+    `conclave backup restore`. Only for a new cluster, run `conclave operator init`";
 
 /// The number of nodes that may stop without an outage. Empty if the leader does not respond.
 fn spare_voters(status: &StatusResponse) -> String {
@@ -233,11 +238,15 @@ fn domain_key(status: &StatusResponse) -> String {
         return format!("{domain_key}{since}");
     }
     let older: Vec<String> = older_domain_keys.iter().map(u32::to_string).collect();
+    let older = match older.as_slice() {
+        [key] => format!("key {key} is"),
+        keys => format!("keys {} are", keys.join(", ")),
+    };
     let left = match status.records_to_reencrypt {
-        None => "being counted".to_owned(),
+        None => "counting the records to re-encrypt".to_owned(),
         Some(left) => format!("{left} records to re-encrypt"),
     };
-    format!("{domain_key}{since}; old key {} is not deleted yet, {left}", older.join(", "))
+    format!("{domain_key}{since}; old {older} not deleted yet, {left}")
 }
 
 /// The table of nodes for `status` and `node add`.

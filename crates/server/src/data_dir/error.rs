@@ -59,7 +59,7 @@ pub enum DataDirError {
     },
     /// A recovery into this directory was not finished.
     #[error(
-        "{path} holds a recovery that was not finished: run `conclave recover begin` again, or empty the directory"
+        "{path} holds an interrupted recovery: run `conclave recover begin` again, or empty the directory"
     )]
     Unfinished {
         /// The directory.

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
 
 use super::problem::Problem;
-use crate::commands::status::{explain_no_quorum, has_quorum};
+use crate::commands::status::{EMPTY_NODE_ADVICE, explain_no_quorum, has_quorum};
 use crate::time::{utc, utc_secs};
 
 const CERTIFICATE_SECONDS_MIN: i64 = 21 * 24 * 60 * 60;
@@ -20,6 +20,8 @@ const LAG_ENTRIES_MAX: u64 = 10_000;
 
 /// The code of the problem that has its own exit code.
 pub(super) const NO_QUORUM: &str = "no-quorum";
+/// The code of the problem that the answering node is empty.
+pub(super) const NOT_INITIALIZED: &str = "not-initialized";
 /// The code of the problem that is normal during a rolling upgrade.
 pub(super) const MIXED_VERSIONS: &str = "mixed-versions";
 
@@ -54,8 +56,7 @@ fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
     let status = &seen.status;
     if !status.initialized {
         let message = "the answering node belongs to no initialized domain".to_owned();
-        let next = "check the endpoints. For a new cluster, run `conclave operator init`";
-        problems.push(Problem::failure("not-initialized", "", message, next));
+        problems.push(Problem::failure(NOT_INITIALIZED, "", message, EMPTY_NODE_ADVICE));
     } else if !has_quorum(status) {
         let message = "no quorum: the domain serves no request".to_owned();
         problems.push(Problem::failure(NO_QUORUM, "", message, &explain_no_quorum(status)));
@@ -68,6 +69,10 @@ fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
 }
 
 fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+    // An empty node calls itself sealed, but cannot be unsealed.
+    if !status.initialized {
+        return;
+    }
     let applied_max =
         status.nodes.iter().filter(|node| node.has_quorum).map(|node| node.applied_index).max();
     for NodeStatus { id, state, detail, .. } in status.nodes.iter().filter(|it| it.state != "open")

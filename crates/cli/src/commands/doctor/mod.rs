@@ -14,7 +14,7 @@ use clap::Args;
 use serde_json::json;
 
 use self::baseline::Baseline;
-use self::checks::{CHECKS, MIXED_VERSIONS, NO_QUORUM, Observation};
+use self::checks::{CHECKS, MIXED_VERSIONS, NO_QUORUM, NOT_INITIALIZED, Observation};
 use self::problem::{Problem, Severity};
 use crate::{
     app::App,
@@ -145,8 +145,13 @@ impl Report {
     }
 
     fn write_checks(&self, out: &mut dyn Write) -> io::Result<()> {
+        // Without a serving cluster, a check finds no problem only because it has no data.
+        let has_data = !self
+            .problems()
+            .iter()
+            .any(|it| [NO_QUORUM, NOT_INITIALIZED].contains(&it.code.as_ref()));
         for (name, problems) in &self.checks {
-            if problems.is_empty() {
+            if problems.is_empty() && has_data {
                 writeln!(out, "ok    {name}")?;
             }
             for group in problems.chunk_by(|a, b| a.next_step == b.next_step) {
@@ -158,5 +163,21 @@ impl Report {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_check_is_called_ok_while_the_cluster_does_not_serve() {
+        for (code, is_ok) in [(NO_QUORUM, false), (NOT_INITIALIZED, false), ("node-down", true)] {
+            let problem = Problem::failure(code, "", String::new(), "");
+            let checks = vec![("quorum", vec![problem]), ("backup", Vec::new())];
+            let mut text = Vec::new();
+            Report { checks, ..Report::default() }.write_checks(&mut text).unwrap();
+            assert_eq!(String::from_utf8(text).unwrap().contains("ok    backup"), is_ok, "{code}");
+        }
     }
 }

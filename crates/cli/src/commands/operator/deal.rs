@@ -109,7 +109,7 @@ pub(crate) async fn run(
         match &plan.compromised {
             Some(CompromisedNode { name, .. }) => show_removed(out, name, &dealt)?,
             None if dealt.missing.is_empty() => {
-                writeln!(out, "Make a backup now: older backups need the old operator shares.\nThen destroy the old operator shares: together with an old disk or backup they still reveal the keys.")?;
+                writeln!(out, "Destroy the old operator shares when you no longer need the older backups: together with an old disk or backup they still reveal the keys.")?;
             }
             None => writeln!(
                 out,

@@ -289,7 +289,7 @@ fn interrupted(
             let mut server = conclave();
             let output = server.args(["server", "--config"]).arg(&cluster.node(id).config).output();
             let stderr = String::from_utf8(output.unwrap().stderr).unwrap();
-            assert!(stderr.contains("was not finished"), "{stderr}");
+            assert!(stderr.contains("interrupted recovery"), "{stderr}");
         }
         after_ms += 40;
     }
