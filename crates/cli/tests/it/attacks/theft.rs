@@ -111,7 +111,7 @@ fn a_removed_node_gets_no_share() {
             let status = cluster.own_status("n5")?;
             assert_eq!(status["state"], "share-ready", "{status}");
             let detail = status["detail"].as_str()?.to_owned();
-            assert!(detail.contains("has 1 of 3 shares"), "{detail}");
+            assert!(detail.contains("has 1 of 3 node shares"), "{detail}");
             detail.contains(&format!("{id}: refuses this node with PermissionDenied")).then_some(())
         });
         // SoftHSM rewrites its token file at a login, so a kill at that moment can lose the token.

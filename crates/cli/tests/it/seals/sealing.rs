@@ -123,7 +123,7 @@ fn exactly_k_operator_shares_make_a_node_share_ready() {
         let detail = status["detail"].as_str()?.to_owned();
         (detail.contains("n2: ") && detail.contains("n3: ")).then_some(detail)
     });
-    assert!(detail.contains("has 1 of 2 shares"), "{detail}");
+    assert!(detail.contains("has 1 of 2 node shares"), "{detail}");
     refuses_use(&cluster, "n1", &key);
 
     entered_any(&cluster.enter_shares("n2", &[1, 2, 3]), &["share-ready", "open"]);
