@@ -1,0 +1,50 @@
+# shellcheck shell=bash
+# Installs the tools of the checks. Sourced from the root of the repository.
+#
+# Root gets Debian's packages from apt. Everything else goes below the target folder, so a user
+# without root can run the checks too.
+
+target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
+tools="$target/tools"
+export PATH="$PATH:$tools/bin:$tools/usr/bin"
+
+have() { command -v "$1" >/dev/null 2>&1; }
+
+# install_packages PACKAGE...: installs Debian packages, or exits with the command for an administrator.
+install_packages() {
+  { apt-get update && apt-get install -y --no-install-recommends "$@"; } >/dev/null || {
+    echo "These packages are needed (Debian, as root: apt-get install $*)" >&2
+    exit 1
+  }
+}
+
+# unpack_packages PACKAGE...: unpacks Debian packages into $tools, without their dependencies and services.
+unpack_packages() (
+  work="$(mktemp -d)"
+  trap 'rm -rf "$work"' EXIT
+  mkdir -p "$work/lists/partial" "$tools"
+  apt=(apt-get -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work" -o "APT::Sandbox::User=$(id -un)")
+  if ! (cd "$work" && "${apt[@]}" update && "${apt[@]}" download "$@") >"$work/log" 2>&1; then
+    cat "$work/log" >&2
+    echo "These packages are needed (Debian, as root: apt-get install $*)" >&2
+    exit 1
+  fi
+  for package in "$work"/*.deb; do dpkg-deb --extract "$package" "$tools"; done
+)
+
+# python_venv NAME REQUIREMENTS: prints the path of a virtual environment with these requirements.
+python_venv() (
+  venv="$tools/python/$1"
+  mkdir -p "$tools/python"
+  exec 9>"$venv.lock"
+  flock 9
+  requirements="$(cat "$2")" || exit
+  stamp="$(python3 --version) $requirements"
+  if [ "$(cat "$venv/stamp" 2>/dev/null)" != "$stamp" ]; then
+    python3 -m venv --clear "$venv" >&2 || exit
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement /dev/stdin \
+      <<<"$requirements" >&2 || exit
+    echo "$stamp" >"$venv/stamp"
+  fi
+  echo "$venv"
+)
