@@ -1,9 +1,9 @@
 //! The feature level of a domain: the oldest version of Conclave that may take part.
 //!
-//! A domain starts at level 1. A txn raises the level by a write of [`RECORD`], and the level never
-//! falls. A node that supports only a lower level neither appends nor applies that txn, and so
-//! never sees a later write. Code may therefore use a feature of level n as soon as [`read`]
-//! returns n, even from a stale view.
+//! An empty state has level 1. A txn raises the level by a write of [`RECORD`], by any number of
+//! levels, and the level never falls. A node that supports only a lower level neither appends nor
+//! applies that txn, and so never sees a later write. Code may therefore use a feature of level n as
+//! soon as [`read`] returns n or more, even from a stale view.
 
 use conclave_proto::record::FeatureLevel;
 use prost::Message;
@@ -22,6 +22,12 @@ pub fn read(view: &dyn View) -> Result<u32, ReadError> {
 /// The write that raises the level. The write has no effect unless `level` is higher.
 pub fn raise_to(level: u32) -> Write {
     Write::put(RECORD, FeatureLevel { level }.encode_to_vec())
+}
+
+/// The write that starts a new domain at the highest level that all initial members support.
+/// `None` at level 1, which needs no record.
+pub fn initial_write(supported_levels: impl IntoIterator<Item = u32>) -> Option<Write> {
+    supported_levels.into_iter().min().filter(|level| *level > 1).map(raise_to)
 }
 
 /// The level that `write` asks for: 0 for a deletion or a malformed blob, and `None` for a write of

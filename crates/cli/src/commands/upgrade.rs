@@ -20,7 +20,8 @@ pub(crate) enum UpgradeCommand {
     ///
     /// This step cannot be undone: a version that does not support LEVEL no longer starts.
     Finalize {
-        /// The new feature level of the domain, as `conclave upgrade status` suggests.
+        /// The new feature level of the domain, as `conclave upgrade status` suggests. Levels in
+        /// between are skipped.
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         level: u32,
     },

@@ -20,7 +20,7 @@ use conclave_replica::PeerNode;
 use conclave_seal::operator_share::OperatorSplit;
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_seal::{DomainInitInput, RaftId, SealKind, init_domain};
-use conclave_store::TxnBody;
+use conclave_store::{TxnBody, feature_level};
 use conclave_transport::call;
 use tracing::{info, warn};
 
@@ -57,6 +57,7 @@ pub(crate) async fn prepare_init(
     let mut initial_members = Vec::new();
     let mut members = Vec::new();
     let mut unfinished = Vec::new();
+    let mut supported_levels = Vec::new();
     for (raft_id, member) in (1..).zip(named) {
         let verified = verify_node(node, member).await?;
         if verified.description.initialized {
@@ -68,6 +69,7 @@ pub(crate) async fn prepare_init(
         if !verified.description.domain_id.is_empty() {
             unfinished.push(member.name.as_str());
         }
+        supported_levels.push(verified.description.feature_level);
         initial_members.push(InitialMember {
             name: member.name.clone(),
             peer: member.peer.clone(),
@@ -98,8 +100,9 @@ pub(crate) async fn prepare_init(
         now_ms: wall_clock_ms(),
         creator: caller.principal.clone(),
     };
-    let domain_init =
+    let mut domain_init =
         init_domain(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
+    domain_init.writes.extend(feature_level::initial_write(supported_levels));
     let response = InitShares {
         init_id: init_id.to_vec(),
         operator_shares: domain_init

@@ -19,6 +19,13 @@ fn a_level_above_this_version_is_neither_appended_nor_applied() {
 }
 
 #[test]
+fn a_new_domain_starts_at_the_highest_level_that_all_members_support() {
+    assert_eq!(feature_level::initial_write([4, 4, 4]), Some(feature_level::raise_to(4)));
+    assert_eq!(feature_level::initial_write([5, 3, 4]), Some(feature_level::raise_to(3)));
+    assert_eq!(feature_level::initial_write([3, 1, 3]), None);
+}
+
+#[test]
 fn no_write_lowers_the_level() {
     let mut store = store();
     let writes = [

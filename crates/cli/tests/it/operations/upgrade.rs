@@ -70,12 +70,13 @@ fn the_fields_of_a_newer_version_survive_in_a_running_cluster() {
 fn the_feature_level_rises_only_for_an_operator_and_with_every_member() {
     let mut cluster = Cluster::start(3);
     let status = upgrade(&cluster, &["status"]).unwrap();
-    assert_eq!(status["feature_level"], 1);
+    assert_eq!(status["feature_level"], FEATURE_LEVEL);
     assert!(
         status["nodes"].as_array().unwrap().iter().all(|it| it["feature_level"] == FEATURE_LEVEL)
     );
-    assert_eq!(upgrade(&cluster, &["finalize", "1"]).unwrap()["feature_level"], 1);
-    let denied = json(cluster.cli_as("auditor").args(["upgrade", "finalize", "1"])).unwrap_err();
+    let level = FEATURE_LEVEL.to_string();
+    assert_eq!(upgrade(&cluster, &["finalize", &level]).unwrap()["feature_level"], FEATURE_LEVEL);
+    let denied = json(cluster.cli_as("auditor").args(["upgrade", "finalize", &level])).unwrap_err();
     assert!(denied.contains("AccessDenied"), "{denied}");
 
     let follower = cluster.follower();
@@ -93,12 +94,12 @@ fn the_feature_level_rises_only_for_an_operator_and_with_every_member() {
         nodes.iter().any(|node| node["state"] == "sealed").then_some(())
     });
     assert_refused(&cluster, "is not open");
-    assert_eq!(upgrade(&cluster, &["status"]).unwrap()["feature_level"], 1);
+    assert_eq!(upgrade(&cluster, &["status"]).unwrap()["feature_level"], FEATURE_LEVEL);
 
     let mut list = cluster.cli();
     list.args(["--output", "json", "audit", "list", "--action", "RaiseFeatureLevel"]);
     let listed = String::from_utf8(run(&mut list)).unwrap();
-    for audited in ["feature-level/1", "denied", "does not answer"] {
+    for audited in [&format!("feature-level/{level}"), "denied", "does not answer"] {
         assert!(listed.contains(audited), "{audited}: {listed}");
     }
 }
