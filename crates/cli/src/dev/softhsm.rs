@@ -16,6 +16,8 @@ const MODULES: [&str; 4] = [
     "/usr/lib/aarch64-linux-gnu/softhsm/libsofthsm2.so",
     "/usr/lib64/pkcs11/libsofthsm2.so",
 ];
+/// The module of an installation under another prefix, relative to the folder with the programs.
+const MODULE_FROM_BIN: &str = "../lib/softhsm/libsofthsm2.so";
 const INSTALL: &str =
     "--seal pkcs11 needs SoftHSM 2; install it (Debian: apt-get install softhsm2)";
 
@@ -44,7 +46,10 @@ pub(super) struct HsmTokenConfig {
 impl SoftHsm {
     /// Locates the module and `softhsm2-util`. Writes no files.
     pub(super) fn find() -> Result<Self, CliError> {
-        let module = MODULES.iter().map(PathBuf::from).find(|path| path.exists());
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let beside_path = std::env::split_paths(&path).map(|bin| bin.join(MODULE_FROM_BIN));
+        let mut candidates = MODULES.iter().map(PathBuf::from).chain(beside_path);
+        let module = candidates.find(|path| path.is_absolute() && path.exists());
         let util = Command::new("softhsm2-util").arg("--version").output();
         match (module, util) {
             (Some(module), Ok(_)) => Ok(Self { module }),
@@ -72,6 +77,8 @@ impl SoftHsm {
         // The PINs are visible in the process list, which is acceptable for a throw-away token.
         let output = Command::new("softhsm2-util")
             .args(["--init-token", "--free", "--label", label, "--pin", &pin, "--so-pin", &pin])
+            .arg("--module")
+            .arg(&self.module)
             .env("SOFTHSM2_CONF", &softhsm2_conf)
             .output()
             .map_err(|source| CliError::File {

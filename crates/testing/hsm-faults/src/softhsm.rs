@@ -12,14 +12,16 @@ const MODULES: [&str; 4] = [
     "/usr/lib64/pkcs11/libsofthsm2.so",
 ];
 
-/// The path of SoftHSM's module.
+/// The path of SoftHSM's module. Without root, `scripts/test` unpacks SoftHSM into a prefix on the `PATH`.
 ///
 /// # Panics
 /// If SoftHSM is not installed. `scripts/test` installs SoftHSM.
 pub fn module() -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
     MODULES
         .iter()
         .map(PathBuf::from)
+        .chain(std::env::split_paths(&path).map(|bin| bin.join("../lib/softhsm/libsofthsm2.so")))
         .find(|path| path.exists())
         .expect("SoftHSM 2 is needed (Debian: apt-get install softhsm2)")
 }
@@ -72,6 +74,8 @@ impl SoftHsm {
                 "--so-pin",
                 "87654321",
             ])
+            .arg("--module")
+            .arg(module())
             .env("SOFTHSM2_CONF", self.configuration())
             .output()
             .expect("SoftHSM 2 is needed (Debian: apt-get install softhsm2)");

@@ -162,8 +162,9 @@ fn every_node_has_its_own_hsm_token() {
         let environ = fs::read(format!("/proc/{}/environ", node.pid)).unwrap();
         let expected = format!("SOFTHSM2_CONF={conf}");
         assert!(environ.split(|byte| *byte == 0).any(|entry| entry == expected.as_bytes()));
-        let shown =
-            run(Command::new("softhsm2-util").arg("--show-slots").env("SOFTHSM2_CONF", conf));
+        let mut show = Command::new("softhsm2-util");
+        show.args(["--show-slots", "--module"]).arg(conclave_hsm_faults::softhsm::module());
+        let shown = run(show.env("SOFTHSM2_CONF", conf));
         let shown = String::from_utf8(shown).unwrap();
         let field = |name: &str| {
             let of_line = |line: &str| line.trim().strip_prefix(name).map(|v| v.trim().to_owned());
