@@ -11,7 +11,7 @@ WRITERS = [16, 64]
 INTRODUCTION = """\
 # Conclave, OpenBao and etcd
 
-This page is for people trying Conclave. Afterwards, you can compare the throughput and the failover time of the three systems.
+The throughput and the failover time of the three systems, side by side on one machine.
 `scripts/compare` repeats the measurement and writes the table.
 
 """
@@ -33,8 +33,11 @@ def write_results(rounds, tools, args):
     args.out.mkdir(parents=True, exist_ok=True)
     cpus = os.cpu_count()
     rounds_text = "Medians of {} rounds".format(len(rounds)) if len(rounds) > 1 else "One round"
+    commit = subprocess.check_output(["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"],
+                                     cwd=os.path.dirname(__file__), text=True).strip()
+    source = f"a given binary, measured from commit {commit}" if args.conclave else f"commit {commit}"
     about = (f"{rounds_text}, {args.seconds} s a load, {cpus} cores for three nodes and the clients, "
-             f"{time.strftime('%d %B %Y')}. {version(tools['conclave'])}, {version(tools['bao'])}, "
+             f"{time.strftime('%d %B %Y')}. {version(tools['conclave'])} ({source}), {version(tools['bao'])}, "
              f"{version(tools['etcd'])}, all with mutual TLS. Loads go to the leader of OpenBao and of etcd, where "
              "they are fastest, and to all nodes of Conclave; clients that lose the leader try all nodes.")
     (args.out / "compare.json").write_text(json.dumps({"about": about, "rounds": rounds}, indent=1) + "\n")
@@ -71,7 +74,7 @@ def markdown(rounds, about):
     gaps = []
     for system in SYSTEMS:
         all_gaps = sorted(one[system]["gap"]["gap_ms"] for one in rounds)
-        gaps.append(f"{statistics.median(all_gaps) / 1000:.1f} s ({all_gaps[0] / 1000:.1f}–{all_gaps[-1] / 1000:.1f})")
+        gaps.append(f"{statistics.median(all_gaps):,.0f} ms ({all_gaps[0]:,.0f}–{all_gaps[-1]:,.0f})")
     lines.append("| leader killed to next write, 16 clients | " + " | ".join(gaps) + " |")
     lines.append("| durable before the answer | " + " | ".join(DURABLE[system] for system in SYSTEMS) + " |")
     return "\n".join(lines) + f"\n\n{about}\n"
@@ -85,7 +88,7 @@ def plot(rounds, about):
     panels = [
         ("Encrypt 1 KiB, operations/s", [(f"{n}", f"encrypt {n}", "ops_per_second", 1) for n in CLIENTS], "clients"),
         ("New keys (etcd: puts of 1 KiB)/s", [(f"{n}", f"write {n}", "ops_per_second", 1) for n in WRITERS], "clients"),
-        ("Leader killed to next write, s", [("", "gap", "gap_ms", 1000)], ""),
+        ("Leader killed to next write, ms", [("", "gap", "gap_ms", 1)], ""),
     ]
     width, height, left, top, base = 330, 230, 20, 70, 240
     body = []
