@@ -1,7 +1,7 @@
 //! The global allocator, which wipes memory on free.
 //!
 //! Released binaries use jemalloc (feature `jemalloc`), because the heap of the C library slows
-//! down once many keys were created among short-lived buffers (see `docs/performance.md`).
+//! down once many keys were created among short-lived buffers.
 //! Development builds omit jemalloc, since the C code takes two minutes to compile.
 
 use zeroizing_alloc::ZeroAlloc;

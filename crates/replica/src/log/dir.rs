@@ -116,8 +116,8 @@ impl LogDir for OsDir {
 struct OsFile {
     /// Reads, and writes where the file system refuses direct writes.
     buffered: File,
-    /// Writes past the page cache, which takes half the processor time. Measured in
-    /// `docs/performance.md`. `None` if the file system has no direct writes.
+    /// Writes past the page cache, for half the processor time of a buffered write and a sync.
+    /// `None` if the file system has no direct writes.
     direct: Option<File>,
 }
 

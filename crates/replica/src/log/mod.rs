@@ -15,7 +15,7 @@
 //! - `replay`: checks the files at a start.
 //! - `format`: the bytes on the disk.
 //!
-//! See docs/decisions/0007-a-raft-log-of-our-own.md.
+//! See docs/design/raft-log.md.
 
 mod allocator;
 mod dir;
