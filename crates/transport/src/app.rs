@@ -1,5 +1,6 @@
-//! The interface between a listener and its application. A node has two applications: the API for
-//! clients, and the peer service for other nodes.
+//! The interface between a listener and its application. A node has three applications: the API
+//! for clients with a certificate, the optional SigV4 listener for clients with an access key, and
+//! the peer service for other nodes.
 //!
 //! A certificate shows only that the sender has a TLS key, which a thief can copy from a disk. A
 //! *proof* shows that a node is *open*: the node holds the secret keys of its *domain* (Raft group)

@@ -5,8 +5,13 @@
 //! transaction (`txn`), which the server commits afterwards. A mutation also has `response`, which
 //! builds the response for the first attempt and for retries.
 //!
-//! A new operation also needs an entry in `registry.rs`, a variant in `Action` and in `Response`,
-//! and a row in `Action::roles`.
+//! Beside its file and its messages in the protos, a new operation needs these entries:
+//!
+//! - in this crate: an `impl TryFrom` in a `registry.rs`, a variant in `Response` and in `Action`,
+//!   and a row in `Action::ALL`, `Action::name` and `Action::roles`;
+//! - the name of the action in `policy/src/action.rs`;
+//! - the codec in `server/src/rpc/codec.rs`, and the method in `client/src/methods.rs`;
+//! - if AWS KMS lacks the operation, the name in `OWN_OPERATIONS` of `proto/build/names.rs`.
 
 mod access;
 pub(crate) mod admin;

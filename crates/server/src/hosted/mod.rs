@@ -6,8 +6,8 @@
 //! decrypted, and *open* once the reconstructed root key has decrypted the *keyring*, the other
 //! keys of the domain.
 //!
-//! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring) and in `records`
-//! (reads of public records).
+//! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring), `records` (reads
+//! of public records), `audit_cursors`, `drills` and `restart_readiness`.
 
 pub(crate) mod audit_cursors;
 pub(crate) mod audit_log;
