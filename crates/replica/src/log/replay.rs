@@ -183,7 +183,10 @@ fn read_segment(
     if found != expected || header.bytes < SEGMENT_BYTES_MIN || !expected.is_multiple_of(4096) {
         return Err(Damage::Size { segment, found, expected }.into());
     }
-    bytes.resize(header.bytes as usize, 0);
+    if bytes.len() != header.bytes as usize {
+        // `resize` would fill a whole segment byte by byte, which slows every start of a debug build.
+        *bytes = vec![0; header.bytes as usize];
+    }
     file.read_at(0, bytes)?;
     Ok(header)
 }
