@@ -19,7 +19,7 @@ const AWS: &str = "conclave/v1/aws.proto";
 const HEAD: &str = "\
 # API reference
 
-This reference is for application developers. Use the page to look up the fields of every operation.
+The operations of Conclave, with the fields of each request and response.
 
 *Generated from [proto/conclave/v1](../proto/conclave/v1) by `cargo run -p conclave-proto --example reference`. To change
 this page, edit the comments of the protos.*
