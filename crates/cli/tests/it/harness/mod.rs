@@ -5,6 +5,7 @@ pub mod files;
 pub mod keys;
 pub mod load;
 pub mod memory_scan;
+mod node;
 pub mod offline;
 #[path = "../../../src/dev/ports.rs"]
 pub mod ports;
@@ -20,21 +21,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+pub use node::{NodeInfo, address, spare_node, start_code_files};
 pub use process::{
-    binary, conclave, count_from, is_soak_run, json, run, run_with_input, status_by, wait_for,
+    binary, conclave, conclave_in, count_from, is_soak_run, json, run, run_with_input, status_by,
+    wait_for,
 };
 
 /// A generous timeout. Tests wait for conditions, so only a stuck test reaches the timeout.
 pub const LONG: Duration = Duration::from_secs(60);
 
 /// Runs a test with operator seals and with SoftHSM. Afterwards, all members must open after a cold start.
+/// The short tier names a single seal in `CONCLAVE_TEST_SEAL`.
 pub fn with_each_seal(nodes: usize, test: impl Fn(&mut Cluster)) {
-    for seal in ["operator", "pkcs11"] {
+    let only = std::env::var("CONCLAVE_TEST_SEAL").ok();
+    for seal in only.as_deref().map_or(vec!["operator", "pkcs11"], |seal| vec![seal]) {
         eprintln!("seal: {seal}");
         let mut cluster = Cluster::start_with(nodes, &["--seal", seal]);
         test(&mut cluster);
@@ -45,24 +49,6 @@ pub fn with_each_seal(nodes: usize, test: impl Fn(&mut Cluster)) {
         }
         members.iter().for_each(|id| cluster.restart(id));
         cluster.open_all(&members);
-    }
-}
-
-#[derive(Clone, Debug)]
-pub struct NodeInfo {
-    pub id: String,
-    pub pid: u32,
-    pub api: String,
-    pub peer: String,
-    pub data_dir: PathBuf,
-    pub config: PathBuf,
-    /// Extra environment variables for the node's process.
-    pub env: BTreeMap<String, String>,
-}
-
-impl NodeInfo {
-    pub fn start_code_file(&self) -> PathBuf {
-        self.config.with_file_name("start-code")
     }
 }
 
@@ -85,8 +71,19 @@ impl Cluster {
 
     /// Starts with more flags for `conclave dev`.
     pub fn start_with(nodes: usize, flags: &[&str]) -> Self {
+        Self::start_dev(conclave(), nodes, flags)
+    }
+
+    /// Starts the nodes with another version. Commands still use the binary under test.
+    pub fn start_binary(binary: &str, nodes: usize, flags: &[&str]) -> Self {
+        let mut cluster = Self::start_dev(Command::new(binary), nodes, flags);
+        cluster.nodes.iter_mut().for_each(|node| node.select_binary(Some(binary)));
+        cluster
+    }
+
+    fn start_dev(mut conclave: Command, nodes: usize, flags: &[&str]) -> Self {
         let dir = tempfile::Builder::new().prefix("conclave-test-").tempdir().unwrap();
-        let mut dev = conclave()
+        let mut dev = conclave
             .args(["dev", "--nodes", &nodes.to_string(), "--dir"])
             .arg(dir.path())
             .args(flags)
@@ -135,6 +132,10 @@ impl Cluster {
 
     pub fn node(&self, id: &str) -> &NodeInfo {
         self.nodes.iter().find(|node| node.id == id).unwrap()
+    }
+
+    pub fn node_mut(&mut self, id: &str) -> &mut NodeInfo {
+        self.nodes.iter_mut().find(|node| node.id == id).unwrap()
     }
 
     pub fn pki(&self) -> PathBuf {
@@ -232,7 +233,7 @@ impl Cluster {
             .create(true)
             .open(self.dir.path().join(id).join("log"))
             .unwrap();
-        let child = process::conclave_in(&self.node(id).env)
+        let child = conclave_in(&self.node(id).env)
             .args(["server", "--config"])
             .arg(&self.node(id).config)
             .envs(&self.node(id).env)
@@ -351,15 +352,6 @@ impl Drop for Cluster {
     }
 }
 
-/// Reserves a loopback address until the process exits, even while no socket is bound.
-pub fn address() -> String {
-    static CLAIMED: Mutex<Vec<ports::Ports>> = Mutex::new(Vec::new());
-    let claimed = ports::Ports::claim(1).unwrap();
-    let address = format!("127.0.0.1:{}", claimed.numbers[0]);
-    CLAIMED.lock().unwrap().push(claimed);
-    address
-}
-
 impl Cluster {
     /// Starts an empty node with a certificate from the cluster's CA. Commands do not call the node
     /// before [`Cluster::set_endpoints`].
@@ -451,36 +443,4 @@ impl Cluster {
     pub fn log_of(&self, id: &str) -> String {
         std::fs::read_to_string(self.dir.path().join(id).join("log")).unwrap_or_default()
     }
-}
-
-/// The value of `CONCLAVE_START_CODES` for the given nodes.
-pub fn start_code_files(nodes: &[NodeInfo]) -> String {
-    let file = |node: &NodeInfo| node.start_code_file().display().to_string();
-    nodes.iter().map(file).collect::<Vec<_>>().join(":")
-}
-
-/// Issues a node certificate and writes a node configuration into `dir`.
-pub fn spare_node(pki: &Path, dir: &Path, id: &str) -> NodeInfo {
-    std::fs::create_dir_all(dir).unwrap();
-    run(conclave()
-        .args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--days", "1"])
-        .args(["--region", "local", "--dir"])
-        .arg(pki)
-        .arg("--out")
-        .arg(dir));
-    let [api, peer] = [(); 2].map(|()| address());
-    let config = dir.join("conclave.toml");
-    std::fs::write(
-        &config,
-        format!(
-            "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
-             zone = \"{id}\"\n\n\
-             [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
-             [tls]\nca = {ca:?}\ncert = \"{id}.pem\"\nkey = \"{id}.key\"\n",
-            ca = pki.join("ca.pem"),
-        ),
-    )
-    .unwrap();
-    let data_dir = dir.join("data");
-    NodeInfo { id: id.to_owned(), pid: 0, api, peer, data_dir, config, env: BTreeMap::new() }
 }

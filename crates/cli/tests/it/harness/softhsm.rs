@@ -89,10 +89,6 @@ impl Cluster {
     fn hsm_dir(&self, id: &str) -> PathBuf {
         self.dir.path().join(id).join("hsm")
     }
-
-    fn node_mut(&mut self, id: &str) -> &mut NodeInfo {
-        self.nodes.iter_mut().find(|node| node.id == id).unwrap()
-    }
 }
 
 /// Creates an HSM token in `dir` and adds the token to the node's configuration.

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::SystemTime;
 
-use crate::harness::{LONG, NodeInfo, conclave, run, spare_node, start_code_files, wait_for};
+use crate::harness::{
+    LONG, NodeInfo, conclave, conclave_in, run, spare_node, start_code_files, wait_for,
+};
 use conclave_client::{Client, ClientConfig};
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use serde_json::Value;
@@ -36,7 +38,7 @@ impl EmptyNodes {
     pub fn run(&mut self, id: &str) {
         let log = self.dir.path().join(id).join("log");
         let log = std::fs::OpenOptions::new().append(true).create(true).open(log).unwrap();
-        let child = conclave()
+        let child = conclave_in(&self.node(id).env)
             .args(["server", "--die-with-parent", &std::process::id().to_string(), "--config"])
             .arg(&self.node(id).config)
             .stdin(Stdio::null())
@@ -62,6 +64,10 @@ impl EmptyNodes {
 
     pub fn node(&self, id: &str) -> &NodeInfo {
         self.nodes.iter().find(|node| node.id == id).unwrap()
+    }
+
+    pub fn node_mut(&mut self, id: &str) -> &mut NodeInfo {
+        self.nodes.iter_mut().find(|node| node.id == id).unwrap()
     }
 
     pub fn files(&self) -> TlsFiles {

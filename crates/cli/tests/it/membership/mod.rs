@@ -1,7 +1,7 @@
 //! Initializing a domain, and adding, draining, restarting and removing nodes.
 
 mod drain;
-mod empty_nodes;
+pub mod empty_nodes;
 mod growing;
 mod init;
 mod join_token;

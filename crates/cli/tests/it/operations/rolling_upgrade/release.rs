@@ -1,0 +1,47 @@
+//! From a released commit to this build, and back. `scripts/compatibility/build-release` builds the release.
+
+use std::process::Command;
+
+use conclave_store::FEATURE_LEVEL;
+
+use super::load::Load;
+use super::replace_binaries;
+use crate::harness::{Cluster, run, run_with_input};
+use crate::operations::upgrade::upgrade;
+
+const PLAINTEXT: &[u8] = b"stored with the release";
+
+#[test]
+#[ignore = "needs a second build: run `scripts/soak upgrade`"]
+fn an_upgrade_from_the_release_and_back_fails_no_request() {
+    let released = std::env::var("CONCLAVE_RELEASED_BIN").expect("the output of build-release");
+    // Each version must read the snapshots of the other version too.
+    let mut cluster = Cluster::start_binary(&released, 3, &["--snapshot-entries", "200"]);
+    let env = cluster.env().clone();
+    let released_cli = |args: &[&str]| {
+        let mut command = Command::new(&released);
+        command.envs(&env).args(args);
+        command
+    };
+    run(&mut released_cli(&["key", "create", "--alias", "alias/old"]));
+    let encrypted =
+        run_with_input(&mut released_cli(&["encrypt", "--key", "alias/old"]), PLAINTEXT);
+    assert!(encrypted.status.success(), "{encrypted:?}");
+    let assert_both_versions_decrypt = |cluster: &Cluster| {
+        for mut command in [released_cli(&[]), cluster.cli()] {
+            let decrypted = run_with_input(command.arg("decrypt"), &encrypted.stdout);
+            assert_eq!(decrypted.stdout, PLAINTEXT, "{decrypted:?}");
+        }
+    };
+
+    let load = Load::start(&cluster);
+    for binary in [None, Some(released.as_str()), None] {
+        replace_binaries(&mut cluster, &load, binary);
+        assert_both_versions_decrypt(&cluster);
+    }
+    upgrade(&cluster, &["finalize", &FEATURE_LEVEL.to_string()]).unwrap();
+    load.rewrite_every_key(&cluster);
+    load.stop_and_verify();
+    assert_both_versions_decrypt(&cluster);
+    cluster.assert_consistent();
+}
