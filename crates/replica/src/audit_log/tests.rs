@@ -284,7 +284,8 @@ struct SmallDisk(tempfile::TempDir);
 impl SmallDisk {
     fn mounted(files: usize) -> Option<Self> {
         if std::env::var_os("CONCLAVE_NO_FAULTS").is_some() {
-            eprintln!("!! CONCLAVE_NO_FAULTS is set: a full disk is not tested");
+            let test = std::thread::current();
+            eprintln!("!! Skipped, needs root: {}", test.name().unwrap_or_default());
             return None;
         }
         let disk = Self(tempfile::tempdir().unwrap());

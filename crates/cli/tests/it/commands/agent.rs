@@ -166,7 +166,7 @@ fn another_local_user_can_use_neither_the_socket_nor_the_port() {
     let (socket, port) = (Agent::on_socket(&cluster), Agent::start(&mut on_port("127.0.0.1:0")));
     let socket = PathBuf::from(&socket.address);
     assert_eq!((mode(&socket), mode(&credentials)), (0o600, 0o600));
-    if rustix::process::geteuid().is_root() {
+    if harness::faults::ready() {
         // Connecting to a socket needs the permission to write.
         let may = |access: &str, path: &Path| {
             Command::new("test")

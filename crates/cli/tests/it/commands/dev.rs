@@ -8,7 +8,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use crate::harness::{Cluster, LONG, conclave, json, run, wait_for};
+use crate::harness::{Cluster, LONG, conclave, faults, json, run, wait_for};
 use rustix::fs::inotify;
 use serde_json::Value;
 
@@ -159,9 +159,12 @@ fn every_node_has_its_own_hsm_token() {
     let mut serials = Vec::new();
     for node in &cluster.nodes {
         let conf = node.env.get("SOFTHSM2_CONF").unwrap();
-        let environ = fs::read(format!("/proc/{}/environ", node.pid)).unwrap();
-        let expected = format!("SOFTHSM2_CONF={conf}");
-        assert!(environ.split(|byte| *byte == 0).any(|entry| entry == expected.as_bytes()));
+        // Only root can read the environment of a node.
+        if faults::ready() {
+            let environ = fs::read(format!("/proc/{}/environ", node.pid)).unwrap();
+            let expected = format!("SOFTHSM2_CONF={conf}");
+            assert!(environ.split(|byte| *byte == 0).any(|entry| entry == expected.as_bytes()));
+        }
         let mut show = Command::new("softhsm2-util");
         show.args(["--show-slots", "--module"]).arg(conclave_hsm_faults::softhsm::module());
         let shown = run(show.env("SOFTHSM2_CONF", conf));

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use crate::harness::memory_scan::{SearchResult, search};
 use crate::harness::offline::{every_secret, every_secret_now};
 use crate::harness::scanner::{Marker, Scanner};
-use crate::harness::{Cluster, LONG, json, run, wait_for};
+use crate::harness::{Cluster, LONG, faults, json, run, wait_for};
 use conclave_crypto::secret::KEY_LEN;
 use uuid::Uuid;
 
@@ -22,6 +22,9 @@ const READABLE: &str = "n3";
 
 #[test]
 fn keys_lie_on_secret_pages_and_sealing_wipes_them() {
+    if !faults::ready() {
+        return;
+    }
     let mut cluster = Cluster::start(NODES.len());
     let keys: Vec<String> = (0..KEYS).map(|_| create_key(&cluster)).collect();
     use_everywhere(&cluster, &keys);
@@ -45,6 +48,9 @@ fn keys_lie_on_secret_pages_and_sealing_wipes_them() {
 /// no old or new secret may remain in memory.
 #[test]
 fn secrets_of_ceremonies_are_wiped_on_nodes_with_hsms() {
+    if !faults::ready() {
+        return;
+    }
     let mut cluster = Cluster::start_with_hsms(NODES.len());
     cluster.kill(READABLE);
     let planted = launch_readable(&mut cluster);

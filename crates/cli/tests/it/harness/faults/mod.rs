@@ -23,10 +23,10 @@ const REFUSED_START_TIME: Duration = Duration::from_secs(1);
 const TOOLS: [&str; 7] =
     ["strace", "mkfs.ext4", "mount", "umount", "fsfreeze", "perl", "fallocate"];
 
-/// Returns `false` if fault tests are switched off. Panics if a prerequisite is missing.
+/// Returns `false`, and reports the skipped test, if the tests that need root are switched off. Panics if a prerequisite is missing.
 pub fn ready() -> bool {
     if std::env::var(SKIP_VARIABLE).is_ok_and(|value| value == "1") {
-        eprintln!("!! {SKIP_VARIABLE}=1: THIS FAULT TEST WAS LEFT OUT, it shows nothing");
+        eprintln!("!! Skipped, needs root: {}", std::thread::current().name().unwrap_or_default());
         return false;
     }
     let root = rustix::process::geteuid().is_root();
