@@ -13,7 +13,7 @@ use crate::harness::{Cluster, LONG, count_from, load};
 
 const NODES: usize = 3;
 /// The cycles of giving and taking, for each way to take a permission. The soak test uses 1,000.
-const ROUNDS: (&str, usize) = ("CONCLAVE_REVOCATION_ROUNDS", 40);
+const ROUNDS: (&str, usize) = ("CONCLAVE_REVOCATION_ROUNDS", 9);
 
 #[derive(Clone, Copy, Debug)]
 enum Permission {

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 const NODES: usize = 3;
 const USERS_PER_NODE: usize = 3;
 /// The number of disable and enable cycles. The soak test uses 1,000.
-const ROUNDS: (&str, usize) = ("CONCLAVE_DISABLE_ROUNDS", 200);
+const ROUNDS: (&str, usize) = ("CONCLAVE_DISABLE_ROUNDS", 30);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DISABLED: &str = "DisabledException";
 
