@@ -1,0 +1,1 @@
+"""Runs `conclave` processes, and sends requests to the processes."""

@@ -1,0 +1,65 @@
+"""Reserves loopback ports by the protocol of crates/cli/src/dev/ports.rs, so that concurrent tests never collide."""
+
+import random
+import socket
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from compatibility.report import GateError
+
+FIRST = 10_000
+END = 1 << 16
+RANGE_MIN = 1_000
+# Another run of the gate holds a name for the time that a fixture needs to open.
+NAME_WAIT_SECS = 900
+
+
+def claim_address(stack: ExitStack) -> str:
+    """Returns a free `127.0.0.1:PORT`, reserved until `stack` closes."""
+    ports = list(_non_ephemeral_range())
+    random.shuffle(ports)
+    for port in ports:
+        if _claim(stack, f"conclave-dev/{port}") and _is_free(port):
+            return f"127.0.0.1:{port}"
+    raise GateError("no loopback port is free")
+
+
+def claim_name(stack: ExitStack, name: str) -> None:
+    """Waits until no other process on the machine holds `name`, and holds `name` until `stack` closes."""
+    deadline = time.monotonic() + NAME_WAIT_SECS
+    while not _claim(stack, name):
+        if time.monotonic() > deadline:
+            raise GateError(f"another process holds the abstract socket {name}; see `ss -xap`")
+        time.sleep(0.2)
+
+
+def _claim(stack: ExitStack, name: str) -> bool:
+    claim = socket.socket(socket.AF_UNIX)
+    try:
+        claim.bind(f"\0{name}")
+    except OSError:
+        claim.close()
+        return False
+    stack.enter_context(claim)
+    return True
+
+
+def _is_free(port: int) -> bool:
+    # The probe never listens, so a child that briefly inherits the socket cannot block a node.
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+def _non_ephemeral_range() -> range:
+    first, last = map(int, Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split())
+    if first >= FIRST + RANGE_MIN:
+        return range(FIRST, first)
+    if last + RANGE_MIN < END:
+        return range(max(last + 1, FIRST), END)
+    return range(FIRST, END)
