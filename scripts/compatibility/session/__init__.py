@@ -1,0 +1,1 @@
+"""The scripted use of a binary, shared by `add` and `check`."""

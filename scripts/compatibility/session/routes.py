@@ -1,0 +1,53 @@
+"""Observes the HTTP routes, the AWS operations and the metrics."""
+
+from collections.abc import Sequence
+from http import HTTPStatus
+
+from compatibility.harness import web
+from compatibility.harness.processes import wait_for
+from compatibility.session.recorder import Recorder
+from compatibility.surface.metrics import read_metrics
+
+API_ROUTES = ["/healthz", "/readyz", "/metrics"]
+PROBE_ROUTES = [*API_ROUTES, "/health", "/ready"]
+# A node has these series only as leader, or after it has applied a change.
+LATE_SERIES = {
+    "conclave_peer_lag_entries{peer}",
+    "conclave_peer_round_trip_seconds{peer}",
+    "conclave_restart_single_loss_bool{loss}",
+}
+
+
+def observe_routes(session: Recorder, listener: str, address: str) -> None:
+    """`listener` is `api` or `probe`. A node is briefly not ready during an election, so 503 is no final answer."""
+    tls = web.tls_context(session.client) if listener == "api" else None
+    for route in API_ROUTES if listener == "api" else PROBE_ROUTES:
+
+        def final_status(route: str = route) -> int | None:
+            status = web.send(address, tls, route).status
+            return None if status == HTTPStatus.SERVICE_UNAVAILABLE else status
+
+        session.seen.http[f"{listener} GET {route}"] = str(wait_for(f"{route} at {address}", final_status))
+
+
+def observe_aws_operations(session: Recorder, operations: Sequence[str]) -> None:
+    """Sends an empty request for each operation. A refusal of the parameters also shows that an operation exists."""
+    client = session.client
+    for operation in operations:
+        if not web.call_aws(client, operation, {}).get("__type", "").endswith("UnknownOperationException"):
+            session.seen.http[f"aws kms {operation}"] = "served"
+    form = {"content-type": "application/x-www-form-urlencoded"}
+    body = "Action=GetCallerIdentity&Version=2011-06-15"
+    if web.post(client.addresses[0], web.tls_context(client), body, form).status == HTTPStatus.OK:
+        session.seen.http["aws sts GetCallerIdentity"] = "served"
+
+
+def observe_metrics(session: Recorder) -> None:
+    tls = web.tls_context(session.client)
+
+    def scrape() -> bool:
+        for address in session.client.addresses:
+            session.seen.metrics.update(read_metrics(web.send(address, tls, "/metrics").body))
+        return session.seen.metrics.keys() >= LATE_SERIES
+
+    wait_for(f"the metrics {', '.join(sorted(LATE_SERIES))}", scrape)
