@@ -1,0 +1,80 @@
+"""Freezes the surface of a commit, and has the commit's binary write a fixture."""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from compatibility.check import check_releases
+from compatibility.fixture.writing import write_fixture
+from compatibility.harness import processes
+from compatibility.release import RELEASES, ROOT, Release
+from compatibility.report import GateError, Report
+from compatibility.session.recorder import Observations
+from compatibility.session.script import OMITTED_COMMANDS, run_session
+from compatibility.surface.commands import CommandLine, leaf_commands, read_commands
+from compatibility.surface.facts import Facts
+from compatibility.surface.protos import kms_methods, read_protos
+from compatibility.surface.settings import read_reference
+
+NAME_LENGTH = 8
+
+
+def add_release(revision: str, folder: Path, report: Report) -> str:
+    """Returns the release's name. The release is added only if its own binary passes the check."""
+    commit = _capture("git", "rev-parse", "--verify", "--end-of-options", f"{revision}^{{commit}}").strip()
+    release = Release(folder / "staged" / commit[:NAME_LENGTH])
+    if (RELEASES / release.name).exists():
+        raise GateError(f"{RELEASES / release.name} exists, and a release never changes")
+    binary = ROOT / (os.environ.get("CONCLAVE_RELEASED_BIN") or _capture("scripts/build-release", commit).strip())
+    for name in _capture("git", "ls-tree", "-r", "--name-only", commit, "proto").splitlines():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(_capture("git", "show", f"{commit}:{name}"))
+
+    protos = read_protos(folder / "proto")
+    command_line = CommandLine(lambda words: processes.run([binary, *words], folder))
+    commands = read_commands(command_line)
+    seen = run_session(binary, folder / "session", kms_methods(protos), report)
+    report.add("session", _find_gaps(commands, command_line.ask("conclave").stdout, seen))
+    if report.breaks:
+        return release.name
+    for part, facts in [
+        ("protos", protos),
+        ("commands", commands),
+        ("settings", read_reference(_capture("git", "show", f"{commit}:docs/conclave.toml"))),
+        ("json", seen.json),
+        ("exit-codes", seen.exit_codes),
+        ("http", seen.http),
+        ("metrics", seen.metrics),
+    ]:
+        release.write(part, facts)
+    release.write_note(commit)
+    write_fixture(binary, commit, folder / "fixture", release.fixture)
+
+    (folder / "check").mkdir()
+    check_releases(binary, folder / "proto", [release], folder / "check", report)
+    if not report.breaks:
+        shutil.copytree(release.folder, RELEASES / release.name)
+    return release.name
+
+
+def _find_gaps(commands: Facts, help_text: str, seen: Observations) -> list[str]:
+    """The commands and the documented exit codes that the session does not show."""
+    gaps = [
+        f"`conclave {command}` needs a step in scripts/compatibility/session/, or a reason in OMITTED_COMMANDS"
+        for command in leaf_commands(commands)
+        if command not in seen.commands and command not in OMITTED_COMMANDS
+    ]
+    documented = re.findall(r"^ +(\d+) ", help_text.partition("Exit codes:")[2], re.MULTILINE)
+    if not documented:
+        gaps.append("`conclave --help` lists no exit codes")
+    return gaps + [f"no step provokes exit code {code}" for code in documented if code not in seen.exit_codes.values()]
+
+
+def _capture(*argv: str) -> str:
+    """The output of a tool of the repository. A build may take long, so no deadline applies."""
+    finished = subprocess.run(argv, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if finished.returncode != 0:
+        raise GateError(f"`{' '.join(argv)}` failed with exit code {finished.returncode}")
+    return finished.stdout

@@ -1,0 +1,49 @@
+"""The folder of a frozen release."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from compatibility.surface.facts import Facts, read_facts, write_facts
+
+ROOT = Path(__file__).resolve().parents[2]
+RELEASES = ROOT / "crates/cli/tests/releases"
+
+NOTE = """\
+# Release {name}
+
+`scripts/compat add` wrote this folder with the binary of commit {commit}.
+Never edit the files; see [compatibility](../../../../../docs/compatibility.md).
+
+- `surface/` has the public names and types, one fact a line.
+- `fixture.tar.xz` has three data directories, a backup, operator shares, an audit export and ciphertexts.
+  Its `manifest.json` has the requests that each check sends, with the responses of this release.
+
+**All keys, shares and secrets in the fixture are throw-away test keys.** They are public and protect nothing.
+"""
+
+
+@dataclass(frozen=True)
+class Release:
+    folder: Path
+
+    @property
+    def name(self) -> str:
+        return self.folder.name
+
+    @property
+    def fixture(self) -> Path:
+        return self.folder / "fixture.tar.xz"
+
+    def read(self, part: str) -> Facts:
+        return read_facts(self.folder / "surface" / f"{part}.txt")
+
+    def write(self, part: str, facts: Facts) -> None:
+        (self.folder / "surface").mkdir(parents=True, exist_ok=True)
+        write_facts(self.folder / "surface" / f"{part}.txt", facts)
+
+    def write_note(self, commit: str) -> None:
+        (self.folder / "README.md").write_text(NOTE.format(name=self.name, commit=commit))
+
+
+def list_releases() -> list[Release]:
+    return [Release(folder) for folder in sorted(RELEASES.glob("*")) if folder.is_dir()]
