@@ -1,4 +1,4 @@
-"""The command line of `scripts/compat`."""
+"""The command line of `scripts/compatibility/gate`."""
 
 import argparse
 import os
@@ -18,7 +18,7 @@ from compatibility.report import GateError, Report
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="scripts/compat", description="See docs/compatibility.md.")
+    parser = argparse.ArgumentParser(prog="scripts/compatibility/gate", description="See docs/compatibility.md.")
     commands = parser.add_subparsers(dest="command", required=True)
     commands.add_parser("check", help="check $CONCLAVE_BIN and proto/ against every release")
     commands.add_parser("add", help="freeze a release").add_argument("commit")
@@ -38,7 +38,7 @@ def main() -> int:
             summary = _check(Path(name), report)
     if report.breaks:
         report.print_breaks()
-        print(f"compat {args.command} failed; see docs/compatibility.md", file=sys.stderr)
+        print(f"gate {args.command} failed; see docs/compatibility.md", file=sys.stderr)
         return 1
     print(f"{summary} ({time.monotonic() - began:.0f} s)")
     return 0

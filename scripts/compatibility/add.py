@@ -27,7 +27,8 @@ def add_release(revision: str, folder: Path, report: Report) -> str:
     release = Release(folder / "staged" / commit[:NAME_LENGTH])
     if (RELEASES / release.name).exists():
         raise GateError(f"{RELEASES / release.name} exists, and a release never changes")
-    binary = ROOT / (os.environ.get("CONCLAVE_RELEASED_BIN") or _capture("scripts/build-release", commit).strip())
+    given = os.environ.get("CONCLAVE_RELEASED_BIN")
+    binary = ROOT / (given or _capture("scripts/compatibility/build-release", commit).strip())
     for name in _capture("git", "ls-tree", "-r", "--name-only", commit, "proto").splitlines():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(_capture("git", "show", f"{commit}:{name}"))

@@ -11,7 +11,7 @@ RELEASES = ROOT / "crates/cli/tests/releases"
 NOTE = """\
 # Release {name}
 
-`scripts/compat add` wrote this folder with the binary of commit {commit}.
+`scripts/compatibility/gate add` wrote this folder with the binary of commit {commit}.
 Never edit the files; see [compatibility](../../../../../docs/compatibility.md).
 
 - `surface/` has the public names and types, one fact a line.
