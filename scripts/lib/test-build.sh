@@ -1,0 +1,25 @@
+# shellcheck shell=bash
+# The build that the tests use: the Cargo profile `checks`. Sourced after tools.sh.
+
+# shellcheck disable=SC2034 # for the scripts that source this file
+checks="${target:?}/checks"
+
+# checks_cargo ARGUMENT...: runs Cargo with the settings of the profile `checks`.
+#
+# - Clippy's driver compiles our crates, so a single compilation gives the lints and the binaries.
+# - aws-lc seeds its generator from the kernel alone. The default also gathers CPU jitter, which takes half of
+#   the time of a short command, and the tests run thousands of commands.
+checks_cargo() {
+  RUSTC_WORKSPACE_WRAPPER="$(command -v clippy-driver)" CLIPPY_ARGS="-Dwarnings" AWS_LC_SYS_NO_JITTER_ENTROPY=1 \
+    cargo "$@"
+}
+
+# Builds and lints the binaries, tests, examples and benchmarks.
+build_checks() {
+  checks_cargo build --workspace --all-targets --locked --profile checks
+}
+
+# nextest ARGUMENT...: runs tests of that build.
+nextest() {
+  checks_cargo nextest run --workspace --locked --cargo-profile checks "$@"
+}
