@@ -23,12 +23,17 @@ NAME_LENGTH = 8
 
 def add_release(revision: str, folder: Path, report: Report) -> str:
     """Returns the release's name. The release is added only if its own binary passes the check."""
-    commit = _capture("git", "rev-parse", "--verify", "--end-of-options", f"{revision}^{{commit}}").strip()
+    try:
+        commit = _capture("git", "rev-parse", "--verify", "-q", "--end-of-options", f"{revision}^{{commit}}").strip()
+    except GateError:
+        raise GateError(f"this clone has no commit {revision}") from None
     release = Release(folder / "staged" / commit[:NAME_LENGTH])
     if (RELEASES / release.name).exists():
         raise GateError(f"{RELEASES / release.name} exists, and a release never changes")
     given = os.environ.get("CONCLAVE_RELEASED_BIN")
     binary = ROOT / (given or _capture("scripts/compatibility/build-release", commit).strip())
+    if not binary.is_file():
+        raise GateError(f"{binary} does not exist; correct or unset CONCLAVE_RELEASED_BIN")
     for name in _capture("git", "ls-tree", "-r", "--name-only", commit, "proto").splitlines():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(_capture("git", "show", f"{commit}:{name}"))
