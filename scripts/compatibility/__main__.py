@@ -37,7 +37,7 @@ def main() -> int:
         else:
             summary = _check(Path(name), report)
     if report.breaks:
-        report.print_breaks()
+        report.print_breaks("BREAK" if args.command == "check" else "error:")
         print(f"gate {args.command} failed; see docs/compatibility.md", file=sys.stderr)
         return 1
     print(f"{summary} ({time.monotonic() - began:.0f} s)")
@@ -52,6 +52,7 @@ def _check(folder: Path, report: Report) -> str:
     releases = list_releases()
     if not releases:
         raise GateError(f"{RELEASES} has no release")
+    print(f"Checking {binary} with real clusters, for about a minute.", flush=True)
     check_releases(binary, ROOT / "proto", releases, folder, report)
     return f"compatible with {', '.join(release.name for release in releases)}"
 

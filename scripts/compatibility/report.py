@@ -30,6 +30,6 @@ class Report:
             place = traceback.extract_tb(error.__traceback__)[-1]
             self.add(part, [f"stopped by {error!r} at {place.filename}:{place.lineno}: {place.line}"])
 
-    def print_breaks(self) -> None:
+    def print_breaks(self, prefix: str) -> None:
         for line in sorted(set(self.breaks)):
-            print(f"BREAK {line}", file=sys.stderr)
+            print(f"{prefix} {line}", file=sys.stderr)
