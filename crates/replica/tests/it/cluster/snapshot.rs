@@ -92,9 +92,12 @@ async fn a_failed_snapshot_install_keeps_the_log_before_the_snapshot() {
         node.trigger_snapshot().await.unwrap();
         let index = eventually("a snapshot is there", async || node.status().snapshot_index).await;
         node.wait_applied(index, soon()).await.unwrap();
-        node.purge_log(index).await.unwrap();
-        let is_purged = async || (node.status().purged_index >= Some(index)).then_some(());
-        eventually("the log is purged", is_purged).await;
+        // The status shows a snapshot before openraft knows the snapshot, and openraft ignores a purge until then.
+        eventually("the log is purged", async || {
+            node.purge_log(index).await.unwrap();
+            (node.status().purged_index >= Some(index)).then_some(())
+        })
+        .await;
         assert!(cluster.node(old).status().last_log_index > Some(index), "no conflicting entry");
         snapshot_index_min = snapshot_index_min.min(index);
     }
