@@ -36,6 +36,9 @@ def write_results(rounds, tools, args):
     commit = subprocess.check_output(["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"],
                                      cwd=os.path.dirname(__file__), text=True).strip()
     source = f"a given binary, measured from commit {commit}" if args.conclave else f"commit {commit}"
+    # scripts/compatibility/build-release keeps the binary of a commit in releases/COMMIT/release/.
+    if tools["conclave"].parts[-4:-3] == ("releases",):
+        source = f"commit {tools['conclave'].parts[-3][:8]}"
     about = (f"{rounds_text}, {args.seconds} s a load, {cpus} cores for three nodes and the clients, "
              f"{time.strftime('%d %B %Y')}. {version(tools['conclave'])} ({source}), {version(tools['bao'])}, "
              f"{version(tools['etcd'])}, all with mutual TLS. Loads go to the leader of OpenBao and of etcd, where "
