@@ -24,6 +24,7 @@ mod local;
 mod manifest;
 mod repository;
 mod retention;
+mod s3_variables;
 mod storage;
 mod verify;
 

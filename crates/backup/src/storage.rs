@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use object_store::aws::AmazonS3Builder;
 use object_store::buffered::{BufReader, BufWriter};
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWriteExt};
 
 use crate::local::LocalStorage;
+use crate::s3_variables::read_variables;
 
 /// The size of one request to S3. Each request must end within 30 seconds.
 const TRANSFER_BYTES: usize = 8 << 20;
@@ -28,7 +28,10 @@ impl Storage {
     pub(crate) fn s3(bucket: &str, prefix: &str) -> io::Result<Self> {
         let retry_timeout = Duration::from_secs(60);
         let retry = RetryConfig { max_retries: 4, retry_timeout, ..RetryConfig::default() };
-        let s3 = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry).build()?;
+        let s3 = read_variables(std::env::vars_os())?
+            .with_bucket_name(bucket)
+            .with_retry(retry)
+            .build()?;
         Ok(Self::S3(Arc::new(PrefixStore::new(s3, prefix))))
     }
 

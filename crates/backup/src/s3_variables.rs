@@ -1,0 +1,106 @@
+//! Reads the `AWS_*` variables. `object_store` accepts any text, and panics at the first request if
+//! a value does not fit into a URL or a header.
+
+use std::ffi::OsString;
+use std::io;
+
+use object_store::ClientConfigKey;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+
+/// The settings of an S3 client from the variables of a process.
+///
+/// # Errors
+/// Names the first unusable variable, without the value, which may be a secret.
+pub(crate) fn read_variables(
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> io::Result<AmazonS3Builder> {
+    let mut builder = AmazonS3Builder::new();
+    for (name, value) in variables {
+        let Some(name) = name.to_str().filter(|name| name.starts_with("AWS_")) else { continue };
+        let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
+        let checked = value.to_str().ok_or("is not UTF-8").and_then(|text| check(key, text));
+        let value = checked.map_err(|fault| io::Error::other(format!("{name} {fault}")))?;
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
+}
+
+fn check(key: Key, value: &str) -> Result<&str, &'static str> {
+    let is_pem = key == Key::Client(ClientConfigKey::ProxyCaCertificate);
+    if !is_pem && value.contains(char::is_control) {
+        return Err("contains a line break or another control character");
+    }
+    let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    match key {
+        Key::AccessKeyId | Key::Token if !value.is_ascii() => {
+            Err("contains a character outside ASCII")
+        }
+        Key::Region | Key::DefaultRegion if !value.chars().all(is_name) => {
+            Err("is not the name of a region, such as eu-central-1")
+        }
+        Key::Endpoint
+        | Key::S3Endpoint
+        | Key::StsEndpoint
+        | Key::MetadataEndpoint
+        | Key::ContainerCredentialsFullUri
+            if !is_http_url(value) =>
+        {
+            Err("is not a URL such as https://s3.example.com:9000")
+        }
+        _ => Ok(value),
+    }
+}
+
+/// The client parses each URL with both crates, and each crate refuses texts that the other accepts.
+fn is_http_url(text: &str) -> bool {
+    let has_scheme =
+        url::Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "http" | "https"));
+    has_scheme && text.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::ffi::OsStringExt;
+
+    use super::*;
+
+    fn read(name: &str, value: impl Into<OsString>) -> Result<AmazonS3Builder, String> {
+        read_variables([(name.into(), value.into())]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_slip_in_a_variable_is_named_without_the_value() {
+        for (name, value, fault) in [
+            ("AWS_ACCESS_KEY_ID", "hunter2\n", "line break"),
+            ("AWS_ACCESS_KEY_ID", "\u{feff}hunter2", "outside ASCII"),
+            ("AWS_SECRET_ACCESS_KEY", "hunter2\r", "line break"),
+            ("AWS_SESSION_TOKEN", "hunter2\r\n", "line break"),
+            ("AWS_REGION", "hunter2 ", "name of a region"),
+            ("AWS_DEFAULT_REGION", "\"hunter2\"", "name of a region"),
+            ("AWS_ENDPOINT_URL", "hunter2:9000", "not a URL"),
+            ("AWS_ENDPOINT_URL", "", "not a URL"),
+            ("AWS_ENDPOINT_URL_S3", "127.0.0.1:9000", "not a URL"),
+            ("AWS_ENDPOINT_URL_S3", "http://hunter2 ", "not a URL"),
+            ("AWS_ENDPOINT_URL_STS", "https://hunter2:99999", "not a URL"),
+        ] {
+            let error = read(name, value).unwrap_err();
+            assert!(error.starts_with(name) && error.contains(fault), "{value:?}: {error}");
+            assert!(!error.contains("hunter2"), "{error}");
+        }
+        let error = read("AWS_REGION", OsString::from_vec(vec![0xff])).unwrap_err();
+        assert_eq!(error, "AWS_REGION is not UTF-8");
+    }
+
+    #[test]
+    fn ordinary_values_arrive_unchanged_and_foreign_variables_are_ignored() {
+        for (name, key, value) in [
+            ("AWS_SECRET_ACCESS_KEY", Key::SecretAccessKey, "a pass/phrase+ä="),
+            ("AWS_REGION", Key::Region, "eu-central-1"),
+            ("AWS_ENDPOINT_URL", Key::Endpoint, "http://[::1]:9000/s3/"),
+        ] {
+            assert_eq!(read(name, value).unwrap().get_config_value(&key).unwrap(), value);
+        }
+        assert!(read("AWS_PAGER", "less\n").is_ok());
+        assert!(read("TOKEN", "a\nb").unwrap().get_config_value(&Key::Token).is_none());
+    }
+}
