@@ -12,7 +12,7 @@ use conclave_crypto::{Entropy, Secret, SystemEntropy};
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
-use cryptoki::session::Session;
+use cryptoki::session::{Session, SessionState};
 use cryptoki::slot::Slot;
 use cryptoki::types::Ulong;
 
@@ -136,12 +136,17 @@ impl TokenSession {
         Ok(labels)
     }
 
-    /// Checks that the session is alive and the token is still in the slot.
+    /// Checks that the session is alive and logged in, and the token is still in the slot. A session
+    /// without a login sees no private key, and gets no error.
     ///
     /// # Errors
-    /// [`HsmError::TokenAbsent`] if the token was swapped, or the error of a failed call.
+    /// [`HsmError::Failed`] after a lost login, [`HsmError::TokenAbsent`] if the token was swapped, or the error of a failed call.
     pub fn probe(&self) -> Result<(), HsmError> {
-        self.clock.call(|| self.session().get_session_info())?;
+        let state = self.clock.call(|| self.session().get_session_info())?.session_state();
+        if !matches!(state, SessionState::RwUser | SessionState::RoUser) {
+            let (function, code) = ("C_GetSessionInfo", "the token has ended the login");
+            return Err(HsmError::Failed { function: function.to_owned(), code: code.to_owned() });
+        }
         let now = describe(&self.module.token_info(self.slot)?);
         if now == self.description {
             return Ok(());

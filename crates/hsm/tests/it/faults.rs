@@ -80,6 +80,22 @@ fn an_error_once_costs_nothing_but_time() {
 }
 
 #[test]
+fn a_lost_login_is_no_lost_key_and_no_empty_token() {
+    isolated("faults::a_lost_login_is_no_lost_key_and_no_empty_token", |sandbox| {
+        let fixture = Fixture::new(sandbox);
+        let log_out = || fixture.set(&[], Faults { log_out_once: true, ..Faults::default() });
+        log_out();
+        assert_eq!(block_on(fixture.try_unwrap()), Ok(()));
+        log_out();
+        let labels = block_on(fixture.hsm.list("conclave/".to_owned()));
+        assert_eq!(labels, Ok(vec![fixture.label.clone()]));
+        log_out();
+        assert_eq!(block_on(fixture.hsm.destroy(fixture.label.clone())), Ok(true));
+        assert_eq!(sandbox.control.count("C_Login"), 4);
+    });
+}
+
+#[test]
 fn an_error_while_connecting_is_tried_again() {
     isolated("faults::an_error_while_connecting_is_tried_again", |sandbox| {
         for function in [

@@ -13,6 +13,8 @@ pub struct Faults {
     pub fail_always: Option<u64>,
     /// A `CKR_…` code that only the next call returns.
     pub fail_once: Option<u64>,
+    /// Ends the login before the next search for objects, and keeps the session.
+    pub log_out_once: bool,
     /// Blocks calls until the flag is cleared.
     pub hang: bool,
     /// Extra flags that `C_GetTokenInfo` reports.
@@ -50,7 +52,7 @@ impl Control {
         let hex = |code: Option<u64>| code.map_or("none".to_owned(), |code| format!("{code:#x}"));
         let text = format!(
             "write = {}\nfunctions = {}\ndelay_ms = {}\nfail_always = {}\nfail_once = {}\nhang = {}\n\
-             token_flags = {:#x}\niv_by_token = {}\n",
+             token_flags = {:#x}\niv_by_token = {}\nlog_out_once = {}\n",
             self.version.get(),
             faults.functions.join(","),
             faults.delay_ms,
@@ -59,6 +61,7 @@ impl Control {
             faults.hang,
             faults.token_flags,
             faults.iv_by_token,
+            faults.log_out_once,
         );
         let temporary = self.path.with_extension("new");
         std::fs::write(&temporary, text).expect("the control file can be written");
@@ -102,6 +105,7 @@ pub(crate) fn read(path: &Path) -> (u64, Faults) {
             "hang" => faults.hang = value == "true",
             "token_flags" => faults.token_flags = code.unwrap_or(0),
             "iv_by_token" => faults.iv_by_token = value == "true",
+            "log_out_once" => faults.log_out_once = value == "true",
             _ => {}
         }
     }

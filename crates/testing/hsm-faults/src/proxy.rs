@@ -107,7 +107,6 @@ forwarded! {
     C_CloseSession(session: CK_SESSION_HANDLE);
     C_GetSessionInfo(session: CK_SESSION_HANDLE, info: CK_SESSION_INFO_PTR);
     C_Login(session: CK_SESSION_HANDLE, user: CK_USER_TYPE, pin: CK_UTF8CHAR_PTR, len: CK_ULONG);
-    C_FindObjectsInit(session: CK_SESSION_HANDLE, template: CK_ATTRIBUTE_PTR, count: CK_ULONG);
     C_FindObjects(session: CK_SESSION_HANDLE, objects: CK_OBJECT_HANDLE_PTR, max: CK_ULONG,
         count: CK_ULONG_PTR);
     C_FindObjectsFinal(session: CK_SESSION_HANDLE);
@@ -121,6 +120,27 @@ forwarded! {
     C_DecryptInit(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR, key: CK_OBJECT_HANDLE);
     C_Decrypt(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
         out_len: CK_ULONG_PTR);
+}
+
+/// Ends the login if `log_out_once` is set. The search then hides all private objects.
+unsafe extern "C" fn C_FindObjectsInit(
+    session: CK_SESSION_HANDLE,
+    template: CK_ATTRIBUTE_PTR,
+    count: CK_ULONG,
+) -> CK_RV {
+    if let Some(code) = inject_faults("C_FindObjectsInit") {
+        return code;
+    }
+    let (Some(function), Some(log_out)) = (real().C_FindObjectsInit, real().C_Logout) else {
+        return CKR_FUNCTION_NOT_SUPPORTED;
+    };
+    let (version, faults) = control::read(&control_file());
+    if faults.log_out_once && FAILED_VERSION.swap(version, Ordering::SeqCst) != version {
+        // SAFETY: the call takes only the caller's handle.
+        unsafe { log_out(session) };
+    }
+    // SAFETY: the caller's arguments are passed on unchanged.
+    unsafe { function(session, template, count) }
 }
 
 /// Reports PIN flags that SoftHSM never sets.
@@ -186,6 +206,7 @@ fn load() -> Option<FunctionLists> {
     let real = unsafe { *list };
     let mut proxy = install_wrappers(real);
     proxy.C_GetTokenInfo = Some(C_GetTokenInfo);
+    proxy.C_FindObjectsInit = Some(C_FindObjectsInit);
     proxy.C_EncryptInit = Some(C_EncryptInit);
     Some(FunctionLists { _library: library, real, proxy: Mutex::new(proxy) })
 }
