@@ -17,7 +17,8 @@ pub trait LoadClient: Send + 'static {
     fn call(&mut self) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// The results of all requests that began and ended within the measured period.
+/// The successful requests that began and ended within the measured period, and the failed requests
+/// that overlap the period. A request to a dead node can outlast the whole period.
 #[derive(Default)]
 pub struct Measurement {
     /// The number of failed requests.
@@ -30,9 +31,14 @@ pub struct Measurement {
 }
 
 impl Measurement {
+    /// The number of successful requests.
+    pub fn successes(&self) -> usize {
+        self.latencies_us.len()
+    }
+
     /// The throughput of successful requests.
     pub fn ops_per_second(&self) -> f64 {
-        self.latencies_us.len() as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
+        self.successes() as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
     }
 
     /// The latency at a `quantile` between 0 and 1, or 0 if no request succeeded.
@@ -69,10 +75,9 @@ async fn run_client(mut client: impl LoadClient, start: Instant, end: Instant) -
         }
         let outcome = client.call().await;
         let done = Instant::now();
-        if sent < start || done > end {
-            continue;
-        }
         match outcome {
+            Ok(()) if sent < start || done > end => {}
+            Err(_) if done < start => tokio::time::sleep(DELAY_AFTER_ERROR).await,
             Ok(()) => {
                 let latency_us = done.duration_since(sent).as_micros();
                 measurement.latencies_us.push(u32::try_from(latency_us).unwrap_or(u32::MAX));

@@ -21,6 +21,9 @@ use crate::app::App;
 use crate::error::CliError;
 
 /// Runs the measurements and prints the report.
+///
+/// # Errors
+/// Also after the report, if requests have failed and none has succeeded.
 pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     let client = app.client()?;
     let given_key = args.key.clone().name();
@@ -43,7 +46,17 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
         None => None,
     };
     let primitive = args.op.primitive_per_second(&args.plaintext())?;
-    Report::new(args, &measurement, baseline, primitive).print(app)
+    Report::new(args, &measurement, baseline, primitive).print(app)?;
+    match (measurement.successes(), &measurement.first_error) {
+        (0, Some(error)) => {
+            // An unreachable or sealed cluster has its own exit code.
+            client.only_open().status(v1::StatusRequest { local_only: true }).await?;
+            return Err(CliError::NotDone(format!("every request has failed: {error}")));
+        }
+        (0, None) => app.print_note("warning: no request ended in time; raise --seconds"),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Schedules the deletion of the temporary key, or disables the key if the domain protects recently
