@@ -76,19 +76,20 @@ groups:
 
   - name: conclave-machines
     rules:
+      # The second half of these two rules is for nodes of an older version.
       - alert: ConclaveCertificateExpiring
-        expr: conclave_certificate_expiry_seconds - time() < 21 * 86400
+        expr: conclave_certificate_renew_after_seconds < time() or (conclave_certificate_expiry_seconds - time() < 21 * 86400 unless conclave_certificate_renew_after_seconds)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires within three weeks"
+          summary: "The certificate of {{ $labels.instance }} expires soon"
           description: "Run `conclave pki issue node`, and replace the files. The node needs no restart."
       - alert: ConclaveCaExpiring
-        expr: conclave_ca_expiry_seconds - time() < 21 * 86400
+        expr: conclave_ca_renew_after_seconds < time() or (conclave_ca_expiry_seconds - time() < 21 * 86400 unless conclave_ca_renew_after_seconds)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The CA of {{ $labels.instance }} expires within three weeks"
+          summary: "The CA or an intermediate CA of {{ $labels.instance }} expires soon"
           description: "Replace the CA; see docs/guides/certificates.md."
       - alert: ConclaveDiskNearlyFull
         expr: conclave_disk_free_bytes / conclave_disk_size_bytes < 0.1
@@ -111,6 +112,41 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has secrets in memory that is not locked"
           description: "Raise LimitMEMLOCK, and restart the node."
+      - alert: ConclaveNodeWouldNotRestart
+        expr: conclave_findings{kind=~"tls-files-refused|config-refused"} > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} would not start again: {{ $labels.kind }}"
+          description: "Keep the node running. `conclave server --check` on its machine names the file to correct."
+      - alert: ConclaveRegionMismatch
+        expr: conclave_findings{kind="region-mismatch"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} names another region than its member record"
+          description: "Run `conclave doctor`; see docs/guides/certificates.md."
+      - alert: ConclaveSettingIgnored
+        expr: conclave_findings{kind=~"setting-ignored|process-limit"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a setting or a process limit that needs a correction"
+          description: "`conclave doctor` names the setting."
+      - alert: ConclaveJobFailing
+        expr: conclave_findings{kind=~"task-failed|job-failing"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A background job of {{ $labels.instance }} does not work"
+          description: "`conclave doctor` names the job, and the node's log has the reason."
+      - alert: ConclavePanic
+        expr: increase(conclave_panics_total[30m]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has hit a bug"
+          description: "Search the node's log for `panicked`, and report the line."
       - alert: ConclaveFalsePeerProofs
         expr: increase(conclave_peer_false_proofs_total[10m]) > 0
         for: 15m
@@ -171,6 +207,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no recent verified backup"
           description: "Run `conclave backup create --to DIR`, and check [backup] in the configuration."
+      - alert: ConclaveBackupLacksKey
+        expr: max by (job) (conclave_backup_lacks_key_version_bool == 1 and conclave_backup_age_seconds > 3600 unless on (job, instance) conclave_quorum_bool == 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has a key version that no backup has"
+          description: "Run `conclave backup create --to DIR`. If clients create keys all day, make a backup at least hourly."
       - alert: ConclaveBackupJobFailing
         expr: increase(conclave_backup_failures_total[30m]) > 0
         for: 5m

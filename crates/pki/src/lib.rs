@@ -17,6 +17,7 @@ mod config;
 mod connection_clock;
 mod dates;
 pub mod domain;
+mod expiry;
 mod files;
 mod identity;
 mod inspect;
@@ -32,6 +33,7 @@ pub use config::{
     peer_server_name, sigv4_server_config,
 };
 pub use connection_clock::{ConnectionClock, SENT_HEADER};
+pub use expiry::Expiry;
 pub use files::{FileError, write_private, write_public};
 pub use identity::{Identity, IdentityError, IdentityKind, peer_identity};
 pub use inspect::{CertificateSummary, InspectError, inspect};

@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     dates::{day, unix_secs},
+    expiry::Expiry,
     files::{self, FileError},
     identity::{Identity, IdentityError, IdentityKind, peer_identity},
     provider::provider,
@@ -99,8 +100,8 @@ impl fmt::Debug for TlsPem {
 #[derive(Clone)]
 pub struct TlsMaterial {
     identity: Identity,
-    not_after: i64,
-    ca_not_after: i64,
+    expiry: Expiry,
+    issuer_expiry: Expiry,
     pub(crate) roots: Arc<RootCertStore>,
     pub(crate) own: Arc<CertifiedKey>,
 }
@@ -140,13 +141,13 @@ impl TlsMaterial {
         }
         let provider = provider();
         check_chain(&identity, &chain, &roots, &provider, now)?;
-        let not_after = crate::identity::parse(&chain[0])?.validity().not_after.timestamp();
-        let ca_not_after = issuing_ca_expiry(&identity, &chain, &cas, now)?;
+        let expiry = expiry_of(&chain[0])?;
+        let issuer_expiry = issuer_expiry(&identity, &chain, &cas, now)?;
         let own = CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => MaterialError::KeyMismatch,
             _ => MaterialError::Key,
         })?;
-        Ok(Self { identity, not_after, ca_not_after, roots, own: Arc::new(own) })
+        Ok(Self { identity, expiry, issuer_expiry, roots, own: Arc::new(own) })
     }
 
     /// The identity in the local certificate.
@@ -154,15 +155,15 @@ impl TlsMaterial {
         &self.identity
     }
 
-    /// The expiry of the local certificate in Unix seconds, for early warnings.
-    pub fn not_after(&self) -> i64 {
-        self.not_after
+    /// The expiry of the local certificate.
+    pub fn expiry(&self) -> Expiry {
+        self.expiry
     }
 
-    /// The expiry of the issuing CA, in Unix seconds. If several trusted CAs validate the local
-    /// certificate, the latest expiry counts.
-    pub fn ca_not_after(&self) -> i64 {
-        self.ca_not_after
+    /// The first expiry among the CA and the intermediates that the local certificate needs. If
+    /// several paths validate the certificate, the path that lasts longest counts.
+    pub fn issuer_expiry(&self) -> Expiry {
+        self.issuer_expiry
     }
 
     /// Whether the local certificate is valid for `host`.
@@ -234,8 +235,8 @@ impl fmt::Debug for TlsMaterial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsMaterial")
             .field("identity", &self.identity)
-            .field("not_after", &day(self.not_after))
-            .field("ca_not_after", &day(self.ca_not_after))
+            .field("not_after", &day(self.expiry.not_after))
+            .field("ca_not_after", &day(self.issuer_expiry.not_after))
             .finish_non_exhaustive()
     }
 }
@@ -365,21 +366,41 @@ fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, MaterialError
     Ok(roots)
 }
 
-/// The latest expiry among the CAs that individually validate `chain`.
-fn issuing_ca_expiry(
+fn expiry_of(certificate: &CertificateDer<'_>) -> Result<Expiry, MaterialError> {
+    let parsed = crate::identity::parse(certificate)?;
+    let validity = parsed.validity();
+    Ok(Expiry::new(validity.not_before.timestamp(), validity.not_after.timestamp()))
+}
+
+/// See [`TlsMaterial::issuer_expiry`]. rustls does not reveal the verified path. So this function
+/// leaves out each intermediate, the earliest expiry first, and keeps those that the path needs.
+fn issuer_expiry(
     identity: &Identity,
     chain: &[CertificateDer<'static>],
     cas: &[CertificateDer<'static>],
     now: SystemTime,
-) -> Result<i64, MaterialError> {
-    let mut end = None;
+) -> Result<Expiry, MaterialError> {
+    let mut sorted = chain.to_vec();
+    sorted[1..].sort_by_cached_key(|intermediate| expiry_of(intermediate).ok());
+    let mut latest = None;
     for ca in cas {
-        let single_root = Arc::new(roots(std::slice::from_ref(ca))?);
-        if check_chain(identity, chain, &single_root, &provider(), now).is_ok() {
-            end = end.max(Some(crate::identity::parse(ca)?.validity().not_after.timestamp()));
+        let root = Arc::new(roots(std::slice::from_ref(ca))?);
+        let verifies = |path: &[_]| check_chain(identity, path, &root, &provider(), now).is_ok();
+        if !verifies(&sorted) {
+            continue;
         }
+        let (mut path, mut next, mut expiry) = (sorted.clone(), 1, expiry_of(ca)?);
+        while next < path.len() {
+            let intermediate = path.remove(next);
+            if !verifies(&path) {
+                expiry = expiry.and(expiry_of(&intermediate)?);
+                path.insert(next, intermediate);
+                next += 1;
+            }
+        }
+        latest = latest.max(Some(expiry));
     }
-    end.ok_or(MaterialError::Certificates(TlsFileKind::Ca))
+    latest.ok_or(MaterialError::Certificates(TlsFileKind::Ca))
 }
 
 /// Verifies the local chain. Clients and nodes both dial, so every certificate must be valid for a

@@ -6,6 +6,7 @@
 #![allow(clippy::all, reason = "generated")]
 
 pub mod codec;
+mod finding;
 pub mod json;
 pub mod schema;
 pub mod unknown_fields;

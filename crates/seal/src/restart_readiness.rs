@@ -10,10 +10,11 @@
 //! the same operators, so the number of ways is no safety margin. [`assess`] therefore also tries
 //! each single loss.
 
-use conclave_proto::record::{Backups, ShareCheckResult, ShareProofs};
+use conclave_proto::record::{Backups, ShareCheckResult, ShareProofs, VerifiedBackup};
 use conclave_proto::v1::{
     BackupState, NodeShareState, NodeShareStatus, OperatorShareStatus, RestartReadiness,
 };
+use conclave_store::LogIndex;
 
 use crate::approval::CLOCK_SKEW_MS;
 use crate::ids::{OperatorGeneration, RaftId};
@@ -46,6 +47,8 @@ pub struct Evidence {
     pub proofs: ShareProofs,
     /// The record with the verified backups.
     pub backups: Backups,
+    /// A backup up to this index lacks the newest key version.
+    pub key_version_after: Option<LogIndex>,
 }
 
 /// The usable means to open the domain.
@@ -60,7 +63,8 @@ struct Assets {
 /// Finds the ways to open the domain again, and the single losses that would remove all ways.
 pub fn assess(evidence: &Evidence) -> RestartReadiness {
     let (operator_shares, node_shares) = (evidence.operator_shares(), evidence.node_shares());
-    let (backup, backup_ms) = evidence.newest_backup();
+    let newest = evidence.newest_backup();
+    let backup = newest.map_or(BackupState::Missing, |newest| evidence.backup_state(newest));
     let hsms = |node: &NodeShareStatus| usize::from(node.state() == NodeShareState::Unwrapped);
     let disks = |node: &NodeShareStatus| usize::from(node.state() != NodeShareState::Damaged);
     let all = Assets {
@@ -89,7 +93,10 @@ pub fn assess(evidence: &Evidence) -> RestartReadiness {
         operator_shares,
         node_shares,
         backup: backup.into(),
-        backup_ms,
+        backup_ms: newest.map_or(0, |newest| newest.time_ms),
+        backup_lacks_key_version: newest
+            .zip(evidence.key_version_after)
+            .is_some_and(|(newest, after)| newest.log_index <= after.0),
     }
 }
 
@@ -134,18 +141,18 @@ impl Evidence {
     }
 
     /// Operators destroy their old shares after a new dealing, so older generations do not count.
-    fn newest_backup(&self) -> (BackupState, u64) {
-        let newest =
-            self.backups.backups.iter().max_by_key(|it| (it.operator_generation, it.time_ms));
-        let Some(newest) = newest else { return (BackupState::Missing, 0) };
-        let state = if newest.operator_generation != self.generation.0 {
+    fn newest_backup(&self) -> Option<&VerifiedBackup> {
+        self.backups.backups.iter().max_by_key(|it| (it.operator_generation, it.time_ms))
+    }
+
+    fn backup_state(&self, newest: &VerifiedBackup) -> BackupState {
+        if newest.operator_generation != self.generation.0 {
             BackupState::SharesReplaced
         } else if self.is_recent(newest.time_ms, self.backup_age_ms_max) {
             BackupState::Fresh
         } else {
             BackupState::Old
-        };
-        (state, newest.time_ms)
+        }
     }
 
     /// A time far in the future comes from a wrong clock, and must not count for years.

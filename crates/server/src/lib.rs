@@ -13,7 +13,7 @@
 //! | module | job |
 //! |---|---|
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
-//! | `reconcile`, `config_check` | background loops; `conclave server --check` |
+//! | `reconcile`, `next_start`, `config_check` | background loops; `conclave server --check` |
 //! | `backup` | the data of backups, and the backup job |
 //! | `drill` | rehearsed faults |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
@@ -24,6 +24,7 @@
 //! | `hosted` | the state of the domain: replica, seal and keyring |
 //! | [`recovery`] | offline recovery from a single disk |
 //! | `peer`, `data_dir`, `config`, `memory`, `error` | the foundations |
+//! | `tasks`, `findings` | starting background loops; the problems that a node reports |
 
 mod admin;
 mod backup;
@@ -33,18 +34,21 @@ mod data_dir;
 mod drill;
 mod error;
 mod execute;
+mod findings;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hosted;
 mod membership;
 mod memory;
 mod monitoring;
+mod next_start;
 mod node;
 mod peer;
 mod reconcile;
 pub mod recovery;
 mod rpc;
 mod status;
+mod tasks;
 mod unseal;
 
 use std::net::SocketAddr;
@@ -59,23 +63,26 @@ use conclave_transport::{
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{mpsc, watch};
+use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::sync::{Mutex, mpsc, watch};
 use tracing::{error, info, warn};
 
 use crate::admin::drain::drain_for_shutdown;
 use crate::config_check::load_certificates;
 use crate::drill::target::{follow_drills, stay_down_for_drill};
+use crate::findings::Findings;
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
 use crate::monitoring::probe::serve_probes;
 use crate::monitoring::routes::probe_router;
+use crate::next_start::watch_start_files;
 use crate::node::{Node, NodeHooks};
 use crate::reconcile::start_reconcilers;
-use crate::reconcile::throttle_audit::audit_throttling;
+use crate::reconcile::throttle_audit::{SUMMARY_INTERVAL, audit_throttling};
 use crate::rpc::api_listener::ApiApp;
 use crate::rpc::peer_listener::{PeerApp, peer_router};
 use crate::rpc::sigv4_listener::Sigv4App;
+use crate::tasks::{Tasks, log_panics};
 
 pub use config::{Config, ConfigError, LogFormat};
 pub use config_check::check_config;
@@ -111,6 +118,7 @@ pub fn run_with_self_tests(path: &Path, self_tests: &[KnownAnswer]) -> Result<()
 
 async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     start_logging(&config);
+    log_panics();
     protect_memory(config.secret_pages);
     let tested = self_test::check(self_tests);
     if let Err(failed) = &tested {
@@ -138,17 +146,15 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
     let hooks = NodeHooks { peer_router, start_reconcilers, start_joining };
     let (stop, stopped) = watch::channel(false);
     let (failed, mut failure) = mpsc::channel(1);
-    let node =
-        Node::start(config, Arc::clone(&certificates), tested, hooks, stopped.clone(), failed)
-            .await?;
+    let findings = Findings::default();
+    let tasks = Tasks::new(findings.clone(), failed);
+    let node = Node::start(config, certificates, tested, hooks, findings, tasks.clone()).await?;
+    let certificates = &node.certificates;
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
-    tokio::spawn(Arc::clone(&certificates).run_reloader(hangup));
-    tokio::spawn(audit_throttling(Arc::downgrade(&node), stopped.clone()));
-    tokio::spawn(follow_drills(Arc::downgrade(&node), path.to_owned(), stopped.clone()));
-    tokio::spawn(warn_of_unlocked_secrets(stopped.clone()));
+    start_node_tasks(&node, path, hangup);
     if let Some((listener, metrics)) = probe_listener {
         let router = probe_router(Arc::clone(&node), metrics);
-        tokio::spawn(serve_probes(listener, router, stopped.clone()));
+        tasks.keep_running("probe listener", (Arc::new(listener), router), serve_probes);
     }
     let api = Listener {
         profile: API_PROFILE,
@@ -172,10 +178,12 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
             app: Arc::new(Sigv4App::new(&node)),
             counters: Arc::clone(&node.sigv4_counters),
         };
-        tokio::spawn(conclave_transport::serve(socket, settings, stopped.clone()))
+        tasks.listen("SigV4 listener", conclave_transport::serve(socket, settings, stopped.clone()))
     });
-    let api = tokio::spawn(conclave_transport::serve(api_listener, api, stopped.clone()));
-    let peers = tokio::spawn(conclave_transport::serve(peer_listener, peers, stopped));
+    let api =
+        tasks.listen("API listener", conclave_transport::serve(api_listener, api, stopped.clone()));
+    let peers =
+        tasks.listen("peer listener", conclave_transport::serve(peer_listener, peers, stopped));
     // A sealed node counts as started, because people unseal the node after `systemctl start`.
     if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
         warn!(%error, "cannot tell systemd that the node has started; check NOTIFY_SOCKET");
@@ -193,6 +201,7 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
             _ = interrupt.recv() => info!("second signal: stopping without a drain"),
         }
     }
+    tasks.cancel();
     stop.send_replace(true);
     let hsm_stopped = node.shutdown().await;
     futures::future::join_all(sigv4.into_iter().chain([api])).await;
@@ -203,6 +212,20 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
         kill_own_process();
     }
     ended
+}
+
+/// Starts the loops that run with and without a domain.
+fn start_node_tasks(node: &Arc<Node>, config_path: &Path, hangup: unix::Signal) {
+    let tasks = &node.tasks;
+    let reloader = (Arc::clone(&node.certificates), Arc::new(Mutex::new(hangup)));
+    tasks.keep_running("TLS reload", reloader, |(certificates, hangup)| async move {
+        certificates.run_reloader(&mut *hangup.lock().await).await;
+    });
+    let throttling = (Arc::clone(node), Arc::default());
+    tasks.every("audit of throttling", SUMMARY_INTERVAL, throttling, audit_throttling);
+    tasks.keep_running("locked memory", node.findings.clone(), warn_of_unlocked_secrets);
+    follow_drills(node, config_path);
+    watch_start_files(node, config_path);
 }
 
 /// How long other nodes may take to read their last responses.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use conclave_memory::{PageKind, ProcessHardening, prepare, usage};
-use conclave_transport::shutdown_requested;
-use tokio::sync::watch;
 use tracing::{info, warn};
+
+use crate::findings::{FindingKind, Findings};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -23,14 +23,13 @@ pub(crate) fn protect_memory(best: PageKind) {
 }
 
 /// Logs a warning when secrets spill over into unlocked memory.
-pub(crate) async fn warn_of_unlocked_secrets(mut stop: watch::Receiver<bool>) {
+pub(crate) async fn warn_of_unlocked_secrets(findings: Findings) {
     let mut warn_above = 0;
     loop {
-        tokio::select! {
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            () = shutdown_requested(&mut stop) => return,
-        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let usage = usage();
+        let unlocked = (usage.on_heap > 0).then(|| format!("{} secrets", usage.on_heap));
+        findings.set(FindingKind::SecretsUnlocked, "", unlocked);
         if usage.on_heap > warn_above {
             warn!(
                 secrets = usage.secrets,

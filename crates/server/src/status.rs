@@ -1,12 +1,7 @@
 //! The data for `conclave status`: the status of this node and of all reachable members.
 //!
-//! The called node runs `cluster_status`, and asks each member for its `local_status`. A node is
-//! *open* if it holds the root key and serves, and *sealed* or *share-ready* before. A thief of a
-//! member's TLS key could respond in the member's place. So an open node trusts a report only if
-//! the sender proves possession of the root key on the same connection.
-//!
-//! The report also shows the *share epochs*, the numbered Shamir sharings of a root key. An epoch
-//! is *pending* while a member has yet to store its share.
+//! The called node asks each member for its `local_status`. A thief of a TLS key could answer in a
+//! member's place, so an open node trusts a report only with a proof of the root key.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -95,8 +90,11 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         unseal_progress: hosted.seal().operator_shares_held().into(),
         feature_level: conclave_store::FEATURE_LEVEL,
         drained: node.gate.closed_reason().is_some(),
-        certificate_not_after: active.material.not_after(),
-        ca_not_after: active.material.ca_not_after(),
+        certificate_not_after: active.material.expiry().not_after,
+        ca_not_after: active.material.issuer_expiry().not_after,
+        certificate_renew_after: active.material.expiry().renew_after,
+        ca_renew_after: active.material.issuer_expiry().renew_after,
+        findings: node.findings.list(),
         hsm_status: hosted.token.as_ref().map(HsmToken::status).unwrap_or_default(),
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
@@ -129,6 +127,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         ..StatusResponse::default()
     };
     let Some(hosted) = node.hosted() else {
+        let material = &node.certificates.active().material;
         response.nodes.push(NodeStatus {
             id: node.name.clone(),
             state: "sealed".to_owned(),
@@ -139,8 +138,11 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             zone: node.config.zone.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             detail: "belongs to no domain yet".to_owned(),
-            certificate_not_after: node.certificates.active().material.not_after(),
-            ca_not_after: node.certificates.active().material.ca_not_after(),
+            certificate_not_after: material.expiry().not_after,
+            ca_not_after: material.issuer_expiry().not_after,
+            certificate_renew_after: material.expiry().renew_after,
+            ca_renew_after: material.issuer_expiry().renew_after,
+            findings: node.findings.list(),
             ..NodeStatus::default()
         });
         return response;
@@ -263,6 +265,7 @@ pub(crate) async fn fetch_member_status(
         (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);
         (report.raft_id, report.records_to_reencrypt) = (member.raft_id, None);
         // A thief of the member's TLS key can write these texts.
+        report.findings.clear();
         report.detail.insert_str(0, "unverified: ");
         if !report.hsm_status.is_empty() {
             report.hsm_status.insert_str(0, "unverified: ");
@@ -315,6 +318,9 @@ fn node_status(member: Member, role: &str, report: Option<NodeStatusResponse>) -
         drained: report.drained,
         certificate_not_after: report.certificate_not_after,
         ca_not_after: report.ca_not_after,
+        certificate_renew_after: report.certificate_renew_after,
+        ca_renew_after: report.ca_renew_after,
+        findings: report.findings,
         hsm_status: report.hsm_status,
         has_quorum: report.has_quorum,
         checkpoint_index: report.checkpoint_index,

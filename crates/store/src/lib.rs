@@ -32,6 +32,7 @@ pub mod feature_level;
 pub mod id;
 pub mod limits;
 pub mod memory;
+pub mod newest_key_version;
 pub mod restore;
 mod segment;
 pub mod snapshot;

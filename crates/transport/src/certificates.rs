@@ -5,12 +5,12 @@
 //! files stay active. A reload applies to new connections. Open connections continue as long as the
 //! peer's certificate is still trusted.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use conclave_pki::{
-    ClusterName, ConfigError, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
+    ClusterName, ConfigError, Expiry, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
     api_server_config, peer_server_config, sigv4_server_config,
 };
 use tokio::signal::unix::Signal;
@@ -21,8 +21,8 @@ use tracing::{error, info, warn};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often refused files are checked again, because a certificate may not have been valid yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// The log warns once at each of these numbers of days before an expiry.
-const WARN_DAYS: [i64; 3] = [30, 7, 1];
+/// Once a renewal is due, the log warns once at each of these numbers of days before the expiry.
+const WARN_DAYS: [i64; 3] = [21, 7, 1];
 const DAY_SECS: i64 = 86_400;
 
 /// Checked TLS material, with the server configuration for each listener.
@@ -52,6 +52,7 @@ pub struct Certificates {
     first_digest: [u8; 32],
     replaced: AtomicU64,
     refused: AtomicU64,
+    refusal: Mutex<Option<String>>,
 }
 
 impl Certificates {
@@ -68,6 +69,7 @@ impl Certificates {
             first_digest: pem.digest(),
             replaced: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            refusal: Mutex::default(),
         })
     }
 
@@ -91,8 +93,17 @@ impl Certificates {
         self.refused.load(Ordering::Relaxed)
     }
 
+    /// Why the files on disk are not the active files. `None` unless the files were refused.
+    pub fn refusal(&self) -> Option<String> {
+        self.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set_refusal(&self, reason: Option<String>) {
+        *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+    }
+
     /// Reloads changed files and warns of expiry, until the task is dropped.
-    pub async fn run_reloader(self: Arc<Self>, mut hangup: Signal) {
+    pub async fn run_reloader(&self, hangup: &mut Signal) {
         let mut schedule = ReloadSchedule::new(self.first_digest);
         let mut warnings = ExpiryWarnings::default();
         loop {
@@ -113,6 +124,9 @@ impl Certificates {
                     self.try_reload(read, digest, report, &mut schedule)
                 }
             }
+            if schedule.refused.is_none() {
+                self.set_refusal(None);
+            }
         }
     }
 
@@ -131,13 +145,14 @@ impl Certificates {
                 let material = &active.material;
                 info!(
                     serial = material.identity().serial(),
-                    not_after = material.not_after(),
+                    not_after = material.expiry().not_after,
                     authorities = material.ca_count(),
                     "TLS files replaced"
                 );
             }
             Err(reason) => {
                 schedule.record_refused(digest, Instant::now());
+                self.set_refusal(Some(reason.clone()));
                 if report {
                     self.refused.fetch_add(1, Ordering::Relaxed);
                     warn!(
@@ -239,21 +254,28 @@ impl ReloadSchedule {
 struct ExpiryWarnings {
     certificate: Option<(i64, i64)>,
     ca: Option<(i64, i64)>,
+    /// The ends of the certificate and of an issuer that expires earlier.
+    outlived: Option<(i64, i64)>,
 }
 
 impl ExpiryWarnings {
     fn check(&mut self, material: &TlsMaterial, now: i64) {
-        Self::warn_once(
-            &mut self.certificate,
-            "this node's certificate",
-            material.not_after(),
-            now,
-        );
-        Self::warn_once(&mut self.ca, "the CA certificate", material.ca_not_after(), now);
+        let (own, issuers) = (material.expiry(), material.issuer_expiry());
+        Self::warn_once(&mut self.certificate, "this node's certificate", own, now);
+        Self::warn_once(&mut self.ca, "the CA certificate", issuers, now);
+        let ends = (own.not_after, issuers.not_after);
+        if own.not_after > issuers.not_after && self.outlived.replace(ends) != Some(ends) {
+            warn!(
+                not_after = own.not_after,
+                ca_not_after = issuers.not_after,
+                "this node's certificate outlives a CA of its chain: renew the certificate before the CA expires"
+            );
+        }
     }
 
-    fn warn_once(last: &mut Option<(i64, i64)>, subject: &str, not_after: i64, now: i64) {
-        let Some(days) = warning_threshold_days(not_after, now) else { return };
+    fn warn_once(last: &mut Option<(i64, i64)>, subject: &str, expiry: Expiry, now: i64) {
+        let not_after = expiry.not_after;
+        let Some(days) = warning_threshold_days(expiry, now) else { return };
         if *last == Some((not_after, days)) {
             return;
         }
@@ -267,9 +289,12 @@ impl ExpiryWarnings {
 }
 
 /// The smallest threshold of [`WARN_DAYS`] above the remaining lifetime, or 0 after the expiry.
-fn warning_threshold_days(not_after: i64, now: i64) -> Option<i64> {
+fn warning_threshold_days(Expiry { not_after, renew_after }: Expiry, now: i64) -> Option<i64> {
     if not_after < now {
         return Some(0);
+    }
+    if now <= renew_after {
+        return None;
     }
     WARN_DAYS.into_iter().rev().find(|days| not_after - now < days * DAY_SECS)
 }
@@ -316,10 +341,15 @@ mod tests {
     }
 
     #[test]
-    fn warnings_come_at_30_7_and_1_days_and_at_the_end() {
-        let days = |days: i64| warning_threshold_days(days * DAY_SECS, 0);
-        assert_eq!([days(31), days(30), days(29), days(7)], [None, None, Some(30), Some(30)]);
+    fn warnings_come_once_a_renewal_is_due_at_21_7_and_1_days_and_at_the_end() {
+        let year = Expiry::new(-365 * DAY_SECS, 0);
+        let days = |days: i64| warning_threshold_days(year, -days * DAY_SECS);
+        assert_eq!([days(22), days(21), days(20), days(7)], [None, None, Some(21), Some(21)]);
         assert_eq!([days(6), days(1), days(0)], [Some(7), Some(7), Some(1)]);
-        assert_eq!(warning_threshold_days(-1, 0), Some(0));
+        assert_eq!(warning_threshold_days(year, 1), Some(0));
+
+        let day = Expiry::new(-DAY_SECS, 0);
+        let hours = |hours: i64| warning_threshold_days(day, -hours * 3_600);
+        assert_eq!([hours(23), hours(8), hours(5)], [None, None, Some(1)]);
     }
 }

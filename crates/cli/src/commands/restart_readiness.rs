@@ -38,5 +38,6 @@ pub(super) fn to_json(readiness: &RestartReadiness) -> Value {
         "node_shares": node_shares.collect::<Vec<_>>(),
         "backup": word(readiness.backup().as_str_name(), "BACKUP_STATE_"),
         "last_backup": time(readiness.backup_ms),
+        "backup_lacks_key_version": readiness.backup_lacks_key_version,
     })
 }

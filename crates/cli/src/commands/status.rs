@@ -39,7 +39,10 @@ const NO_STATUS: &str = "the node answers with an error; see the log on its mach
 /// given and no node proves the id.
 pub(crate) async fn run(app: &App) -> Result<(), CliError> {
     let (status, is_proven) = fetch_and_show(app, &app.client()?, false).await?;
-    if status.initialized && !has_quorum(&status) {
+    if !status.initialized {
+        return Err(CliError::NoQuorum("the answering node belongs to no domain.".to_owned()));
+    }
+    if !has_quorum(&status) {
         return Err(CliError::NoQuorum(explain_no_quorum(&status)));
     }
     if app.domain().is_some() && !is_proven {
@@ -322,6 +325,9 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "state_digest": node.state_digest,
         "certificate_not_after": expiry(node.certificate_not_after),
         "ca_not_after": expiry(node.ca_not_after),
+        "findings": node.findings.iter().map(|it| {
+            json!({ "kind": it.kind().code(), "subject": it.subject, "detail": it.detail })
+        }).collect::<Vec<_>>(),
     })
 }
 

@@ -21,4 +21,5 @@ mod keys;
 mod membership;
 mod operations;
 mod seals;
+mod silent;
 mod tls;

@@ -17,7 +17,7 @@ use conclave_audit::new_entry;
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{audit, record};
 use conclave_seal::Keyring;
-use conclave_store::{RecordId, RecordUse, TxnBody, Write};
+use conclave_store::{RecordId, RecordUse, TxnBody, Write, newest_key_version};
 use prost::Message;
 
 use super::audit_fields::{AccessTargets, AuditFields};
@@ -236,6 +236,7 @@ impl<'a> TxnBuilder<'a> {
     pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) {
         self.put_child(DOMAIN, key_record_id(id), &key.encode());
         self.put_scheduled_action(id, key);
+        self.mark_new_version(key);
     }
 
     /// Overwrites an existing key.
@@ -243,6 +244,14 @@ impl<'a> TxnBuilder<'a> {
         let id = KeyId::new(key.id.as_slice().try_into().expect("16 bytes"));
         self.put(key_record_id(id), &key.encode());
         self.put_scheduled_action(id, key);
+        self.mark_new_version(key);
+    }
+
+    /// Lets operators see that the backups so far lack key material.
+    fn mark_new_version(&mut self, key: &StoredKey) {
+        if key.versions() > key.stored_versions {
+            self.writes.push(newest_key_version::write(self.reads.unguarded_applied()));
+        }
     }
 
     /// Keeps the key's `ScheduledAction` record in step with the key. A key with a coming rotation,

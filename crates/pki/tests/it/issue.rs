@@ -126,7 +126,7 @@ fn material_from_files() {
 
     let material = TlsMaterial::load(&files, &[IdentityKind::Client], now).unwrap();
     assert_eq!(material.identity().name(), "alice");
-    assert!(material.not_after() > 0);
+    assert!(material.expiry().not_after > 0);
 
     let says = |result: Result<TlsMaterial, MaterialError>, words: &str| {
         let error = result.unwrap_err().to_string();

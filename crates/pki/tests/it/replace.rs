@@ -31,9 +31,9 @@ fn two_authorities_stand_in_one_bundle_once_each() {
     for ca in [&old, &new] {
         let material = node(ca, &both, 20);
         assert_eq!(material.ca_count(), 2);
-        let end = node(ca, &ca.issued.certificate_pem, 20).ca_not_after();
-        assert_eq!(material.ca_not_after(), end);
-        assert!(material.not_after() < end);
+        let end = node(ca, &ca.issued.certificate_pem, 20).issuer_expiry().not_after;
+        assert_eq!(material.issuer_expiry().not_after, end);
+        assert!(material.expiry().not_after < end);
     }
     let leaf = old.authority.issue_client(&"a".parse().unwrap(), 1, SystemTime::now()).unwrap();
     for (pems, refused) in [

@@ -32,12 +32,13 @@ fn evidence(proved: u32, nodes: &[Option<ShareCheckResult>]) -> Evidence {
         nodes_needed: nodes.len() / 2 + 1,
         proofs,
         backups: Backups::default(),
+        key_version_after: None,
     }
 }
 
 fn with_backup(evidence: Evidence) -> Evidence {
     let backup = VerifiedBackup { time_ms: NOW_MS, operator_generation: 2, ..Default::default() };
-    Evidence { backups: Backups { backups: vec![backup] }, ..evidence }
+    Evidence { backups: Backups { backups: vec![backup], ..Backups::default() }, ..evidence }
 }
 
 /// The ways, a slash, and the single losses.
@@ -91,4 +92,20 @@ fn new_operator_shares_void_the_proofs_and_the_backups() {
     assert_eq!(answer(&dealt), " / ");
     dealt.proofs.operators.iter_mut().for_each(|proof| proof.generation = 3);
     assert_eq!(answer(&dealt), "operators / ");
+}
+
+#[test]
+fn a_backup_from_before_the_newest_key_version_is_named_and_still_a_way_to_open() {
+    let lacks = |evidence: &Evidence, after: Option<u64>| {
+        let key_version_after = after.map(conclave_store::LogIndex);
+        let readiness = assess(&Evidence { key_version_after, ..evidence.clone() });
+        (readiness.backup_lacks_key_version, readiness.ways.contains(&"backup".to_owned()))
+    };
+    let without_backup = evidence(5, &[None]);
+    assert_eq!(lacks(&without_backup, Some(7)), (false, false));
+    let mut evidence = with_backup(without_backup);
+    evidence.backups.backups[0].log_index = 7;
+    assert_eq!(lacks(&evidence, None), (false, true));
+    assert_eq!(lacks(&evidence, Some(6)), (false, true));
+    assert_eq!(lacks(&evidence, Some(7)), (true, true));
 }

@@ -57,6 +57,6 @@ pub(crate) fn add_backup(
     backups.push(backup);
     backups.sort_by_key(|backup| backup.time_ms);
     backups.drain(..backups.len().saturating_sub(BACKUPS_MAX));
-    let writes = vec![Write::put(id, Backups { backups }.encode_to_vec())];
+    let writes = vec![Write::put(id, Backups { backups, ..Backups::default() }.encode_to_vec())];
     Ok(ListUpdate { guards: Guards::from([(id, view.guard(&id))]), writes, parameters })
 }

@@ -4,18 +4,16 @@
 //! nodes need no coordination: with a common repository, the first open node does the work, and
 //! with a folder on each machine, each node fills its own folder.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_backup::{
     BackupError, BackupSource, Location, Manifest, Repository, Segment, VerifiedSegments,
 };
 use conclave_proto::v1::create_backup_response::Chunk;
-use conclave_transport::shutdown_requested;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::backup::record::{ListUpdate, add_backup};
@@ -23,6 +21,7 @@ use crate::backup::source::{segment_file, stream_backup};
 use crate::config::BackupSchedule;
 use crate::error::{RequestError, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry, record_event};
+use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 
@@ -32,36 +31,25 @@ const RETRY_AFTER: Duration = Duration::from_secs(300);
 /// The longest head start of each member over the next member.
 const STAGGER_MAX: Duration = Duration::from_secs(300);
 
-pub(crate) fn start_backup_job(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let Some(schedule) = node.config.backup.clone() else { return };
-    let job = run(Arc::downgrade(node), Arc::downgrade(hosted), schedule);
-    tokio::spawn(async move {
-        tokio::select! {
-            () = job => {}
-            () = shutdown_requested(&mut stop) => {}
-        }
-    });
-}
-
-async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, schedule: BackupSchedule) {
-    let (mut newest, mut pause) = (None, POLL_INTERVAL);
+/// Returns at once on a node without `[backup]`.
+pub(crate) async fn run_backup_job((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+    let Some(schedule) = &node.config.backup else { return };
+    let job = BackupJob { hosted, schedule };
+    let mut newest = None;
     loop {
-        tokio::time::sleep(pause).await;
-        pause = POLL_INTERVAL;
-        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
-        let job = BackupJob { hosted, schedule: &schedule };
+        tokio::time::sleep(POLL_INTERVAL).await;
         if !job.is_due(newest.as_ref()) {
             continue;
         }
-        if let Err(error) = job.run(&mut newest).await {
-            node.request_counters.backups_failed.fetch_add(1, Ordering::Relaxed);
-            error!(location = %schedule.to, reason = error.message, "the scheduled backup failed");
-            pause = RETRY_AFTER.min(schedule.every);
-        }
+        let Err(error) = job.run(&mut newest).await else {
+            node.findings.clear(FindingKind::BackupFailing, "");
+            continue;
+        };
+        node.request_counters.backups_failed.fetch_add(1, Ordering::Relaxed);
+        error!(location = %schedule.to, reason = error.message, "the scheduled backup failed");
+        // A store may quote the signed request in its error, so only the log has the reason.
+        node.findings.raise(FindingKind::BackupFailing, "", "the last run has failed");
+        tokio::time::sleep(RETRY_AFTER.min(schedule.every).saturating_sub(POLL_INTERVAL)).await;
     }
 }
 

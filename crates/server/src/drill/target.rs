@@ -10,14 +10,13 @@ use std::env;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_hsm::PinSource;
 use conclave_proto::record::{Drill, ShareCheckResult};
-use conclave_transport::{Certificates, Isolation, shutdown_requested};
+use conclave_transport::{Certificates, Isolation};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{error, warn};
 
@@ -48,36 +47,28 @@ pub(crate) async fn stay_down_for_drill(certificates: &Arc<Certificates>) {
 }
 
 /// Injects the fault of each drill with this node as a target, at most once.
-pub(crate) async fn follow_drills(
-    node: Weak<Node>,
-    config_path: PathBuf,
-    mut stop: watch::Receiver<bool>,
+pub(crate) fn follow_drills(node: &Arc<Node>, config_path: &Path) {
+    let last_id = Arc::new(Mutex::new(inherited_lease().map(|lease| lease.drill_id)));
+    let context = (Arc::clone(node), config_path.to_owned(), last_id);
+    node.tasks.every("drills", POLL_INTERVAL, context, inject_due_fault);
+}
+
+async fn inject_due_fault(
+    (node, config_path, last_id): (Arc<Node>, PathBuf, Arc<Mutex<Option<String>>>),
 ) {
-    let follow = async {
-        let mut last_id = inherited_lease().map(|lease| lease.drill_id);
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let Some(node) = node.upgrade() else { return };
-            let Some(hosted) = node.hosted().filter(|hosted| hosted.is_open()) else { continue };
-            let Some(drill) = hosted.leased_drill() else { continue };
-            let Some(target) = drill.targets.iter().find(|it| it.name == node.name) else {
-                continue;
-            };
-            if last_id.replace(drill.id.clone()).as_ref() == Some(&drill.id) {
-                continue;
-            }
-            let injected = match target.fault.as_str() {
-                "stop" => stop_process(&node, &hosted, &drill, &config_path).await,
-                _ => isolate(&node, &hosted, &drill).await,
-            };
-            if let Err(reason) = injected {
-                error!(drill = drill.id, reason, "drill: this node refuses the fault");
-            }
-        }
+    let Some(hosted) = node.hosted().filter(|hosted| hosted.is_open()) else { return };
+    let Some(drill) = hosted.leased_drill() else { return };
+    let Some(target) = drill.targets.iter().find(|it| it.name == node.name) else { return };
+    let last_id = last_id.lock().unwrap_or_else(PoisonError::into_inner).replace(drill.id.clone());
+    if last_id.as_ref() == Some(&drill.id) {
+        return;
+    }
+    let injected = match target.fault.as_str() {
+        "stop" => stop_process(&node, &hosted, &drill, &config_path).await,
+        _ => isolate(&node, &hosted, &drill).await,
     };
-    tokio::select! {
-        () = follow => {}
-        () = shutdown_requested(&mut stop) => {}
+    if let Err(reason) = injected {
+        error!(drill = drill.id, reason, "drill: this node refuses the fault");
     }
 }
 

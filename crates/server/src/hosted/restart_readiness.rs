@@ -7,7 +7,7 @@ use conclave_proto::record::{Member, ShareCheckResult, ShareProofs};
 use conclave_proto::v1::{NodeStatus, RestartReadiness};
 use conclave_seal::RaftId;
 use conclave_seal::restart_readiness::{Evidence, assess};
-use conclave_store::{Kind, RecordId, View, Write};
+use conclave_store::{Kind, RecordId, View, Write, newest_key_version};
 use prost::Message;
 
 use crate::config::Config;
@@ -44,6 +44,7 @@ impl HostedDomain {
                 check.checked_ms = now_ms;
             }
         }
+        let key_version_after = newest_key_version::read(&self.replica.view());
         Some(assess(&Evidence {
             now_ms,
             proof_age_ms_max: millis(config.restart_readiness.proof_age_max),
@@ -54,6 +55,7 @@ impl HostedDomain {
             nodes_needed: usize::from(dealing.threshold).max(members.len() / 2 + 1),
             proofs,
             backups: self.public_record(Kind::Backups).unwrap_or_default(),
+            key_version_after,
         }))
     }
 

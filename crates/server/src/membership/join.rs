@@ -6,13 +6,12 @@
 //! process), and the operators' signed approvals for these keys. `Node::start` starts the loop if
 //! the node has a token and no domain. The called member runs `membership::add`.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_proto::peer::JoinRequest;
 use conclave_proto::seal::JoinPeer;
-use conclave_transport::{call, shutdown_requested};
-use tokio::sync::watch;
+use conclave_transport::call;
 use tracing::{info, warn};
 
 use crate::error::{ErrorKind, RequestError};
@@ -29,18 +28,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member may take to add this node: the node first copies all records.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(700);
 
-pub(crate) fn start_joining(node: &Arc<Node>, file: JoinTokenFile, stop: watch::Receiver<bool>) {
-    tokio::spawn(file.run(Arc::downgrade(node), stop));
+pub(crate) fn start_joining(node: &Arc<Node>, file: JoinTokenFile) {
+    let context = (Arc::clone(node), Arc::new(file));
+    node.tasks.keep_running("joining", context, |(node, file)| async move { file.run(node).await });
 }
 
 impl JoinTokenFile {
     /// Calls the members in turn until this node is a member. Then generates new start keys,
     /// because others may have a copy of the join token.
-    async fn run(self, node: Weak<Node>, mut stop: watch::Receiver<bool>) {
+    async fn run(&self, node: Arc<Node>) {
         let mut last_error = String::new();
         let mut retry = false;
-        let mut members = self.token.peers.iter().cycle();
-        while let (Some(node), Some(member)) = (node.upgrade(), members.next()) {
+        for member in self.token.peers.iter().cycle() {
             if is_member(&node) {
                 info!("this node is a member; delete the file of its join token");
                 return node.renew_start_keys();
@@ -65,11 +64,7 @@ impl JoinTokenFile {
                 }
             };
             retry = true;
-            drop(node);
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = shutdown_requested(&mut stop) => return,
-            }
+            tokio::time::sleep(pause).await;
         }
     }
 

@@ -5,6 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
+use conclave_proto::v1::FindingKind;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_transport::{Certificates, ListenerCounters};
 use prometheus_client::metrics::counter::ConstCounter;
@@ -13,10 +14,11 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::hosted::HostedDomain;
 use crate::monitoring::audit_metrics::register_audit;
-use crate::monitoring::families::optional_gauge;
+use crate::monitoring::families::{gauges, label, optional_gauge};
 use crate::monitoring::load::{register_load, register_process};
 use crate::monitoring::restart_readiness::register_restart_readiness;
 use crate::node::Node;
+use crate::tasks::PANICS;
 
 /// Builds a new registry for each scrape, so no gauge needs updates in between.
 pub(super) fn collect_metrics(node: &Node) -> Registry {
@@ -59,6 +61,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
     register_certificates(&mut registry, &node.certificates);
     register_process(&mut registry, node);
     register_memory(&mut registry);
+    register_findings(&mut registry, node);
     let has_quorum = node.hosted().is_some_and(|hosted| hosted.replica.has_quorum());
     for (name, help, value) in [
         (
@@ -122,6 +125,16 @@ fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
     );
 }
 
+fn register_findings(registry: &mut Registry, node: &Node) {
+    let findings = node.findings.list();
+    let count = |kind: FindingKind| {
+        (label("kind", kind.code()), findings.iter().filter(|it| it.kind() == kind).count())
+    };
+    gauges(registry, "findings", "Problems that this node reports", FindingKind::all().map(count));
+    counter(registry, "task_failures", "Background tasks that panicked", node.tasks.failures());
+    counter(registry, "panics", "Panics in any task or thread", PANICS.load(Ordering::Relaxed));
+}
+
 /// Secrets are unlocked if the limit on locked memory was reached.
 fn register_memory(registry: &mut Registry) {
     let usage = conclave_memory::usage();
@@ -138,9 +151,12 @@ fn register_memory(registry: &mut Registry) {
 fn register_certificates(registry: &mut Registry, certificates: &Certificates) {
     let active = certificates.active();
     let material = &active.material;
+    let (own, issuers) = (material.expiry(), material.issuer_expiry());
     for (name, help, value) in [
-        ("certificate_expiry", "When this node's certificate expires", material.not_after()),
-        ("ca_expiry", "When the CA of this node's certificate expires", material.ca_not_after()),
+        ("certificate_expiry", "When this node's certificate expires", own.not_after),
+        ("certificate_renew_after", "When the renewal of that certificate is due", own.renew_after),
+        ("ca_expiry", "When the first CA in this node's chain expires", issuers.not_after),
+        ("ca_renew_after", "When the renewal of a CA in that chain is due", issuers.renew_after),
     ] {
         gauge(registry, name, help, value, Unit::Seconds);
     }

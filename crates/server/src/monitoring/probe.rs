@@ -11,12 +11,11 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use conclave_transport::shutdown_requested;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tower::ServiceExt;
 use tracing::{debug, warn};
 
@@ -28,24 +27,16 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const HEAD_BYTES_MAX: usize = 8 * 1024;
 const HEADERS_MAX: usize = 32;
 
-/// Serves until `stop` becomes true.
-pub(crate) async fn serve_probes(
-    listener: TcpListener,
-    app: Router,
-    mut stop: watch::Receiver<bool>,
-) {
+pub(crate) async fn serve_probes((listener, app): (Arc<TcpListener>, Router)) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let stream = tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    warn!(%error, "cannot accept a probe");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                    continue;
-                }
-            },
-            () = shutdown_requested(&mut stop) => return,
+        let stream = match listener.accept().await {
+            Ok((stream, _)) => stream,
+            Err(error) => {
+                warn!(%error, "cannot accept a probe");
+                tokio::time::sleep(Duration::from_millis(50)).await;
+                continue;
+            }
         };
         let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else { continue };
         let app = app.clone();

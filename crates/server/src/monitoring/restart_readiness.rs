@@ -33,6 +33,9 @@ pub(super) fn register_restart_readiness(
 
     let is_fresh = Some(readiness.backup() == BackupState::Fresh);
     optional_gauge(registry, "backup_fresh_bool", "1 if a recent verified backup exists", is_fresh);
+    let lacks = Some(readiness.backup_lacks_key_version);
+    let help = "1 if a key version is newer than the newest verified backup";
+    optional_gauge(registry, "backup_lacks_key_version_bool", help, lacks);
     let age = hosted.best_time_ms().saturating_sub(readiness.backup_ms) / 1000;
     let age = (readiness.backup() != BackupState::Missing).then_some(age);
     optional_gauge(registry, "backup_age_seconds", "Age of the newest verified backup", age);

@@ -24,7 +24,7 @@ pub(crate) mod throttle;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Instant;
 
 use axum::Router;
@@ -37,8 +37,7 @@ use conclave_replica::log::DiskSpace;
 use conclave_replica::{Readiness, Replica, ReplicaConfig};
 use conclave_seal::{DomainId, NodeSeal, RaftId, SealKind, StartKeys, StoredShare};
 use conclave_transport::{Certificates, ListenerCounters};
-use tokio::sync::{mpsc, watch};
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use self::counters::RequestCounters;
 use self::gate::RequestGate;
@@ -52,11 +51,13 @@ use crate::data_dir::domain::DomainDir;
 use crate::data_dir::error::DataDirError;
 use crate::data_dir::files::{create_cache_dir, put_start_code};
 use crate::error::{RequestError, unavailable};
+use crate::findings::Findings;
 use crate::hosted::HostedDomain;
 use crate::hosted::hsm_token::HsmToken;
 use crate::hosted::status_texts::NO_QUORUM;
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
+use crate::tasks::Tasks;
 
 /// Callbacks into the higher layers. The crate root supplies the functions, so this module imports
 /// no higher layer.
@@ -65,9 +66,9 @@ pub(crate) struct NodeHooks {
     /// The routes of the peer listener, with and without a domain.
     pub(crate) peer_router: fn(&Arc<Node>, Option<&Arc<HostedDomain>>) -> Router,
     /// Starts the background loops of a domain.
-    pub(crate) start_reconcilers: fn(&Arc<Node>, &Arc<HostedDomain>, watch::Receiver<bool>),
+    pub(crate) start_reconcilers: fn(&Arc<Node>, &Arc<HostedDomain>, &Tasks),
     /// Starts requesting admission with a join token.
-    pub(crate) start_joining: fn(&Arc<Node>, JoinTokenFile, watch::Receiver<bool>),
+    pub(crate) start_joining: fn(&Arc<Node>, JoinTokenFile),
 }
 
 /// The last cluster status, with the start time of its collection.
@@ -92,6 +93,8 @@ pub(crate) struct Node {
     pub(crate) peer_counters: Arc<ListenerCounters>,
     pub(crate) request_counters: RequestCounters,
     pub(crate) gate: RequestGate,
+    pub(crate) findings: Findings,
+    pub(crate) tasks: Tasks,
     pub(crate) status_cache: StatusCache,
     /// The request rate limit for each principal.
     pub(crate) throttle: Throttle,
@@ -127,8 +130,6 @@ pub(crate) struct Node {
     hosted: RwLock<Option<Arc<HostedDomain>>>,
     peer_router: RwLock<Router>,
     hooks: NodeHooks,
-    stop: watch::Receiver<bool>,
-    failed: mpsc::Sender<String>,
 }
 
 impl Node {
@@ -138,8 +139,8 @@ impl Node {
         certificates: Arc<Certificates>,
         tested: Result<(), SelfTestFailed>,
         hooks: NodeHooks,
-        stop: watch::Receiver<bool>,
-        failed: mpsc::Sender<String>,
+        findings: Findings,
+        tasks: Tasks,
     ) -> Result<Arc<Self>, StartError> {
         let identity = certificates.active().material.identity().clone();
         let name = identity.name().to_owned();
@@ -205,8 +206,8 @@ impl Node {
             hosted: RwLock::new(None),
             peer_router: RwLock::new(Router::new()),
             hooks,
-            stop,
-            failed,
+            findings,
+            tasks,
         });
         node.write_start_code()?;
         node.set_peer_router(None);
@@ -215,7 +216,7 @@ impl Node {
             node.host_domain(domain).await?;
         }
         if let Some(joining) = joining {
-            (node.hooks.start_joining)(&node, joining, node.stop.clone());
+            (node.hooks.start_joining)(&node, joining);
         }
         Ok(node)
     }
@@ -345,8 +346,9 @@ impl Node {
         ));
         *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));
         self.set_peer_router(Some(&hosted));
-        tokio::spawn(watch_replica(Arc::downgrade(self), Arc::clone(&hosted)));
-        (self.hooks.start_reconcilers)(self, &hosted, self.stop.clone());
+        let tasks = self.tasks.subgroup();
+        (self.hooks.start_reconcilers)(self, &hosted, &tasks);
+        self.tasks.once("replica", watch_replica(Arc::clone(self), Arc::clone(&hosted), tasks));
         Ok(hosted)
     }
 
@@ -468,15 +470,12 @@ impl Node {
     }
 }
 
-/// Ends the process if the replica stops by itself, for example after a disk error. A node with a
-/// failed replica must not keep serving.
-async fn watch_replica(node: Weak<Node>, hosted: Arc<HostedDomain>) {
+/// Cancels the domain's `tasks` after the replica's end. Ends the process if the replica has stopped
+/// by itself, for example after a disk error: a node with a failed replica must not keep serving.
+async fn watch_replica(node: Arc<Node>, hosted: Arc<HostedDomain>, tasks: Tasks) {
     let reason = hosted.replica.stopped().await;
-    let Some(node) = node.upgrade() else { return };
-    let is_current = node.hosted().is_some_and(|current| Arc::ptr_eq(&current, &hosted));
-    if is_current && !*node.stop.borrow() {
-        error!(reason, "the replica stopped");
-        // The channel is full if another failure came first.
-        let _ = node.failed.try_send(reason);
+    if node.hosted().is_some_and(|current| Arc::ptr_eq(&current, &hosted)) {
+        node.tasks.stop_node(format!("the replica stopped: {reason}"));
     }
+    tasks.cancel();
 }

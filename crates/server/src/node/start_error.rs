@@ -84,10 +84,10 @@ pub enum StartError {
         /// The error of the operating system.
         source: std::io::Error,
     },
-    /// The replica stopped by itself.
-    #[error("the replica stopped: {reason}")]
+    /// The replica, or a task that safety depends on, stopped by itself.
+    #[error("{reason}")]
     Stopped {
-        /// The replica's error message.
+        /// What stopped, and why.
         reason: String,
     },
     /// The signal handlers cannot be installed.

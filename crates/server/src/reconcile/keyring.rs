@@ -11,27 +11,28 @@
 //! 4. Every few seconds, ask the members whether this node was removed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::SecretKey;
 use conclave_seal::{SealEffect, SealState};
 use conclave_store::{BlobDigest, Kind, RecordId, View, Write};
-use conclave_transport::shutdown_requested;
 use prost::Message;
-use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tracing::{error, warn};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::data_dir::error::DataDirError;
 use crate::error::unavailable;
 use crate::execute::system_events::{SystemEvent, commit_event};
+use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::status_texts::{EXCLUDED, REMOVED};
 use crate::node::Node;
 use crate::reconcile::leader_health::LeaderHealth;
 use crate::reconcile::removal_check::{REMOVAL_CHECK_INTERVAL, seal_if_removed};
+use crate::tasks::Tasks;
 use crate::unseal::effects::apply_effects;
 
 /// The time between rounds while no entry is applied.
@@ -40,40 +41,39 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 pub(super) async fn reconcile_keyring(
-    node: Weak<Node>,
-    hosted: Weak<HostedDomain>,
+    (node, hosted): (Arc<Node>, Arc<HostedDomain>),
     mut observed: ObservedRecords,
-    mut stop: watch::Receiver<bool>,
+    tasks: Tasks,
 ) {
-    let Some(mut applied) = hosted.upgrade().map(|hosted| hosted.replica.applied_watch()) else {
-        return;
-    };
+    let mut applied = hosted.replica.applied_watch();
     let mut leader_health = LeaderHealth::default();
     let mut last_removal_check = None::<Instant>;
-    let mut adding_key = tokio::spawn(async {});
+    let mut adding_key = None::<JoinHandle<()>>;
     loop {
         tokio::select! {
-            changed = applied.changed() => if changed.is_err() { return },
+            Ok(()) = applied.changed() => {}
             () = tokio::time::sleep(IDLE_INTERVAL) => {}
-            () = shutdown_requested(&mut stop) => return,
         }
         tokio::time::sleep(INTERVAL_MIN).await;
-        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
         follow_records_or_wipe(&hosted, &mut observed);
-        leader_health.check(&node, &hosted);
+        leader_health.check(&node, &hosted, &tasks);
+        let mut failure = None;
         if hosted.is_open() {
-            refresh_keyring(&hosted);
+            failure = refresh_keyring(&hosted);
             // A separate task: an attacker who blocks the commit must not stop the node from
             // following the records.
-            if adding_key.is_finished() {
+            if adding_key.as_ref().is_none_or(JoinHandle::is_finished) {
                 let hosted = Arc::clone(&hosted);
-                adding_key = tokio::spawn(async move { add_audit_key(&hosted).await });
+                let add = async move { add_audit_key(&hosted).await };
+                adding_key = Some(tasks.once("audit key", add));
             }
         }
+        node.findings.set(FindingKind::JobFailing, "keyring", failure);
         let is_due = last_removal_check.is_none_or(|at| at.elapsed() >= REMOVAL_CHECK_INTERVAL);
         if is_due && hosted.seal().state() != SealState::Sealed {
             last_removal_check = Some(Instant::now());
-            tokio::spawn(async move { seal_if_removed(&node, &hosted).await });
+            let (node, hosted) = (Arc::clone(&node), Arc::clone(&hosted));
+            tasks.once("removal check", async move { seal_if_removed(&node, &hosted).await });
         }
     }
 }
@@ -154,10 +154,11 @@ fn follow_records(
     Ok(())
 }
 
-fn refresh_keyring(hosted: &HostedDomain) {
-    if let Err(error) = hosted.refresh_keyring() {
-        error!(%error, "cannot reload the keyring, trying again");
-    }
+/// Returns the reason of a failure.
+fn refresh_keyring(hosted: &HostedDomain) -> Option<String> {
+    let error = hosted.refresh_keyring().err()?;
+    error!(%error, "cannot reload the keyring, trying again");
+    Some(error.to_string())
 }
 
 /// Keeps one audit key ahead of the segment being written.

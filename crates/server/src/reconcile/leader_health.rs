@@ -9,6 +9,7 @@ use conclave_replica::log::DiskSpace;
 use crate::admin::drain::{is_leader, transfer_leadership};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::tasks::Tasks;
 
 /// How long an unhealthy leader waits before a leadership transfer. A node in the middle of opening
 /// should keep the leadership.
@@ -24,7 +25,7 @@ pub(crate) struct LeaderHealth {
 
 impl LeaderHealth {
     /// Starts a leadership transfer in the background if this node is an unhealthy leader.
-    pub(crate) fn check(&mut self, node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
+    pub(crate) fn check(&mut self, node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
         let is_unhealthy = !hosted.is_open()
             || node.gate.closed_reason().is_some()
             || hosted.replica.status().disk_space != DiskSpace::Enough;
@@ -41,7 +42,7 @@ impl LeaderHealth {
         }
         self.last_attempt = Some(Instant::now());
         let (node, hosted) = (Arc::clone(node), Arc::clone(hosted));
-        tokio::spawn(async move {
+        tasks.once("leadership transfer", async move {
             if let Err(reason) = transfer_leadership(&node, &hosted).await {
                 tracing::debug!(
                     reason,

@@ -13,35 +13,33 @@ pub(crate) mod throttle_audit;
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
-use self::reencrypt::start_reencryption;
-use self::scheduler::start_scheduler;
-use self::share_check::start_share_check;
-use self::shares::start_share_reconcilers;
+use self::reencrypt::run_reencryption;
+use self::scheduler::run_due_actions;
+use self::share_check::run_share_checks;
+use self::shares::{reconcile_hsm, reconcile_shares};
 use self::shipping::start_shipping;
-use crate::backup::schedule::start_backup_job;
+use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::tasks::Tasks;
 use crate::unseal::open::run_opener;
 
-/// Starts all loops of a domain. The loops end at shutdown, or when the node or the domain is
-/// dropped.
-pub(crate) fn start_reconcilers(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    stop: watch::Receiver<bool>,
-) {
+/// Starts all loops of a domain in the group `tasks`.
+pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
+    let both = || (Arc::clone(node), Arc::clone(hosted));
     // The seal must know the records before the first request of an operator.
     let mut observed = ObservedRecords::default();
     follow_records_or_wipe(hosted, &mut observed);
-    start_shipping(node, hosted, &stop);
-    start_share_reconcilers(node, hosted, stop.clone());
-    start_share_check(node, hosted, stop.clone());
-    tokio::spawn(run_opener(Arc::downgrade(hosted), stop.clone()));
-    start_reencryption(hosted, stop.clone());
-    start_scheduler(node, hosted, stop.clone());
-    start_backup_job(node, hosted, stop.clone());
-    tokio::spawn(reconcile_keyring(Arc::downgrade(node), Arc::downgrade(hosted), observed, stop));
+    // Without this loop, a removed node would keep its keys.
+    tasks.require("keyring", reconcile_keyring(both(), observed, tasks.clone()));
+    tasks.keep_running("opener", Arc::clone(hosted), run_opener);
+    // Two loops, so a slow HSM delays no other member.
+    tasks.keep_running("shares", both(), reconcile_shares);
+    tasks.keep_running("hsm", both(), reconcile_hsm);
+    tasks.keep_running("share check", both(), run_share_checks);
+    tasks.keep_running("re-encryption", both(), run_reencryption);
+    tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
+    tasks.keep_running("backup", both(), run_backup_job);
+    start_shipping(node, hosted, tasks);
 }

@@ -24,21 +24,21 @@
 //! contains the key. A node that restarts in between may keep the wrapped key until the next
 //! regular snapshot and purge.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
 use conclave_seal::keyring::reencryption::{NoStaleRecords, RecordScan, ScanPage, StaleRecord};
 use conclave_seal::keyring::rotation::{DomainKeyEpochs, DomainKeyError};
 use conclave_store::View;
-use conclave_transport::shutdown_requested;
-use tokio::sync::watch;
 use tracing::{debug, error, info};
 
 use crate::admin::domain_key::{domain_key_due, domain_key_resource, rotate_domain_key};
 use crate::error::{RequestError, internal, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
+use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
+use crate::node::Node;
 
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,32 +51,25 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// wrapped form.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(crate) fn start_reencryption(hosted: &Arc<HostedDomain>, stop: watch::Receiver<bool>) {
-    tokio::spawn(run(Arc::downgrade(hosted), stop));
-}
-
-async fn run(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
+pub(super) async fn run_reencryption((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
     let mut phase = ReencryptionPhase::Idle;
     let mut retired = RetiredKeyCleanup::default();
     loop {
-        let pause = {
-            let Some(hosted) = hosted.upgrade() else { return };
-            let began = Instant::now();
-            match step(&hosted, &mut phase, &mut retired).await {
-                Ok(NextDelay::Proportional) => {
-                    (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
-                }
-                Ok(NextDelay::Idle) => IDLE_INTERVAL,
-                Err(error) => {
-                    debug!(reason = error.message, "re-encryption failed, trying again");
-                    RETRY_INTERVAL
-                }
+        let began = Instant::now();
+        let stepped = step(&hosted, &mut phase, &mut retired).await;
+        let failure = stepped.as_ref().err().map(|error| &error.message);
+        node.findings.set(FindingKind::JobFailing, "re-encryption", failure);
+        let pause = match stepped {
+            Ok(NextDelay::Proportional) => {
+                (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
+            }
+            Ok(NextDelay::Idle) => IDLE_INTERVAL,
+            Err(error) => {
+                debug!(reason = error.message, "re-encryption failed, trying again");
+                RETRY_INTERVAL
             }
         };
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = shutdown_requested(&mut stop) => return,
-        }
+        tokio::time::sleep(pause).await;
     }
 }
 

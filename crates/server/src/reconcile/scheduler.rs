@@ -6,71 +6,50 @@
 //! cheap. An action is committed like a request, and has no effect if its records have changed
 //! since the decision. So no action runs twice, even across a change of leader.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_kms::{Action, Caller};
 use conclave_proto::seal::Approval;
 use conclave_store::{Kind, RecordId, View};
-use conclave_transport::shutdown_requested;
 use prost::Message;
-use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::error::RequestError;
 use crate::execute::decide::scheduled_request;
 use crate::execute::request::commit_request;
+use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 
 /// Precise enough, because due dates are set days ahead.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a recovered domain destroys no key: the shortest waiting period of a deletion. The
 /// recovery may have lost a CancelKeyDeletion, and the old date may have passed.
 const RECOVERY_GRACE_MS: u64 = 7 * 24 * 3_600_000;
 
-pub(crate) fn start_scheduler(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    stop: watch::Receiver<bool>,
-) {
-    tokio::spawn(run(Arc::downgrade(node), Arc::downgrade(hosted), stop));
-}
-
-async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-            () = shutdown_requested(&mut stop) => return,
-        }
-        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
-        tokio::select! {
-            () = run_due_actions(&node, &hosted) => {}
-            () = shutdown_requested(&mut stop) => return,
-        }
-    }
-}
-
 /// Runs the actions in order, until no action is due or this node is no longer an open leader.
-async fn run_due_actions(node: &Node, hosted: &HostedDomain) {
-    let mut after = None;
+pub(super) async fn run_due_actions((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+    let (mut after, mut failure) = (None, None);
     while hosted.is_open()
         && let Some(passed_ms) = hosted.replica.majority_time_ms()
-        && let Some(due) = first_due(hosted, after, passed_ms)
+        && let Some(due) = first_due(&hosted, after, passed_ms)
     {
         // A failed action waits for the next poll, and does not block later actions.
         after = Some(due);
-        match run_action(node, hosted, due, passed_ms).await {
+        match run_action(&node, &hosted, due, passed_ms).await {
             Ok(Some(action)) => info!(action, "scheduled action done"),
             Ok(None) => {
                 debug!(%due, "scheduled action skipped: a concurrent change or a recovery came first")
             }
             Err(error) => {
                 warn!(%due, reason = error.message, "scheduled action failed, trying again");
+                failure = Some("a rotation, an expiry or a deletion of a key is overdue");
             }
         }
     }
+    node.findings.set(FindingKind::JobFailing, "scheduler", failure);
 }
 
 fn first_due(hosted: &HostedDomain, after: Option<RecordId>, passed_ms: u64) -> Option<RecordId> {

@@ -4,15 +4,12 @@
 //! before the next start. So the node reads its share files again, and has the HSM unwrap each
 //! share. The result goes into a public record, where every node finds it.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_hsm::PinSource;
 use conclave_proto::record::{NodeShareCheck, ShareCheckResult, ShareProofs};
 use conclave_seal::{EpochNumber, SealKind};
 use conclave_store::Kind;
-use conclave_transport::shutdown_requested;
-use tokio::sync::watch;
 use tracing::{debug, error, info};
 
 use crate::error::RequestError;
@@ -42,26 +39,12 @@ struct LastCheck {
     pause: Duration,
 }
 
-pub(crate) fn start_share_check(
-    node: &Node,
-    hosted: &Arc<HostedDomain>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let pin = node.config.seal.pkcs11.as_ref().map(|settings| settings.pin.clone());
-    let checks = run(Arc::downgrade(hosted), pin, node.config.restart_readiness.check_share_every);
-    tokio::spawn(async move {
-        tokio::select! {
-            () = checks => {}
-            () = shutdown_requested(&mut stop) => {}
-        }
-    });
-}
-
-async fn run(hosted: Weak<HostedDomain>, pin: Option<PinSource>, interval: Duration) {
+pub(super) async fn run_share_checks((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+    let pin = node.config.seal.pkcs11.as_ref().map(|settings| &settings.pin);
+    let interval = node.config.restart_readiness.check_share_every;
     let mut last: Option<LastCheck> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(hosted) = hosted.upgrade() else { return };
         if !hosted.is_open() || !hosted.replica.has_quorum() || !hosted.is_member() {
             continue;
         }
@@ -78,7 +61,7 @@ async fn run(hosted: Weak<HostedDomain>, pin: Option<PinSource>, interval: Durat
             continue;
         }
         let shares = stored_shares(&hosted);
-        let checked = check_shares(&hosted, pin.as_ref(), &shares).await;
+        let checked = check_shares(&hosted, pin, &shares).await;
         // A dealing may have replaced a file or an HSM key during the check.
         if shares != stored_shares(&hosted) {
             continue;

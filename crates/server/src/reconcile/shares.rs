@@ -16,20 +16,20 @@
 //! A second loop handles the node's *seal*, which encrypts the share on disk: a key in an HSM, or
 //! the operators' key.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_crypto::SystemEntropy;
 use conclave_proto::record::Member;
 use conclave_seal::members::recipients;
 use conclave_seal::{DealingInputs, RaftId, ShareEpoch, dealing};
-use conclave_transport::{call, shutdown_requested};
+use conclave_transport::call;
 use futures::future::join_all;
-use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::error::{RequestError, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
+use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
@@ -45,47 +45,24 @@ const ROUNDS_PER_DELIVERY: u32 = 4;
 /// How long a member may take to store its share.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts the loops for shares and for the HSM. The loops are separate, so a slow HSM delays no
-/// other member.
-pub(crate) fn start_share_reconcilers(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    stop: watch::Receiver<bool>,
-) {
-    tokio::spawn(reconcile_shares(Arc::downgrade(node), Arc::downgrade(hosted), stop.clone()));
-    tokio::spawn(reconcile_hsm(Arc::downgrade(node), Arc::downgrade(hosted), stop));
-}
-
-async fn reconcile_shares(
-    node: Weak<Node>,
-    hosted: Weak<HostedDomain>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub(super) async fn reconcile_shares((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
     let mut round = 0_u32;
     loop {
-        let Some(shares_changed) =
-            hosted.upgrade().map(|hosted| Arc::clone(&hosted.shares_changed))
-        else {
-            return;
-        };
         tokio::select! {
-            () = shares_changed.notified() => {}
+            () = hosted.shares_changed.notified() => {}
             () = tokio::time::sleep(ROUND_INTERVAL) => {}
-            () = shutdown_requested(&mut stop) => return,
         }
-        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
         if !hosted.seal().dealings_to_collect().is_empty() {
             request_shares(&node, &hosted).await;
         }
         if !hosted.is_open() {
             continue;
         }
-        if let Err(error) = change_disk_key(&hosted).await {
-            warn!(
-                reason = error.message,
-                "cannot switch the disk to its new MAC key, trying again"
-            );
+        let failure = change_disk_key(&hosted).await.err().map(|error| error.message);
+        if let Some(reason) = &failure {
+            warn!(reason, "cannot switch the disk to its new MAC key, trying again");
         }
+        node.findings.set(FindingKind::JobFailing, "disk key", failure);
         let done = async {
             acknowledge_share(&hosted).await?;
             if round.is_multiple_of(ROUNDS_PER_DELIVERY) {
@@ -102,25 +79,20 @@ async fn reconcile_shares(
 
 /// Decrypts this node's share, encrypts the share again under a newly approved seal, and destroys
 /// older keys in the HSM.
-async fn reconcile_hsm(
-    node: Weak<Node>,
-    hosted: Weak<HostedDomain>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub(super) async fn reconcile_hsm((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
     let mut epochs_at_last_cleanup = None;
     loop {
-        tokio::select! {
-            () = tokio::time::sleep(ROUND_INTERVAL) => {}
-            () = shutdown_requested(&mut stop) => return,
-        }
-        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
+        tokio::time::sleep(ROUND_INTERVAL).await;
         unwrap_own_share(&hosted).await;
         rewrap_own_share(&node, &hosted).await;
         let stored_epochs = hosted.seal().stored_epochs();
         let epochs = Some((stored_epochs, hosted.seal().newest_epoch()));
         if epochs != epochs_at_last_cleanup && destroy_unused_hsm_keys(&hosted).await {
-            epochs_at_last_cleanup = epochs;
+            epochs_at_last_cleanup.clone_from(&epochs);
         }
+        let is_overdue = epochs != epochs_at_last_cleanup && hosted.is_open();
+        let failure = is_overdue.then_some("the HSM may still hold the keys of older shares");
+        node.findings.set(FindingKind::JobFailing, "clean-up of the HSM", failure);
     }
 }
 

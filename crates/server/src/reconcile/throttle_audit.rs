@@ -1,13 +1,11 @@
 //! Audits throttled requests and invalid signatures, with summaries once a minute. An entry for
 //! each request would let the sender fill the disks.
 
-use std::sync::Weak;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use conclave_kms::Caller;
-use conclave_transport::shutdown_requested;
-use tokio::sync::watch;
 use tracing::warn;
 
 use crate::execute::system_events::{SystemEvent, record_event};
@@ -16,23 +14,15 @@ use crate::node::throttle::Throttle;
 
 pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Writes the summaries until shutdown. After a failed commit, the counts carry over to the next
-/// summary.
-pub(crate) async fn audit_throttling(node: Weak<Node>, mut stop: watch::Receiver<bool>) {
-    let mut audited_signatures = 0;
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(SUMMARY_INTERVAL) => {}
-            () = shutdown_requested(&mut stop) => return,
+/// Writes the summaries. After a failed commit, the counts carry over to the next summary.
+pub(crate) async fn audit_throttling((node, audited_signatures): (Arc<Node>, Arc<AtomicU64>)) {
+    for (throttle, limit) in [(&node.throttle, "requests"), (&node.unseal_throttle, "Unseal")] {
+        for (principal, count) in throttle.unaudited() {
+            audit_principal(&node, throttle, limit, principal, count).await;
         }
-        let Some(node) = node.upgrade() else { return };
-        for (throttle, limit) in [(&node.throttle, "requests"), (&node.unseal_throttle, "Unseal")] {
-            for (principal, count) in throttle.unaudited() {
-                audit_principal(&node, throttle, limit, principal, count).await;
-            }
-        }
-        audited_signatures += audit_signatures(&node, audited_signatures).await;
     }
+    let added = audit_signatures(&node, audited_signatures.load(Ordering::Relaxed)).await;
+    audited_signatures.fetch_add(added, Ordering::Relaxed);
 }
 
 /// Audits the invalid signatures after the first `audited`. Returns the number in the new entry.

@@ -1,7 +1,7 @@
 //! The routes of the API listener: the gRPC services, the AWS API and monitoring, all on the same
 //! port.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request as HttpRequest;
@@ -72,7 +72,7 @@ impl App for ApiApp {
 
 fn api_router(node: &Arc<Node>) -> Router {
     let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(Arc::downgrade(node), reporter));
+    node.tasks.keep_running("health service", (Arc::clone(node), reporter), report_health);
     let gate = InterceptorLayer::new(client_interceptor(node));
     let kms = KmsService(Arc::clone(node));
     let cluster = ClusterServer::new(ClusterApi(Arc::clone(node)));
@@ -123,9 +123,9 @@ fn client_interceptor(
 
 /// Updates the gRPC health service. The server ("") is always serving, and `conclave.v1.Kms`
 /// follows `/readyz`. Reports only changes, because each report goes to every watching client.
-async fn report_health(node: Weak<Node>, reporter: HealthReporter) {
+async fn report_health((node, reporter): (Arc<Node>, HealthReporter)) {
     let mut reported = None;
-    while let Some(node) = node.upgrade() {
+    loop {
         let is_ready = node.not_ready_reason().is_none();
         if reported.replace(is_ready) != Some(is_ready) {
             match is_ready {
@@ -133,7 +133,6 @@ async fn report_health(node: Weak<Node>, reporter: HealthReporter) {
                 false => reporter.set_not_serving::<KmsService>().await,
             }
         }
-        drop(node);
         tokio::time::sleep(HEALTH_INTERVAL).await;
     }
 }

@@ -5,11 +5,9 @@
 //! commits an audit entry for its opening, and starts to serve. `run_opener` is a background loop
 //! that lives as long as the node hosts the domain.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_transport::shutdown_requested;
-use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::execute::system_events::{SystemEvent, record_event_with};
@@ -19,14 +17,12 @@ use crate::hosted::HostedDomain;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Opens the node when a root key arrives, and switches the keyring to each newer root key.
-pub(crate) async fn run_opener(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run_opener(hosted: Arc<HostedDomain>) {
     let mut failed = String::new();
     loop {
-        let Some(hosted) = hosted.upgrade() else { return };
         tokio::select! {
             () = hosted.root_received.notified() => {}
             () = tokio::time::sleep(POLL_INTERVAL) => {}
-            () = shutdown_requested(&mut stop) => return,
         }
         let reason = match try_open(&hosted).await {
             Ok(()) => String::new(),

@@ -6,13 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use conclave_pki::Expiry;
 use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
 
+use super::findings;
 use super::problem::Problem;
 use crate::commands::status::{EMPTY_NODE_ADVICE, explain_no_quorum, has_quorum};
 use crate::time::{utc, utc_secs};
 
-const CERTIFICATE_SECONDS_MIN: i64 = 21 * 24 * 60 * 60;
+/// The notice of an expiry for a node of an older version, which names no date for the renewal.
+const NOTICE_SECONDS: i64 = 21 * 24 * 60 * 60;
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
 /// A busy cluster appends thousands of entries while the status is collected.
@@ -24,6 +27,8 @@ pub(super) const NO_QUORUM: &str = "no-quorum";
 pub(super) const NOT_INITIALIZED: &str = "not-initialized";
 /// The code of the problem that is normal during a rolling upgrade.
 pub(super) const MIXED_VERSIONS: &str = "mixed-versions";
+/// The code of the problem that clients cause at any time, by creating a key.
+pub(super) const BACKUP_LACKS_KEY: &str = "backup-lacks-key";
 
 /// Everything that the checks look at.
 pub(super) struct Observation {
@@ -32,14 +37,14 @@ pub(super) struct Observation {
     pub(super) is_unproven: bool,
     /// This machine's clock before and after the request for the status, as Unix time.
     pub(super) time_ms: RangeInclusive<u64>,
-    /// The expiry of the client certificate, in Unix seconds.
-    pub(super) client_not_after: i64,
+    /// The expiry of the client certificate, or of an issuer that expires earlier.
+    pub(super) client_expiry: Expiry,
 }
 
 type Check = fn(&Observation, &mut Vec<Problem>);
 
-/// The name and the function of each check.
-pub(super) const CHECKS: [(&str, Check); 10] = [
+/// The name and the function of each check. The nodes' findings belong to these names too.
+const CHECKS: [(&str, Check); 13] = [
     ("quorum", check_quorum),
     ("nodes", check_nodes),
     ("replicas", check_replicas),
@@ -50,7 +55,21 @@ pub(super) const CHECKS: [(&str, Check); 10] = [
     ("shares", check_shares),
     ("backup", check_backup),
     ("restart readiness", check_restart_readiness),
+    ("jobs", |_, _| {}),
+    ("settings", |_, _| {}),
+    ("audit shipping", |_, _| {}),
 ];
+
+/// The name and the problems of each check.
+pub(super) fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
+    let run = |(name, check): (&'static str, Check)| {
+        let mut problems = Vec::new();
+        check(seen, &mut problems);
+        problems.extend(findings::problems_of(name, &seen.status));
+        (name, problems)
+    };
+    CHECKS.map(run).into()
+}
 
 fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
     let status = &seen.status;
@@ -162,27 +181,27 @@ fn check_versions(Observation { status, .. }: &Observation, problems: &mut Vec<P
 
 fn check_certificates(seen: &Observation, problems: &mut Vec<Problem>) {
     let now = i64::try_from(seen.time_ms.end() / 1000).unwrap_or(i64::MAX);
-    let mut check = |code, subject: &str, what: String, not_after: i64, next| {
-        if not_after != 0 && not_after.saturating_sub(now) < CERTIFICATE_SECONDS_MIN {
-            let message = format!("{what} is valid only until {}", utc_secs(not_after));
+    let mut check = |code, subject: &str, what: String, expiry: Expiry, next| {
+        if expiry.not_after != 0 && now > expiry.renew_after {
+            let message = format!("{what} is valid only until {}", utc_secs(expiry.not_after));
             problems.push(Problem::warning(code, subject, message, next));
         }
     };
-    for NodeStatus { id, certificate_not_after, ca_not_after, .. } in &seen.status.nodes {
+    let expiry = |not_after: i64, renew_after| match renew_after {
+        0 => Expiry { not_after, renew_after: not_after.saturating_sub(NOTICE_SECONDS) },
+        _ => Expiry { not_after, renew_after },
+    };
+    for node @ NodeStatus { id, .. } in &seen.status.nodes {
+        let own = expiry(node.certificate_not_after, node.certificate_renew_after);
         let next =
             "run `conclave pki issue node`, and replace the files; the node needs no restart";
-        check(
-            "certificate-expiry",
-            id,
-            format!("the certificate of {id}"),
-            *certificate_not_after,
-            next,
-        );
-        let next = "replace the CA; see docs/guides/certificates.md";
-        check("ca-expiry", id, format!("the CA of {id}"), *ca_not_after, next);
+        check("certificate-expiry", id, format!("the certificate of {id}"), own, next);
+        let issuers = expiry(node.ca_not_after, node.ca_renew_after);
+        let next = "replace the CA or the intermediate CA; see docs/guides/certificates.md";
+        check("ca-expiry", id, format!("the CA of {id}"), issuers, next);
     }
     let (what, next) = ("your client certificate".to_owned(), "run `conclave pki issue client`");
-    check("client-certificate-expiry", "", what, seen.client_not_after, next);
+    check("client-certificate-expiry", "", what, seen.client_expiry, next);
 }
 
 fn check_disks(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
@@ -263,6 +282,12 @@ fn check_backup(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
     let Some(readiness) = &status.restart_readiness else { return };
     let time = utc(readiness.backup_ms);
     let (code, message) = match readiness.backup() {
+        BackupState::Fresh if readiness.backup_lacks_key_version => (
+            BACKUP_LACKS_KEY,
+            format!(
+                "the newest verified backup, from {time}, lacks a key or a key version: data under that key would be lost with the cluster"
+            ),
+        ),
         BackupState::Fresh => return,
         BackupState::Old => ("backup-old", format!("the newest verified backup is from {time}")),
         BackupState::SharesReplaced => (
@@ -327,12 +352,11 @@ mod tests {
             status: StatusResponse { initialized: true, nodes, ..StatusResponse::default() },
             is_unproven: false,
             time_ms: NOW_MS..=NOW_MS,
-            client_not_after: i64::MAX,
+            client_expiry: Expiry::new(0, i64::MAX),
         };
         change(&mut seen);
-        let mut problems = Vec::new();
-        CHECKS.iter().for_each(|(_, check)| check(&seen, &mut problems));
-        problems.iter().map(|it| format!("{} {}", it.code, it.subject).trim().to_owned()).collect()
+        let problems = run_checks(&seen).into_iter().flat_map(|(_, problems)| problems);
+        problems.map(|it| format!("{} {}", it.code, it.subject).trim().to_owned()).collect()
     }
 
     #[test]
@@ -353,8 +377,36 @@ mod tests {
         for (fault, expected) in faults {
             assert_eq!(problems_after(|seen| fault(&mut seen.status.nodes[2])), [expected]);
         }
-        assert_eq!(problems_after(|seen| seen.client_not_after = 1), ["client-certificate-expiry"]);
+        let expired = problems_after(|seen| seen.client_expiry = Expiry::new(0, 1));
+        assert_eq!(expired, ["client-certificate-expiry"]);
         assert_eq!(problems_after(|seen| seen.status.pending_epoch = 2), ["dealing-pending"]);
+    }
+
+    #[test]
+    fn each_kind_of_finding_is_a_problem_of_its_node() {
+        let unknown = (99, "unspecified".to_owned());
+        let kinds = conclave_proto::v1::FindingKind::all().map(|kind| (kind.into(), kind.code()));
+        for (kind, code) in kinds.chain([unknown]) {
+            let finding = conclave_proto::v1::Finding { kind, ..Default::default() };
+            let problems = problems_after(|seen| seen.status.nodes[1].findings.push(finding));
+            assert_eq!(problems, [format!("{code} n2")]);
+        }
+    }
+
+    #[test]
+    fn a_certificate_of_a_day_warns_only_in_its_last_hours() {
+        let with_hours_left = |hours: i64| {
+            let end = i64::try_from(NOW_MS / 1000).unwrap() + hours * 3_600;
+            let expiry = Expiry::new(end - 86_400, end);
+            problems_after(|seen| {
+                let node = &mut seen.status.nodes[0];
+                node.certificate_not_after = expiry.not_after;
+                node.certificate_renew_after = expiry.renew_after;
+                seen.client_expiry = expiry;
+            })
+        };
+        assert_eq!(with_hours_left(8), [""; 0]);
+        assert_eq!(with_hours_left(5), ["certificate-expiry n1", "client-certificate-expiry"]);
     }
 
     #[test]

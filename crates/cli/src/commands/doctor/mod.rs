@@ -5,6 +5,7 @@
 
 mod baseline;
 mod checks;
+mod findings;
 mod problem;
 
 use std::io::{self, Write};
@@ -14,7 +15,9 @@ use clap::Args;
 use serde_json::json;
 
 use self::baseline::Baseline;
-use self::checks::{CHECKS, MIXED_VERSIONS, NO_QUORUM, NOT_INITIALIZED, Observation};
+use self::checks::{
+    BACKUP_LACKS_KEY, MIXED_VERSIONS, NO_QUORUM, NOT_INITIALIZED, Observation, run_checks,
+};
 use self::problem::{Problem, Severity};
 use crate::{
     app::App,
@@ -52,7 +55,8 @@ struct Report {
 /// After the report: [`CliError::NoQuorum`], or [`CliError::NotDone`] for any other failure.
 pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
     let baseline = args.after.as_deref().map(Baseline::read).transpose()?;
-    let (client, client_not_after) = (app.client()?, app.tls()?.not_after());
+    let (client, tls) = (app.client()?, app.tls()?);
+    let client_expiry = tls.expiry().and(tls.issuer_expiry());
     let began_ms = now_ms();
     let (status, is_proven) = match status::fetch(app, &client, false).await {
         Ok(fetched) => fetched,
@@ -65,14 +69,9 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         }
     };
     let is_unproven = app.domain().is_some() && !is_proven;
-    let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_not_after };
+    let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_expiry };
 
-    let mut report = Report::default();
-    for (name, check) in CHECKS {
-        let mut problems = Vec::new();
-        check(&seen, &mut problems);
-        report.checks.push((name, problems));
-    }
+    let mut report = Report { checks: run_checks(&seen), ..Report::default() };
     if let Some(path) = &args.before {
         Baseline::new(&seen.status, &report.problems()).write(path)?;
     }
@@ -91,13 +90,14 @@ impl Report {
     }
 
     /// Lists new and solved problems as changes. A new warning is a failure of the change, except
-    /// for the mixed versions of a rolling upgrade.
+    /// for the mixed versions of a rolling upgrade, and for keys that clients have created meanwhile.
     fn compare_problems(&mut self, before: &[Problem]) {
         let now = self.problems();
         let solved = before.iter().filter(|old| !now.iter().any(|new| new.is_same(old)));
         self.changes.extend(solved.map(|old| format!("solved: {}", old.message)));
         for problem in self.checks.iter_mut().flat_map(|(_, problems)| problems) {
-            if problem.code != MIXED_VERSIONS && !before.iter().any(|old| old.is_same(problem)) {
+            let is_expected = [MIXED_VERSIONS, BACKUP_LACKS_KEY].contains(&problem.code.as_str());
+            if !is_expected && !before.iter().any(|old| old.is_same(problem)) {
                 problem.severity = Severity::Failure;
                 self.changes.push(format!("new: {}", problem.message));
             }

@@ -3,7 +3,7 @@
 mod audit;
 mod backup;
 mod drill;
-mod monitoring;
+pub mod monitoring;
 mod restore;
 mod rolling_upgrade;
 mod upgrade;

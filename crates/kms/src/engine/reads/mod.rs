@@ -235,6 +235,11 @@ impl<'a> Reads<'a> {
         self.view.last_use(&key_record_id(key))
     }
 
+    /// The log index of the local view.
+    pub(crate) fn unguarded_applied(&self) -> conclave_store::LogIndex {
+        self.view.applied()
+    }
+
     /// A page of all records of a kind, and whether more follow.
     pub(crate) fn unguarded_page(
         &self,

@@ -94,12 +94,14 @@ pub(crate) struct StoredKey {
     /// The value of `due_ms` before any edits. The scheduler finds a key through a separate record
     /// for this time, and `TxnBuilder::put_key` replaces that record if the time has changed.
     pub(crate) stored_due_ms: Option<u64>,
+    /// The number of versions before any edits.
+    pub(crate) stored_versions: u32,
 }
 
 impl StoredKey {
-    /// Wraps a key, and leaves `stored_due_ms` empty.
+    /// Wraps a key, as a key that is not stored yet.
     pub(crate) fn new(key: record::Key) -> Self {
-        Self { key, stored_due_ms: None }
+        Self { key, stored_due_ms: None, stored_versions: 0 }
     }
 
     /// The time of the next scheduled action: destruction, expiry of material, or rotation. Only
@@ -237,6 +239,7 @@ impl KeyRecord {
             on_demand_rotations: self.on_demand_rotations,
         });
         stored.stored_due_ms = stored.due_ms();
+        stored.stored_versions = stored.versions();
         stored
     }
 

@@ -230,7 +230,9 @@ fn every_read_record_is_a_guard_that_holds() {
             let guarded: BTreeSet<_> = plan.body.guards.keys().copied().collect();
             assert_eq!(read, guarded, "{principal} {request:?}");
             assert!(!guarded.is_empty());
-            for write in &plan.body.writes {
+            // No decision reads this mark, and each write replaces the whole mark.
+            let mark = conclave_store::newest_key_version::write(store.applied());
+            for write in plan.body.writes.iter().filter(|write| **write != mark) {
                 let id = write.record;
                 assert!(guarded.contains(&id), "{request:?} writes {id} unread");
             }

@@ -10,7 +10,7 @@
 mod files;
 mod syslog;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_audit::event::EventSource;
@@ -18,9 +18,7 @@ use conclave_audit::export::DecryptedEntry;
 use conclave_audit::{Hash, Origin};
 use conclave_proto::audit::AuditCursor;
 use conclave_store::{View, Write};
-use conclave_transport::shutdown_requested;
 use prost::Message;
-use tokio::sync::watch;
 use tracing::{info, warn};
 
 use self::files::RotatedFiles;
@@ -32,6 +30,7 @@ use crate::hosted::HostedDomain;
 use crate::hosted::audit_cursors::{cursor_record, read_cursor};
 use crate::hosted::audit_log::{audit_hash_at, export_entry, read_chain_entries};
 use crate::node::Node;
+use crate::tasks::Tasks;
 
 /// The action in the audit entry of a cursor's move.
 const SHIP_AUDIT: &str = "ShipAudit";
@@ -48,37 +47,33 @@ const PAGE_ENTRIES: u64 = 256;
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Starts a task for each target.
-pub(crate) fn start_shipping(
-    node: &Node,
-    hosted: &Arc<HostedDomain>,
-    stop: &watch::Receiver<bool>,
-) {
-    for target in &node.config.audit.targets {
-        let sink = match &target.destination {
-            Destination::Files(settings) => {
-                Sink::Files(RotatedFiles::new(settings.clone(), &target.name, &node.name))
-            }
-            Destination::Syslog(settings) => {
-                Sink::Syslog(SyslogSender::new(settings.clone(), &node.name))
-            }
-        };
-        let shipper = Shipper {
-            target: target.name.clone(),
-            cluster: node.cluster.to_string(),
-            sink,
-            acknowledged: (0, Hash::default()),
-            cursor_needed: 0,
-            cursor_due: Instant::now(),
-            last_error: String::new(),
-        };
-        let (hosted, mut stop) = (Arc::downgrade(hosted), stop.clone());
-        tokio::spawn(async move {
-            tokio::select! {
-                () = shipper.run(hosted) => {}
-                () = shutdown_requested(&mut stop) => {}
-            }
-        });
+pub(crate) fn start_shipping(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
+    for (number, target) in node.config.audit.targets.iter().enumerate() {
+        let name = format!("shipping to {}", target.name);
+        tasks.keep_running(&name, (Arc::clone(node), Arc::clone(hosted), number), run_shipper);
     }
+}
+
+async fn run_shipper((node, hosted, number): (Arc<Node>, Arc<HostedDomain>, usize)) {
+    let target = &node.config.audit.targets[number];
+    let sink = match &target.destination {
+        Destination::Files(settings) => {
+            Sink::Files(RotatedFiles::new(settings.clone(), &target.name, &node.name))
+        }
+        Destination::Syslog(settings) => {
+            Sink::Syslog(SyslogSender::new(settings.clone(), &node.name))
+        }
+    };
+    let shipper = Shipper {
+        target: target.name.clone(),
+        cluster: node.cluster.to_string(),
+        sink,
+        acknowledged: (0, Hash::default()),
+        cursor_needed: 0,
+        cursor_due: Instant::now(),
+        last_error: String::new(),
+    };
+    shipper.run(hosted).await;
 }
 
 enum Sink {
@@ -111,8 +106,8 @@ struct Batch {
 }
 
 impl Shipper {
-    async fn run(mut self, hosted: Weak<HostedDomain>) {
-        while let Some(hosted) = hosted.upgrade() {
+    async fn run(mut self, hosted: Arc<HostedDomain>) {
+        loop {
             let status = hosted.replica.status();
             let is_leader = hosted.is_open()
                 && hosted.replica.has_quorum()
@@ -131,7 +126,6 @@ impl Shipper {
                     (failing / 8).clamp(RETRY_INTERVAL_MIN, RETRY_INTERVAL_MAX)
                 }
             };
-            drop(hosted);
             tokio::time::sleep(pause).await;
         }
     }

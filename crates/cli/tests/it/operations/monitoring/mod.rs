@@ -2,5 +2,5 @@
 
 mod commands;
 mod files;
-mod observer;
+pub mod observer;
 mod planted;

@@ -58,7 +58,9 @@ pub fn problems(report: &Value) -> BTreeSet<String> {
 
 /// The machine of the operators and of Prometheus, and the problems that the test has planted.
 pub struct Observer {
-    clock: Clock,
+    clock_file: PathBuf,
+    /// Only a test that travels needs libfaketime.
+    clock: Option<Clock>,
     shift_seconds: i64,
     /// As in [`problems`].
     problems: BTreeSet<String>,
@@ -68,21 +70,28 @@ pub struct Observer {
 
 impl Observer {
     pub fn new(cluster: &Cluster) -> Self {
-        let clock = Clock::create(cluster.dir.path().join("observer-clock")).unwrap();
-        Self { clock, shift_seconds: 0, problems: BTreeSet::new(), alerts: BTreeSet::new() }
+        let clock_file = cluster.dir.path().join("observer-clock");
+        Self {
+            clock_file,
+            clock: None,
+            shift_seconds: 0,
+            problems: BTreeSet::new(),
+            alerts: BTreeSet::new(),
+        }
     }
 
     /// Sets the clocks of the observer and of all nodes to `days` after the real time.
     pub fn travel(&mut self, node_clocks: &[Clock], days: i64) {
         self.shift_seconds = days * 86_400;
-        for clock in node_clocks.iter().chain([&self.clock]) {
+        let own = self.clock.get_or_insert_with(|| Clock::create(self.clock_file.clone()).unwrap());
+        for clock in node_clocks.iter().chain([&*own]) {
             clock.shift(self.shift_seconds).unwrap();
         }
     }
 
     pub fn cli(&self, cluster: &Cluster) -> Command {
         let mut cli = cluster.cli();
-        cli.envs(self.clock.env());
+        cli.envs(self.clock.iter().flat_map(Clock::env));
         cli
     }
 
@@ -169,7 +178,9 @@ impl Observer {
             // The time of promtool begins at 0, so all Unix times move by the same distance.
             let at = |minute: i64| match name {
                 "conclave_clock_seconds" => value - now + 60.0 * minute as f64,
-                _ if name.ends_with("_expiry_seconds") => value - now,
+                _ if name.ends_with("_expiry_seconds") || name.ends_with("_after_seconds") => {
+                    value - now
+                }
                 // A counter was 0 at the start of its process.
                 _ if name.ends_with("_total") && minute == 0 => 0.0,
                 _ => value,

@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use conclave_faults::Clock;
 use conclave_hsm_faults::control::Faults;
 use serde_json::json;
 
@@ -70,7 +71,9 @@ fn lost_operators_hsms_and_backups_are_reported_before_a_restart_needs_them() {
         let _ = fs::remove_dir_all(&backups);
         fs::write(&backups, "").ok()
     });
-    observer.add("backup-old", "BackupOld").add("", r#"BackupJobFailing instance="n1""#);
+    observer
+        .add("backup-old", "BackupOld")
+        .add("backup-failing n1", r#"BackupJobFailing instance="n1""#);
     observer.travel(&clocks, 160);
     observer.prove(&cluster, &[1, 2]);
     expect_unproved(&mut observer, 4);
@@ -140,11 +143,14 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     let before = cluster.dir.path().join("before.json").display().to_string();
     assert_eq!(doctor(cluster.cli(), &["--before", &before]).0, 0);
 
-    // n2 gets a certificate for five days.
+    // n2 gets a certificate with five of its thirty days left.
+    let issued = Clock::create(cluster.dir.path().join("issuer-clock")).unwrap();
+    issued.shift(-25 * 86_400).unwrap();
     let dir = cluster.dir.path().join("n2");
     let mut issue = cluster.cli();
+    issue.envs(issued.env());
     issue.args(["pki", "issue", "node", "n2", "--host", "127.0.0.1", "--region", "local"]);
-    run(issue.args(["--days", "5", "--dir"]).arg(cluster.pki()).arg("--out").arg(&dir));
+    run(issue.args(["--days", "30", "--dir"]).arg(cluster.pki()).arg("--out").arg(&dir));
     fs::rename(dir.join("n2.key"), dir.join("node.key")).unwrap();
     fs::rename(dir.join("n2.pem"), dir.join("node.pem")).unwrap();
     observer.add("certificate-expiry n2", r#"CertificateExpiring instance="n2""#);

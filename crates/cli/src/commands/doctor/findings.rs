@@ -1,0 +1,108 @@
+//! The problems that the nodes report about themselves, with their severity and their remedy.
+
+use conclave_proto::v1::{Finding, FindingKind, StatusResponse};
+
+use super::problem::{Problem, Severity};
+
+/// The findings of all nodes that belong to `check`.
+pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for node in &status.nodes {
+        for finding @ Finding { subject, detail, .. } in &node.findings {
+            let meaning = meaning(finding.kind());
+            if meaning.check != check {
+                continue;
+            }
+            let parts = [meaning.summary, subject, detail].into_iter().filter(|it| !it.is_empty());
+            problems.push(Problem {
+                code: finding.kind().code(),
+                subject: format!("{} {subject}", node.id).trim_end().to_owned(),
+                severity: meaning.severity,
+                message: format!("{} {}", node.id, parts.collect::<Vec<_>>().join(": ")),
+                next_step: meaning.next_step.to_owned(),
+            });
+        }
+    }
+    problems
+}
+
+struct Meaning {
+    check: &'static str,
+    severity: Severity,
+    /// Follows the name of the node.
+    summary: &'static str,
+    next_step: &'static str,
+}
+
+fn meaning(kind: FindingKind) -> Meaning {
+    let failure = |check, summary, next_step| Meaning {
+        check,
+        severity: Severity::Failure,
+        summary,
+        next_step,
+    };
+    let warning = |check, summary, next_step| Meaning {
+        severity: Severity::Warning,
+        ..failure(check, summary, next_step)
+    };
+    match kind {
+        FindingKind::TaskFailed => failure(
+            "jobs",
+            "has a broken background task",
+            "search the node's log for \"panicked\", and report the bug",
+        ),
+        FindingKind::JobFailing => {
+            failure("jobs", "has a job that keeps failing", "read the reason in the node's log")
+        }
+        FindingKind::BackupFailing => warning(
+            "backup",
+            "has a failing backup job",
+            "read the reason in the node's log, and check the destination in `[backup]`",
+        ),
+        FindingKind::TlsFilesRefused => failure(
+            "certificates",
+            "has refused the TLS files on its disk",
+            "keep the node running, and correct the certificate, the key or the CA bundle",
+        ),
+        FindingKind::ConfigRefused => failure(
+            "settings",
+            "would not start again with its configuration",
+            "keep the node running, and run `conclave server --check` on its machine",
+        ),
+        FindingKind::SettingIgnored => warning(
+            "settings",
+            "has a setting that does not do what it says",
+            "correct the setting, and restart the node",
+        ),
+        FindingKind::SecretsUnlocked => warning(
+            "settings",
+            "cannot lock its secrets in memory",
+            "raise LimitMEMLOCK, and restart the node",
+        ),
+        FindingKind::ProcessLimit => warning(
+            "settings",
+            "has a process limit that will stop it",
+            "remove the limit from the unit or the container, and restart the node",
+        ),
+        FindingKind::RegionMismatch => failure(
+            "certificates",
+            "has a certificate of another region",
+            "give the node a certificate of its recorded region; see docs/guides/certificates.md",
+        ),
+        FindingKind::ShippingStalled => failure(
+            "audit shipping",
+            "gets no acknowledgement from a target",
+            "read the reason in the leader's log, and repair the target. The nodes keep the events",
+        ),
+        FindingKind::ShippingUnconfirmed => warning(
+            "audit shipping",
+            "cannot trust the acknowledgements of a target",
+            "run `conclave audit status`; see docs/guides/audit.md",
+        ),
+        FindingKind::Unspecified => warning(
+            "nodes",
+            "reports a problem that this program does not know",
+            "run `conclave doctor` of the node's version",
+        ),
+    }
+}

@@ -1,0 +1,119 @@
+//! Conditions that will stop a node or a restart reach `doctor` and the metrics.
+
+use std::fs;
+
+use crate::harness::keys::key;
+use crate::harness::{Cluster, LONG, run, wait_for};
+use crate::operations::monitoring::observer::{Observer, doctor, problems, scrape};
+
+#[test]
+fn files_that_the_next_start_would_refuse_fail_doctor_and_fire_an_alert() {
+    let cluster = Cluster::start(1);
+    let mut observer = Observer::new(&cluster);
+    for share in 1..=5 {
+        run(cluster
+            .cli()
+            .args(["operator", "prove", "--share-file"])
+            .arg(cluster.share_file(share)));
+    }
+    run(cluster.cli().args(["backup", "create", "--to"]).arg(cluster.dir.path().join("backups")));
+    observer.add("", "NoSpareVoter");
+
+    // Half a renewal, and a typing error.
+    let (dir, config) = (cluster.dir.path().join("n1"), &cluster.node("n1").config);
+    let settings = fs::read(config).unwrap();
+    let mut issue = cluster.cli();
+    issue.args(["pki", "issue", "node", "n1", "--host", "127.0.0.1", "--region", "local"]);
+    run(issue.args(["--days", "1", "--dir"]).arg(cluster.pki()).arg("--out").arg(&dir));
+    fs::copy(dir.join("n1.pem"), dir.join("node.pem")).unwrap();
+    fs::write(config, "data_dir = ").unwrap();
+    let alert = r#"NodeWouldNotRestart instance="n1",kind="#;
+    observer.add("tls-files-refused n1", &format!(r#"{alert}"tls-files-refused""#));
+    observer.add("config-refused n1", &format!(r#"{alert}"config-refused""#));
+    assert_eq!(observer.wait_exactly(&cluster).0, 1);
+
+    // The whole renewal, for a single day, is no reason for a warning.
+    fs::write(config, settings).unwrap();
+    fs::rename(dir.join("n1.key"), dir.join("node.key")).unwrap();
+    observer.remove("tls-files", "NodeWouldNot").remove("config", "");
+    assert_eq!(observer.wait_exactly(&cluster).0, 0);
+}
+
+#[test]
+fn doctor_warns_while_the_newest_backup_lacks_a_key_version() {
+    let cluster = Cluster::start(1);
+    let backups = cluster.dir.path().join("backups");
+    let back_up = || run(cluster.cli().args(["backup", "create", "--to"]).arg(&backups));
+    let lacks_key = || {
+        let is_named = problems(&doctor(cluster.cli(), &[]).1).contains("backup-lacks-key");
+        let series = format!("\nconclave_backup_lacks_key_version_bool {}\n", u8::from(is_named));
+        assert!(scrape(&cluster, "n1").unwrap().contains(&series));
+        is_named
+    };
+    back_up();
+    assert!(!lacks_key());
+    for change in [&["create", "--alias", "a"][..], &["rotate", "a"]] {
+        key(&cluster, change).unwrap();
+        assert!(lacks_key(), "{change:?}");
+        back_up();
+        assert!(!lacks_key(), "{change:?}");
+    }
+    key(&cluster, &["disable", "a"]).unwrap();
+    assert!(!lacks_key());
+}
+
+#[test]
+fn a_slip_in_an_aws_variable_is_reported_by_the_command_and_by_the_job() {
+    let mut cluster = Cluster::start(1);
+    let env = [
+        ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("AWS_ENDPOINT_URL", "http://127.0.0.1:1"),
+        ("AWS_ACCESS_KEY_ID", "dummy\n"),
+        ("AWS_SECRET_ACCESS_KEY", "dummy"),
+    ];
+    let cause = "AWS_ACCESS_KEY_ID contains a line break";
+    let output = cluster.cli().envs(env).args(["backup", "list", "s3://b/p"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
+
+    let config = cluster.node("n1").config.clone();
+    let schedule = "\n[backup]\nto = \"s3://b/p\"\nevery = \"1s\"\n";
+    fs::write(&config, fs::read_to_string(&config).unwrap() + schedule).unwrap();
+    cluster.kill("n1");
+    cluster.launch("n1", &env.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    cluster.open_all(&["n1"]);
+    wait_for("a second attempt", LONG, || {
+        let log = cluster.log_of("n1");
+        let reports = log.lines().filter(|line| line.contains("the scheduled backup failed"));
+        (reports.filter(|line| line.contains(cause)).count() >= 2).then_some(())
+    });
+    assert!(problems(&doctor(cluster.cli(), &[]).1).contains("backup-failing n1"));
+    assert!(scrape(&cluster, "n1").unwrap().contains("\nconclave_panics_total 0\n"));
+}
+
+#[test]
+fn exit_codes_are_true_for_a_missing_key_a_dead_node_and_an_empty_node() {
+    let mut cluster = Cluster::start(1);
+    let outcome = |cluster: &Cluster, args: &str| {
+        let mut command = cluster.cli();
+        let output = command.args(["--timeout", "2", "--output", "json"]).args(args.split(' '));
+        let output = output.output().unwrap();
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        (output.status.code().unwrap(), report)
+    };
+    let bench = "bench --key alias/none --clients 1 --seconds 1";
+    let (code, report) = outcome(&cluster, bench);
+    assert!(code == 1 && report["errors"].as_u64() > Some(0), "{code}: {report}");
+
+    cluster.kill("n1");
+    let (code, report) = outcome(&cluster, bench);
+    assert!(code == 3 && report["errors"].as_u64() > Some(0), "{code}: {report}");
+
+    fs::remove_dir_all(&cluster.node("n1").data_dir).unwrap();
+    cluster.launch("n1", &[]);
+    cluster.wait_state("n1", "sealed");
+    for (command, expected) in [("status", 6), ("doctor", 1), ("operator status", 0)] {
+        let mut cli = cluster.cli();
+        cli.env_remove("CONCLAVE_DOMAIN").args(command.split(' '));
+        assert_eq!(cli.output().unwrap().status.code(), Some(expected), "{command}");
+    }
+}

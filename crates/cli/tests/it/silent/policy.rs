@@ -1,0 +1,1 @@
+//! Policies do what they say, or their author gets a warning.

@@ -1,0 +1,1 @@
+//! A node that cannot serve lets its clients go.

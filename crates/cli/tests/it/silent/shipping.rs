@@ -1,0 +1,1 @@
+//! Shipping loses no event, and a search finds what the user means.
