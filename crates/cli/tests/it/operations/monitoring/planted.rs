@@ -3,7 +3,6 @@
 
 use std::fs;
 
-use conclave_faults::Clock;
 use conclave_hsm_faults::control::Faults;
 use serde_json::json;
 
@@ -143,33 +142,31 @@ fn doctor_and_the_alerts_name_each_planted_problem() {
     let before = cluster.dir.path().join("before.json").display().to_string();
     assert_eq!(doctor(cluster.cli(), &["--before", &before]).0, 0);
 
-    // n2 gets a certificate with five of its thirty days left.
-    let issued = Clock::create(cluster.dir.path().join("issuer-clock")).unwrap();
-    issued.shift(-25 * 86_400).unwrap();
+    // n2 gets a certificate for five days, which is no problem yet.
     let dir = cluster.dir.path().join("n2");
     let mut issue = cluster.cli();
-    issue.envs(issued.env());
     issue.args(["pki", "issue", "node", "n2", "--host", "127.0.0.1", "--region", "local"]);
-    run(issue.args(["--days", "30", "--dir"]).arg(cluster.pki()).arg("--out").arg(&dir));
+    run(issue.args(["--days", "5", "--dir"]).arg(cluster.pki()).arg("--out").arg(&dir));
     fs::rename(dir.join("n2.key"), dir.join("node.key")).unwrap();
     fs::rename(dir.join("n2.pem"), dir.join("node.pem")).unwrap();
-    observer.add("certificate-expiry n2", r#"CertificateExpiring instance="n2""#);
-    assert_eq!(observer.wait_exactly(&cluster).0, 0);
-    assert_eq!(doctor(cluster.cli(), &["--after", &before]).0, 1, "a new warning fails a change");
+    wait_for("the reload", LONG, || cluster.log_of("n2").contains("files replaced").then_some(()));
 
     // The disk of n1 has 7 % left.
     let mount = cluster.dir.path().join("n1/disk");
     let disk = rustix::fs::statvfs(&mount).unwrap();
     let bytes = (disk.f_bavail - disk.f_blocks * 7 / 100) * disk.f_frsize;
     tool("fallocate", &["-l", &bytes.to_string(), mount.join("filler").to_str().unwrap()]);
-    observer.add("disk-nearly-full n1", r#"DiskNearlyFull instance="n1""#).wait_exactly(&cluster);
+    observer.add("disk-nearly-full n1", r#"DiskNearlyFull instance="n1""#);
+    assert_eq!(observer.wait_exactly(&cluster).0, 0);
+    assert_eq!(doctor(cluster.cli(), &["--after", &before]).0, 1, "a new warning fails a change");
 
-    // Two days pass. The next commit moves the cluster time.
-    observer.travel(&clocks, 2);
+    // Four days pass. The next commit moves the cluster time.
+    observer.travel(&clocks, 4);
     observer.prove(&cluster, &[1]);
+    observer.add("certificate-expiry n2", r#"CertificateExpiring instance="n2""#);
     observer.add("backup-old", "BackupOld").wait_exactly(&cluster);
 
-    clocks[2].shift(2 * 86_400 + 120).unwrap();
+    clocks[2].shift(4 * 86_400 + 120).unwrap();
     observer.add("clock-wrong n3", r#"ClockWrong instance="n3""#).wait_exactly(&cluster);
 
     // The share file of n2 vanishes. The advised remedy works.
