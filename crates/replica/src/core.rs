@@ -50,6 +50,8 @@ pub(crate) struct Core {
     /// Whether other nodes should lead, for example because this node is sealed (lacks the root
     /// key) or is about to stop.
     pub(crate) yield_leadership: AtomicBool,
+    /// Whether `Replica::shutdown` has begun, so that the end of a task is no failure.
+    pub(crate) is_shutting_down: AtomicBool,
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<Counters>,
     /// Detects members whose disks were rolled back to an older state.
@@ -96,8 +98,10 @@ impl Core {
         }
     }
 
+    /// Whether Raft has stopped, or is stopping after a failure.
     pub(crate) fn is_stopped(&self) -> bool {
-        self.raft.metrics().borrow_watched().running_state.is_err()
+        self.readiness.stop_reason().is_some()
+            || self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
     pub(crate) async fn until_stopped(&self) {
@@ -105,6 +109,11 @@ impl Core {
         // times for each log entry.
         let mut metrics = self.raft.server_metrics();
         while metrics.changed().await.is_ok() {}
+        // After a panic, openraft's metrics claim forever that Raft runs.
+        if !self.is_stopped() {
+            let reason = "openraft's core task panicked. Restart this node, and report the bug";
+            self.readiness.set_stop_reason(reason.to_owned());
+        }
     }
 
     /// The name and the peer address of a member.

@@ -18,6 +18,7 @@
 //! | [`clock`], `liveness`, `readiness` | cluster time, contact with other nodes, startup progress |
 //! | `network` | outgoing calls to other members |
 //! | `core` | the state shared by all following modules |
+//! | `tasks` | starts background tasks, and stops the replica if a task fails |
 //! | `leader` | writes, membership changes and periodic tasks on the leader |
 //! | `election` | starts elections |
 //! | `proposer` | batches this node's txns and sends them to the leader |
@@ -43,6 +44,7 @@ mod leader;
 mod liveness;
 pub mod log;
 mod network;
+mod panics;
 mod proposer;
 mod raft_adapter;
 mod readiness;
@@ -53,6 +55,7 @@ mod service;
 mod snapshot;
 mod startup_check;
 mod state_machine;
+mod tasks;
 pub mod types;
 
 pub use audit_log::{AuditLogError, CHAIN_ENTRIES_PER_READ_MAX};

@@ -8,6 +8,7 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 
 use crate::counters::Counters;
+use crate::panics::catch_panic;
 use crate::readiness::ReadinessTracker;
 use crate::snapshot::{Snapshot, SnapshotBuilder, SnapshotData, SnapshotStore};
 use crate::state_machine::AppliedState;
@@ -32,7 +33,9 @@ impl StateMachineAdapter {
             return Ok(());
         }
         let (entries, responders): (Vec<_>, Vec<_>) = round.drain(..).unzip();
-        let replies = self.applied.apply(&entries).map_err(|error| {
+        // openraft does not watch the task that applies entries.
+        let applied = catch_panic("the state machine", || self.applied.apply(&entries));
+        let replies = applied.map_err(io::Error::other)?.map_err(|error| {
             tracing::error!(%error, "cannot apply the Raft log: this node stops replicating");
             io::Error::other(error)
         })?;

@@ -25,6 +25,7 @@ use super::error::AuditLogError;
 use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
 use super::scan::truncate_to;
 use crate::disk::{FileError, OnFile, create_dir, is_transient, no_follow};
+use crate::panics::describe_panic;
 
 /// The segment files of one domain on one node.
 #[derive(Debug)]
@@ -261,9 +262,8 @@ impl UnsyncedFiles {
     pub(crate) fn sync(self) -> Result<(), FileError> {
         let sync_all = || {
             for syncing in self.syncing {
-                syncing
-                    .join()
-                    .unwrap_or_else(|_| Err(io::Error::other("panicked")).on(&self.path))?;
+                let panicked = |panic| describe_panic("the sync of the audit log", panic);
+                syncing.join().map_err(panicked).map_err(io::Error::other).on(&self.path)??;
             }
             self.file.sync_all().on(&self.path)
         };

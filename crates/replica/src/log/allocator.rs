@@ -19,6 +19,7 @@ use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::segment::Header;
 use super::new_segment::{FILL_BYTES_MAX, create_segment};
 use crate::disk::is_transient;
+use crate::panics::catch_panic;
 
 /// Bounds of the backoff while the disk is full.
 const RETRY_MIN: Duration = Duration::from_millis(50);
@@ -59,6 +60,8 @@ struct Shared {
     state: Mutex<State>,
     changed: Condvar,
     disk_space: watch::Sender<DiskSpace>,
+    /// The first panic of the allocator's or the writer's thread.
+    thread_panic: watch::Sender<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -107,10 +110,12 @@ impl SegmentAllocator {
             state: Mutex::new(state),
             changed: Condvar::new(),
             disk_space: watch::Sender::new(DiskSpace::Enough),
+            thread_panic: watch::Sender::new(None),
         });
         let thread = std::thread::Builder::new().name("raft-log-supply".to_owned());
         let runs = shared.clone();
-        let thread = Mutex::new(Some(thread.spawn(move || runs.run())?));
+        let run = move || runs.report_panic_of("the log's allocator", || runs.run());
+        let thread = Mutex::new(Some(thread.spawn(run)?));
         Ok(Self { shared, thread })
     }
 
@@ -148,6 +153,15 @@ impl SegmentAllocator {
         self.shared.disk_space.subscribe()
     }
 
+    /// Runs the body of a thread of the log, and publishes a panic in [`Self::thread_panic`].
+    pub(super) fn report_panic_of(&self, name: &str, body: impl FnOnce()) {
+        self.shared.report_panic_of(name, body);
+    }
+
+    pub(super) fn thread_panic(&self) -> watch::Receiver<Option<String>> {
+        self.shared.thread_panic.subscribe()
+    }
+
     /// Stops the writer from waiting for disk space.
     pub(super) fn close(&self) {
         let mut state = self.shared.state();
@@ -164,7 +178,7 @@ impl SegmentAllocator {
         }
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
-            // A panic was reported when it happened; the writer has ended already.
+            // The thread reports its own panic.
             drop(thread.join());
         }
     }
@@ -182,14 +196,26 @@ impl Shared {
 
     /// Publishes the state of the disk space, and wakes the waiting threads.
     fn changed(&self, state: &State) {
-        let disk_space = match (&state.disk_full_error, state.is_waited_for) {
-            (None, _) => DiskSpace::Enough,
-            (Some(_), false) => DiskSpace::Low,
-            (Some(_), true) => DiskSpace::Exhausted,
+        let is_stuck = state.disk_full_error.is_some() || state.failure.is_some();
+        let disk_space = match (is_stuck, state.is_waited_for) {
+            (false, _) => DiskSpace::Enough,
+            (true, false) => DiskSpace::Low,
+            (true, true) => DiskSpace::Exhausted,
         };
         self.disk_space
             .send_if_modified(|known| std::mem::replace(known, disk_space) != disk_space);
         self.changed.notify_all();
+    }
+
+    /// A panic also counts as a permanent error, so that the writer does not wait for a segment.
+    fn report_panic_of(&self, name: &str, body: impl FnOnce()) {
+        let Err(panic) = catch_panic(name, body) else { return };
+        self.thread_panic.send_modify(|first| {
+            first.get_or_insert_with(|| panic.clone());
+        });
+        let mut state = self.state();
+        state.failure.get_or_insert((io::ErrorKind::Other, panic));
+        self.changed(&state);
     }
 
     fn run(&self) {
@@ -285,5 +311,59 @@ impl Shared {
         }
         self.changed(&state);
         state.disk_full_error.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A directory whose operations all end with the function's error or panic.
+    #[derive(Debug)]
+    struct BrokenDir(fn() -> io::Error);
+
+    impl LogDir for BrokenDir {
+        fn names(&self) -> io::Result<Vec<String>> {
+            Err(self.0())
+        }
+        fn open(&self, _: &str) -> io::Result<Arc<dyn SegmentFile>> {
+            Err(self.0())
+        }
+        fn create(&self, _: &str, _: u64) -> io::Result<Arc<dyn SegmentFile>> {
+            Err(self.0())
+        }
+        fn rename(&self, _: &str, _: &str) -> io::Result<()> {
+            Err(self.0())
+        }
+        fn remove(&self, _: &str) -> io::Result<()> {
+            Err(self.0())
+        }
+        fn sync(&self) -> io::Result<()> {
+            Err(self.0())
+        }
+    }
+
+    fn start(fault: fn() -> io::Error) -> SegmentAllocator {
+        let owner = LogOwner { domain: [7; 16], raft_id: 1 };
+        let dir = Arc::new(BrokenDir(fault));
+        SegmentAllocator::start(dir, owner, 1 << 20, VecDeque::new(), SegmentNumber(1)).unwrap()
+    }
+
+    #[test]
+    fn a_panic_is_published_and_fails_the_waiting_writer() {
+        let allocator = start(|| panic!("no disk"));
+        let expected = "the log's allocator panicked: no disk";
+        assert_eq!(allocator.take().unwrap_err().to_string(), expected);
+        assert_eq!(allocator.thread_panic().borrow().as_deref(), Some(expected));
+        allocator.stop();
+    }
+
+    #[tokio::test]
+    async fn a_permanent_error_shows_before_the_writer_needs_the_segment() {
+        let allocator = start(|| io::ErrorKind::PermissionDenied.into());
+        let mut space = allocator.disk_space();
+        let is_low = space.wait_for(|space| *space == DiskSpace::Low);
+        tokio::time::timeout(Duration::from_secs(60), is_low).await.unwrap().unwrap();
+        allocator.stop();
     }
 }

@@ -31,7 +31,7 @@ use super::journal::{Journal, create_first_segment, record_bytes_max};
 use super::memory::MemoryLog;
 use super::read::OpenFiles;
 use super::replay::{ReplayError, segment_numbers};
-use super::writer::{Backlog, DoneSender, WriteRequest, Writer};
+use super::writer::{Backlog, DoneSender, WRITER, WriteRequest, Writer};
 use crate::codec::ENTRY_BYTES_MAX;
 use crate::disk::{DiskMac, sync_dir};
 use crate::rollback::DurablePosition;
@@ -85,7 +85,7 @@ impl Drop for Inner {
         self.mac.close();
         self.allocator.close();
         if let Some(writer) = self.writer.take() {
-            // A panic of the writer was already reported to all waiting callers.
+            // The thread reports its own panic.
             drop(writer.join());
         }
         self.allocator.stop();
@@ -168,8 +168,9 @@ impl LogStore {
             committed: None,
         };
         let thread = std::thread::Builder::new().name("raft-log".to_owned());
+        let watcher = allocator.clone();
         let writer = thread
-            .spawn(move || writer.run())
+            .spawn(move || watcher.report_panic_of(WRITER, || writer.run()))
             .map_err(|source| OpenError::Io { path: path(), source })?;
         let entry_bytes_max = record_bytes_max(segment_bytes);
         let (requests, writer) = (Some(requests), Some(writer));
@@ -215,6 +216,11 @@ impl LogStore {
     /// Subscribes to the state of the free disk space.
     pub fn disk_space(&self) -> watch::Receiver<DiskSpace> {
         self.inner.allocator.disk_space()
+    }
+
+    /// Receives the first panic that has ended a thread of the log.
+    pub(crate) fn thread_panic(&self) -> watch::Receiver<Option<String>> {
+        self.inner.allocator.thread_panic()
     }
 
     pub(crate) fn backlog(&self) -> Arc<Backlog> {

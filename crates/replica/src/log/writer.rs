@@ -7,9 +7,7 @@
 //! commit ends with a MAC, so the first commit also waits for the MAC key, which the node learns
 //! when it is unsealed.
 
-use std::any::Any;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,9 +20,12 @@ use super::journal::Journal;
 use super::memory::{AppendNumber, MemoryLog};
 use crate::disk::DiskMac;
 use crate::histogram::Histogram;
+use crate::panics::catch_panic;
 use crate::rollback::DurablePosition;
 use crate::types::{Entry, Flushed, LogId, Vote};
 
+/// The name of the thread in the report of a panic.
+pub(super) const WRITER: &str = "the log's writer";
 /// A group is closed at this size. Further requests wait for the next commit.
 const COMMIT_BYTES_MAX: usize = 2 << 20;
 
@@ -228,14 +229,8 @@ impl Writer {
             journal.commit(key.as_deref())
         };
         let began = Instant::now();
-        let outcome = catch_unwind(AssertUnwindSafe(commit));
+        let outcome = catch_panic(WRITER, commit);
         self.backlog.write_times.observe(began.elapsed());
-        outcome.unwrap_or_else(|panic| Err(io::Error::other(panic_text(&panic))))
+        outcome.unwrap_or_else(|panic| Err(io::Error::other(panic)))
     }
-}
-
-fn panic_text(panic: &Box<dyn Any + Send>) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("the log's writer panicked: {}", text.unwrap_or("no message"))
 }

@@ -24,6 +24,7 @@ use self::batcher::{BATCH_TIMEOUT, Batcher, InFlight, TxnResult};
 use crate::core::Core;
 use crate::histogram::Histogram;
 use crate::state_machine::ProposerEvent;
+use crate::tasks::{spawn_job, spawn_loop};
 
 pub use self::outcome::{ProposeError, TxnOutcome};
 
@@ -51,14 +52,14 @@ pub(crate) struct Proposer {
 }
 
 impl Proposer {
-    /// Starts the task, which runs until all handles are dropped or Raft stops.
+    /// Starts the task, which runs until Raft stops. Dropping all handles stops the replica.
     pub(crate) fn start(
         core: Arc<Core>,
         events: mpsc::UnboundedReceiver<ProposerEvent>,
         nonce: [u8; 16],
     ) -> (Proposer, JoinHandle<()>) {
         let (submissions, submitted) = mpsc::unbounded_channel();
-        let handle = tokio::spawn(run(core.clone(), nonce, submitted, events));
+        let handle = spawn_loop(&core, "the proposer", run(core.clone(), nonce, submitted, events));
         let capacity = Arc::new(Semaphore::new(QUEUE_MAX));
         (Proposer { capacity, submissions, core, commit_times: Arc::default() }, handle)
     }
@@ -144,11 +145,11 @@ async fn run(
         core.applied.set_own_session(batcher.session());
         let applied = || core.applied.read(|it| (it.state.applied().0, it.state.head().hash));
         while let Some((op, proposal)) = batcher.next_proposal(Instant::now(), applied) {
-            let (core, response_sender) = (core.clone(), response_sender.clone());
-            tokio::spawn(async move {
-                let response = send_proposal(&core, op).await;
+            let (sender, response_sender) = (core.clone(), response_sender.clone());
+            spawn_job(&core, "the sending of a proposal", async move {
+                let response = send_proposal(&sender, op).await;
                 if let (InFlight::Batch(_), None) = (&proposal, &response) {
-                    core.counters.propose_retries.increment();
+                    sender.counters.propose_retries.increment();
                 }
                 // The proposer may have stopped.
                 let _ = response_sender.send((proposal, response));

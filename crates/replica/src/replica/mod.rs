@@ -19,6 +19,8 @@ mod measurements;
 mod membership;
 mod start;
 mod status;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -305,7 +307,8 @@ impl Replica {
         .boxed()
     }
 
-    /// Waits until Raft stops, after [`Replica::shutdown`] or a fatal error. Returns the reason.
+    /// Waits until Raft stops, after [`Replica::shutdown`], a fatal error or the failure of a
+    /// background task. Returns the reason.
     pub async fn stopped(&self) -> String {
         self.core.until_stopped().await;
         self.status().stopped.unwrap_or_else(|| "Raft has stopped".to_owned())
@@ -332,6 +335,7 @@ impl Replica {
     /// without a shutdown.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         async move {
+        self.core.is_shutting_down.store(true, Ordering::Relaxed);
         self.core.applied.stop_proposer();
         if let Err(error) = self.core.raft.shutdown().await {
             tracing::error!(%error, "Raft did not stop cleanly");
@@ -340,7 +344,7 @@ impl Replica {
         if let Some(Tasks { raft_tasks, startup_check }) = tasks {
             startup_check.abort();
             for task in raft_tasks.into_iter().chain([startup_check]) {
-                // A panic of the task was reported already.
+                // The only error is the abort.
                 let _ = task.await;
             }
         }

@@ -9,7 +9,7 @@ use conclave_crypto::{Entropy, SystemEntropy};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
-use tokio::sync::{Mutex, RwLock, mpsc};
+use tokio::sync::{Mutex, RwLock, mpsc, watch};
 
 use super::{Replica, Tasks};
 use crate::clock::ClusterClock;
@@ -29,6 +29,7 @@ use crate::rollback::{DiskPosition, RollbackDetector};
 use crate::snapshot::{SnapshotError, SnapshotStore};
 use crate::startup_check::{run_startup_checks, verify_audit_files};
 use crate::state_machine::{AppliedState, ApplyError, ProposerEvent, RestoredState};
+use crate::tasks::{run_blocking, spawn_job, spawn_loop, stop_for_bug};
 
 impl Replica {
     /// Opens the data directory and starts Raft. The applied state is rebuilt from the last
@@ -103,6 +104,7 @@ impl Replica {
         let log_end = log.log_end();
         let (disk_space, mac_writer) = (log.disk_space(), log.mac_writer());
         let log_backlog = log.backlog();
+        let log_panic = log.thread_panic();
         let raft = openraft::Raft::new(config.raft_id, raft_config, network, log, machine).await;
         let raft = raft.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
         let shortest = Duration::from_millis(config.election_min_ms);
@@ -123,6 +125,7 @@ impl Replica {
             leader_monitor,
             quorum: QuorumMonitor::new(2 * longest),
             yield_leadership: AtomicBool::new(false),
+            is_shutting_down: AtomicBool::new(false),
             peers,
             counters,
             rollback,
@@ -131,6 +134,7 @@ impl Replica {
             membership_lock: Arc::new(Mutex::new(())),
             snapshot_lock: Arc::new(Mutex::new(())),
         });
+        spawn_job(&core, "the watch of the log", stop_after_panic(core.clone(), log_panic));
         Ok(Self::spawn_tasks(core, event_receiver, position, last_log_index))
     }
 
@@ -145,18 +149,26 @@ impl Replica {
         SystemEntropy.fill(&mut nonce);
         let (proposer, proposing) = Proposer::start(core.clone(), event_receiver, nonce);
         let scrubbed = core.clone();
-        tokio::task::spawn_blocking(move || verify_audit_files(&scrubbed));
+        let scrub = run_blocking(move || verify_audit_files(&scrubbed));
+        spawn_job(&core, "the scrub of the audit log", scrub.map(drop));
         let raft_tasks = vec![
             proposing,
-            tokio::spawn(run_periodic_tasks(core.clone())),
-            tokio::spawn(send_heartbeats(core.clone())),
-            tokio::spawn(run_election_timer(core.clone())),
-            tokio::spawn(watch_leaders(core.clone())),
+            spawn_loop(&core, "the periodic task", run_periodic_tasks(core.clone())),
+            spawn_loop(&core, "the heartbeat task", send_heartbeats(core.clone())),
+            spawn_loop(&core, "the election timer", run_election_timer(core.clone())),
+            spawn_loop(&core, "the watch of the leader", watch_leaders(core.clone())),
         ];
-        let startup_check =
-            tokio::spawn(run_startup_checks(core.clone(), position, last_log_index));
+        let checks = run_startup_checks(core.clone(), position, last_log_index);
+        let startup_check = spawn_loop(&core, "the check of disk and state", checks);
         let tasks = Tasks { raft_tasks, startup_check };
         Self { core, proposer, tasks: Arc::new(StdMutex::new(Some(tasks))) }
+    }
+}
+
+/// Stops the replica when a thread of the log panics. Raft would notice only at a later write.
+async fn stop_after_panic(core: Arc<Core>, mut panic: watch::Receiver<Option<String>>) {
+    if let Ok(panic) = panic.wait_for(Option::is_some).await {
+        stop_for_bug(&core, panic.as_deref().unwrap_or_default());
     }
 }
 

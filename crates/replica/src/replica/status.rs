@@ -69,7 +69,7 @@ impl ReplicaStatus {
         let leads = metrics.state.is_leader() && core.readiness.is_participating();
         let spare_voters =
             if leads { count_spare_voters(core, membership.get_joint_config()) } else { None };
-        let stopped = metrics.running_state.clone().err();
+        let fatal = metrics.running_state.as_ref().err();
         let stop_reason = core.readiness.stop_reason().map(str::to_owned);
         Self {
             raft_id: metrics.id,
@@ -90,7 +90,7 @@ impl ReplicaStatus {
             purged_index: metrics.purged.map(|id| id.index),
             readiness: core.readiness.get(),
             disk_space: *core.disk_space.borrow(),
-            stopped: stopped.map(|fatal| stop_reason.unwrap_or_else(|| fatal.to_string())),
+            stopped: stop_reason.or_else(|| fatal.map(ToString::to_string)),
         }
     }
 }

@@ -24,6 +24,7 @@ use self::state::check_state;
 use self::voters::other_voters;
 use crate::core::Core;
 use crate::rollback::DiskPosition;
+use crate::tasks::run_blocking;
 use crate::types::Types;
 
 pub(crate) use self::audit::{stop_if_damaged, verify_audit_files};
@@ -64,8 +65,7 @@ async fn save_peer_positions(core: &Arc<Core>) {
     while !core.is_stopped() {
         tokio::time::sleep(SAVE_INTERVAL).await;
         let rollback = core.rollback.clone();
-        let saved = tokio::task::spawn_blocking(move || rollback.save()).await;
-        if let Ok(Err(error)) = saved {
+        if let Some(Err(error)) = run_blocking(move || rollback.save()).await {
             tracing::warn!(%error, "cannot save the rollback detector's file: check this node's disk");
         }
     }
