@@ -6,7 +6,7 @@
 //! *proof* shows that a node is *open*: the node holds the secret keys of its *domain* (Raft group)
 //! in memory. The transport treats proofs as opaque. After the TLS handshake, a connection calls
 //! `domain_proof` if the client asks for a proof, then `exchange_proofs` and `accepts`, and then
-//! `router` for each request.
+//! `router` and `closes_after` for each request.
 
 use std::io;
 
@@ -23,6 +23,12 @@ pub trait App: Send + Sync + 'static {
 
     /// The routes. Called for each request, so the routes may change at run time.
     fn router(&self) -> axum::Router;
+
+    /// Whether the connection closes after this response to a request for `path`. Other running
+    /// requests of the connection finish first.
+    fn closes_after(&self, _path: &str, _response: &axum::response::Response) -> bool {
+        false
+    }
 
     /// The opaque proof for clients with the protocol [`conclave_pki::domain::ALPN`], bound to the
     /// connection by the TLS exporter.

@@ -13,7 +13,8 @@
 //! The connection closes at once after a missed deadline, an eviction by a newer connection of the
 //! same node, or a revocation by the application. Running requests get `DRAIN_TIMEOUT` to finish
 //! after a shutdown, a request that was delayed in the network, or when the peer's proof or
-//! certificate is no longer valid.
+//! certificate is no longer valid. If the application closes the connection after a response,
+//! running requests keep their normal deadlines.
 
 use std::convert::Infallible;
 use std::future::{poll_fn, ready};
@@ -25,7 +26,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant, SystemTime};
 
 use axum::body::Body;
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::IntoResponse;
 use conclave_pki::{ConnectionClock, Identity, domain, peer_identity};
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -193,6 +194,7 @@ impl<A: App> ConnectionTask<A> {
         let (stream, flusher) = coalesce_writes(TrackedStream::new(stream, &tracker));
         let stream = TokioIo::new(stream);
         let late = Arc::new(Notify::new());
+        let go_away = Arc::new(Notify::new());
         let (authenticated, mut names) = mpsc::channel(1);
         let is_node = identity.as_ref().is_some_and(|peer| peer.node().is_some());
         let builder = self.http_builder(is_http_2, is_node);
@@ -211,6 +213,7 @@ impl<A: App> ConnectionTask<A> {
                 None => RemoteEnd::Anonymous(AnonymousConnection { remote, authenticated }),
             },
             proof,
+            go_away: Arc::clone(&go_away),
             app: Arc::clone(&self.app),
             counters: Arc::clone(&self.counters),
             tracker: Arc::clone(&tracker),
@@ -230,6 +233,7 @@ impl<A: App> ConnectionTask<A> {
                     () = &mut revoked => ConnectionEvent::Revoked,
                     () = shutdown_requested(&mut self.stop), if closing_since.is_none() => ConnectionEvent::Close,
                     () = late.notified(), if closing_since.is_none() => ConnectionEvent::Close,
+                    () = go_away.notified() => ConnectionEvent::GoAway,
                     Some(name) = names.recv(), if is_stranger => ConnectionEvent::Authenticated(name),
                     _ = ticks.tick() => ConnectionEvent::Tick,
                 }
@@ -251,6 +255,10 @@ impl<A: App> ConnectionTask<A> {
             let must_close = match event {
                 ConnectionEvent::Revoked => return,
                 ConnectionEvent::Close => true,
+                ConnectionEvent::GoAway => {
+                    connection.as_mut().graceful_shutdown();
+                    false
+                }
                 ConnectionEvent::Authenticated(name) => {
                     is_stranger = false;
                     share.send_replace(Some(FairShare::of(&name)));
@@ -340,6 +348,8 @@ enum ConnectionEvent {
     Revoked,
     /// A shutdown or a delayed request. The connection closes gracefully.
     Close,
+    /// `App::closes_after` holds for an HTTP/2 response. The client gets a GOAWAY frame.
+    GoAway,
     /// An anonymous peer has sent its first request with valid credentials of this name.
     Authenticated(String),
     /// The periodic check of the deadlines, the peer's proof and the peer's certificate.
@@ -381,6 +391,7 @@ struct ConnectionService<A: App> {
     share: watch::Receiver<Option<Arc<FairShare>>>,
     is_http_2: bool,
     proof: Option<Arc<A::Proof>>,
+    go_away: Arc<Notify>,
     app: Arc<A>,
     counters: Arc<ListenerCounters>,
     tracker: Arc<DeadlineTracker>,
@@ -410,10 +421,20 @@ impl<A: App> hyper::service::Service<hyper::Request<Incoming>> for ConnectionSer
             let refusal = StatusCode::SERVICE_UNAVAILABLE.into_response();
             return Box::pin(ready(Ok(refusal.map(|body| in_flight.track_response(body, None)))));
         };
+        let (app, uri) = (Arc::clone(&self.app), request.uri().clone());
+        let go_away = self.is_http_2.then(|| Arc::clone(&self.go_away));
         Box::pin(async move {
             let _permit = permit;
-            let response = FairShare::run(payer.as_deref(), router.oneshot(request)).await;
-            response.map(|it| it.map(|body| in_flight.track_response(body, share.borrow().clone())))
+            let mut response = FairShare::run(payer.as_deref(), router.oneshot(request)).await?;
+            if app.closes_after(uri.path(), &response) {
+                if let Some(go_away) = go_away {
+                    go_away.notify_one();
+                } else {
+                    let close = HeaderValue::from_static("close");
+                    response.headers_mut().insert(header::CONNECTION, close);
+                }
+            }
+            Ok(response.map(|body| in_flight.track_response(body, share.borrow().clone())))
         })
     }
 }

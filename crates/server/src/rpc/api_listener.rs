@@ -16,9 +16,10 @@ use conclave_proto::v1::aws_server::AwsServer;
 use conclave_proto::v1::backup_server::BackupServer;
 use conclave_proto::v1::cluster_server::ClusterServer;
 use conclave_proto::v1::drills_server::DrillsServer;
+use conclave_proto::v1::{aws_server, kms_server};
 use conclave_transport::{App, Connection};
 use tonic::service::{InterceptorLayer, Routes};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 use tonic_health::server::HealthReporter;
 use tower::Layer;
 
@@ -59,6 +60,12 @@ impl App for ApiApp {
         self.router.clone()
     }
 
+    /// Operators' services and monitoring keep their connections, because these callers mean this
+    /// node, whatever its state.
+    fn closes_after(&self, path: &str, response: &HttpResponse) -> bool {
+        must_leave(&self.node, response) && is_key_operation(path)
+    }
+
     /// Signs the connection's TLS exporter with the domain's identity key, so a client can tell a
     /// real node from a thief of the node's TLS key. Empty while the node is sealed.
     fn domain_proof(&self, exporter: &[u8; 32]) -> Vec<u8> {
@@ -68,6 +75,30 @@ impl App for ApiApp {
             None => Vec::new(),
         }
     }
+}
+
+/// Whether the client must reconnect, so that a TCP load balancer can choose another node for the
+/// retry. An overloaded but ready node keeps its connections, because handshakes would add load.
+pub(super) fn must_leave(node: &Node, response: &HttpResponse) -> bool {
+    asks_for_retry(response) && node.not_ready_reason().is_some()
+}
+
+/// Whether the response is *unavailable* or *outcome unknown*. A unary gRPC method that fails has
+/// its status in the headers.
+fn asks_for_retry(response: &HttpResponse) -> bool {
+    let code = response.headers().get("grpc-status");
+    let code = code.map(|code| Code::from_bytes(code.as_bytes()));
+    matches!(code, Some(Code::Unavailable | Code::DeadlineExceeded))
+        || matches!(
+            response.status(),
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
+        )
+}
+
+/// Whether `path` belongs to the AWS API, or to the gRPC service for keys or for the agent.
+fn is_key_operation(path: &str) -> bool {
+    let service = path.split('/').nth(1);
+    matches!(service, Some("" | kms_server::SERVICE_NAME | aws_server::SERVICE_NAME))
 }
 
 fn api_router(node: &Arc<Node>) -> Router {

@@ -26,6 +26,7 @@ use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::decide::look_up;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::rpc::api_listener::must_leave;
 use crate::rpc::aws::{execute_aws_request, respond};
 
 /// The shortest time between two read barriers for failed signatures. A barrier costs a Raft
@@ -33,12 +34,16 @@ use crate::rpc::aws::{execute_aws_request, respond};
 const BARRIER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The application behind the SigV4 listener.
-pub(crate) struct Sigv4App(Router);
+pub(crate) struct Sigv4App {
+    router: Router,
+    node: Arc<Node>,
+}
 
 impl Sigv4App {
     pub(crate) fn new(node: &Arc<Node>) -> Self {
         let verifier = Verifier { node: Arc::clone(node), last_barrier: Mutex::default() };
-        Self(Router::new().fallback(handle_request).with_state(Arc::new(verifier)))
+        let router = Router::new().fallback(handle_request).with_state(Arc::new(verifier));
+        Self { router, node: Arc::clone(node) }
     }
 }
 
@@ -46,7 +51,11 @@ impl App for Sigv4App {
     type Proof = ();
 
     fn router(&self) -> Router {
-        self.0.clone()
+        self.router.clone()
+    }
+
+    fn closes_after(&self, _: &str, response: &HttpResponse) -> bool {
+        must_leave(&self.node, response)
     }
 }
 
