@@ -9,27 +9,49 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
 use crate::core::Core;
-use crate::types::Vote;
+use crate::types::{Membership, RaftId, Vote};
 
 /// The current vote, and this node's role.
 pub(super) struct ElectionState {
     pub(super) vote: Vote,
     pub(super) is_leader: bool,
-    pub(super) is_voter: bool,
-    pub(super) is_only_voter: bool,
+    pub(super) candidacy: Candidacy,
+}
+
+/// Whether and when a node may start an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Candidacy {
+    Never,
+    AfterTimeout,
+    /// No other node can lead.
+    AtOnce,
+}
+
+impl Candidacy {
+    /// Both configurations count. A node with its own uncommitted removal may have the longest log,
+    /// while the others need its vote. And the last voter must let the old leader commit the change.
+    fn of(id: RaftId, newest: &Membership, committed: &Membership) -> Self {
+        let voters = || newest.voter_ids().chain(committed.voter_ids());
+        if !voters().any(|voter| voter == id) {
+            Self::Never
+        } else if voters().all(|voter| voter == id) {
+            Self::AtOnce
+        } else {
+            Self::AfterTimeout
+        }
+    }
 }
 
 impl Core {
     pub(super) fn election_state(&self) -> ElectionState {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
-        let is_voter = membership.voter_ids().any(|id| id == self.own_id());
+        let newest = metrics.membership_config.membership();
+        let committed = metrics.committed_membership_config.membership();
         ElectionState {
             vote: metrics.vote,
             is_leader: metrics.state.is_leader(),
-            is_voter,
-            is_only_voter: is_voter && membership.voter_ids().count() == 1,
+            candidacy: Candidacy::of(self.own_id(), newest, committed),
         }
     }
 
@@ -62,4 +84,23 @@ pub(super) fn jitter() -> f64 {
     let mut bytes = [0; 4];
     SystemEntropy.fill(&mut bytes);
     f64::from(u32::from_le_bytes(bytes)) / f64::from(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn membership(configs: &[&[RaftId]]) -> Membership {
+        let configs = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
+        Membership::new_with_defaults(configs, [])
+    }
+
+    #[test]
+    fn a_removal_changes_the_candidates_only_once_it_is_committed() {
+        let (joint, last) = (membership(&[&[1, 2], &[2]]), membership(&[&[2]]));
+        assert_eq!(Candidacy::of(1, &last, &joint), Candidacy::AfterTimeout);
+        assert_eq!(Candidacy::of(2, &last, &joint), Candidacy::AfterTimeout);
+        assert_eq!(Candidacy::of(1, &last, &last), Candidacy::Never);
+        assert_eq!(Candidacy::of(2, &last, &last), Candidacy::AtOnce);
+    }
 }

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::candidate::{jitter, release_leader_lease};
+use super::candidate::{Candidacy, jitter, release_leader_lease};
 use crate::core::Core;
 
 /// Starts an election after each election timeout. Runs until Raft stops.
@@ -51,9 +51,10 @@ pub(crate) async fn run_election_timer(core: Arc<Core>) {
             }
         }
         // A single voter need not wait, unless its election is running already.
-        let due = (state.is_only_voter && state.vote.committed)
+        let due = (state.candidacy == Candidacy::AtOnce && state.vote.committed)
             || silence >= timeout + core.yield_delay();
-        if due && state.is_voter && !state.is_leader && core.readiness.may_vote() {
+        let may_run = state.candidacy != Candidacy::Never;
+        if due && may_run && !state.is_leader && core.readiness.may_vote() {
             // One line for each silence: a partition may last for days.
             if logged.replace(last_heartbeat) != Some(last_heartbeat) {
                 tracing::info!(

@@ -15,7 +15,7 @@ use conclave_proto::peer::{WatchLeaderRequest, WatchLeaderResponse};
 use openraft::async_runtime::WatchReceiver;
 use tonic::Status;
 
-use super::candidate::{jitter, release_leader_lease};
+use super::candidate::{Candidacy, jitter, release_leader_lease};
 use crate::core::Core;
 use crate::network::is_connection_refused;
 use crate::types::{RaftId, Vote};
@@ -200,7 +200,7 @@ async fn start_election(core: &Arc<Core>, vote: Vote, leader: RaftId) -> Result<
     tokio::time::sleep(delay).await;
     // A new vote means that another candidate was faster.
     let state = core.election_state();
-    if state.vote != vote || !state.is_voter || !core.readiness.may_vote() {
+    if state.vote != vote || state.candidacy == Candidacy::Never || !core.readiness.may_vote() {
         return Ok(());
     }
     let with_pre_vote = true; // A false alarm leaves the term unchanged.

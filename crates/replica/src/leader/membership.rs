@@ -290,7 +290,7 @@ impl Core {
         }
     }
 
-    /// Checks that the new voters have caught up, and that a majority is reachable.
+    /// Checks that the new voters include this leader, have caught up, and have a live majority.
     fn check_voters(
         &self,
         metrics: &RaftMetrics,
@@ -303,6 +303,9 @@ impl Core {
         let current: BTreeSet<RaftId> = membership.voter_ids().collect();
         if current == change.voters {
             return refused("the requested nodes are already the voters");
+        }
+        if !change.voters.contains(&self.own_id()) {
+            return refused("the leader cannot remove itself; try again");
         }
         for id in change.voters.difference(&current) {
             if membership.get_node(id).is_none() {

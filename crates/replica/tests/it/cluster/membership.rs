@@ -103,6 +103,35 @@ async fn one_to_three_to_five_to_three() {
     cluster.converge().await;
 }
 
+/// Raft could change a single voter without a joint entry. The records of a removal travel in the
+/// joint entry, and would then be lost.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_a_single_voter_writes_its_records_once() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    add_learners(&mut cluster, 1, &[2, 3]).await;
+    for voters in [&[1, 2][..], &[1, 2, 3], &[1, 2], &[1]] {
+        let (text, audited) = (format!("{voters:?}"), cluster.node(1).status().audit_size);
+        let index = change_voters(&cluster, 1, voters, &text).await;
+        assert_eq!(record_of(&cluster, 1), Some(text));
+        let entries = all_chain_entries(cluster.node(1));
+        assert_eq!(entries.len() as u64, audited + 1);
+        assert_eq!(entries.last().unwrap().log_index, index);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_does_not_remove_itself() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    add_learners(&mut cluster, 1, &[2]).await;
+    change_voters(&cluster, 1, &[1, 2], "two").await;
+    cluster.converge().await;
+    let removal =
+        cluster.node(2).change_members(&[2], change("one"), &BTreeMap::new(), soon()).await;
+    let Err(MembershipError::Refused(reason)) = removal else { panic!("{removal:?}") };
+    assert!(reason.contains("cannot remove itself"), "{reason}");
+    assert_eq!(record_of(&cluster, 1).as_deref(), Some("two"));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stale_or_invalid_membership_change_is_refused() {
     let mut cluster = Cluster::initialized(1, |_| {}).await;

@@ -4,6 +4,7 @@ mod archive;
 mod commit;
 mod disk;
 mod distance;
+mod elections;
 mod membership;
 mod replication_stream;
 mod restart;
