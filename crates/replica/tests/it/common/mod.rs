@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
-use conclave_replica::{PeerNode, ProposeError, Replica, ReplicaConfig, TxnOutcome};
+use conclave_replica::{AuditLogError, PeerNode, ProposeError, Replica, ReplicaConfig, TxnOutcome};
 use conclave_store::{Kind, RecordId, RecordUse, Revision, TxnBody, Write};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -216,8 +216,15 @@ pub async fn try_commit(node: &Replica, number: u64) -> Result<TxnOutcome, Propo
 pub fn all_chain_entries(node: &Replica) -> Vec<ChainEntry> {
     let size = node.status().audit_size;
     let mut entries = Vec::new();
+    let deadline = soon();
     while (entries.len() as u64) < size {
-        entries.extend(node.chain_entries(entries.len() as u64, size).unwrap());
+        match node.chain_entries(entries.len() as u64, size) {
+            // After a start, the older files are readable only once the scrub has verified them.
+            Err(AuditLogError::Unchecked) if Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            read => entries.extend(read.unwrap()),
+        }
     }
     let mut hash = conclave_audit::Head::genesis(&DOMAIN).hash;
     for (index, entry) in (0..).zip(&entries) {
