@@ -8,19 +8,22 @@ mod backup;
 pub(crate) mod drill;
 mod error;
 mod limits;
+mod listeners;
+mod log;
 mod memory;
 mod probe;
+mod raft;
 mod restart_readiness;
 mod seal;
+mod tls;
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 
 use conclave_memory::PageKind;
 use conclave_pki::TlsFiles;
 use conclave_pki::domain::DomainId;
-use conclave_replica::{ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS};
 use serde::Deserialize;
 
 use self::audit::{Audit, RawAudit};
@@ -28,13 +31,19 @@ use self::backup::RawBackup;
 use self::drill::{DrillSettings, RawDrill};
 use self::error::check_range;
 use self::limits::{Limits, RawLimits};
+use self::listeners::{ListenerAddresses, RawListener, RawSigv4, parse_listener};
+use self::log::{LogSettings, RawLog};
 use self::memory::RawMemory;
 use self::probe::{Probe, RawProbe};
+use self::raft::{RaftTimes, RawRaft};
 use self::restart_readiness::{RawRestartReadiness, RestartReadinessSettings};
 use self::seal::{RawSeal, Seal};
+use self::tls::RawTls;
 
 pub(crate) use backup::BackupSchedule;
 pub use error::ConfigError;
+pub(crate) use listeners::is_host_port;
+pub use log::LogFormat;
 
 /// The configuration before validation.
 #[derive(Debug, Deserialize)]
@@ -74,76 +83,6 @@ struct RawConfig {
     seal: RawSeal,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RawListener {
-    listen: String,
-    advertise: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RawSigv4 {
-    listen: SocketAddr,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RawTls {
-    ca: PathBuf,
-    cert: PathBuf,
-    key: PathBuf,
-}
-
-#[derive(Debug, Deserialize, Default)]
-#[serde(deny_unknown_fields)]
-struct RawLog {
-    format: Option<LogFormat>,
-    level: Option<String>,
-}
-
-#[derive(Debug, Deserialize, Default)]
-#[serde(deny_unknown_fields)]
-struct RawRaft {
-    heartbeat_ms: Option<u64>,
-    election_ms_min: Option<u64>,
-    election_ms_max: Option<u64>,
-    snapshot_entries: Option<u64>,
-}
-
-/// The format of log lines.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    /// For people.
-    #[default]
-    Text,
-    /// One JSON object a line.
-    Json,
-}
-
-/// The address that a listener binds to, and the address that others dial.
-#[derive(Clone, Debug)]
-pub struct ListenerAddresses {
-    /// The address to bind.
-    pub listen: SocketAddr,
-    /// The host:port for clients or other nodes to dial.
-    pub advertise: String,
-}
-
-/// Raft's timeouts and the snapshot threshold.
-#[derive(Clone, Copy, Debug)]
-pub struct RaftTimes {
-    /// Between heartbeats, milliseconds.
-    pub heartbeat_ms: u64,
-    /// Shortest election timeout, milliseconds.
-    pub election_ms_min: u64,
-    /// Longest election timeout, milliseconds.
-    pub election_ms_max: u64,
-    /// Log entries between snapshots.
-    pub snapshot_entries: u64,
-}
-
 /// The validated configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -173,10 +112,8 @@ pub struct Config {
     pub tls: TlsFiles,
     /// Retention and shipping of the audit log.
     pub audit: Audit,
-    /// Text or JSON.
-    pub log_format: LogFormat,
-    /// A `tracing` filter.
-    pub log_level: String,
+    /// The format and the filter of the log.
+    pub log: LogSettings,
     /// The `[raft]` section.
     pub raft: RaftTimes,
     /// Quotas for connections, requests and keys.
@@ -221,45 +158,6 @@ impl Config {
                             certificate with `conclave pki issue node NAME --region REGION`";
             return Err(ConfigError::Value { key: "region", value, expected });
         }
-        let raft = RaftTimes {
-            heartbeat_ms: check_range(
-                "raft.heartbeat_ms",
-                raw.raft.heartbeat_ms,
-                HEARTBEAT_MS,
-                10,
-                10_000,
-            )?,
-            election_ms_min: check_range(
-                "raft.election_ms_min",
-                raw.raft.election_ms_min,
-                ELECTION_MIN_MS,
-                50,
-                60_000,
-            )?,
-            election_ms_max: check_range(
-                "raft.election_ms_max",
-                raw.raft.election_ms_max,
-                ELECTION_MAX_MS,
-                100,
-                120_000,
-            )?,
-            snapshot_entries: check_range(
-                "raft.snapshot_entries",
-                raw.raft.snapshot_entries,
-                20_000,
-                10,
-                10_000_000,
-            )?,
-        };
-        if raft.heartbeat_ms * 3 > raft.election_ms_min
-            || raft.election_ms_min >= raft.election_ms_max
-        {
-            return Err(ConfigError::Value {
-                key: "raft",
-                value: format!("{raft:?}"),
-                expected: "needs 3 × heartbeat_ms <= election_ms_min < election_ms_max",
-            });
-        }
         let data_dir = base_dir.join(raw.data_dir);
         let trusted = |key, given: Option<PathBuf>, default: &str| {
             let path = base_dir.join(given.unwrap_or_else(|| default.into()));
@@ -292,14 +190,9 @@ impl Config {
             api: parse_listener("api.listen", "api.advertise", raw.api)?,
             peer: parse_listener("peer.listen", "peer.advertise", raw.peer)?,
             sigv4: raw.sigv4.map(|sigv4| sigv4.listen),
-            tls: TlsFiles {
-                ca: base_dir.join(raw.tls.ca),
-                cert: base_dir.join(raw.tls.cert),
-                key: base_dir.join(raw.tls.key),
-            },
-            log_format: raw.log.format.unwrap_or_default(),
-            log_level: log_level(raw.log.level)?,
-            raft,
+            tls: raw.tls.resolve(base_dir),
+            log: LogSettings::check(raw.log)?,
+            raft: RaftTimes::check(&raw.raft)?,
             limits: Limits::check(&raw.limits)?,
             secret_pages: raw.memory.best_pages(),
             restart_readiness: RestartReadinessSettings::check(raw.restart_readiness)?,
@@ -325,19 +218,6 @@ fn worker_threads(threads: Option<u64>) -> Result<usize, ConfigError> {
     Ok(threads as usize)
 }
 
-fn log_level(level: Option<String>) -> Result<String, ConfigError> {
-    // openraft is verbose, so only its errors are logged by default.
-    let level = level.unwrap_or_else(|| "info,openraft=error".to_owned());
-    match tracing_subscriber::EnvFilter::try_new(&level) {
-        Ok(_) => Ok(level),
-        Err(_) => Err(ConfigError::Value {
-            key: "log.level",
-            value: level,
-            expected: "takes a level (error, warn, info, debug, trace) or a list such as info,openraft=error",
-        }),
-    }
-}
-
 fn check_zone(value: String) -> Result<String, ConfigError> {
     let fits = value.len() <= ZONE_LEN_MAX
         && value.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
@@ -345,49 +225,6 @@ fn check_zone(value: String) -> Result<String, ConfigError> {
         return Ok(value);
     }
     Err(ConfigError::Value { key: "zone", value, expected: "takes up to 63 of a-z, 0-9 and '-'" })
-}
-
-fn parse_listener(
-    listen_key: &'static str,
-    advertise_key: &'static str,
-    raw: RawListener,
-) -> Result<ListenerAddresses, ConfigError> {
-    let Ok(listen) = raw.listen.parse::<SocketAddr>() else {
-        return Err(ConfigError::Value {
-            key: listen_key,
-            value: raw.listen,
-            expected: "takes an IP address and port, such as 0.0.0.0:7400 or [::]:7400",
-        });
-    };
-    let advertise = raw.advertise.unwrap_or_else(|| listen.to_string());
-    if listen.ip().is_unspecified() && advertise == listen.to_string() {
-        return Err(ConfigError::Value {
-            key: advertise_key,
-            value: advertise,
-            expected: "must be given when listening on all addresses: the host:port that others dial",
-        });
-    }
-    if !is_host_port(&advertise) {
-        return Err(ConfigError::Value {
-            key: advertise_key,
-            value: advertise,
-            expected: "takes host:port",
-        });
-    }
-    Ok(ListenerAddresses { listen, advertise })
-}
-
-/// Whether `text` is host:port with a host of at most 253 bytes and a port above 0.
-pub(crate) fn is_host_port(text: &str) -> bool {
-    let Some((host, port)) = text.rsplit_once(':') else { return false };
-    let host_fits = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
-        None => {
-            let plain = |b: u8| b.is_ascii_alphanumeric() || b".-_".contains(&b);
-            !host.is_empty() && host.len() <= 253 && host.bytes().all(plain)
-        }
-    };
-    host_fits && port.parse::<u16>().is_ok_and(|p| p > 0)
 }
 
 /// Converts `path` to an absolute path without links and without `..`. The path need not exist.
