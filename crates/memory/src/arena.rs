@@ -28,6 +28,9 @@ const CHUNK_BLOCKS: usize = 4;
 const SLOT_MIN: usize = 32;
 /// The number of size classes: 32, 64, … 65,536 bytes.
 const CLASSES: usize = (BLOCK_LEN / SLOT_MIN).ilog2() as usize + 1;
+/// After a refusal, this many secrets go to the heap before the arena asks for pages again. A
+/// refused `memfd_secret` mapping costs up to a page fault for each page, under the arena's lock.
+const RETRY_AFTER_SECRETS: u32 = 1_024;
 
 static ARENA: Mutex<Arena> = Mutex::new(Arena::new());
 
@@ -42,6 +45,11 @@ pub struct Usage {
     pub secrets: usize,
     /// The number of secrets on the heap because the system refused more protected pages.
     pub on_heap: usize,
+    /// The number of secrets that were ever put on the heap. Most secrets live only for a request,
+    /// so a look at `on_heap` misses them.
+    pub on_heap_total: u64,
+    /// Whether `mlock` pages were ever mapped because the system refused `memfd_secret` pages.
+    pub has_weaker_pages: bool,
 }
 
 /// The origin of an allocation, needed to free the allocation.
@@ -63,6 +71,7 @@ pub(crate) enum Backing {
 pub fn prepare(best: PageKind) -> PageKind {
     let mut arena = arena();
     arena.best = best;
+    arena.retry_after = 0;
     if arena.empty.is_empty() {
         arena.grow();
     }
@@ -77,6 +86,8 @@ pub fn usage() -> Usage {
         mapped: arena.mapped,
         secrets: arena.secrets,
         on_heap: arena.on_heap,
+        on_heap_total: arena.on_heap_total,
+        has_weaker_pages: arena.has_weaker_pages,
     }
 }
 
@@ -90,6 +101,7 @@ pub(crate) fn allocate(len: usize) -> (NonNull<u8>, Backing) {
     };
     found.unwrap_or_else(|| {
         arena.on_heap += 1;
+        arena.on_heap_total += 1;
         let heap = NonNull::from(Box::leak(vec![0_u8; len].into_boxed_slice()));
         (heap.cast(), Backing::Heap)
     })
@@ -149,6 +161,10 @@ struct Arena {
     mapped: usize,
     secrets: usize,
     on_heap: usize,
+    on_heap_total: u64,
+    has_weaker_pages: bool,
+    /// The calls of `grow` to skip.
+    retry_after: u32,
 }
 
 struct Block {
@@ -172,6 +188,9 @@ impl Arena {
             mapped: 0,
             secrets: 0,
             on_heap: 0,
+            on_heap_total: 0,
+            has_weaker_pages: false,
+            retry_after: 0,
         }
     }
 
@@ -227,11 +246,16 @@ impl Arena {
     /// Maps a new chunk, or a single block if a chunk is refused. Adds no block if both attempts
     /// fail or the block numbers are exhausted.
     fn grow(&mut self) {
+        if self.retry_after > 0 {
+            self.retry_after -= 1;
+            return;
+        }
         let (start, blocks) = if let Some(start) = self.map_pages(CHUNK_BLOCKS * BLOCK_LEN) {
             (start, CHUNK_BLOCKS)
         } else if let Some(start) = self.map_pages(BLOCK_LEN) {
             (start, 1)
         } else {
+            self.retry_after = RETRY_AFTER_SECRETS;
             return;
         };
         for number in 0..blocks {
@@ -253,6 +277,7 @@ impl Arena {
             }
             if let Some(pages) = Pages::map(kind, len) {
                 self.newest = Some(kind);
+                self.has_weaker_pages |= kind > self.best;
                 self.mapped += len;
                 return Some(pages.start);
             }

@@ -41,12 +41,13 @@ pub(crate) fn page_len() -> usize {
 
 #[cfg(not(miri))]
 mod system {
+    use std::io;
     use std::os::fd::{FromRawFd, OwnedFd};
     use std::ptr::{NonNull, null_mut};
 
     use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mlock, mmap, mmap_anonymous, munmap};
 
-    use super::{PageKind, Pages};
+    use super::{PageKind, Pages, page_len};
 
     impl Pages {
         /// Maps `len` bytes, a positive multiple of the page size. Returns `None` if the system
@@ -87,7 +88,31 @@ mod system {
         // mapping outlives the descriptor. We hold the only descriptor, so the file cannot shrink.
         let start =
             unsafe { mmap(null_mut(), len, protection, MapFlags::SHARED, &file, 0) }.ok()?;
-        Some(Pages { start: NonNull::new(start.cast())?, len })
+        let pages = Pages { start: NonNull::new(start.cast())?, len };
+        if !populate(&pages) {
+            // SAFETY: no pointer into the mapping has been handed out.
+            unsafe { pages.unmap() };
+            return None;
+        }
+        Some(pages)
+    }
+
+    /// Has the kernel allocate every page of a new `memfd_secret` mapping. Returns false if the
+    /// kernel refuses a page.
+    ///
+    /// Linux 7.3 charges a page at its first use, against a limit that all processes of the user
+    /// share. Beyond the limit, an access by the process raises SIGBUS, but an access by a system
+    /// call only fails with `EFAULT`. `MAP_POPULATE`, `mlock` and `madvise` do not work on these
+    /// pages, so `access` reads each page as a path: a page of zeros is the empty path, which gives
+    /// `ENOENT`. An allocated page stays until the mapping ends, so no later access can fail.
+    fn populate(pages: &Pages) -> bool {
+        (0..pages.len).step_by(page_len()).all(|offset| {
+            let page = pages.start.as_ptr().wrapping_add(offset);
+            // SAFETY: the C library only passes the pointer on. The kernel checks the address, and
+            // reads the first byte, a terminating zero. Nothing is written.
+            let result = unsafe { libc::access(page.cast(), libc::F_OK) };
+            result == -1 && io::Error::last_os_error().kind() == io::ErrorKind::NotFound
+        })
     }
 
     fn map_locked(len: usize) -> Option<Pages> {

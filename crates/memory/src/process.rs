@@ -6,7 +6,6 @@ use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
-use rustix::thread::{CapabilitySet, capabilities};
 
 /// The protections that [`ProcessHardening::apply`] obtained. `Display` gives a summary for
 /// operators.
@@ -38,16 +37,28 @@ impl ProcessHardening {
             Ok(()) => limit.maximum,
             Err(_) => limit.current,
         };
-        let lock_limit = lock_limit.filter(|_| !may_lock_everything());
-        let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-        let locked = lock_limit.is_none() && mlockall(all).is_ok();
+        let locked = lock_all_if_unlimited();
+        let lock_limit = lock_limit.filter(|_| !locked);
         Self { undumpable, no_core_files, locked, lock_limit }
     }
 }
 
-/// Whether the process has `CAP_IPC_LOCK`, which lifts the lock limit.
-fn may_lock_everything() -> bool {
-    capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::IPC_LOCK))
+/// Locks all present and future memory, if no limit applies to the process.
+///
+/// `CAP_IPC_LOCK` lifts the limit, but not if the process has the capability only in a user
+/// namespace, as in a rootless container. So the kernel decides: under a limit of zero, `mlockall`
+/// succeeds only with a capability that counts.
+fn lock_all_if_unlimited() -> bool {
+    let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
+    let limit = getrlimit(Resource::Memlock);
+    if limit.current.is_none() {
+        return mlockall(all).is_ok();
+    }
+    let zero = Rlimit { current: Some(0), ..limit };
+    let locked = setrlimit(Resource::Memlock, zero).is_ok() && mlockall(all).is_ok();
+    // A process may always raise its soft limit up to the hard limit.
+    let _ = setrlimit(Resource::Memlock, limit);
+    locked
 }
 
 impl fmt::Display for ProcessHardening {

@@ -2,3 +2,5 @@
 //! be undone.
 
 mod arena;
+#[cfg(not(miri))]
+mod limit;
