@@ -5,6 +5,7 @@ use thiserror::Error;
 
 use crate::{
     identity::{self, IdentityError},
+    inspect::{PEM_ADVICE, count_unread_certificates},
     name::ClusterName,
 };
 
@@ -14,12 +15,13 @@ const CAS_MAX: usize = 8;
 /// Concatenates the CA certificates in `pems`, in order and without duplicates.
 ///
 /// # Errors
-/// If the PEM is malformed, a certificate is not a cluster CA, the CAs belong to different
-/// clusters, or the number of CAs is not 1 to 8.
+/// If a text is malformed, has no certificate or has an unreadable one, a certificate is not a
+/// cluster CA, the CAs belong to different clusters, or the number of CAs is not 1 to 8.
 pub fn bundle_cas<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
     let mut cas: Vec<CertificateDer<'static>> = Vec::new();
     let mut cluster: Option<ClusterName> = None;
-    for pem in pems {
+    for (number, pem) in (1..).zip(pems) {
+        let mut is_empty = true;
         for certificate in CertificateDer::pem_slice_iter(pem.as_ref().as_bytes()) {
             let certificate = certificate.map_err(|_| BundleError::Pem)?;
             let parsed = identity::parse(&certificate).map_err(BundleError::Certificate)?;
@@ -36,6 +38,13 @@ pub fn bundle_cas<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
             if !cas.contains(&certificate) {
                 cas.push(certificate);
             }
+            is_empty = false;
+        }
+        if count_unread_certificates(pem.as_ref().as_bytes()) > 0 {
+            return Err(BundleError::Unread { number });
+        }
+        if is_empty {
+            return Err(BundleError::NoCertificate { number });
         }
     }
     if cas.is_empty() || cas.len() > CAS_MAX {
@@ -51,6 +60,12 @@ pub enum BundleError {
     /// Damaged PEM.
     #[error("a file is not intact PEM; copy the original file again")]
     Pem,
+    /// The bundle would lack a CA of an input, counted from 1.
+    #[error("file {number} has a certificate that cannot be read; {PEM_ADVICE}")]
+    Unread { number: usize },
+    /// An input, counted from 1, is empty, a key or not PEM.
+    #[error("file {number} holds no PEM certificate; give the ca.pem of each CA")]
+    NoCertificate { number: usize },
     /// The bundle would be empty or too large.
     #[error("cannot bundle {0} CAs; give 1 to {CAS_MAX} ca.pem files")]
     Count(usize),

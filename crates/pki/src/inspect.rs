@@ -49,6 +49,22 @@ pub fn inspect(pem: &str) -> Result<Vec<CertificateSummary>, InspectError> {
         .collect()
 }
 
+/// The next step after [`count_unread_certificates`] has found any.
+pub const PEM_ADVICE: &str = "each line -----BEGIN CERTIFICATE----- must stand alone, without \
+    indentation, a byte order mark or another label";
+
+/// The number of certificates that a person sees in a PEM text, but that the parser skips. The
+/// parser takes a section for a comment unless the first line is exact.
+pub fn count_unread_certificates(pem: &[u8]) -> usize {
+    let text = String::from_utf8_lossy(pem);
+    let count_lines = |start: &str| {
+        let labels = text.split(start).skip(1).filter_map(|rest| rest.split('-').next());
+        labels.filter(|label| label.ends_with("CERTIFICATE")).count()
+    };
+    let read = CertificateDer::pem_slice_iter(pem).map_while(Result::ok).count();
+    count_lines("-BEGIN ").max(count_lines("-END ")).saturating_sub(read)
+}
+
 /// Why certificates could not be described.
 #[derive(Debug, PartialEq, Eq, Error)]
 #[expect(missing_docs, reason = "the messages explain the fields")]

@@ -36,7 +36,9 @@ pub use connection_clock::{ConnectionClock, SENT_HEADER};
 pub use expiry::Expiry;
 pub use files::{FileError, write_private, write_public};
 pub use identity::{Identity, IdentityError, IdentityKind, peer_identity};
-pub use inspect::{CertificateSummary, InspectError, inspect};
+pub use inspect::{
+    CertificateSummary, InspectError, PEM_ADVICE, count_unread_certificates, inspect,
+};
 pub use issue::{
     CertificateAuthority, CertificateRequest, DAYS_MAX, GeneratedRequest, HOSTS_MAX, IssueError,
     IssuedCertificate, PrivateKeyPem, create_ca, create_request,

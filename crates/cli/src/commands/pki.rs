@@ -7,9 +7,9 @@ use std::{
 
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_pki::{
-    CertificateAuthority, CertificateRequest, CertificateSummary, ClusterName, DAYS_MAX,
-    PrincipalName, PrivateKeyPem, RegionName, bundle_cas, create_ca, create_request, inspect,
-    write_private, write_public,
+    BundleError, CertificateAuthority, CertificateRequest, CertificateSummary, ClusterName,
+    DAYS_MAX, PEM_ADVICE, PrincipalName, PrivateKeyPem, RegionName, bundle_cas,
+    count_unread_certificates, create_ca, create_request, inspect, write_private, write_public,
 };
 use serde_json::{Value, json};
 
@@ -218,7 +218,12 @@ fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
     for file in &args.files {
         pems.push(text(&read(file)?)?.to_owned());
     }
-    let bundle = bundle_cas(&pems)?;
+    let bundle = bundle_cas(&pems).map_err(|error| match error {
+        BundleError::Unread { number } | BundleError::NoCertificate { number } => {
+            CliError::Usage(format!("{}: {error}", args.files[number - 1].display()))
+        }
+        error => error.into(),
+    })?;
     files::write_output(Some(&args.out), bundle.as_bytes(), files::PUBLIC)?;
     let summaries = describe(&bundle, &args.out)?;
     let json = json!({ "ca_cert": args.out, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
@@ -229,8 +234,15 @@ fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
 }
 
 fn show(app: &App, file: &Path) -> Result<(), CliError> {
-    let summaries = describe(text(&read(file)?)?, file)?;
-    let json = json!({ "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
+    let pem = read(file)?;
+    let unread = count_unread_certificates(&pem);
+    if unread > 0 {
+        app.print_warning(&format!(
+            "warning: {unread} of the certificates cannot be read; {PEM_ADVICE}"
+        ));
+    }
+    let summaries = describe(text(&pem)?, file)?;
+    let json = json!({ "unread_certificates": unread, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
         for (number, summary) in summaries.iter().enumerate() {
             if number > 0 {
