@@ -3,8 +3,9 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
-use conclave_client::Reply;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
+use conclave_client::{ClientError, Reply};
 use conclave_crypto::{
     SystemEntropy,
     rsa::{EncryptingKey, Oaep},
@@ -14,6 +15,7 @@ use conclave_proto::v1::{
     DeleteImportedKeyMaterialRequest, GetParametersForImportRequest, ImportKeyMaterialRequest,
 };
 use serde_json::json;
+use zeroize::Zeroizing;
 
 use crate::{
     app::App,
@@ -26,6 +28,8 @@ use crate::{
 
 /// An RSA-4096 key in PKCS #8 has about 2400 bytes.
 const MATERIAL_BYTES_MAX: usize = 4096;
+/// Room for hex with line breaks.
+const TEXT_BYTES_MAX: usize = 3 * MATERIAL_BYTES_MAX;
 const HINT: &str =
     "give the raw bytes of a symmetric or HMAC key, or one private key as PKCS #8 DER";
 
@@ -41,6 +45,10 @@ pub(crate) struct ImportArgs {
     /// The material: the raw bytes of a symmetric or HMAC key, or a private key as PKCS #8 DER.
     #[arg(long = "in", value_name = "FILE")]
     file: PathBuf,
+    /// The encoding of the file. By default, the bytes of the file are the material, and text gets a
+    /// warning.
+    #[arg(long, value_enum)]
+    encoding: Option<Encoding>,
     /// The expiry of the material, at most 365 days ahead: 2027-01-01, 2027-01-01T12:00:00Z (UTC),
     /// or 12h, 30d from now. By default, the material never expires.
     #[arg(long, value_name = "TIME")]
@@ -53,18 +61,31 @@ pub(crate) struct ImportArgs {
     description: Option<String>,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Encoding {
+    Raw,
+    Hex,
+    Base64,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct DeleteMaterialArgs {
     #[command(flatten)]
     key: KeyArg,
     /// The id of the material to delete; the current material by default.
-    #[arg(long, value_name = "ID")]
+    // An unset shell variable must not select the current material.
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     material: Option<String>,
 }
 
 pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let material = files::read_input(Some(&args.file), MATERIAL_BYTES_MAX, HINT)?;
+    let content = files::read_input(Some(&args.file), TEXT_BYTES_MAX, HINT)?;
+    let warning = args.encoding.is_none().then(|| describe_text(&content)).flatten();
+    if let Some(warning) = warning {
+        app.print_warning(&format!("warning: {warning}"));
+    }
+    let material = decode(content, args.encoding.unwrap_or(Encoding::Raw))?;
     if material.is_empty() {
         return Err(CliError::Usage(format!("{} is empty; {HINT}", args.file.display())));
     }
@@ -94,8 +115,9 @@ pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> 
         key_material_description: args.description.unwrap_or_default(),
         key_material_id: String::new(),
     };
-    let reply = app.wait("importing", client.import_key_material(request)).await?;
-    show(app, &reply.map(|imported| (imported.key_id, imported.key_material_id)))
+    let reply = app.wait("importing", client.import_key_material(request)).await;
+    let reply = reply.map_err(|error| explain_refusal(error, material.len()))?;
+    show(app, &reply.map(|imported| (imported.key_id, imported.key_material_id)), warning)
 }
 
 pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), CliError> {
@@ -105,14 +127,110 @@ pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), Cl
         key_material_id: args.material.unwrap_or_default(),
     };
     let reply = app.wait("deleting", client.delete_imported_key_material(request)).await?;
-    show(app, &reply.map(|deleted| (deleted.key_id, deleted.key_material_id)))
+    show(app, &reply.map(|deleted| (deleted.key_id, deleted.key_material_id)), None)
 }
 
-fn show(app: &App, reply: &Reply<(String, Option<String>)>) -> Result<(), CliError> {
+/// Errors never quote the content, which is secret.
+fn decode(content: Zeroizing<Vec<u8>>, encoding: Encoding) -> Result<Zeroizing<Vec<u8>>, CliError> {
+    let mut text = content.clone();
+    text.retain(|byte| !byte.is_ascii_whitespace());
+    let decoded = match encoding {
+        Encoding::Raw => Ok(content),
+        Encoding::Hex => hex::decode(&*text).map(Zeroizing::new).map_err(|_| "pairs of hex digits"),
+        Encoding::Base64 => {
+            STANDARD.decode(&*text).map(Zeroizing::new).map_err(|_| "base64 with padding")
+        }
+    };
+    let material = decoded.map_err(|form| {
+        CliError::Usage(format!(
+            "the file must have only {form}, and white space; check --encoding"
+        ))
+    })?;
+    if material.len() > MATERIAL_BYTES_MAX {
+        return Err(CliError::InputTooLarge { bytes_max: MATERIAL_BYTES_MAX, hint: HINT });
+    }
+    Ok(material)
+}
+
+/// A warning if `content` is text. Of the random keys of 28 bytes, the shortest length, one in
+/// 10^11 is text.
+fn describe_text(content: &[u8]) -> Option<&'static str> {
+    // Editors on Windows write a byte order mark, and PowerShell writes UTF-16.
+    let marks: [&[u8]; 2] = [b"\xef\xbb\xbf", b"\xff\xfe"];
+    let text = marks.iter().find_map(|mark| content.strip_prefix(*mark)).unwrap_or(content);
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace() || *byte == 0;
+    if !text.iter().any(u8::is_ascii_graphic) || !text.iter().all(is_text) {
+        return None;
+    }
+    Some(match text.trim_ascii_start().starts_with(b"-----BEGIN") {
+        true => {
+            "the file is PEM; convert a private key with `openssl pkcs8 -topk8 -nocrypt -outform DER`"
+        }
+        false => {
+            "the file is text, and its characters are taken as the key, with any line break. If the text is hex or base64, this is another key than you mean: import into a new key with --encoding hex or --encoding base64. --encoding raw ends this warning"
+        }
+    })
+}
+
+/// AWS has one error name for unusable material and for a damaged ciphertext. A message that names
+/// a command gets no hint about ciphertexts.
+fn explain_refusal(mut error: ClientError, bytes: usize) -> ClientError {
+    if let ClientError::Refused(refusal) = &mut error
+        && refusal.name == "InvalidCiphertextException"
+    {
+        let advice = format!(
+            "The material has {bytes} bytes; {HINT}. For text, see --encoding in `conclave key import --help`"
+        );
+        refusal.message = [refusal.message.trim_end_matches('.'), &advice]
+            .join(". ")
+            .trim_start_matches(". ")
+            .to_owned();
+    }
+    error
+}
+
+fn show(
+    app: &App,
+    reply: &Reply<(String, Option<String>)>,
+    warning: Option<&str>,
+) -> Result<(), CliError> {
     let (arn, material) = &reply.value;
-    let json = json!({ "arn": arn, "key_material_id": material });
+    let mut json = json!({ "arn": arn, "key_material_id": material });
+    if let Some(warning) = warning {
+        json["warnings"] = json!([warning]);
+    }
     app.show(&with_meta(json, reply), |out| {
         let material = or_dash(material.as_deref().unwrap_or_default());
         write!(out, "{}", lines([("arn", arn.clone()), ("material", material)]))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn material_is_decoded_only_on_request() {
+        let decoded = |text: &str, encoding| decode(Zeroizing::new(text.into()), encoding);
+        assert_eq!(*decoded("00fF\r\n10\n", Encoding::Hex).unwrap(), [0, 255, 16]);
+        assert_eq!(*decoded("AP8\nQ\n", Encoding::Base64).unwrap(), [0, 255, 16]);
+        assert_eq!(*decoded("00ff\n", Encoding::Raw).unwrap(), b"00ff\n");
+        for encoding in [Encoding::Hex, Encoding::Base64] {
+            let error = decoded("secret!", encoding).unwrap_err().to_string();
+            assert!(error.contains("--encoding") && !error.contains("secret"), "{error}");
+        }
+        assert!(decoded(&"00".repeat(MATERIAL_BYTES_MAX), Encoding::Hex).is_ok());
+        assert!(decoded(&"00".repeat(MATERIAL_BYTES_MAX + 1), Encoding::Hex).is_err());
+    }
+
+    #[test]
+    fn text_is_told_from_raw_bytes() {
+        for text in [&b"8f1e2d3c"[..], b"jx4tPA==\r\n", b"\xef\xbb\xbf8f1e", b"\xff\xfe8\0f\0"] {
+            assert!(describe_text(text).unwrap().contains("--encoding hex"), "{text:?}");
+        }
+        assert!(describe_text(b"-----BEGIN PRIVATE KEY-----\n").unwrap().contains("openssl"));
+        for raw in [&b"8f1e\x8f\x1e"[..], &[0; 32], b""] {
+            assert_eq!(describe_text(raw), None);
+        }
+    }
 }
