@@ -3,8 +3,8 @@
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::{
-    agent::AgentArgs, bench::BenchArgs, commands, dev::DevArgs, global::GlobalOptions,
-    server::ServerArgs,
+    agent::AgentArgs, bench::BenchArgs, commands, dev::DevArgs, flag_warnings::find_warnings,
+    global::GlobalOptions, server::ServerArgs,
 };
 
 /// A replicated key management service.
@@ -15,15 +15,20 @@ pub(crate) struct Cli {
     pub(crate) global: GlobalOptions,
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// The flags that cannot mean what was written.
+    #[arg(skip)]
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Cli {
     /// Parses the arguments of the process. Exits after printing help or a usage error.
     pub(crate) fn parse_or_exit() -> Self {
-        let command = hide_global_options(Self::command())
+        let mut command = hide_global_options(Self::command())
             .after_help(format!("{OPTIONS_POINTER}\n\n{EXIT_CODES}"))
             .mut_subcommand("options", |options| options.override_help(global_options_help()));
-        Self::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+        let matches = command.get_matches_mut();
+        let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        Self { warnings: find_warnings(&command, &matches), ..cli }
     }
 }
 
@@ -157,4 +162,45 @@ pub(crate) enum Command {
     Completions(commands::completions::CompletionsArgs),
     /// Show the options that every command accepts.
     Options,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flag_that_cannot_mean_what_was_written_gets_a_warning() {
+        let recipient = format!("--recipient {}", age::x25519::Identity::generate().to_public());
+        let approve = "operator approve --share-file s";
+        for (line, warning) in [
+            ("encrypt k --context a=1,2 --context b=x=y --out o", ""),
+            ("encrypt k --context a=1 --context a=2", "only the last value"),
+            ("decrypt --context a=1,b=2", "takes one pair"),
+            ("key tag k --tag a=1,b=2", "takes one pair"),
+            ("decrypt --out -", "a file called -"),
+            ("re-encrypt --to k --context a=1 --to-context a=1", ""),
+            ("re-encrypt --to k --context a=1", "no encryption context"),
+            ("grant list k --grantee=", "counts as absent"),
+            ("backup create --to s3://bucket/a", ""),
+            ("backup create --to s3:/bucket/a", "a folder on this machine"),
+            ("pki issue node n --dir d --host 0.0.0.0", "no other machine can dial"),
+            ("node remove n", ""),
+            ("node remove n --compromised --shares-out d --shares 2-of-3", ""),
+            ("node remove n --shares 2-of-3", "--shares has no effect without --compromised"),
+            (&format!("{approve} --add-node n --principal p"), "without --deal or --give-role"),
+            (&format!("{approve} --deal 2-of-3 --principal p --until 1h"), "--until has no effect"),
+            (&format!("{approve} --add-node n --to pkcs11"), "--to has no effect"),
+            (&format!("operator deal --shares-out d {recipient} {recipient}"), "several shares"),
+            ("recover inspect --data-dir d --audit-dir a", "without --snapshot"),
+            ("bench --dir d", "without --compare"),
+            ("--request-id 0123456789abcdef0123456789abcdef agent --socket s", "--request-id has"),
+        ] {
+            let mut command = Cli::command();
+            let words = ["conclave"].into_iter().chain(line.split(' '));
+            let matches = command.try_get_matches_from_mut(words).expect(line);
+            let found = find_warnings(&command, &matches);
+            assert_eq!(found.len(), usize::from(!warning.is_empty()), "{line}: {found:?}");
+            assert!(found.concat().contains(warning), "{line}: {found:?}");
+        }
+    }
 }

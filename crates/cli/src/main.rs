@@ -13,6 +13,7 @@ mod commands;
 mod dev;
 mod error;
 mod files;
+mod flag_warnings;
 mod global;
 mod key_arg;
 mod output;
@@ -25,20 +26,28 @@ use std::process::ExitCode;
 
 use clap::CommandFactory;
 use conclave_memory::ProcessHardening;
+use rustix::process::Signal;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     app::App,
     args::{Cli, Command},
     commands::access,
     error::CliError,
+    output::Format,
 };
 
 #[global_allocator]
 static HEAP: conclave_memory::Heap = conclave_memory::HEAP;
 
+const UNLOCKED_SECRETS: &str = "secrets were in memory that could not be locked, and may have been swapped out; raise `ulimit -l`";
+
 fn main() -> ExitCode {
     let cli = Cli::parse_or_exit();
     let app = App::new(cli.global);
+    let mut warnings = cli.warnings;
+    warnings.iter().for_each(|warning| app.print_warning(&format!("warning: {warning}")));
+    let is_node = matches!(cli.command, Command::Server(_));
     let done = match cli.command {
         // Both commands build their own runtime. `dev` returns the exit code of `--exec`.
         Command::Dev(args) => dev::run(&args),
@@ -50,13 +59,26 @@ fn main() -> ExitCode {
             .and_then(|runtime| runtime.block_on(run(&app, command)))
             .map(|()| ExitCode::SUCCESS),
     };
+    // A node reports unlocked secrets in its log.
+    if !is_node && conclave_memory::usage().on_heap_total > 0 {
+        app.print_warning(&format!("warning: {UNLOCKED_SECRETS}"));
+        warnings.push(UNLOCKED_SECRETS.to_owned());
+    }
     match done {
-        Ok(code) => code,
+        Ok(code) => {
+            // Scripts expect at most one JSON object on stderr, and an error has precedence.
+            if app.output() == Format::Json && !warnings.is_empty() {
+                app.print_note(&serde_json::json!({ "warnings": warnings }).to_string());
+            }
+            code
+        }
         Err(error) => error.report(app.output()),
     }
 }
 
 async fn run(app: &App, command: Command) -> Result<(), CliError> {
+    // With a handler, a write beyond `ulimit -f` is an error, and the partial file is removed.
+    let _ = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()));
     // These commands hold operator shares, the CA's key or the plaintexts of others in memory.
     if let Command::Operator(_)
     | Command::Node(_)
