@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use conclave_server::CheckedConfig;
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use serde_json::json;
 
-use crate::{app::App, error::CliError};
+use crate::{app::App, error::CliError, output::printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct ServerArgs {
@@ -16,6 +17,9 @@ pub(crate) struct ServerArgs {
     /// Only check the configuration and the files that it names. Safe beside a running node.
     #[arg(long)]
     check: bool,
+    /// With --check: exit with 1 after warnings too.
+    #[arg(long, requires = "check")]
+    strict: bool,
     /// Exit when the parent process exits or crashes. Used by `conclave dev`.
     #[arg(long, value_name = "PID", hide = true)]
     die_with_parent: Option<i32>,
@@ -23,11 +27,7 @@ pub(crate) struct ServerArgs {
 
 pub(crate) fn run(app: &App, args: &ServerArgs) -> Result<(), CliError> {
     if args.check {
-        let checked = conclave_server::check_config(&args.config);
-        let node = checked.map_err(|error| CliError::Server(error.to_string()))?;
-        return app.show(&json!({ "valid": true, "node": node }), |out| {
-            writeln!(out, "{} is a valid configuration for the node {node}", args.config.display())
-        });
+        return check(app, args);
     }
     if let Some(parent) = args.die_with_parent {
         set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| {
@@ -39,4 +39,26 @@ pub(crate) fn run(app: &App, args: &ServerArgs) -> Result<(), CliError> {
         }
     }
     conclave_server::run(&args.config).map_err(|error| CliError::Server(error.to_string()))
+}
+
+fn check(app: &App, args: &ServerArgs) -> Result<(), CliError> {
+    let checked = conclave_server::check_config(&args.config);
+    let CheckedConfig { node, warnings } =
+        checked.map_err(|error| CliError::Server(error.to_string()))?;
+    let lines: Vec<String> =
+        warnings.iter().map(|(key, text)| printable(&format!("{key}: {text}"))).collect();
+    if args.strict && !lines.is_empty() {
+        return Err(CliError::Server(lines.join("\n")));
+    }
+    let listed: Vec<_> =
+        warnings.iter().map(|(key, text)| json!({ "setting": key, "message": text })).collect();
+    app.show(&json!({ "valid": true, "node": node, "warnings": listed }), |out| {
+        lines.iter().try_for_each(|line| writeln!(out, "warning: {line}"))?;
+        let rest = if lines.is_empty() { "" } else { ", apart from the warnings" };
+        writeln!(
+            out,
+            "{} is a valid configuration for the node {node}{rest}",
+            args.config.display()
+        )
+    })
 }

@@ -13,7 +13,7 @@
 //! | module | job |
 //! |---|---|
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
-//! | `reconcile`, `next_start`, `config_check` | background loops; `conclave server --check` |
+//! | `reconcile`, `next_start`, `settings_watch`, `config_check` | background loops; `conclave server --check` |
 //! | `backup` | the data of backups, and the backup job |
 //! | `drill` | rehearsed faults |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
@@ -23,6 +23,7 @@
 //! | `node` | the state of the process |
 //! | `hosted` | the state of the domain: replica, seal and keyring |
 //! | [`recovery`] | offline recovery from a single disk |
+//! | `logging`, `process_limits` | the log; the limits and signals of the process |
 //! | `peer`, `data_dir`, `config`, `memory`, `error` | the foundations |
 //! | `tasks`, `findings` | starting background loops; the problems that a node reports |
 
@@ -38,15 +39,18 @@ mod findings;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hosted;
+mod logging;
 mod membership;
 mod memory;
 mod monitoring;
 mod next_start;
 mod node;
 mod peer;
+mod process_limits;
 mod reconcile;
 pub mod recovery;
 mod rpc;
+mod settings_watch;
 mod status;
 mod tasks;
 mod unseal;
@@ -70,22 +74,25 @@ use tracing::{error, info, warn};
 use crate::admin::drain::drain_for_shutdown;
 use crate::config_check::load_certificates;
 use crate::drill::target::{follow_drills, stay_down_for_drill};
-use crate::findings::Findings;
+use crate::findings::{FindingKind, Findings};
+use crate::logging::start_logging;
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
 use crate::monitoring::probe::serve_probes;
 use crate::monitoring::routes::probe_router;
 use crate::next_start::watch_start_files;
 use crate::node::{Node, NodeHooks};
+use crate::process_limits::{catch_signals, watch_limits};
 use crate::reconcile::start_reconcilers;
 use crate::reconcile::throttle_audit::{SUMMARY_INTERVAL, audit_throttling};
 use crate::rpc::api_listener::ApiApp;
 use crate::rpc::peer_listener::{PeerApp, peer_router};
 use crate::rpc::sigv4_listener::Sigv4App;
+use crate::settings_watch::watch_settings;
 use crate::tasks::{Tasks, log_panics};
 
-pub use config::{Config, ConfigError, LogFormat};
-pub use config_check::check_config;
+pub use config::{Config, ConfigError, LogFormat, Warnings};
+pub use config_check::{CheckedConfig, check_config};
 pub use data_dir::error::DataDirError;
 pub use node::start_error::StartError;
 
@@ -117,6 +124,7 @@ pub fn run_with_self_tests(path: &Path, self_tests: &[KnownAnswer]) -> Result<()
 }
 
 async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
+    catch_signals().map_err(StartError::Signals)?;
     start_logging(&config);
     log_panics();
     protect_memory(config.secret_pages);
@@ -148,6 +156,12 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
     let (failed, mut failure) = mpsc::channel(1);
     let findings = Findings::default();
     let tasks = Tasks::new(findings.clone(), failed);
+    watch_limits(&tasks, &findings);
+    if quota.connections < config.limits.connections {
+        let detail =
+            format!("the file descriptors allow only {}; raise LimitNOFILE", quota.connections);
+        findings.raise(FindingKind::SettingIgnored, "limits.connections", detail);
+    }
     let node = Node::start(config, certificates, tested, hooks, findings, tasks.clone()).await?;
     let certificates = &node.certificates;
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
@@ -226,6 +240,7 @@ fn start_node_tasks(node: &Arc<Node>, config_path: &Path, hangup: unix::Signal) 
     tasks.keep_running("locked memory", node.findings.clone(), warn_of_unlocked_secrets);
     follow_drills(node, config_path);
     watch_start_files(node, config_path);
+    watch_settings(node);
 }
 
 /// How long other nodes may take to read their last responses.
@@ -240,15 +255,4 @@ fn kill_own_process() {
 
 fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
     conclave_transport::bind(address).map_err(|source| StartError::Bind { address, source })
-}
-
-fn start_logging(config: &Config) {
-    use tracing_subscriber::EnvFilter;
-    let filter = EnvFilter::try_new(&config.log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // Keep an existing subscriber, as installed by tests.
-    let _ = match config.log.format {
-        LogFormat::Text => builder.with_ansi(false).try_init(),
-        LogFormat::Json => builder.json().try_init(),
-    };
 }

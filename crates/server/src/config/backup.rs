@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_backup::Location;
 use serde::Deserialize;
 
-use crate::config::error::{ConfigError, check_range};
+use crate::config::error::{ConfigError, Warnings, check_range};
 
 /// `[backup]` before validation.
 #[derive(Debug, Deserialize)]
@@ -34,9 +34,15 @@ impl BackupSchedule {
     pub(super) fn check(
         raw: RawBackup,
         resolve: impl FnOnce(PathBuf) -> Result<PathBuf, ConfigError>,
+        warnings: &mut Warnings,
     ) -> Result<Self, ConfigError> {
         let to = match raw.to.parse() {
-            Ok(Location::Folder(path)) => Location::Folder(resolve(path)?),
+            Ok(Location::Folder(path)) => {
+                if raw.to.split('/').next().is_some_and(|first| first.contains(':')) {
+                    warnings.add("backup.to", "names a folder on this machine, not a remote store; write s3://BUCKET/PREFIX, or an absolute path");
+                }
+                Location::Folder(resolve(path)?)
+            }
             Ok(bucket) => bucket,
             Err(_) => {
                 let expected = "takes a folder, or a URL of the form s3://BUCKET/PREFIX";

@@ -1,6 +1,29 @@
-//! Errors in the configuration file.
+//! Errors and warnings about the configuration file.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+
+/// The settings that cannot mean what was written, each with the effect and the next step.
+///
+/// A configuration that a release has accepted must still start, so such a value is no error. Every
+/// client can read the warnings in the status.
+#[derive(Clone, Debug, Default)]
+pub struct Warnings(BTreeMap<&'static str, String>);
+
+impl Warnings {
+    pub(crate) fn add(&mut self, key: &'static str, text: impl AsRef<str>) {
+        let all = self.0.entry(key).or_default();
+        if !all.is_empty() {
+            all.push_str(". Also: ");
+        }
+        all.push_str(text.as_ref());
+    }
+
+    /// The keys with their texts, sorted by key.
+    pub fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.0.iter().map(|(key, text)| (*key, text.as_str()))
+    }
+}
 
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 
 use serde::Deserialize;
 
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, Warnings};
 
 /// `[api]` or `[peer]` before validation.
 #[derive(Debug, Deserialize)]
@@ -34,6 +34,7 @@ pub(super) fn parse_listener(
     listen_key: &'static str,
     advertise_key: &'static str,
     raw: RawListener,
+    warnings: &mut Warnings,
 ) -> Result<ListenerAddresses, ConfigError> {
     let Ok(listen) = raw.listen.parse::<SocketAddr>() else {
         return Err(ConfigError::Value {
@@ -56,6 +57,14 @@ pub(super) fn parse_listener(
             value: advertise,
             expected: "takes host:port",
         });
+    }
+    if advertise.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified()) {
+        warnings.add(
+            advertise_key,
+            format!(
+                "no other machine can dial {advertise}; give a name or an address of this machine"
+            ),
+        );
     }
     Ok(ListenerAddresses { listen, advertise })
 }

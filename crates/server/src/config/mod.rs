@@ -1,7 +1,8 @@
 //! The configuration file: parsed into [`RawConfig`], then checked into [`Config`].
 //!
 //! Unknown keys are refused. No file is opened and no port is bound until the whole configuration
-//! is valid. The comments in `docs/conclave.toml` are the reference.
+//! is valid. A value that is accepted, but cannot mean what was written, adds to
+//! [`Config::warnings`]. The comments in `docs/conclave.toml` are the reference.
 
 pub(crate) mod audit;
 mod backup;
@@ -21,12 +22,13 @@ use std::net::SocketAddr;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 
+use conclave_backup::Location;
 use conclave_memory::PageKind;
 use conclave_pki::TlsFiles;
 use conclave_pki::domain::DomainId;
 use serde::Deserialize;
 
-use self::audit::{Audit, RawAudit};
+use self::audit::{Audit, Destination, RawAudit};
 use self::backup::RawBackup;
 use self::drill::{DrillSettings, RawDrill};
 use self::error::check_range;
@@ -41,7 +43,7 @@ use self::seal::{RawSeal, Seal};
 use self::tls::RawTls;
 
 pub(crate) use backup::BackupSchedule;
-pub use error::ConfigError;
+pub use error::{ConfigError, Warnings};
 pub(crate) use listeners::is_host_port;
 pub use log::LogFormat;
 
@@ -130,6 +132,8 @@ pub struct Config {
     pub drill: DrillSettings,
     /// The protection of this node's share on disk.
     pub seal: Seal,
+    /// The settings that do something else than they seem to.
+    pub warnings: Warnings,
 }
 
 const WORKER_THREADS_MAX: usize = 1_024;
@@ -173,8 +177,12 @@ impl Config {
             Ok(path)
         };
         let backup_dir = |path| trusted("backup.to", Some(path), "");
-        Ok(Self {
-            backup: raw.backup.map(|raw| BackupSchedule::check(raw, backup_dir)).transpose()?,
+        let mut warnings = Warnings::default();
+        let mut config = Self {
+            backup: raw
+                .backup
+                .map(|raw| BackupSchedule::check(raw, backup_dir, &mut warnings))
+                .transpose()?,
             audit: Audit::check(raw.audit, |key, path| trusted(key, Some(path), ""))?,
             cache_dir: trusted("cache_dir", raw.cache_dir, "/var/cache/conclave")?,
             start_code_file: trusted(
@@ -187,19 +195,64 @@ impl Config {
             join_token: raw.join_token.map(|path| base_dir.join(path)),
             zone: check_zone(raw.zone)?,
             worker_threads: worker_threads(raw.worker_threads)?,
-            api: parse_listener("api.listen", "api.advertise", raw.api)?,
-            peer: parse_listener("peer.listen", "peer.advertise", raw.peer)?,
+            api: parse_listener("api.listen", "api.advertise", raw.api, &mut warnings)?,
+            peer: parse_listener("peer.listen", "peer.advertise", raw.peer, &mut warnings)?,
             sigv4: raw.sigv4.map(|sigv4| sigv4.listen),
             tls: raw.tls.resolve(base_dir),
-            log: LogSettings::check(raw.log)?,
+            log: LogSettings::check(raw.log, &mut warnings)?,
             raft: RaftTimes::check(&raw.raft)?,
             limits: Limits::check(&raw.limits)?,
             secret_pages: raw.memory.best_pages(),
             restart_readiness: RestartReadinessSettings::check(raw.restart_readiness)?,
-            probe: raw.probe.as_ref().map(Probe::check).transpose()?,
+            probe: raw.probe.as_ref().map(|raw| Probe::check(raw, &mut warnings)).transpose()?,
             drill: DrillSettings::check(&raw.drill)?,
-            seal: Seal::check(raw.seal, base_dir)?,
-        })
+            seal: Seal::check(raw.seal, base_dir, &mut warnings)?,
+            warnings,
+        };
+        config.warn_across_sections(base_dir);
+        Ok(config)
+    }
+
+    /// The address of each listener that is on, with its key.
+    pub(crate) fn listeners(&self) -> Vec<(&'static str, SocketAddr)> {
+        let mut all = vec![("api.listen", self.api.listen), ("peer.listen", self.peer.listen)];
+        all.extend(self.sigv4.map(|address| ("sigv4.listen", address)));
+        all.extend(self.probe.map(|probe| ("probe.listen", probe.listen)));
+        all
+    }
+
+    /// The folders that the node creates and writes to, each with its key.
+    pub(crate) fn folders(&self) -> Vec<(&'static str, &Path)> {
+        let mut all = vec![("data_dir", &*self.data_dir), ("cache_dir", &*self.cache_dir)];
+        all.extend(self.start_code_file.parent().map(|dir| ("start_code_file", dir)));
+        if let Some(BackupSchedule { to: Location::Folder(dir), .. }) = &self.backup {
+            all.push(("backup.to", dir));
+        }
+        for target in &self.audit.targets {
+            if let Destination::Files(files) = &target.destination {
+                all.push(("audit.files.dir", &files.dir));
+            }
+        }
+        all
+    }
+
+    fn warn_across_sections(&mut self, base_dir: &Path) {
+        let mut warnings = std::mem::take(&mut self.warnings);
+        for (key, folder) in self.folders() {
+            let mut names = folder.strip_prefix(base_dir).unwrap_or(folder).iter();
+            if names.any(|name| name.to_string_lossy().starts_with(['~', '$'])) {
+                warnings.add(key, format!("~ and variables are not expanded, so the folder is {}; write an absolute path", folder.display()));
+            }
+        }
+        for (key, _) in self.listeners().iter().filter(|(_, address)| address.port() == 0) {
+            warnings.add(key, "port 0 is another random port at each start; choose a port");
+        }
+        let age_max = self.restart_readiness.backup_age_max;
+        if let Some(backup) = self.backup.as_ref().filter(|backup| backup.every > age_max) {
+            let [every, age_max] = [backup.every, age_max].map(humantime::format_duration);
+            warnings.add("backup.every", format!("is {every}, but a backup counts only for {age_max}; lower the value (m is minutes, M is months), or raise restart_readiness.backup_age_max"));
+        }
+        self.warnings = warnings;
     }
 }
 
@@ -292,6 +345,31 @@ mod tests {
         }
         let slow = format!("{GOOD}\nraft = {{ heartbeat_ms = 500 }}");
         assert!(parse(&slow).unwrap_err().to_string().contains("heartbeat_ms"));
+    }
+
+    #[test]
+    fn a_value_that_cannot_mean_what_was_written_starts_with_a_warning() {
+        let warned = |text: &str| -> Vec<&str> {
+            parse(text).unwrap().warnings.iter().map(|(key, _)| key).collect()
+        };
+        let hsm = "pkcs11 = { module = '/m.so', slot = 0, pin_env = 'PIN' }";
+        for (line, keys) in [
+            ("", &[][..]),
+            ("log.level = 'warning'", &["log.level"]),
+            ("cache_dir = '~/cache'", &["cache_dir"]),
+            ("start_code_file = '$RUNTIME_DIRECTORY/code'", &["start_code_file"]),
+            ("backup = { to = 's3://bucket/a:b', every = '1day' }", &[]),
+            ("backup.to = 's3:/bucket'", &["backup.to"]),
+            ("backup.to = 'host:/backups'", &["backup.to"]),
+            ("backup = { to = '/backups/a:b', every = '10M' }", &["backup.every"]),
+            ("sigv4.listen = '127.0.0.1:0'", &["sigv4.listen"]),
+            ("probe = { listen = '[::1]:7402', allow_remote = true }", &["probe.allow_remote"]),
+            (&format!("seal = {{ {hsm} }}"), &["seal.type"]),
+            (&format!("seal = {{ type = 'operator', {hsm} }}"), &[]),
+        ] {
+            assert_eq!(warned(&format!("{GOOD}\n{line}")), keys, "{line}");
+        }
+        assert_eq!(warned(&GOOD.replace("n1.example.test", "[::]")), ["peer.advertise"]);
     }
 
     #[test]

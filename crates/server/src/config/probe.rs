@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::Deserialize;
 
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, Warnings};
 
 /// `[probe]` before validation.
 #[derive(Debug, Deserialize)]
@@ -27,7 +27,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    pub(super) fn check(raw: &RawProbe) -> Result<Self, ConfigError> {
+    pub(super) fn check(raw: &RawProbe, warnings: &mut Warnings) -> Result<Self, ConfigError> {
         let Ok(listen) = raw.listen.parse::<SocketAddr>() else {
             return Err(ConfigError::Value {
                 key: "probe.listen",
@@ -41,6 +41,9 @@ impl Probe {
                 value: raw.listen.clone(),
                 expected: "has no TLS, so anyone on the network could query it: listen on 127.0.0.1, or set probe.allow_remote = true",
             });
+        }
+        if listen.ip().to_canonical().is_loopback() && raw.allow_remote {
+            warnings.add("probe.allow_remote", "has no effect, because probe.listen is a loopback address; listen on another address, or remove the line");
         }
         Ok(Self { listen, metrics: raw.metrics })
     }

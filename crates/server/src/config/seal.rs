@@ -12,7 +12,7 @@ use conclave_hsm::{IvSource, PinSource, Settings, TokenSelector};
 use conclave_seal::SealKind;
 use serde::Deserialize;
 
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, Warnings};
 
 /// Longest token label, serial number and variable name, bytes. PKCS#11 has room for 32 and 16;
 /// the rest is for modules that are not so strict.
@@ -64,7 +64,11 @@ pub struct Seal {
 }
 
 impl Seal {
-    pub(super) fn check(raw: RawSeal, base_dir: &Path) -> Result<Self, ConfigError> {
+    pub(super) fn check(
+        raw: RawSeal,
+        base_dir: &Path,
+        warnings: &mut Warnings,
+    ) -> Result<Self, ConfigError> {
         let kind = match raw.r#type {
             None | Some(RawKind::Operator) => SealKind::Operator,
             Some(RawKind::Pkcs11) => SealKind::Pkcs11,
@@ -76,6 +80,9 @@ impl Seal {
                 value: "pkcs11".to_owned(),
                 expected: "needs a [seal.pkcs11] section: module, the token, and where its PIN is",
             });
+        }
+        if raw.r#type.is_none() && pkcs11.is_some() {
+            warnings.add("seal.type", "is missing, so operators must unseal this node in spite of [seal.pkcs11]; write type = \"pkcs11\", or type = \"operator\"");
         }
         Ok(Self { kind, pkcs11 })
     }
@@ -185,7 +192,8 @@ mod tests {
 
     fn parse(text: &str) -> Result<Seal, String> {
         let raw = toml::from_str(text).map_err(|error| error.to_string())?;
-        Seal::check(raw, Path::new("/etc/conclave")).map_err(|error| error.to_string())
+        Seal::check(raw, Path::new("/etc/conclave"), &mut Warnings::default())
+            .map_err(|error| error.to_string())
     }
 
     const GOOD: &str = r#"

@@ -50,8 +50,8 @@ const DELETING: &str = "deleting";
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
-    /// The open file holds the lock.
-    _lock: File,
+    /// The open file holds the lock. `None` only inside [`peek_domain`].
+    _lock: Option<File>,
 }
 
 impl DataDir {
@@ -70,7 +70,7 @@ impl DataDir {
         if rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_err() {
             return Err(DataDirError::InUse { path: path.to_owned() });
         }
-        Ok(Self { path: path.to_owned(), _lock: lock })
+        Ok(Self { path: path.to_owned(), _lock: Some(lock) })
     }
 
     /// Returns the node's enrolment key. A new directory gets a new key.
@@ -95,32 +95,40 @@ impl DataDir {
     /// Returns the directory of the domain, if the node has a domain. Removes the leftovers of an
     /// interrupted init, admission or deletion.
     pub(crate) fn find_domain(&self) -> Result<Option<DomainDir>, DataDirError> {
-        if self.has_unfinished()? {
-            return Err(DataDirError::Unfinished { path: self.path.clone() });
-        }
+        let (domain, leftovers) = self.classify_domains()?;
         remove_tree(&self.path.join(DELETING))?;
-        let (found, without_identity) = scan_domains(&self.path.join("domains"))?;
-        for path in without_identity {
-            // A crash before the creation of the mark leaves an empty directory.
-            let is_empty = fs::read_dir(&path).map_err(io_at(&path))?.next().is_none();
-            if !is_empty && !is_incomplete(&path)? {
-                return Err(DataDirError::Missing { path: path.join("identity") });
-            }
-            self.remove_domain(&path)?;
-        }
-        let Some(domain) = found else { return Ok(None) };
-        if is_incomplete(&domain.path)? {
+        for path in leftovers {
             // The next attempt assigns a new Raft id: the other nodes remember the vote and the log
             // end of the old id, and would take an empty log for a rollback.
             tracing::warn!("removing an unfinished init or admission: the node never had a share");
-            self.remove_domain(&domain.path)?;
-            return Ok(None);
+            self.remove_domain(&path)?;
+        }
+        Ok(domain)
+    }
+
+    /// Returns the domain, and the directories of unfinished inits and admissions.
+    fn classify_domains(&self) -> Result<(Option<DomainDir>, Vec<PathBuf>), DataDirError> {
+        if self.has_unfinished()? {
+            return Err(DataDirError::Unfinished { path: self.path.clone() });
+        }
+        let (found, mut leftovers) = scan_domains(&self.path.join("domains"))?;
+        for path in &leftovers {
+            // A crash before the creation of the mark leaves an empty directory.
+            let is_empty = fs::read_dir(path).map_err(io_at(path))?.next().is_none();
+            if !is_empty && !is_incomplete(path)? {
+                return Err(DataDirError::Missing { path: path.join("identity") });
+            }
+        }
+        let Some(domain) = found else { return Ok((None, leftovers)) };
+        if is_incomplete(&domain.path)? {
+            leftovers.push(domain.path);
+            return Ok((None, leftovers));
         }
         let shares = domain.path.join("shares");
         if domain.recovered.is_none() && !exists(&shares)? {
             return Err(DataDirError::Missing { path: shares });
         }
-        Ok(Some(domain))
+        Ok((Some(domain), leftovers))
     }
 
     /// Creates the directory for a domain, during init or admission.
@@ -157,6 +165,17 @@ impl DataDir {
         sync_dir(&self.path)?;
         remove_tree(&deleting)
     }
+}
+
+/// The domain that a start would find, or the error that a start would meet. Takes no lock and
+/// writes nothing, so a node may be running.
+pub(crate) fn peek_domain(path: &Path) -> Result<Option<DomainDir>, DataDirError> {
+    let (domain, _) = DataDir { path: path.to_owned(), _lock: None }.classify_domains()?;
+    let enrolment = path.join("enrolment");
+    if let (Some(_), Some(bytes)) = (&domain, read_file(&enrolment)?) {
+        parse_enrolment_key(&enrolment, bytes)?;
+    }
+    Ok(domain)
 }
 
 /// Checks the files that the next start needs besides the shares. Does not read the Raft log.

@@ -1,0 +1,80 @@
+//! `conclave server --check`: finds mistakes in a configuration before a restart does.
+//!
+//! The check follows the steps of a start. A problem is an error if every start would meet the
+//! problem. The check runs outside the service, which may have another user, other variables and
+//! folders that systemd creates. A problem that depends on these is a warning.
+
+mod addresses;
+mod member;
+mod storage;
+
+use std::path::Path;
+
+use conclave_hsm::PinSource;
+use conclave_transport::{Certificates, TlsLoadError};
+
+use crate::config::{Config, ConfigError, Warnings};
+use crate::node::start_error::StartError;
+
+pub(crate) use storage::describe_unread_certificates;
+
+/// The result for a configuration without errors.
+#[derive(Debug)]
+pub struct CheckedConfig {
+    /// The node's name, from the certificate.
+    pub node: String,
+    /// Settings that do something else than they seem to, or that may stop a start or a job.
+    pub warnings: Warnings,
+}
+
+/// Checks a configuration and the files that the configuration names.
+///
+/// The check is safe beside a running node: no configured port is bound, nothing is written or
+/// locked, and no login is tried, because a wrong PIN could lock the HSM.
+///
+/// # Errors
+/// The first error.
+pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
+    let config = Config::load(path)?;
+    let mut warnings = config.warnings.clone();
+    let node = load_certificates(&config)?.active().material.identity().name().to_owned();
+    addresses::check_listeners(&config, &mut warnings)?;
+    check_hsm(&config)?;
+    storage::check_folders(&config, &node, &mut warnings)?;
+    member::check_data_dir(&config, &node, &mut warnings)?;
+    storage::check_remote_targets(&config, &mut warnings);
+    for (key, file) in [("tls.ca", &config.tls.ca), ("tls.cert", &config.tls.cert)] {
+        if let Some(text) = describe_unread_certificates(file) {
+            warnings.add(key, text);
+        }
+    }
+    Ok(CheckedConfig { node, warnings })
+}
+
+/// Loads the TLS files, and checks that the certificate covers the advertised API address.
+pub(crate) fn load_certificates(config: &Config) -> Result<Certificates, StartError> {
+    let certificates = Certificates::load(&config.tls).map_err(|error| match error {
+        TlsLoadError::Material(error) => StartError::Material(error),
+        TlsLoadError::Config(error) => StartError::Tls(error),
+    })?;
+    let advertised = &config.api.advertise;
+    let host = advertised.rsplit_once(':').map_or("", |(host, _)| host);
+    if !certificates.active().material.is_for_host(host.trim_matches(['[', ']'])) {
+        return Err(StartError::AdvertisedHost { advertised: advertised.clone() });
+    }
+    Ok(certificates)
+}
+
+fn check_hsm(config: &Config) -> Result<(), StartError> {
+    let Some(hsm) = &config.seal.pkcs11 else { return Ok(()) };
+    if !hsm.module.is_file() {
+        let (key, value) = ("seal.pkcs11.module", hsm.module.display().to_string());
+        let expected = "is not a file; install the vendor's PKCS#11 library, or correct the path";
+        return Err(ConfigError::Value { key, value, expected }.into());
+    }
+    // Variables and credentials exist only inside the service.
+    if matches!(hsm.pin, PinSource::File(_)) {
+        hsm.pin.read()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! Checks the folders that a node writes to, and the settings of its remote targets. Sends nothing.
+
+use std::io::{ErrorKind, Read};
+use std::path::Path;
+use std::{env, fs};
+
+use conclave_backup::{Location, Repository};
+use rustix::fs::Access;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::sign::CertifiedKey;
+
+use crate::config::audit::Destination;
+use crate::config::{Config, ConfigError, Warnings};
+
+/// A bundle of all public CAs has about 200 KiB.
+const PEM_BYTES_MAX: u64 = 1 << 20;
+
+/// Variables of the AWS command line that the S3 client of a node does not read.
+const UNREAD_VARIABLES: [&str; 3] = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE"];
+
+pub(super) fn check_folders(
+    config: &Config,
+    node: &str,
+    warnings: &mut Warnings,
+) -> Result<(), ConfigError> {
+    let refused = |key, path: &Path, expected| {
+        Err(ConfigError::Value { key, value: path.display().to_string(), expected })
+    };
+    if config.start_code_file.is_dir() {
+        return refused("start_code_file", &config.start_code_file, "is a folder; name a file");
+    }
+    for (key, folder) in config.folders() {
+        let folder = Path::new(".").join(folder).join(if key == "cache_dir" { node } else { "" });
+        let folder = folder.components().as_path();
+        let Some(existing) = folder.ancestors().find(|path| path.exists()) else { continue };
+        let stops_start = ["data_dir", "cache_dir", "start_code_file"].contains(&key);
+        if !existing.is_dir() {
+            if stops_start {
+                return refused(
+                    key,
+                    existing,
+                    "is not a folder; move the file, or choose another path",
+                );
+            }
+            warnings.add(
+                key,
+                format!(
+                    "{} is not a folder, so the job would fail; choose another path",
+                    existing.display()
+                ),
+            );
+        } else if let Err(error) = rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK)
+        {
+            let effect =
+                if stops_start { "the node would not start" } else { "the job would fail" };
+            warnings.add(key, format!("this user cannot write to {}: {error}. Unless the service provides {} for the node's user, {effect}", existing.display(), folder.display()));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_remote_targets(config: &Config, warnings: &mut Warnings) {
+    if let Some(bucket @ Location::S3 { .. }) = config.backup.as_ref().map(|backup| &backup.to) {
+        if let Err(error) = Repository::open(bucket) {
+            warnings.add(
+                "backup.to",
+                format!("with the variables of this command, every backup would fail: {error}"),
+            );
+        }
+        for name in UNREAD_VARIABLES.into_iter().filter(|name| env::var_os(name).is_some()) {
+            warnings.add("backup.to", format!("the node does not read the variable {name}"));
+        }
+    }
+    for target in &config.audit.targets {
+        let Destination::Syslog(syslog) = &target.destination else { continue };
+        let mut problems = vec![read_certificates(&syslog.ca).err()];
+        problems.extend(syslog.identity.iter().map(|(cert, key)| check_identity(cert, key).err()));
+        for problem in problems.into_iter().flatten() {
+            warnings
+                .add("audit.syslog", format!("shipping to {} would fail: {problem}", target.name));
+        }
+        if let Some(text) = describe_unread_certificates(&syslog.ca) {
+            warnings.add("audit.syslog", text);
+        }
+    }
+}
+
+/// A warning, if the PEM file has certificates that the parser skips.
+pub(crate) fn describe_unread_certificates(path: &Path) -> Option<String> {
+    let unread = conclave_pki::count_unread_certificates(&read_pem(path).ok()?);
+    (unread > 0).then(|| {
+        format!(
+            "{unread} of the certificates in {} cannot be read, and are not used; {}",
+            path.display(),
+            conclave_pki::PEM_ADVICE
+        )
+    })
+}
+
+fn check_identity(cert: &Path, key: &Path) -> Result<(), String> {
+    // The parser's error could quote the key.
+    let private = PrivateKeyDer::from_pem_file(key)
+        .map_err(|_| format!("cannot read a private key in PEM format from {}", key.display()))?;
+    CertifiedKey::from_der(read_certificates(cert)?, private, &aws_lc_rs::default_provider())
+        .map(drop)
+        .map_err(|error| format!("{} does not fit {}: {error}", key.display(), cert.display()))
+}
+
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = read_pem(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
+    let certificates = certificates.ok().filter(|all| !all.is_empty());
+    certificates.ok_or_else(|| format!("{} has no intact PEM certificate", path.display()))
+}
+
+fn read_pem(path: &Path) -> std::io::Result<Vec<u8>> {
+    // Opening a pipe would block.
+    if !fs::metadata(path)?.is_file() {
+        return Err(ErrorKind::InvalidInput.into());
+    }
+    let mut pem = Vec::new();
+    fs::File::open(path)?.take(PEM_BYTES_MAX).read_to_end(&mut pem)?;
+    Ok(pem)
+}

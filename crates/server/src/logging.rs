@@ -1,0 +1,29 @@
+//! The node's log, on standard error.
+
+use tracing::warn;
+use tracing_subscriber::EnvFilter;
+
+use crate::config::{Config, LogFormat};
+
+/// Starts the log, and writes the warnings of the configuration.
+pub(crate) fn start_logging(config: &Config) {
+    // The level itself may be the mistake, so no level hides this module.
+    let filter = EnvFilter::new(format!("{},{}=warn", config.log.filter, module_path!()));
+    // The report of a failed write would go to standard error too, and panic. A full disk or a
+    // closed pipe must cost log lines, not the node.
+    let builder = tracing_subscriber::fmt().log_internal_errors(false);
+    let builder = builder.with_env_filter(filter).with_writer(std::io::stderr);
+    // Keep an existing subscriber, as installed by tests.
+    let _ = match config.log.format {
+        LogFormat::Text => builder.with_ansi(false).try_init(),
+        LogFormat::Json => builder.json().try_init(),
+    };
+    for (key, text) in config.warnings.iter() {
+        log_setting(key, text);
+    }
+}
+
+/// Logs a warning about a setting, whatever the level is.
+pub(crate) fn log_setting(key: &str, text: &str) {
+    warn!(setting = key, problem = text, "a setting does not do what it says");
+}

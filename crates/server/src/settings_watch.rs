@@ -1,0 +1,66 @@
+//! Turns the settings that do not do what they say into findings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::config::Warnings;
+use crate::config_check::describe_unread_certificates;
+use crate::findings::FindingKind;
+use crate::logging::log_setting;
+use crate::node::Node;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Raises the warnings of the configuration, and watches the settings whose effect can change.
+pub(crate) fn watch_settings(node: &Arc<Node>) {
+    for (key, text) in node.config.warnings.iter() {
+        node.findings.raise(FindingKind::SettingIgnored, key, text);
+    }
+    node.tasks.keep_running("settings", Arc::clone(node), run);
+}
+
+async fn run(node: Arc<Node>) {
+    let mut reported: BTreeMap<&str, String> = BTreeMap::new();
+    loop {
+        let mut found = Warnings::default();
+        compare_member_record(&node, &mut found);
+        let tls = node.config.tls.clone();
+        let read = move || {
+            [("tls.ca", tls.ca), ("tls.cert", tls.cert)]
+                .map(|(key, file)| (key, describe_unread_certificates(&file)))
+        };
+        for (key, text) in tokio::task::spawn_blocking(read).await.into_iter().flatten() {
+            text.into_iter().for_each(|text| found.add(key, text));
+        }
+        let found: BTreeMap<_, _> =
+            found.iter().map(|(key, text)| (key, text.to_owned())).collect();
+        for key in reported.keys().filter(|key| !found.contains_key(*key)) {
+            node.findings.clear(FindingKind::SettingIgnored, key);
+        }
+        for (key, text) in found.iter().filter(|(key, text)| reported.get(*key) != Some(*text)) {
+            log_setting(key, text);
+            node.findings.raise(FindingKind::SettingIgnored, key, text);
+        }
+        reported = found;
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// The cluster uses the zone and the API address from the node's admission. The peer address is
+/// not compared, because operators may admit a node under the address of a proxy.
+fn compare_member_record(node: &Node, found: &mut Warnings) {
+    let Some(hosted) = node.hosted() else { return };
+    let members = hosted.members().unwrap_or_default().members;
+    let Some(own) = members.iter().find(|member| member.raft_id == hosted.raft_id().0) else {
+        return;
+    };
+    for (key, configured, recorded) in [
+        ("zone", &node.config.zone, &own.zone),
+        ("api.advertise", &node.config.api.advertise, &own.api),
+    ] {
+        if configured != recorded {
+            found.add(key, format!("is {configured:?}, but the cluster goes on using {recorded:?} from the node's admission; restore the value, or remove the node and add it again"));
+        }
+    }
+}
