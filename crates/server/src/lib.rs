@@ -17,6 +17,7 @@
 //! | `backup` | the data of backups, and the backup job |
 //! | `drill` | rehearsed faults |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
+//! | `audit` | reading, shipping and archiving the audit log |
 //! | `admin` | audited procedures, dealing root keys, draining |
 //! | `unseal` | from the stored share to an open node |
 //! | `execute`, `status` | committing requests and system events; the cluster status |
@@ -28,6 +29,7 @@
 //! | `tasks`, `findings` | starting background loops; the problems that a node reports |
 
 mod admin;
+mod audit;
 mod backup;
 mod config;
 mod config_check;

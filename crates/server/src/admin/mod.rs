@@ -1,7 +1,6 @@
 //! Procedures of operators: key rotations and draining, and the common steps of all procedures.
 //! `membership` builds on these steps.
 
-pub(crate) mod archive_audit;
 pub(crate) mod change_seal;
 pub(crate) mod dealing;
 pub(crate) mod domain_key;

@@ -17,9 +17,9 @@ use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::audit::read::{audit_hash_at, read_chain_entries};
 use crate::error::{RequestError, internal, invalid, precondition, unavailable};
 use crate::hosted::HostedDomain;
-use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
 
 /// The size of a message in a stream.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;

@@ -7,10 +7,8 @@
 //! keys of the domain.
 //!
 //! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring), `records` (reads
-//! of public records), `audit_cursors`, `drills` and `restart_readiness`.
+//! of public records), `drills` and `restart_readiness`.
 
-pub(crate) mod audit_cursors;
-pub(crate) mod audit_log;
 pub(crate) mod dealing_inputs;
 pub(crate) mod drills;
 pub(crate) mod hsm_token;

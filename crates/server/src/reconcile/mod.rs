@@ -8,7 +8,6 @@ mod removal_check;
 mod scheduler;
 mod share_check;
 mod shares;
-mod shipping;
 pub(crate) mod throttle_audit;
 
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use self::reencrypt::run_reencryption;
 use self::scheduler::run_due_actions;
 use self::share_check::run_share_checks;
 use self::shares::{reconcile_hsm, reconcile_shares};
-use self::shipping::start_shipping;
+use crate::audit::shipping::start_shipping;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
 use crate::node::Node;

@@ -23,12 +23,12 @@ use tracing::{info, warn};
 
 use self::files::RotatedFiles;
 use self::syslog::SyslogSender;
+use crate::audit::cursors::{cursor_record, read_cursor};
+use crate::audit::read::{audit_hash_at, export_entry, read_chain_entries};
 use crate::config::audit::Destination;
 use crate::error::{RequestError, internal, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
-use crate::hosted::audit_cursors::{cursor_record, read_cursor};
-use crate::hosted::audit_log::{audit_hash_at, export_entry, read_chain_entries};
 use crate::node::Node;
 use crate::tasks::Tasks;
 

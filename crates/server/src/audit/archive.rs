@@ -14,10 +14,10 @@ use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
 use conclave_store::{AuditStart, Kind, RecordId, View, Write};
 
 use crate::admin::procedure::AdminProcedure;
+use crate::audit::cursors::cursor_record;
+use crate::audit::read::{audit_hash_at, read_chain_entries};
 use crate::error::{RequestError, internal, invalid, precondition, unavailable};
 use crate::hosted::HostedDomain;
-use crate::hosted::audit_cursors::cursor_record;
-use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
 use crate::hosted::records::Guards;
 
 /// The leader reads every entry that it archives. 16 segments take a few seconds.

@@ -1,0 +1,11 @@
+//! The audit log of a node: listings and exports for auditors, shipping to a SIEM, and archiving.
+//! `execute` writes the entries.
+
+pub(crate) mod archive;
+pub(crate) mod cursors;
+pub(crate) mod export;
+pub(crate) mod filter;
+pub(crate) mod list;
+pub(crate) mod read;
+pub(crate) mod reader;
+pub(crate) mod shipping;
