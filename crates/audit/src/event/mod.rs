@@ -6,16 +6,23 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 
 use conclave_proto::audit::{Entry, Outcome, Pair};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use self::shorten::Limits;
 use crate::Hash;
 use crate::export::DecryptedEntry;
 use crate::utc::Utc;
 
 pub mod gaps;
+mod shorten;
+
+/// The possible limits for the size of an event. Every event can be shortened to the lowest limit,
+/// and no event reaches the highest limit.
+pub const EVENT_BYTES_LIMITS: RangeInclusive<u64> = 8_000..=1 << 20;
 
 /// The names that all events of a log have in common.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,11 +65,44 @@ impl EventSource {
     /// Encodes an entry as one line, without the newline. `previous_hash` is the chain hash before
     /// the entry.
     pub fn encode(&self, decrypted: &DecryptedEntry, previous_hash: &Hash) -> String {
-        let DecryptedEntry { index, data, entry, hash, .. } = decrypted;
+        to_line(&self.event(decrypted, &decrypted.entry, previous_hash))
+    }
+
+    /// Like [`Self::encode`], with at most `bytes_max` bytes, a value of [`EVENT_BYTES_LIMITS`].
+    /// A shortened event has the member `additionalEventData.shortened`.
+    pub fn encode_within(
+        &self,
+        decrypted: &DecryptedEntry,
+        previous_hash: &Hash,
+        bytes_max: usize,
+    ) -> String {
+        let mut line = self.encode(decrypted, previous_hash);
+        let original_bytes = line.len();
+        for limits in Limits::descending(bytes_max) {
+            if line.len() <= bytes_max {
+                break;
+            }
+            let short = limits.apply(&decrypted.entry);
+            let mut event = self.event(decrypted, &short.entry, previous_hash);
+            event.additional_event_data["shortened"] =
+                json!({ "originalBytes": original_bytes, "members": short.members });
+            line = to_line(&event);
+        }
+        line
+    }
+
+    /// The event with the contents of `entry`, at the place of `decrypted` in the chain.
+    fn event<'a>(
+        &'a self,
+        decrypted: &DecryptedEntry,
+        entry: &'a Entry,
+        previous_hash: &Hash,
+    ) -> Event<'a> {
+        let DecryptedEntry { index, data, hash, .. } = decrypted;
         let domain = self.origin.rsplit('/').next().unwrap_or_default();
         let is_by_node = entry.principal.starts_with("node/");
         let source = entry.source_address.parse::<SocketAddr>();
-        let event = Event {
+        Event {
             event_time: Utc(data.time_ms).to_string(),
             additional_event_data: json!({
                 "log": self.origin,
@@ -94,12 +134,7 @@ impl EventSource {
             resources: entry.resources.iter().map(|name| self.resource(name)).collect(),
             event_type: if is_by_node { "AwsServiceEvent" } else { "AwsApiCall" },
             recipient_account_id: &self.account,
-        };
-        let json = serde_json::to_string(&event).expect("numbers and texts always are JSON");
-        // Some consumers split lines at these characters too.
-        json.replace('\u{85}', "\\u0085")
-            .replace('\u{2028}', "\\u2028")
-            .replace('\u{2029}', "\\u2029")
+        }
     }
 
     fn user_identity(&self, entry: &Entry) -> Value {
@@ -124,6 +159,12 @@ impl EventSource {
         };
         json!({ "accountId": self.account, "type": kind, "ARN": name })
     }
+}
+
+fn to_line(event: &Event<'_>) -> String {
+    let json = serde_json::to_string(event).expect("numbers and texts always are JSON");
+    // Some consumers split lines at these characters too.
+    json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
 }
 
 /// CloudTrail records a denial of KMS as `AccessDenied`, and any other error under its name.

@@ -1,9 +1,17 @@
 //! Events for a SIEM, and the search for gaps.
 
-use crate::common::{exported, head, origin};
-use conclave_audit::event::EventSource;
+use conclave_audit::entry::MAX_ITEMS;
 use conclave_audit::event::gaps::{GapFinder, GapReport};
+use conclave_audit::event::{EVENT_BYTES_LIMITS, EventSource};
 use conclave_audit::export::DecryptedEntry;
+use conclave_proto::audit::{Approval, ApprovalSignature, Entry, Outcome};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use serde_json::{Value, json};
+
+use crate::common::{entry, exported, head, origin, pair};
+
+const LOWEST_LIMIT: usize = *EVENT_BYTES_LIMITS.start() as usize;
 
 fn events(count: u64) -> Vec<String> {
     let source = EventSource { origin: origin().to_string(), account: "111122223333".into() };
@@ -46,4 +54,111 @@ fn events_of_two_histories_conflict() {
     let other = events[1].replace(&hex::encode(head(2).hash), &"0".repeat(64));
     assert_eq!(search(&[&events[0], &events[1], &other], 0..0).conflicts, [1]);
     assert_eq!(search(&[&events[0], &other, &events[2]], 0..0).conflicts, [2]);
+}
+
+/// The whole event of `entry`, and the event within `bytes_max`, in a log with the longest names.
+fn whole_and_short(entry: Entry, bytes_max: usize) -> (String, String) {
+    let origin = format!("conclave/{0}/{0}", "x".repeat(63));
+    let source = EventSource { origin, account: "111122223333".into() };
+    let decrypted = DecryptedEntry { entry, ..(&exported(1)[0]).try_into().unwrap() };
+    let previous = head(0).hash;
+    (source.encode(&decrypted, &previous), source.encode_within(&decrypted, &previous, bytes_max))
+}
+
+/// A denial in which every text comes from `text`, and every list has `items` items.
+fn filled_entry(mut text: impl FnMut() -> String, items: usize) -> Entry {
+    let mut texts = || (0..items).map(|item| format!("{item}{}", text())).collect::<Vec<_>>();
+    let (resources, decided_by, roles, approvers) = (texts(), texts(), texts(), texts());
+    let [parameters, encryption_context, temporary_roles] =
+        [(); 3].map(|()| texts().iter().zip(texts()).map(|(name, it)| pair(name, &it)).collect());
+    let signature = |approver| ApprovalSignature { approver, ..Default::default() };
+    let signatures = approvers.into_iter().map(signature).collect();
+    Entry {
+        request_id: text(),
+        principal: text(),
+        certificate_serial: text(),
+        access_key_id: text(),
+        node: text(),
+        region: text(),
+        action: text(),
+        reason: text(),
+        outcome: Outcome::Denied.into(),
+        approval: Some(Approval { statement: Vec::new(), signatures }),
+        resources,
+        decided_by,
+        roles,
+        parameters,
+        encryption_context,
+        temporary_roles,
+        ..Entry::default()
+    }
+}
+
+#[test]
+fn a_padded_context_hides_neither_the_caller_nor_the_key_nor_short_pairs() {
+    let padding = (0..16).map(|n| pair(&format!("k{n}"), &"\u{1}".repeat(1_000)));
+    let mut padded = entry(1);
+    padded.encryption_context.extend(padding);
+    let (whole, short) = whole_and_short(padded, 64_000);
+    assert!(whole.len() > 96_000 && short.len() <= 64_000);
+
+    let mut expected: Value = serde_json::from_str(&whole).unwrap();
+    expected["additionalEventData"]["shortened"] =
+        json!({ "originalBytes": whole.len(), "members": ["requestParameters"] });
+    for n in 0..16 {
+        expected["requestParameters"]["encryptionContext"][format!("k{n}")] =
+            json!("\u{1}".repeat(330) + "… (1000 bytes)");
+    }
+    assert_eq!(serde_json::from_str::<Value>(&short).unwrap(), expected);
+}
+
+#[test]
+fn an_entry_with_every_field_full_fits_the_lowest_limit() {
+    let mut full = filled_entry(|| "x".repeat(300), MAX_ITEMS);
+    full.outcome = Outcome::Refused.into();
+    full.reason = format!("{}Exception: {}", "x".repeat(225), "x".repeat(300));
+    let (_, short) = whole_and_short(full, LOWEST_LIMIT);
+    assert!(short.len() <= LOWEST_LIMIT, "{} bytes", short.len());
+}
+
+/// A character of each size in JSON, repeated.
+fn any_text() -> impl Strategy<Value = String> {
+    let characters = vec!['a', '"', '\n', '\u{1}', '\u{85}', '\u{2028}', 'é', '\u{1f511}'];
+    let count = prop_oneof![6 => 0..20usize, 2 => 0..300usize, 1 => 0..2_000usize];
+    (prop::sample::select(characters), count).prop_map(|(it, count)| it.to_string().repeat(count))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 100,
+        rng_seed: RngSeed::Fixed(5425),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    /// An event that fits stays unchanged. Any other event names exactly its changed members, and
+    /// keeps its place in the chain.
+    #[test]
+    fn every_event_fits_its_limit_and_names_what_it_has_lost(
+        texts in prop::collection::vec(any_text(), 1..12),
+        items in prop_oneof![0..4usize, 0..40usize],
+        bytes_max in prop_oneof![Just(LOWEST_LIMIT), LOWEST_LIMIT..100_000],
+    ) {
+        let mut texts = texts.into_iter().cycle();
+        let (whole, short) = whole_and_short(filled_entry(|| texts.next().unwrap(), items), bytes_max);
+        prop_assert!(short.len() <= bytes_max);
+        prop_assert_eq!(whole.len() <= bytes_max, whole == short);
+        let report = search(&[&whole, &short], 0..1);
+        prop_assert_eq!(report, GapReport { events: 1, duplicates: 1, end: 1, ..GapReport::default() });
+
+        let original_bytes = whole.len();
+        let [whole, mut short] = [whole, short].map(|it| serde_json::from_str::<Value>(&it).unwrap());
+        let mark = short["additionalEventData"].as_object_mut().unwrap().remove("shortened");
+        // `sourceIPAddress` repeats the node of an entry without an address.
+        let is_changed = |name: &&String| whole[name] != short[name] && *name != "sourceIPAddress";
+        let mut changed: Vec<_> = whole.as_object().unwrap().keys().filter(is_changed).collect();
+        changed.sort();
+        let expected = json!({ "originalBytes": original_bytes, "members": changed });
+        prop_assert_eq!(mark, (original_bytes > bytes_max).then_some(expected));
+    }
 }
