@@ -2,7 +2,9 @@
 //! log.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use conclave_audit::event::EVENT_BYTES_LIMITS;
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::ServerName;
 
@@ -11,6 +13,10 @@ use crate::config::error::{ConfigError, check_range};
 /// Each target has a task on the leader and a replicated cursor.
 const TARGETS_MAX: usize = 8;
 const NAME_LEN_MAX: usize = 32;
+/// With the syslog header, an event stays below the 64 KiB at which syslog-ng ends the connection.
+const EVENT_BYTES_MAX_DEFAULT: u64 = 64_000;
+/// HAProxy closes a connection after three seconds without a server.
+const REPLY_MS_MAX_DEFAULT: u64 = 1_500;
 
 /// `[audit]` before validation.
 #[derive(Debug, Deserialize, Default)]
@@ -30,6 +36,7 @@ struct RawFiles {
     dir: PathBuf,
     file_bytes: Option<u64>,
     files_max: Option<u64>,
+    event_bytes_max: Option<u64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -42,6 +49,10 @@ struct RawSyslog {
     key: Option<PathBuf>,
     #[serde(default)]
     accept_tcp_close: bool,
+    event_bytes_max: Option<u64>,
+    reply_ms_max: Option<u64>,
+    #[serde(default)]
+    permits_archiving: bool,
 }
 
 /// The `[audit]` section.
@@ -51,6 +62,8 @@ pub struct Audit {
     pub retention_days_min: u64,
     /// The receivers of the log, with distinct names.
     pub targets: Vec<ShippingTarget>,
+    /// The keys whose values can hardly mean what they say, each with the cause and the next step.
+    pub warnings: Vec<(&'static str, String)>,
 }
 
 /// A receiver of audit events.
@@ -60,6 +73,8 @@ pub struct ShippingTarget {
     pub name: String,
     /// Where the events go.
     pub destination: Destination,
+    /// A longer event is shortened.
+    pub event_bytes_max: usize,
 }
 
 /// The kinds of targets.
@@ -95,6 +110,10 @@ pub struct SyslogSettings {
     pub identity: Option<(PathBuf, PathBuf)>,
     /// Whether the end of the TCP connection counts as an acknowledgement, without `close_notify`.
     pub accept_tcp_close: bool,
+    /// A later reply to a small batch is no acknowledgement.
+    pub reply_time_max: Duration,
+    /// Whether the operator accepts the receiver's reply as a reason to archive entries.
+    pub permits_archiving: bool,
 }
 
 impl Audit {
@@ -108,21 +127,34 @@ impl Audit {
         outside_data_dir: impl Fn(&'static str, PathBuf) -> Result<PathBuf, ConfigError>,
     ) -> Result<Self, ConfigError> {
         let mut targets = Vec::new();
-        for RawFiles { name, dir, file_bytes, files_max } in raw.files {
+        let mut warnings = Vec::new();
+        for RawFiles { name, dir, file_bytes, files_max, event_bytes_max } in raw.files {
+            let event_bytes_max =
+                check_event_bytes("audit.files.event_bytes_max", event_bytes_max)?;
             let file_bytes =
                 check_range("audit.files.file_bytes", file_bytes, 64 << 20, 4_096, 1 << 40)?;
             let check_count = |max| check_range("audit.files.files_max", Some(max), 0, 2, 1 << 20);
             let files_max = files_max.map(check_count).transpose()?.map(|max| max as usize);
+            let mistake = find_mistake_in_dir(&dir);
             let dir = outside_data_dir("audit.files.dir", dir)?;
+            if let Some(mistake) = mistake {
+                let text = format!(
+                    "{mistake}, so the target {name} writes to {}; give the full path of a folder",
+                    dir.display()
+                );
+                warnings.push(("audit.files.dir", text));
+            }
             let destination = Destination::Files(FileSettings { dir, file_bytes, files_max });
-            targets.push(ShippingTarget { name, destination });
+            targets.push(ShippingTarget { name, destination, event_bytes_max });
         }
         for raw in raw.syslog {
             let settings = SyslogSettings::check(&raw, |key, path: &Path| {
                 outside_data_dir(key, path.to_owned())
             })?;
             let destination = Destination::Syslog(settings);
-            targets.push(ShippingTarget { name: raw.name, destination });
+            let event_bytes_max =
+                check_event_bytes("audit.syslog.event_bytes_max", raw.event_bytes_max)?;
+            targets.push(ShippingTarget { name: raw.name, destination, event_bytes_max });
         }
         for (earlier, ShippingTarget { name, .. }) in targets.iter().enumerate() {
             let is_plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
@@ -140,7 +172,7 @@ impl Audit {
         }
         let retention_days_min =
             check_range("audit.retention_days_min", raw.retention_days_min, 90, 0, 36_500)?;
-        Ok(Self { retention_days_min, targets })
+        Ok(Self { retention_days_min, targets, warnings })
     }
 }
 
@@ -172,13 +204,49 @@ impl SyslogSettings {
             }
         };
         let ca = resolve("audit.syslog.ca", &raw.ca)?;
-        Ok(Self { host, port, ca, identity, accept_tcp_close: raw.accept_tcp_close })
+        let key = "audit.syslog.reply_ms_max";
+        let reply_ms_max = check_range(key, raw.reply_ms_max, REPLY_MS_MAX_DEFAULT, 100, 60_000)?;
+        Ok(Self {
+            host,
+            port,
+            ca,
+            identity,
+            accept_tcp_close: raw.accept_tcp_close,
+            reply_time_max: Duration::from_millis(reply_ms_max),
+            permits_archiving: raw.permits_archiving,
+        })
+    }
+}
+
+fn check_event_bytes(key: &'static str, value: Option<u64>) -> Result<usize, ConfigError> {
+    let (min, max) = EVENT_BYTES_LIMITS.into_inner();
+    Ok(check_range(key, value, EVENT_BYTES_MAX_DEFAULT, min, max)? as usize)
+}
+
+/// A target creates its folder, so a text that is no path would become a folder of that name.
+fn find_mistake_in_dir(dir: &Path) -> Option<&'static str> {
+    let text = dir.to_string_lossy();
+    if text.trim().is_empty() {
+        Some("the value is empty")
+    } else if text.contains("://") {
+        Some("a URL is no folder")
+    } else if text.contains(['%', '*']) {
+        Some("the node expands no pattern")
+    } else {
+        None
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Audit {
+        /// Parses the contents of the section, with paths that begin at `base_dir`.
+        pub(crate) fn from_toml(text: &str, base_dir: &Path) -> Result<Self, ConfigError> {
+            Self::check(toml::from_str(text).unwrap(), |_, path| Ok(base_dir.join(path)))
+        }
+    }
 
     #[test]
     fn an_invalid_target_is_refused_with_its_key() {
@@ -194,9 +262,25 @@ mod tests {
             ("= 2", "= 1", "files_max"),
             (":6514", "", "address"),
             ("ca =", "key = 'k', ca =", "both cert and key"),
+            ("ca =", "event_bytes_max = 64, ca =", "audit.syslog.event_bytes_max"),
+            ("dir =", "event_bytes_max = 7999, dir =", "audit.files.event_bytes_max"),
+            ("ca =", "reply_ms_max = 2, ca =", "reply_ms_max"),
         ] {
             let error = check(&good.replace(from, to)).unwrap_err().to_string();
             assert!(error.contains(names), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_dir_that_is_no_path_gets_a_warning_with_the_real_folder() {
+        let warnings = |dir: &str| {
+            let text = format!("files = [{{ name = 'disk', dir = '{dir}' }}]");
+            Audit::from_toml(&text, Path::new("/etc/conclave")).unwrap().warnings
+        };
+        assert!(warnings("events").is_empty() && warnings("/var/log/conclave").is_empty());
+        for dir in ["", "s3://bucket/audit", "logs/%Y", "*.jsonl"] {
+            let [("audit.files.dir", text)] = &warnings(dir)[..] else { panic!("{dir}") };
+            assert!(text.contains(&format!("disk writes to /etc/conclave/{dir};")), "{text}");
         }
     }
 }

@@ -4,11 +4,15 @@
 //! batch has its own connection, which this node ends with `close_notify`. The receiver's
 //! `close_notify` in reply is the acknowledgement. A receiver that closes for another reason at the
 //! same moment looks alike, and the reply does not show that the receiver has stored the batch.
+//!
+//! A TLS proxy without a server replies too, but only after its attempts to connect. A busy receiver
+//! is late as well, but not for a small batch. So a late reply counts only if the end of the batch,
+//! sent again, gets a prompt reply. After a failure, batches are so small that the end is the whole.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conclave_audit::Utc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,6 +24,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+use crate::audit::shipping::batch::BATCH_BYTES_MAX;
 use crate::config::audit::SyslogSettings;
 
 /// Facility 13 (log audit) and severity 6 (informational).
@@ -31,26 +36,52 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A `close_notify` within this time after a batch is no reply to this node's `close_notify`.
 const EARLY_CLOSE_WAIT: Duration = Duration::from_millis(250);
 const WRITE_BYTES: usize = 16 << 10;
+/// A working receiver reads a batch of this size at once.
+const SMALL_BATCH_BYTES: usize = 16 << 10;
+/// Each acknowledgement raises the limit of a batch by this factor.
+const BATCH_GROWTH: usize = 4;
 
 /// Sends batches to one receiver.
 pub(super) struct SyslogSender {
     settings: SyslogSettings,
     node: String,
+    batch_bytes_max: usize,
 }
 
 impl SyslogSender {
     pub(super) fn new(settings: SyslogSettings, node: &str) -> Self {
-        Self { settings, node: node.to_owned() }
+        Self { settings, node: node.to_owned(), batch_bytes_max: SMALL_BATCH_BYTES }
+    }
+
+    /// The limit for the next batch.
+    pub(super) fn batch_bytes_max(&self) -> usize {
+        self.batch_bytes_max
     }
 
     /// Returns when the receiver has acknowledged `events`.
-    pub(super) async fn send(&self, events: &[(u64, String)]) -> io::Result<()> {
-        let frames: String =
-            events.iter().map(|(time_ms, event)| self.frame(*time_ms, event)).collect();
-        self.send_frames(frames.as_bytes()).await.map_err(|error| {
+    pub(super) async fn send(&mut self, events: &[(u64, String)]) -> io::Result<()> {
+        let sent = self.send_until_prompt_reply(events).await;
+        self.batch_bytes_max = match sent {
+            Ok(()) => BATCH_BYTES_MAX.min(self.batch_bytes_max * BATCH_GROWTH),
+            Err(_) => SMALL_BATCH_BYTES,
+        };
+        sent.map_err(|error| {
             let SyslogSettings { host, port, .. } = &self.settings;
             io::Error::other(format!("{}:{port}: {error}", host.to_str()))
         })
+    }
+
+    async fn send_until_prompt_reply(&self, events: &[(u64, String)]) -> io::Result<()> {
+        for events in [events, small_end(events)] {
+            let frames: String =
+                events.iter().map(|(time_ms, event)| self.frame(*time_ms, event)).collect();
+            if self.send_frames(frames.as_bytes()).await? <= self.settings.reply_time_max {
+                return Ok(());
+            }
+        }
+        Err(io::Error::other(
+            "the reply came late, as from a TLS proxy whose syslog server is down. For a slow receiver, raise audit.syslog.reply_ms_max",
+        ))
     }
 
     /// A message with its length in front. The message has no byte order mark, which would hide the
@@ -61,7 +92,8 @@ impl SyslogSender {
         format!("{} {message}", message.len())
     }
 
-    async fn send_frames(&self, frames: &[u8]) -> io::Result<()> {
+    /// Returns how long the reply has taken.
+    async fn send_frames(&self, frames: &[u8]) -> io::Result<Duration> {
         let SyslogSettings { host, port, accept_tcp_close, .. } = &self.settings;
         let settings = self.settings.clone();
         let tls = tokio::task::spawn_blocking(move || load_tls(&settings)).await??;
@@ -81,16 +113,27 @@ impl SyslogSender {
             return Err(io::Error::other("the receiver ended the connection during a batch"));
         }
         timeout(STEP_TIMEOUT, stream.shutdown()).await??;
+        let closed = Instant::now();
         match timeout(CLOSE_TIMEOUT, stream.read(&mut reply)).await? {
-            Ok(0) => Ok(()),
+            Ok(0) => Ok(closed.elapsed()),
             Ok(_) => Err(io::Error::other("the receiver sends data, so it does not speak syslog")),
             Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error),
-            Err(_) if *accept_tcp_close => Ok(()),
+            Err(_) if *accept_tcp_close => Ok(closed.elapsed()),
             Err(_) => Err(io::Error::other(
                 "the receiver closed the connection without close_notify, so the batch is not acknowledged. If this happens for every batch, see audit.syslog.accept_tcp_close",
             )),
         }
     }
+}
+
+/// The last events that make a small batch, and at least one event.
+fn small_end(events: &[(u64, String)]) -> &[(u64, String)] {
+    let mut bytes = 0;
+    let excess = events.iter().rposition(|(_, event)| {
+        bytes += event.len();
+        bytes > SMALL_BATCH_BYTES
+    });
+    &events[excess.map_or(0, |excess| (excess + 1).min(events.len() - 1))..]
 }
 
 /// Reads the files for each connection, so that renewed certificates need no restart.
@@ -118,4 +161,23 @@ fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 
 fn unusable(path: &Path, error: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_batch_is_sent_again_whole_and_a_large_batch_in_part() {
+        const HALF: usize = SMALL_BATCH_BYTES / 2;
+        for (sizes, repeated) in [
+            (vec![HALF, HALF], 2),
+            (vec![1, HALF, HALF], 2),
+            (vec![1, 3 * HALF], 1),
+            (vec![3 * HALF], 1),
+        ] {
+            let events: Vec<_> = sizes.iter().map(|size| (0, "x".repeat(*size))).collect();
+            assert_eq!(small_end(&events), &events[events.len() - repeated..], "{sizes:?}");
+        }
+    }
 }
