@@ -60,6 +60,7 @@ impl AuditStart {
             hash: self.head.hash.to_vec(),
             segment: self.segment,
             frontier: self.head.frontier().iter().map(|node| node.to_vec()).collect(),
+            settings: None,
         };
         Write::put(Self::RECORD, cursor.encode_to_vec())
     }

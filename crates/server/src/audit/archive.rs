@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use conclave_audit::entry::MAX_TEXT;
 use conclave_audit::{Checkpoint, Head, VerifierKey};
+use conclave_proto::audit::{AuditCursor, TargetSettings};
 use conclave_proto::record::{Backups, PublicKeys};
 use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
 use conclave_store::{AuditStart, Kind, RecordId, View, Write};
 
 use crate::admin::procedure::AdminProcedure;
-use crate::audit::cursors::cursor_record;
+use crate::audit::cursors::{cursor_record, target_settings};
 use crate::audit::read::{audit_hash_at, read_chain_entries};
 use crate::error::{RequestError, internal, invalid, precondition, unavailable};
 use crate::hosted::HostedDomain;
@@ -125,9 +126,8 @@ async fn find_removable(
     }
     for cursor in hosted.shipping_cursors(config.target_names())? {
         if !request.forget_targets.contains(&cursor.target) {
-            let (target, next) = (cursor.target, cursor.next);
-            removable
-                .limit_to(next, format!("the target {target} has not acknowledged entry {next}"));
+            let (end, reason) = shipping_limit(&cursor, &target_settings(config, &cursor.target));
+            removable.limit_to(end, reason);
         }
     }
     let has_backups = hosted.replica.view().digest(&RecordId::singleton(Kind::Backups)).is_some();
@@ -144,6 +144,23 @@ async fn find_removable(
         removable.limit_to(end - 1, reason);
     }
     Ok((removable, export_size))
+}
+
+/// The first entry that a target keeps on the nodes, and the reason.
+fn shipping_limit(cursor: &AuditCursor, settings: &TargetSettings) -> (u64, String) {
+    let AuditCursor { target, next, .. } = cursor;
+    if settings.permits_archiving {
+        return (*next, format!("the target {target} has not acknowledged entry {next}"));
+    }
+    let reason = match settings.kind.is_empty() {
+        true => format!(
+            "the target {target} is not in the leader's configuration; if the target is retired, add --forget-target {target}"
+        ),
+        false => format!(
+            "syslog cannot confirm that the target {target} has stored the events; check with `conclave audit gaps`, and set permits_archiving = true for the target on every node"
+        ),
+    };
+    (0, reason)
 }
 
 /// Checks that the export belongs to this history, and begins early enough. Returns the size of the
@@ -208,4 +225,34 @@ async fn extend_head(
         }
     }
     Ok(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::config::audit::Audit;
+
+    #[test]
+    fn a_syslog_cursor_permits_archiving_only_by_choice() {
+        let targets = r#"
+            files = [{ name = "disk", dir = "events" }]
+            syslog = [
+                { name = "plain", address = "siem:6514", ca = "ca.pem" },
+                { name = "chosen", address = "siem:6514", ca = "ca.pem", permits_archiving = true },
+            ]
+        "#;
+        let config = Audit::from_toml(targets, Path::new("/")).unwrap();
+        for (target, expected_end, advice) in [
+            ("disk", 70, "has not acknowledged entry 70"),
+            ("chosen", 70, "has not acknowledged entry 70"),
+            ("plain", 0, "set permits_archiving = true"),
+            ("removed", 0, "--forget-target removed"),
+        ] {
+            let cursor = AuditCursor { target: target.into(), next: 70, ..Default::default() };
+            let (end, reason) = shipping_limit(&cursor, &target_settings(&config, target));
+            assert!(end == expected_end && reason.contains(advice), "{end}: {reason}");
+        }
+    }
 }

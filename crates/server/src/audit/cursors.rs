@@ -2,10 +2,11 @@
 //! position up to which each shipping target has acknowledged the log.
 
 use conclave_crypto::sha256;
-use conclave_proto::audit::AuditCursor;
+use conclave_proto::audit::{AuditCursor, TargetSettings};
 use conclave_store::{AuditStart, Kind, RecordId, View};
 use prost::Message;
 
+use crate::config::audit::{Audit, Destination};
 use crate::error::{RequestError, unavailable};
 use crate::hosted::HostedDomain;
 
@@ -23,6 +24,18 @@ pub(crate) fn read_cursor(
     let blob = view.blob(record).map_err(|error| unavailable(error.to_string()))?;
     let cursor = blob.map(|blob| AuditCursor::decode(blob.as_ref())).transpose();
     cursor.map_err(|_| unavailable(format!("record {record} is not an audit cursor")))
+}
+
+/// The settings of `target` on this node. A target outside the configuration permits no archiving,
+/// because its cursor may come from syslog.
+pub(crate) fn target_settings(config: &Audit, target: &str) -> TargetSettings {
+    let found = config.targets.iter().find(|configured| configured.name == target);
+    let (kind, permits_archiving) = match found.map(|found| &found.destination) {
+        Some(Destination::Files(_)) => ("files", true),
+        Some(Destination::Syslog(settings)) => ("syslog", settings.permits_archiving),
+        None => ("", false),
+    };
+    TargetSettings { kind: kind.to_owned(), permits_archiving }
 }
 
 impl HostedDomain {

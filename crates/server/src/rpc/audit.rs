@@ -26,6 +26,7 @@ use tonic::{Request, Response, Status};
 
 use crate::admin::procedure::AdminProcedure;
 use crate::audit::archive::archive_audit;
+use crate::audit::cursors::target_settings;
 use crate::audit::export::stream_export;
 use crate::audit::filter::Filter;
 use crate::audit::list::stream_list;
@@ -161,13 +162,18 @@ impl Audit for AuditApi {
         } else {
             (head.size, head.hash.to_vec())
         };
+        let config = &self.0.config.audit;
+        let mut shipped = hosted.shipping_cursors(config.target_names())?;
+        for cursor in &mut shipped {
+            cursor.settings = Some(target_settings(config, &cursor.target));
+        }
         Ok(Response::new(AuditHeadResponse {
             node: self.0.name.clone(),
             size,
             hash,
             audit_verifier_key: keys.audit_verifier,
             first: hosted.audit_start()?.head.size,
-            shipped: hosted.shipping_cursors(self.0.config.audit.target_names())?,
+            shipped,
         }))
     }
 }

@@ -44,7 +44,7 @@ pub(crate) enum AuditCommand {
     /// Without --to, the command cannot find events that are missing at the end.
     Gaps(shipping::GapsArgs),
     /// Print entries as CloudTrail events, for example to fill a gap in a SIEM.
-    Events(shipping::IndexRange),
+    Events(shipping::EventsArgs),
     /// Verify exports, then remove the oldest exported entries from all nodes.
     Archive(archive::ArchiveArgs),
 }
@@ -58,7 +58,7 @@ pub(crate) async fn run(app: &App, command: AuditCommand) -> Result<(), CliError
         AuditCommand::VerifyReceipt { file } => receipt::verify(app, &file),
         AuditCommand::Status => shipping::status(app).await,
         AuditCommand::Gaps(args) => shipping::gaps(app, &args),
-        AuditCommand::Events(range) => shipping::events(app, &range).await,
+        AuditCommand::Events(args) => shipping::events(app, &args).await,
         AuditCommand::Archive(args) => archive::run(app, args).await,
     }
 }

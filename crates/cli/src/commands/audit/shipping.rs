@@ -10,7 +10,7 @@ use std::{
 use clap::Args;
 use conclave_audit::{
     Hash,
-    event::{EventSource, gaps::GapFinder},
+    event::{EVENT_BYTES_LIMITS, EventSource, gaps::GapFinder},
     export::Line,
 };
 use conclave_proto::{
@@ -26,7 +26,7 @@ use super::{
 use crate::{
     app::App,
     error::CliError,
-    output::{lines, table},
+    output::{lines, printable, table},
 };
 
 /// The number of gaps and of conflicts in the text output.
@@ -42,7 +42,16 @@ pub(crate) struct GapsArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct IndexRange {
+pub(crate) struct EventsArgs {
+    #[command(flatten)]
+    range: IndexRange,
+    /// Shorten longer events, as a shipping target does. By default, events are whole.
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(EVENT_BYTES_LIMITS))]
+    event_bytes_max: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+struct IndexRange {
     /// The index of the first entry.
     #[arg(long, value_name = "INDEX", default_value_t = 0)]
     from: u64,
@@ -51,31 +60,72 @@ pub(crate) struct IndexRange {
     to: Option<u64>,
 }
 
+impl IndexRange {
+    fn check(self) -> Result<Self, CliError> {
+        match self.to.is_some_and(|to| to < self.from) {
+            true => Err(CliError::Usage("--to must not be less than --from".to_owned())),
+            false => Ok(self),
+        }
+    }
+}
+
 pub(super) async fn status(app: &App) -> Result<(), CliError> {
     let client = app.client()?;
     let head = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value;
     let lag = |cursor: &AuditCursor| head.size.saturating_sub(cursor.next);
-    let target_json =
-        |it: &AuditCursor| json!({ "name": it.target, "acknowledged": it.next, "lag": lag(it) });
+    let target_json = |cursor: &AuditCursor| {
+        let settings = cursor.settings.as_ref();
+        json!({
+            "name": cursor.target,
+            "acknowledged": cursor.next,
+            "lag": lag(cursor),
+            "kind": settings.map(|it| &it.kind),
+            "confirms_storage": settings.map(|it| it.kind == "files"),
+            "permits_archiving": settings.map(|it| it.permits_archiving),
+        })
+    };
     let targets: Value = head.shipped.iter().map(target_json).collect();
     let json =
         json!({ "node": head.node, "size": head.size, "first": head.first, "targets": targets });
     app.show(&json, |out| {
         let counts = [("entries", head.size.to_string()), ("archived", head.first.to_string())];
         write!(out, "{}", lines(counts))?;
-        let row = |it: &AuditCursor| [it.target.clone(), it.next.to_string(), lag(it).to_string()];
-        match head.shipped.is_empty() {
-            true => writeln!(out, "No shipping target is configured."),
-            false => {
-                let targets =
-                    table(["TARGET", "ACKNOWLEDGED", "LAG"], head.shipped.iter().map(row));
-                writeln!(out, "{targets}")
-            }
+        if head.shipped.is_empty() {
+            return writeln!(out, "No shipping target is configured.");
         }
+        let row = |it: &AuditCursor| [it.target.clone(), it.next.to_string(), lag(it).to_string()];
+        writeln!(
+            out,
+            "{}",
+            table(["TARGET", "ACKNOWLEDGED", "LAG"], head.shipped.iter().map(row))
+        )?;
+        for caveat in head.shipped.iter().filter_map(|cursor| caveat(cursor, &head.node)) {
+            writeln!(out, "{}", printable(&caveat))?;
+        }
+        Ok(())
     })
 }
 
+/// Why the cursor of a target does not prove that the target has the events.
+fn caveat(cursor: &AuditCursor, node: &str) -> Option<String> {
+    let (target, settings) = (&cursor.target, cursor.settings.as_ref()?);
+    let archiving = match settings.permits_archiving {
+        true => "The target permits archiving.",
+        false => "The target stops archiving until you set permits_archiving = true.",
+    };
+    match settings.kind.as_str() {
+        "syslog" => Some(format!(
+            "{target}: syslog cannot confirm that events are stored; check with `conclave audit gaps`. {archiving}"
+        )),
+        "" => Some(format!(
+            "{target}: not in the configuration of {node}. Add the target there, or give `conclave audit archive` the flag --forget-target {target}."
+        )),
+        _ => None,
+    }
+}
+
 pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
+    let IndexRange { from, to } = args.range.check()?;
     let mut finder = GapFinder::default();
     for path in &args.files {
         for_each_line(path, open(path)?, |line| {
@@ -84,10 +134,6 @@ pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
         })?;
     }
     // Files without any event must not pass.
-    let IndexRange { from, to } = args.range;
-    if to.is_some_and(|to| to < from) {
-        return Err(CliError::Usage("--to must not be less than --from".to_owned()));
-    }
     let report = finder.finish(from..to.unwrap_or(from).saturating_add(1));
     let missing: Vec<_> = report.missing.iter().map(|gap| (gap.start, gap.end - 1)).collect();
     let json = json!({
@@ -124,7 +170,9 @@ pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
     }
 }
 
-pub(super) async fn events(app: &App, range: &IndexRange) -> Result<(), CliError> {
+pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError> {
+    let range = args.range.check()?;
+    let bytes_max = args.event_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
     let (client, request) =
         (app.client()?, ExportAuditRequest { first: range.from, follow: false });
     let (header, mut stream) = ExportStream::request(&client, request).await?;
@@ -138,11 +186,18 @@ pub(super) async fn events(app: &App, range: &IndexRange) -> Result<(), CliError
         .map_err(|_| CliError::Protocol("the export's header is malformed"))?;
     let source = EventSource { origin: header.origin, account: header.account };
     let mut out = BufWriter::new(io::stdout());
+    let mut next = range.from;
     while let Some(Line::Entry(entry)) = stream.next().await?
         && range.to.is_none_or(|to| entry.index <= to)
     {
-        writeln!(out, "{}", source.encode(&entry, &previous_hash)).map_err(CliError::Stdout)?;
+        let event = source.encode_within(&entry, &previous_hash, bytes_max);
+        writeln!(out, "{event}").map_err(CliError::Stdout)?;
         previous_hash = entry.hash;
+        next = entry.index + 1;
     }
-    out.flush().map_err(CliError::Stdout)
+    out.flush().map_err(CliError::Stdout)?;
+    if let Some(to) = range.to.filter(|to| *to >= next) {
+        app.print_note(&format!("warning: --to {to}: the log ends before entry {next}"));
+    }
+    Ok(())
 }
