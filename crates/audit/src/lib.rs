@@ -18,7 +18,9 @@
 //! - [`verify`]: checks an export without trusting its source.
 //! - [`receipt`]: the proof that one entry is in the log.
 //! - [`event`]: the format for a SIEM.
+//! - [`action`]: the spellings of an action in a search.
 
+pub mod action;
 pub mod chain;
 pub mod checkpoint;
 pub mod entry;

@@ -1,27 +1,32 @@
 //! The filter of a listing.
+//!
+//! An empty listing reads as "this never happened". So the filter accepts a name in the spellings
+//! of policies, events and error messages, and refuses a value that cannot match.
 
+use conclave_audit::action::ActionName;
+use conclave_kms::KeyId;
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_proto::v1::ListAuditRequest;
 
 use crate::error::{RequestError, invalid};
 
+/// Longest filter value, bytes.
+const FILTER_LEN_MAX: usize = 2_048;
+
 /// The validated parameters of a listing.
 pub(crate) struct Filter {
     pub(crate) first: u64,
     pub(crate) limit: u64,
-    principal: String,
-    action: String,
-    resource: String,
-    request_id: String,
-    outcome: Option<Outcome>,
-    since_ms: u64,
-    until_ms: u64,
     pub(crate) newest_first: bool,
-    emergency: bool,
+    /// The texts are as the caller wrote them.
+    request: ListAuditRequest,
+    /// The name of a principal, or an access key id.
+    principal: Option<String>,
+    action: Option<ActionName>,
+    resource: Option<ResourceFilter>,
+    outcome: Option<Outcome>,
+    until_ms: u64,
 }
-
-/// Longest filter value, bytes.
-const FILTER_LEN_MAX: usize = 2_048;
 
 impl Filter {
     pub(crate) fn parse(request: &ListAuditRequest) -> Result<Self, RequestError> {
@@ -29,34 +34,49 @@ impl Filter {
         if texts.iter().any(|text| text.len() > FILTER_LEN_MAX) {
             return Err(invalid("a filter has at most 2048 bytes"));
         }
-        let outcome = match request.outcome.as_str() {
+        let outcome = match request.outcome.to_ascii_lowercase().as_str() {
             "" => None,
             "success" => Some(Outcome::Success),
             "denied" => Some(Outcome::Denied),
             "refused" => Some(Outcome::Refused),
             _ => return Err(invalid("outcome is success, denied or refused")),
         };
+        let until_ms = if request.until_ms == 0 { u64::MAX } else { request.until_ms };
+        if request.since_ms > until_ms {
+            return Err(invalid("since_ms is after until_ms, so no entry can match"));
+        }
         Ok(Self {
             first: request.first,
             limit: if request.limit == 0 { u64::MAX } else { request.limit },
-            principal: request.principal.clone(),
-            action: request.action.clone(),
-            resource: request.resource.clone(),
-            request_id: request.request_id.clone(),
-            outcome,
-            since_ms: request.since_ms,
-            until_ms: if request.until_ms == 0 { u64::MAX } else { request.until_ms },
             newest_first: request.newest_first,
-            emergency: request.emergency,
+            principal: given(&request.principal).map(parse_principal).transpose()?,
+            action: given(&request.action).map(parse_action).transpose()?,
+            resource: given(&request.resource).map(ResourceFilter::parse),
+            outcome,
+            until_ms,
+            request: request.clone(),
         })
     }
 
+    /// Refuses the ARN of a user or a role outside `account`, the domain's account.
+    pub(crate) fn check_account(&self, account: &str) -> Result<(), RequestError> {
+        let texts = [&self.request.principal, &self.request.resource];
+        match texts.into_iter().filter_map(|it| split_iam_arn(it.trim())).find(|it| it.0 != account)
+        {
+            Some((other, _)) => Err(invalid(format!(
+                "the filter names the account {other:?}, and this domain has the account {account}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The parameters in the audit entry of the listing.
     pub(crate) fn parameters(&self) -> Vec<(String, String)> {
         [
-            ("principal", &self.principal),
-            ("action", &self.action),
-            ("resource", &self.resource),
-            ("requestId", &self.request_id),
+            ("principal", &self.request.principal),
+            ("action", &self.request.action),
+            ("resource", &self.request.resource),
+            ("requestId", &self.request.request_id),
         ]
         .into_iter()
         .filter(|(_, value)| !value.is_empty())
@@ -65,23 +85,93 @@ impl Filter {
     }
 
     pub(crate) fn matches(&self, time_ms: u64, entry: &Entry) -> bool {
-        let is = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
+        let ListAuditRequest { request_id, emergency, since_ms, .. } = &self.request;
         let is_emergency = !entry.temporary_roles.is_empty() || entry.action == "RequestRole";
-        // The checks have the key behind an alias, also for a denial. A key id stands for its ARN.
-        let checked = entry.checks.iter().map(|check| &check.resource);
-        let is_wanted = |found: &String| {
-            found
-                .strip_suffix(&self.resource)
-                .is_some_and(|rest| rest.is_empty() || rest.ends_with(":key/"))
+        let is_caller = |name: &String| {
+            [&entry.principal, &entry.access_key_id].iter().any(|it| it.eq_ignore_ascii_case(name))
         };
-        is(&self.principal, &entry.principal)
-            && is(&self.action, &entry.action)
-            && is(&self.request_id, &entry.request_id)
-            && (self.resource.is_empty() || entry.resources.iter().chain(checked).any(is_wanted))
+        self.principal.as_ref().is_none_or(is_caller)
+            && self.action.as_ref().is_none_or(|action| action.matches(&entry.action))
+            && (request_id.is_empty() || *request_id == entry.request_id)
+            && self.resource.as_ref().is_none_or(|resource| resource.matches(entry))
             && self.outcome.is_none_or(|outcome| outcome == entry.outcome())
-            && (!self.emergency || is_emergency)
-            && (self.since_ms..=self.until_ms).contains(&time_ms)
+            && (!emergency || is_emergency)
+            && (*since_ms..=self.until_ms).contains(&time_ms)
     }
+}
+
+/// The names under which the log may have a resource.
+struct ResourceFilter {
+    names: Vec<String>,
+    /// The end of the ARN, for a key or an alias.
+    arn_end: Option<String>,
+}
+
+impl ResourceFilter {
+    fn parse(text: &str) -> Self {
+        let mut names = vec![text.to_owned()];
+        // The log has a key id in lower case.
+        let key_id = |id: &str| KeyId::parse(id).map_or_else(|| id.to_owned(), |id| id.to_string());
+        names.extend(
+            text.split_once(":key/").map(|(start, id)| format!("{start}:key/{}", key_id(id))),
+        );
+        names.extend(text.strip_prefix("node/").map(str::to_owned));
+        let identity = split_iam_arn(text).map_or(text, |(_, identity)| identity);
+        names.extend(name_after("user/", identity).map(|name| format!("principal/{name}")));
+        names.extend(name_after("role/", identity).map(|name| format!("role/{name}")));
+        let arn_end = match text.split_once('/') {
+            None => Some(format!(":key/{}", key_id(text))),
+            Some(("key", id)) => Some(format!(":key/{}", key_id(id))),
+            Some(("alias", _)) => Some(format!(":{text}")),
+            Some(_) => None,
+        };
+        Self { names, arn_end }
+    }
+
+    fn matches(&self, entry: &Entry) -> bool {
+        // The checks have the key behind an alias, also for a denial.
+        let checked = entry.checks.iter().map(|check| &check.resource);
+        entry.resources.iter().chain(checked).any(|found| {
+            self.names.contains(found)
+                || self.arn_end.as_ref().is_some_and(|end| found.ends_with(end))
+        })
+    }
+}
+
+/// A value of only spaces is given, and matches nothing.
+fn given(text: &str) -> Option<&str> {
+    (!text.is_empty()).then(|| text.trim())
+}
+
+fn parse_action(text: &str) -> Result<ActionName, RequestError> {
+    ActionName::parse(text).ok_or_else(|| {
+        invalid(
+            "the filter takes a single action without a wildcard, such as Decrypt or kms:Decrypt",
+        )
+    })
+}
+
+fn parse_principal(text: &str) -> Result<String, RequestError> {
+    let identity = split_iam_arn(text).map_or(text, |(_, identity)| identity);
+    let user = name_after("user/", identity).or_else(|| identity.strip_prefix("principal/"));
+    let name = user.unwrap_or(text);
+    let own_name = name.strip_prefix("node/").unwrap_or(name);
+    if own_name.is_empty() || own_name.contains([':', '/', '*', '?', ',', ' ']) {
+        return Err(invalid(
+            "the filter takes a single principal: a name, the ARN of a user, an access key id, or node/NAME. An entry names its caller, not a role or an account",
+        ));
+    }
+    Ok(name.to_owned())
+}
+
+/// The account of an IAM ARN, and the rest, such as `user/alice`.
+fn split_iam_arn(text: &str) -> Option<(&str, &str)> {
+    text.strip_prefix("arn:aws:iam::")?.split_once(':')
+}
+
+/// The name of a user or a role, without the path.
+fn name_after<'a>(prefix: &str, identity: &'a str) -> Option<&'a str> {
+    identity.strip_prefix(prefix)?.rsplit('/').next()
 }
 
 /// For the fuzzer.
@@ -94,6 +184,84 @@ mod tests {
     use conclave_proto::audit::Pair;
 
     use super::*;
+
+    const ACCOUNT: &str = "111122223333";
+    const KEY_ID: &str = "92a95ed3-b7e6-4864-8657-2298c70d414a";
+
+    /// Searches an entry of `alice` with the filter `field`.
+    fn finds(field: &str, value: &str) -> Result<bool, String> {
+        let mut request = ListAuditRequest::default();
+        *match field {
+            "principal" => &mut request.principal,
+            "action" => &mut request.action,
+            "resource" => &mut request.resource,
+            _ => &mut request.outcome,
+        } = value.replace("IAM", &format!("arn:aws:iam::{ACCOUNT}"));
+        let [key, alias] = [format!("key/{KEY_ID}"), "alias/Pay".to_owned()]
+            .map(|name| format!("arn:aws:kms:eu:{ACCOUNT}:{name}"));
+        let entry = Entry {
+            principal: "alice".into(),
+            access_key_id: "AKIAEXAMPLE".into(),
+            action: "ReEncrypt".into(),
+            resources: vec![key, alias, "principal/bob".into(), "role/pay".into(), "n1".into()],
+            outcome: Outcome::Denied.into(),
+            ..Entry::default()
+        };
+        let filter = Filter::parse(&request).map_err(|error| error.message)?;
+        filter.check_account(ACCOUNT).map_err(|error| error.message)?;
+        Ok(filter.matches(0, &entry))
+    }
+
+    #[test]
+    fn every_usual_spelling_finds_the_entry_and_no_other_name_does() {
+        let upper = KEY_ID.to_uppercase();
+        let keys = format!("{KEY_ID} {upper} key/{upper} arn:aws:kms:eu:{ACCOUNT}:key/{upper}");
+        for (field, found, missed) in [
+            (
+                "principal",
+                "alice Alice IAM:user/alice IAM:user/team/alice user/alice principal/alice AKIAEXAMPLE",
+                "alic bob IAM:user/alice/bob node/alice",
+            ),
+            (
+                "action",
+                "ReEncrypt reencrypt kms:ReEncrypt KMS:ReEncryptTo kms:ReEncryptFrom re-encrypt",
+                "Encrypt kms:Encrypt ReEncryptRecords",
+            ),
+            ("resource", keys.as_str(), "414a key/414a"),
+            (
+                "resource",
+                "alias/Pay principal/bob IAM:user/bob role/pay IAM:role/team/pay n1 node/n1",
+                "alias/pay Pay bob IAM:user/pay IAM:role/bob",
+            ),
+            ("outcome", "denied Denied", "success"),
+        ] {
+            for (values, expected) in [(found, true), (missed, false)] {
+                for value in values.split(' ') {
+                    assert_eq!(finds(field, value), Ok(expected), "{field} {value}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_value_that_cannot_match_is_refused() {
+        for (field, value, cause) in [
+            ("principal", "IAM:role/pay", "not a role"),
+            ("principal", "IAM:root", "or an account"),
+            ("principal", "arn:aws:sts::111122223333:assumed-role/pay/alice", "not a role"),
+            ("principal", "alice,bob", "a single principal"),
+            ("principal", " ", "a single principal"),
+            ("principal", "arn:aws:iam::999999999999:user/alice", "has the account 111122223333"),
+            ("resource", "arn:aws:iam::999999999999:user/bob", "has the account 111122223333"),
+            ("action", "kms:ReEncrypt*", "without a wildcard"),
+            ("action", "Encrypt,Decrypt", "a single action"),
+            ("action", "iam:CreateRole", "a single action"),
+        ] {
+            assert!(finds(field, value).is_err_and(|error| error.contains(cause)), "{value}");
+        }
+        let backwards = ListAuditRequest { since_ms: 2, until_ms: 1, ..Default::default() };
+        assert!(!is_valid_audit_filter(&backwards));
+    }
 
     #[test]
     fn the_emergency_filter_finds_temporary_roles_and_their_requests() {

@@ -14,6 +14,7 @@ pub(crate) async fn stream_list(
     send: &mpsc::Sender<Result<ListAuditResponse, RequestError>>,
 ) -> Result<(), RequestError> {
     let hosted = &read.hosted;
+    filter.check_account(&hosted.info().map(|info| info.account.clone()).unwrap_or_default())?;
     let first = filter.first.max(hosted.audit_start()?.head.size);
     let size = hosted.replica.view().state().head().size;
     let mut left = filter.limit;

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_audit::export::Line;
-use conclave_proto::v1::ArchiveAuditRequest;
+use conclave_client::Client;
+use conclave_proto::v1::{ArchiveAuditRequest, AuditHeadRequest};
 use serde_json::json;
 
 use super::history::{HistoryReader, open};
@@ -53,6 +54,7 @@ pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
 
     let client = app.client_without_request_id()?;
     let plan = app.wait("checking", client.archive_audit(request.clone())).await?.value;
+    warn_of_unknown_targets(app, &client, &request.forget_targets).await?;
     let (first, end, limit) = (plan.first, plan.removable_end, printable(&plan.limit));
     let text = match first < end {
         true => format!("Entries {first} to {} can leave the nodes. No more: {limit}.\n", end - 1),
@@ -82,4 +84,22 @@ pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
             writeln!(out, "Archived {removed} entries. The nodes keep entry {kept_from} and later.")
         }
     })
+}
+
+/// An unknown name is no error, because a repeated command has already forgotten the target.
+async fn warn_of_unknown_targets(
+    app: &App,
+    client: &Client,
+    names: &[String],
+) -> Result<(), CliError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let cursors = client.head(AuditHeadRequest::default()).await?.value.shipped;
+    for name in names.iter().filter(|name| cursors.iter().all(|it| it.target != **name)) {
+        app.print_warning(&format!(
+            "warning: --forget-target {name:?}: no target has this name; see `conclave audit status`"
+        ));
+    }
+    Ok(())
 }

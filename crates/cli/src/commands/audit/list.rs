@@ -1,21 +1,22 @@
 //! `conclave audit list`: searches the audit log.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
 use conclave_client::Client;
 use conclave_proto::{
     audit::{AccessCheck, Approval, ApprovalSignature, ConditionValue, Entry, Outcome, Pair},
-    v1::{GetKeyTombstoneRequest, ListAuditRequest, ListAuditResponse},
+    v1::{AuditHeadRequest, GetKeyTombstoneRequest, ListAuditRequest, ListAuditResponse},
 };
 use serde_json::{Value, json};
 
+use super::filters::{AuditTime, Period, TextFilters};
 use crate::{
     app::App,
     error::CliError,
     key_arg::{OptionalKeyArg, describe_key, is_alias},
     output::{Format, or_dash, table},
-    time::{PastTime, utc},
+    time::{now_ms, utc},
 };
 
 /// The width of the column REASON, enough for the usual causes of a denial.
@@ -25,27 +26,20 @@ const REASON_CHARS_MAX: usize = 50;
 pub(crate) struct ListArgs {
     #[command(flatten)]
     key: OptionalKeyArg,
-    /// Only entries of this principal.
-    #[arg(long, value_name = "NAME")]
-    principal: Option<String>,
-    /// Only this action, for instance Encrypt.
-    #[arg(long)]
-    action: Option<String>,
-    /// Only entries with exactly this text under RESOURCES, such as n1 or principal/alice.
-    #[arg(long, conflicts_with = "any_key")]
-    resource: Option<String>,
+    #[command(flatten)]
+    texts: TextFilters,
     /// Only entries with this outcome.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     outcome: Option<OutcomeName>,
     /// Only requests for a temporary role, and entries of principals who held a temporary role.
     #[arg(long)]
     emergency: bool,
     /// Only entries from this time on: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.
     #[arg(long, value_name = "TIME")]
-    since: Option<PastTime>,
-    /// Only entries up to this time, written as for --since.
+    since: Option<AuditTime>,
+    /// Only entries up to this time, written as for --since. A date means the start of the day.
     #[arg(long, value_name = "TIME")]
-    until: Option<PastTime>,
+    until: Option<AuditTime>,
     /// The maximum number of entries.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     limit: u64,
@@ -69,18 +63,18 @@ impl OutcomeName {
 }
 
 pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
-    let now = SystemTime::now();
+    let period = Period::new(args.since, args.until, now_ms())?;
     let request = ListAuditRequest {
         first: 0,
         // The extra entry reveals whether more entries match.
         limit: args.limit + 1,
-        principal: args.principal.unwrap_or_default(),
-        action: args.action.unwrap_or_default(),
+        principal: args.texts.principal.clone().unwrap_or_default(),
+        action: args.texts.action.clone().unwrap_or_default(),
         resource: String::new(),
         request_id: app.request_id_filter(),
         outcome: args.outcome.map(|outcome| outcome.name().to_owned()).unwrap_or_default(),
-        since_ms: args.since.map_or(0, |since| since.ms(now)),
-        until_ms: args.until.map_or(0, |until| until.ms(now)),
+        since_ms: period.since_ms.unwrap_or_default(),
+        until_ms: period.until_ms.unwrap_or_default(),
         newest_first: true,
         emergency: args.emergency,
     };
@@ -88,26 +82,42 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
     let resources = match args.key.name() {
         Some(key) => app.wait("looking up the key", key_resources(&client, key)).await?,
-        None => vec![args.resource.unwrap_or_default()],
+        None => vec![args.texts.resource.clone().unwrap_or_default()],
     };
     let mut items = app.wait("reading the log", search(&client, &request, resources)).await?;
     let excess = items.len().saturating_sub(args.limit as usize);
     items.drain(..excess);
     let truncated = excess > 0;
+    let mut warnings = args.texts.warnings(items.is_empty());
+    warnings.extend(period.warnings(items.is_empty()));
+    if !truncated {
+        let first = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value.first;
+        warnings.extend((first > 0).then(|| {
+            format!(
+                "the entries before {first} are archived, and were not searched; read the exports"
+            )
+        }));
+    }
     let entries: Vec<Value> = items.iter().map(to_json).collect();
-    app.show(&json!({ "entries": entries, "truncated": truncated }), |out| {
-        let header = [
-            "INDEX",
-            "TIME",
-            "PRINCIPAL",
-            "ACTION",
-            "RESOURCES",
-            "OUTCOME",
-            "REASON",
-            "REQUEST ID",
-        ];
-        writeln!(out, "{}", table(header, items.iter().map(to_row)))
-    })?;
+    app.show(
+        &json!({ "entries": entries, "truncated": truncated, "warnings": warnings }),
+        |out| {
+            let header = [
+                "INDEX",
+                "TIME",
+                "PRINCIPAL",
+                "ACTION",
+                "RESOURCES",
+                "OUTCOME",
+                "REASON",
+                "REQUEST ID",
+            ];
+            writeln!(out, "{}", table(header, items.iter().map(to_row)))
+        },
+    )?;
+    for warning in &warnings {
+        app.print_warning(&format!("warning: {warning}"));
+    }
     if truncated && app.output() == Format::Table {
         app.print_note(&format!(
             "More entries match; showing the newest {}. Raise --limit, or go back with --until.",

@@ -3,6 +3,7 @@
 mod approvals;
 mod archive;
 mod export;
+mod filters;
 mod follow;
 mod heads;
 pub(crate) mod history;
@@ -50,6 +51,12 @@ pub(crate) enum AuditCommand {
 }
 
 pub(crate) async fn run(app: &App, command: AuditCommand) -> Result<(), CliError> {
+    let searches = matches!(command, AuditCommand::List(_) | AuditCommand::Receipt(_));
+    if !searches && !app.request_id_filter().is_empty() {
+        app.print_warning(
+            "warning: --request-id selects or checks no entry here; only `audit list` and `audit receipt` search for a request",
+        );
+    }
     match command {
         AuditCommand::List(args) => list::run(app, args).await,
         AuditCommand::Export(args) => export::run(app, &args).await,

@@ -96,7 +96,10 @@ fn archived_segments_leave_all_nodes_and_the_history_stays_whole() {
     let listed = auditor(&cluster, "list --action ArchiveAudit --outcome success --limit 1");
     let parameters = listed["entries"][0]["parameters"].to_string();
     assert!(parameters.contains(&format!(r#""{first}""#)) && parameters.contains("3.jsonl"));
-    assert_eq!(auditor(&cluster, "list --action Encrypt")["entries"][0]["index"], first);
+    let listed = auditor(&cluster, "list --action Encrypt");
+    assert_eq!(listed["entries"][0]["index"], first);
+    let warning = format!("the entries before {first} are archived");
+    assert!(listed["warnings"].to_string().contains(&warning), "{}", listed["warnings"]);
 
     assert_eq!(auditor(&cluster, "export --out later.jsonl")["first"], first);
     assert_eq!(auditor(&cluster, &format!("verify --in {all} later.jsonl"))["first"], 0);
