@@ -1,6 +1,6 @@
 //! The daily work of operators: backups, monitoring, audit shipping, drills and upgrades.
 
-mod audit;
+pub mod audit;
 mod backup;
 mod drill;
 pub mod monitoring;

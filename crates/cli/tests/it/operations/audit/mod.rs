@@ -2,7 +2,7 @@
 
 mod archive;
 mod exports;
-mod shipping;
+pub mod shipping;
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::harness::{Cluster, json};
 
 /// `conclave audit` with JSON output, in the cluster's directory.
-fn audit(cluster: &Cluster, principal: &str, args: &str) -> Command {
+pub fn audit(cluster: &Cluster, principal: &str, args: &str) -> Command {
     let mut command = cluster.cli_as(principal);
     command.current_dir(cluster.dir.path()).args(["--output", "json", "audit"]);
     command.args(args.split(' '));
@@ -20,19 +20,19 @@ fn audit(cluster: &Cluster, principal: &str, args: &str) -> Command {
 
 /// Runs `conclave audit` as the auditor. The command must succeed.
 #[track_caller]
-fn auditor(cluster: &Cluster, args: &str) -> Value {
+pub fn auditor(cluster: &Cluster, args: &str) -> Value {
     json(&mut audit(cluster, "auditor", args)).unwrap()
 }
 
 /// Runs a command that must exit with `code` and name `reason`.
 #[track_caller]
-fn assert_fails(mut command: Command, code: i32, reason: &str) {
+pub fn assert_fails(mut command: Command, code: i32, reason: &str) {
     let output = command.output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(code) && stderr.contains(reason), "{stderr}");
 }
 
-fn create_key(cluster: &Cluster) -> String {
+pub fn create_key(cluster: &Cluster) -> String {
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     key["key_id"].as_str().unwrap().to_owned()
 }

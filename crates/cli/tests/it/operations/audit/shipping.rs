@@ -23,7 +23,7 @@ use crate::harness::{Cluster, LONG, address, count_from, run, wait_for};
 const REST: Duration = Duration::from_secs(7);
 
 /// A receiver of RFC 5425 that appends each message to a file. Offline after the drop.
-struct Siem {
+pub struct Siem {
     connections: Arc<AtomicUsize>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -32,6 +32,17 @@ struct Siem {
 impl Siem {
     /// Without a file, the receiver reads each batch and then crashes.
     fn start(address: &str, ca: &Ca, file: Option<PathBuf>) -> Self {
+        Self::start_with(address, ca, move |messages| {
+            file.as_ref().is_some_and(|file| Self::store(file, messages))
+        })
+    }
+
+    /// `take` gets the messages of each connection, and returns whether the receiver replies.
+    pub fn start_with(
+        address: &str,
+        ca: &Ca,
+        take: impl Fn(&[&str]) -> bool + Send + 'static,
+    ) -> Self {
         let tls = stolen_server_config(&ca.issue("urn:siem"), &[]);
         let listener = TcpListener::bind(address).unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -43,11 +54,18 @@ impl Siem {
                     std::thread::sleep(Duration::from_millis(20));
                     continue;
                 };
-                let _ = receive(socket, &tls, file.as_deref());
+                let _ = receive(socket, &tls, &take);
                 count.fetch_add(1, Ordering::Relaxed);
             }
         });
         Self { connections, stop, thread: Some(thread) }
+    }
+
+    /// Appends a line for each message. Returns whether the write has succeeded.
+    pub fn store(file: &Path, messages: &[&str]) -> bool {
+        let lines: String = messages.iter().flat_map(|message| [*message, "\n"]).collect();
+        let file = OpenOptions::new().append(true).create(true).open(file);
+        file.and_then(|mut file| file.write_all(lines.as_bytes())).is_ok()
     }
 
     fn wait_for_a_connection(&self) {
@@ -62,24 +80,28 @@ impl Drop for Siem {
     }
 }
 
-fn receive(socket: TcpStream, tls: &Arc<ServerConfig>, file: Option<&Path>) -> io::Result<()> {
+fn receive(
+    socket: TcpStream,
+    tls: &Arc<ServerConfig>,
+    take: impl Fn(&[&str]) -> bool,
+) -> io::Result<()> {
     let mut stream = StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), socket);
     let mut frames = String::new();
     stream.read_to_string(&mut frames)?;
-    let Some(file) = file else { return Ok(()) };
-    let (mut rest, mut lines) = (frames.as_str(), String::new());
+    let (mut rest, mut messages) = (frames.as_str(), Vec::new());
     while let Some((length, frame)) = rest.split_once(' ') {
         let (message, later) = frame.split_at(length.parse().unwrap());
-        lines.extend([message, "\n"]);
+        messages.push(message);
         rest = later;
     }
-    OpenOptions::new().append(true).create(true).open(file)?.write_all(lines.as_bytes())?;
-    stream.conn.send_close_notify();
+    if take(&messages) {
+        stream.conn.send_close_notify();
+    }
     stream.flush()
 }
 
 /// The event of a line, which may begin with a syslog header.
-fn event(line: &str) -> Value {
+pub fn event(line: &str) -> Value {
     serde_json::from_str(&line[line.find(r#"{"eventTime":"#).unwrap()..]).unwrap()
 }
 
