@@ -231,3 +231,10 @@ groups:
         annotations:
           summary: "The audit target {{ $labels.target }} of {{ $labels.job }} gets no events"
           description: "Read the reason in the leader's log. The nodes keep the events until the target is back."
+      - alert: ConclaveAuditShippingStalled
+        expr: max by (job) (conclave_findings{kind="shipping-stalled"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "An audit target of {{ $labels.job }} acknowledges no events"
+          description: "`conclave doctor` names the target and the cause. The nodes keep the events until the target is back."

@@ -252,6 +252,9 @@ impl Config {
             let [every, age_max] = [backup.every, age_max].map(humantime::format_duration);
             warnings.add("backup.every", format!("is {every}, but a backup counts only for {age_max}; lower the value (m is minutes, M is months), or raise restart_readiness.backup_age_max"));
         }
+        for (key, text) in &self.audit.warnings {
+            warnings.add(key, text);
+        }
         self.warnings = warnings;
     }
 }
