@@ -68,7 +68,8 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
                 "its disk is full: the Raft log waits for free space".to_owned()
             }
             Readiness::Ready if replica.disk_space == DiskSpace::Low => {
-                "its disk is almost full: free some space now".to_owned()
+                "its disk is almost full or fails: free some space now, or see the node's log"
+                    .to_owned()
             }
             Readiness::Sealed | Readiness::Ready if hosted.is_recovery_pending() => {
                 RECOVERY_PENDING.to_owned()
