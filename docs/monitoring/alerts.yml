@@ -92,11 +92,11 @@ groups:
           summary: "The CA or an intermediate CA of {{ $labels.instance }} expires soon"
           description: "Replace the CA; see docs/guides/certificates.md."
       - alert: ConclaveDiskNearlyFull
-        expr: conclave_disk_free_bytes / conclave_disk_size_bytes < 0.1
+        expr: conclave_disk_free_bytes / conclave_disk_size_bytes < 0.1 or on (job, instance) conclave_findings{kind="cache-disk-nearly-full"} > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} has less than 10 % free space"
+          summary: "A disk of {{ $labels.instance }} has less than 10 % free space"
           description: "Enlarge the disk, or free space outside the data directory."
       - alert: ConclaveClockWrong
         expr: abs(conclave_clock_seconds - timestamp(conclave_clock_seconds)) > 10

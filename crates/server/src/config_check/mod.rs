@@ -11,6 +11,7 @@ mod storage;
 use std::path::Path;
 
 use conclave_hsm::PinSource;
+use conclave_pki::TlsMaterial;
 use conclave_transport::{Certificates, TlsLoadError};
 
 use crate::config::{Config, ConfigError, Warnings};
@@ -57,12 +58,17 @@ pub(crate) fn load_certificates(config: &Config) -> Result<Certificates, StartEr
         TlsLoadError::Material(error) => StartError::Material(error),
         TlsLoadError::Config(error) => StartError::Tls(error),
     })?;
+    check_advertised_host(config, &certificates.active().material)?;
+    Ok(certificates)
+}
+
+pub(crate) fn check_advertised_host(config: &Config, own: &TlsMaterial) -> Result<(), StartError> {
     let advertised = &config.api.advertise;
     let host = advertised.rsplit_once(':').map_or("", |(host, _)| host);
-    if !certificates.active().material.is_for_host(host.trim_matches(['[', ']'])) {
+    if !own.is_for_host(host.trim_matches(['[', ']'])) {
         return Err(StartError::AdvertisedHost { advertised: advertised.clone() });
     }
-    Ok(certificates)
+    Ok(())
 }
 
 fn check_hsm(config: &Config) -> Result<(), StartError> {

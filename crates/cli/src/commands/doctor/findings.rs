@@ -94,10 +94,10 @@ fn meaning(kind: FindingKind) -> Meaning {
             "gets no acknowledgement from a target",
             "read the reason in the leader's log, and repair the target. The nodes keep the events",
         ),
-        FindingKind::ShippingUnconfirmed => warning(
-            "audit shipping",
-            "cannot trust the acknowledgements of a target",
-            "run `conclave audit status`; see docs/guides/audit.md",
+        FindingKind::CacheDiskNearlyFull => warning(
+            "disks",
+            "has little space for its cache_dir",
+            "enlarge the disk, or free space outside cache_dir. A full disk stops the node",
         ),
         FindingKind::Unspecified => warning(
             "nodes",

@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use conclave_faults::Disk;
+
+use crate::harness::faults::{self, tool};
 use crate::harness::keys::key;
 use crate::harness::{Cluster, LONG, run, wait_for};
 use crate::operations::monitoring::observer::{Observer, doctor, problems, scrape};
@@ -22,8 +25,9 @@ fn files_that_the_next_start_would_refuse_fail_doctor_and_fire_an_alert() {
     // Half a renewal, and a typing error.
     let (dir, config) = (cluster.dir.path().join("n1"), &cluster.node("n1").config);
     let settings = fs::read(config).unwrap();
+    let host = cluster.node("n1").api.rsplit_once(':').unwrap().0;
     let mut issue = cluster.cli();
-    issue.args(["pki", "issue", "node", "n1", "--host", "127.0.0.1", "--region", "local"]);
+    issue.args(["pki", "issue", "node", "n1", "--host", host, "--region", "local"]);
     run(issue.args(["--days", "1", "--dir"]).arg(cluster.pki()).arg("--out").arg(&dir));
     fs::copy(dir.join("n1.pem"), dir.join("node.pem")).unwrap();
     fs::write(config, "data_dir = ").unwrap();
@@ -37,6 +41,40 @@ fn files_that_the_next_start_would_refuse_fail_doctor_and_fire_an_alert() {
     fs::rename(dir.join("n1.key"), dir.join("node.key")).unwrap();
     observer.remove("tls-files", "NodeWouldNot").remove("config", "");
     assert_eq!(observer.wait_exactly(&cluster).0, 0);
+
+    // A reload accepts a certificate for other hosts, but a start needs the advertised host.
+    let settings = fs::read_to_string(config).unwrap();
+    fs::write(config, settings.replace("[api]\n", "[api]\nadvertise = \"other.test:1\"\n"))
+        .unwrap();
+    observer.add("config-refused n1", &format!(r#"{alert}"config-refused""#));
+    let report = observer.wait_exactly(&cluster).1.to_string();
+    assert!(report.contains("other.test:1"), "{report}");
+}
+
+#[test]
+fn a_nearly_full_disk_under_the_cache_is_named() {
+    if !faults::ready() {
+        return;
+    }
+    let mut cluster = Cluster::start(1);
+    cluster.kill("n1");
+    let mount = cluster.dir.path().join("cache-disk");
+    let _disk = Disk::create(&mount).unwrap();
+    let config = cluster.node("n1").config.clone();
+    let settings = fs::read_to_string(&config).unwrap();
+    let others = settings.lines().filter(|line| !line.starts_with("cache_dir"));
+    let others: Vec<_> = others.collect();
+    fs::write(&config, format!("cache_dir = {mount:?}\n{}", others.join("\n"))).unwrap();
+    cluster.restart("n1");
+    cluster.open_all(&["n1"]);
+
+    let disk = rustix::fs::statvfs(&mount).unwrap();
+    let bytes = (disk.f_bavail - disk.f_blocks * 7 / 100) * disk.f_frsize;
+    tool("fallocate", &["-l", &bytes.to_string(), mount.join("filler").to_str().unwrap()]);
+    wait_for("the warning", LONG, || {
+        problems(&doctor(cluster.cli(), &[]).1).take("cache-disk-nearly-full n1")
+    });
+    cluster.kill("n1");
 }
 
 #[test]
