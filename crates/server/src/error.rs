@@ -45,6 +45,11 @@ impl RequestError {
     pub(crate) fn named(kind: ErrorKind, name: &'static str, message: impl Into<String>) -> Self {
         Self { name: Some(name), ..Self::new(kind, message) }
     }
+
+    /// The reason in an audit entry: the name and the message, as for a refused KMS request.
+    pub(crate) fn audit_reason(&self) -> String {
+        self.name.map_or_else(|| self.message.clone(), |name| format!("{name}: {self}"))
+    }
 }
 
 impl From<Refusal> for RequestError {

@@ -92,6 +92,22 @@ pub fn check(
     Ok(approved_by.into_iter().collect())
 }
 
+/// The numbers of the operators with a genuine signature for `action`, whatever its time. For the
+/// audit log only: the result authorizes nothing.
+pub fn find_signers(
+    action: &Action,
+    approvals: &[SignedApproval],
+    domain: DomainId,
+    record: &OperatorKeyRecord,
+) -> BTreeSet<u8> {
+    let signer = |signed| match check_one(action, signed, domain, record, (0, 0)) {
+        Ok(operator) => operator,
+        Err(ApprovalError::Expired { operator }) => Some(operator),
+        Err(_) => None,
+    };
+    approvals.iter().filter_map(signer).collect()
+}
+
 /// Verifies an approval and returns the operator's number, or `None` if the approval is for a
 /// different action.
 pub(super) fn check_one(

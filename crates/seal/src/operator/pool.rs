@@ -7,6 +7,8 @@
 //! A *generation* is a version of the operator key. After a change of the operator shares, the
 //! record keeps the previous generation until all nodes have switched.
 
+use std::collections::BTreeSet;
+
 use conclave_crypto::sharing::{self, Share};
 
 use crate::ids::{DomainId, OperatorGeneration};
@@ -120,6 +122,19 @@ impl OperatorSharePool {
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
+}
+
+/// The numbers of the genuine shares among `texts`, for the audit log.
+pub fn genuine_numbers<'a>(
+    texts: impl IntoIterator<Item = &'a str>,
+    domain: DomainId,
+    record: &OperatorKeyRecord,
+) -> BTreeSet<u8> {
+    let number = |text| {
+        OperatorSharePool::default().add(text, domain, record, 0).ok()?;
+        OperatorShare::from_text(text).ok().map(|given| given.share.x)
+    };
+    texts.into_iter().filter_map(number).collect()
 }
 
 /// An operator share was refused.

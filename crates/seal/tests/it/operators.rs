@@ -3,7 +3,9 @@
 use conclave_crypto::HpkePrivateKey;
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_seal::operator_share::{OperatorShare, ShareTextError, all_signing_keys};
-use conclave_seal::pool::{OperatorSharePool, POOL_LIFETIME_MS, PoolError, PoolProgress};
+use conclave_seal::pool::{
+    OperatorSharePool, POOL_LIFETIME_MS, PoolError, PoolProgress, genuine_numbers,
+};
 use conclave_seal::{DomainId, EpochNumber, OperatorGeneration, OperatorSplit, init_domain};
 
 use crate::fixture::{DOMAIN, TestDomain, input};
@@ -128,6 +130,9 @@ fn one_wrong_share_is_refused_alone() {
         let refused = pool.add(share.to_text().expose(), DOMAIN, &record, 0).unwrap_err();
         assert_eq!(refused, PoolError::Wrong { number });
         assert_eq!(pool.len(), 1);
+        let forged = share.to_text();
+        let texts = [forged.expose(), "text", fixture.share_text(2)];
+        assert_eq!(genuine_numbers(texts, DOMAIN, &record), [3].into());
     }
     assert!(held(&pool.add(fixture.share_text(1), DOMAIN, &record, 0).unwrap()).is_none());
 }

@@ -5,14 +5,16 @@
 //! of a member. An operator changes the configuration, restarts the node, and then sends the signed
 //! approvals of k operators to the node.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_proto::seal::ChangeSeal;
 use conclave_proto::v1::ChangeSealRequest;
 use conclave_seal::approval::Action;
 
-use crate::admin::procedure::{AdminProcedure, check_approvals};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{RequestError, precondition, unavailable};
+use crate::execute::system_events::{SystemEvent, defer_event};
 use crate::hosted::records::Guards;
 
 /// Lets this process use the configured seal. A background loop then encrypts the share again.
@@ -28,6 +30,7 @@ pub(crate) async fn approve_seal(
             node.name
         )));
     }
+    procedure.set_resources(&[name]);
     let _admin_lock = procedure.lock_and_refresh().await?;
     let configured = node.config.seal.kind.as_str();
     if seal != configured {
@@ -37,15 +40,30 @@ pub(crate) async fn approve_seal(
     }
     let action = Action::ChangeSeal(ChangeSeal { name: name.clone(), seal: seal.clone() });
     // Each change needs a restart, so an approval from before the start could undo a later change.
-    let uptime_ms = u64::try_from(node.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-    let started_ms = procedure.hosted.replica.own_clock_ms().saturating_sub(uptime_ms);
-    let approved_by = match check_approvals(procedure.hosted, &action, approvals, started_ms) {
-        Ok(operators) => operators,
-        Err(error) => return Err(procedure.audit_refusal(name, error).await),
-    };
+    let approved_by = procedure.check_approvals_since_start(&action, approvals)?;
     let parameters =
         [("step", "approve".to_owned()), ("seal", seal.clone()), ("approvedBy", approved_by)];
-    procedure.commit_step(Guards::new(), Vec::new(), &parameters, &[name]).await?;
+    procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[name]).await?;
     node.is_seal_approved.store(true, Ordering::Relaxed);
+    audit_unless_changed(procedure);
     Ok(())
+}
+
+/// Audits a failure if the share keeps its seal for too long. The background loop audits a success.
+fn audit_unless_changed(procedure: &AdminProcedure<'_>) {
+    let (hosted, wanted) = (Arc::downgrade(procedure.hosted), procedure.node.config.seal.kind);
+    let parameters = vec![("step", "end".to_owned()), ("effect", "partial".to_owned())];
+    let refused = format!(
+        "the share is not under the seal {} yet; the node keeps trying, and its log has the reason",
+        wanted.as_str()
+    );
+    let event = SystemEvent { refused, ..procedure.event(parameters) };
+    tokio::spawn(async move {
+        tokio::time::sleep(STEP_TIMEOUT).await;
+        let Some(hosted) = hosted.upgrade() else { return };
+        let in_use = hosted.seal().seal_in_use();
+        if in_use.is_some_and(|in_use| in_use != wanted) {
+            defer_event(&hosted, event);
+        }
+    });
 }

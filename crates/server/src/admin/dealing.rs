@@ -30,6 +30,7 @@ use futures::future::join_all;
 use prost::Message;
 use tracing::{info, warn};
 
+use crate::admin::outcome::Stage;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{RequestError, outcome_unknown, precondition, unavailable};
 use crate::hosted::dealing_inputs::dealing_inputs;
@@ -68,6 +69,9 @@ pub(crate) struct DealingChange {
     /// Set for the removal of a stolen node. Only processes that an operator has authenticated get
     /// a share. A member without an acknowledgement gets no second delivery, and must be replaced.
     pub(crate) theft: Option<TheftDealing>,
+    /// Whether the commit completes the procedure. A node that removes itself can write no later
+    /// audit entry.
+    pub(crate) is_last_step: bool,
 }
 
 /// The additional parts of a dealing after a theft.
@@ -95,6 +99,7 @@ impl DealingChange {
             must_store: Vec::new(),
             operators: None,
             theft: None,
+            is_last_step: false,
         }
     }
 
@@ -215,6 +220,9 @@ impl AdminProcedure<'_> {
         } else {
             self.commit_step(guards, writes, &parameters, &names).await?
         };
+        if change.is_last_step {
+            self.reach(Stage::Ended);
+        }
         info!(epoch = %number, members = ?names, missing, "a new root key was split into node shares");
         self.adopt_root(&dealt, revision.log_index.0).await?;
         Ok(number)

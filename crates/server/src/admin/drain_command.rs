@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::DrainRequest;
 use conclave_proto::record::Member;
 use conclave_transport::call;
 
 use crate::admin::drain::{FINISH_TIMEOUT, drain_this_node, find_transfer_targets};
+use crate::admin::outcome::Stage;
 use crate::admin::procedure::AdminProcedure;
 use crate::error::{ErrorKind, RequestError, outcome_unknown, precondition};
 use crate::hosted::HostedDomain;
@@ -22,14 +22,11 @@ const DRAIN_TIMEOUT: Duration = FINISH_TIMEOUT.saturating_add(Duration::from_sec
 
 /// Drains or undrains the node `name`.
 pub(crate) async fn set_drained(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     name: &str,
     drained: bool,
 ) -> Result<(), RequestError> {
-    let action = if drained { AdminAction::DrainNode } else { AdminAction::UndrainNode };
-    let procedure = AdminProcedure::new(node, hosted, caller, action);
+    let AdminProcedure { node, hosted, .. } = *procedure;
     let request = DrainRequest { drained, log_index: procedure.begin(&[name]).await?.log_index };
     procedure.refresh().await?;
     let members = procedure.members()?.members;
@@ -42,7 +39,12 @@ pub(crate) async fn set_drained(
         )));
     }
     if member.raft_id == hosted.raft_id().0 {
-        return apply_drain_request(node, hosted, request).await;
+        let applied = apply_drain_request(node, hosted, request).await;
+        // A failed leadership transfer leaves the node drained.
+        if applied.as_ref().is_err_and(|error| error.kind == ErrorKind::Unavailable) {
+            procedure.reach(Stage::Changed);
+        }
+        return applied;
     }
     let mut client = procedure.client(&member, RequiredProof::Open)?;
     let response = call(DRAIN_TIMEOUT, client.drain(request)).await;

@@ -3,10 +3,8 @@
 //! A node that does not support the new level can take no further part, and the level never falls.
 //! So every member must first prove to be open, and report support for the level.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use conclave_kms::{AdminAction, Caller};
 use conclave_proto::record::Member;
 use conclave_store::{FEATURE_LEVEL, Kind, RecordId, View, feature_level};
 use futures::future::join_all;
@@ -14,34 +12,29 @@ use futures::future::join_all;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{RequestError, precondition};
 use crate::execute::commit::wait_applied;
-use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
-use crate::node::Node;
 use crate::status::fetch_member_status;
 
 /// Raises the level to `level`. Succeeds without a change if the domain has this level already.
 pub(crate) async fn raise_feature_level(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     level: u32,
 ) -> Result<(), RequestError> {
-    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RaiseFeatureLevel);
+    let hosted = procedure.hosted;
+    let resource = format!("feature-level/{level}");
+    procedure.set_resources(&[&resource]);
     let _admin_lock = procedure.lock_and_refresh().await?;
     // The guards come first, so the commit fails if a node joins during the checks.
     let records = [Kind::Members, Kind::Admissions, Kind::FeatureLevel].map(RecordId::singleton);
     let guards = Guards::from(records.map(|id| (id, hosted.replica.view().guard(&id))));
     let current = hosted.feature_level();
-    let resource = format!("feature-level/{level}");
     let mut writes = Vec::new();
     if level != current {
-        if let Err(reason) = check_raise(&procedure, current, level).await {
-            return Err(procedure.audit_refusal(&resource, reason).await);
-        }
+        check_raise(procedure, current, level).await?;
         writes.push(feature_level::raise_to(level));
     }
     let parameters = [("from", current.to_string())];
-    let revision = procedure.commit_step(guards, writes, &parameters, &[&resource]).await?;
+    let revision = procedure.commit_result(guards, writes, &parameters, &[&resource]).await?;
     wait_applied(hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await
 }
 

@@ -8,11 +8,11 @@ use conclave_proto::seal::GiveRole;
 use conclave_proto::v1::GiveRoleRequest;
 use conclave_seal::approval;
 
-use crate::admin::procedure::check_approvals;
+use crate::admin::procedure::{check_approvals, find_signers};
 use crate::error::RequestError;
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::request::{ExecutedRequest, execute_request};
-use crate::execute::system_events::{SystemEvent, record_or_defer_event};
+use crate::execute::system_events::{SystemEvent, record_or_defer_event, shares_parameter};
 use crate::node::Node;
 
 /// Verifies the operators' approvals, and gives the role to the caller.
@@ -29,13 +29,15 @@ pub(crate) async fn give_role(
     // A lagging node would accept the approvals of replaced operator shares.
     read_barrier(&hosted, Instant::now() + COMMIT_TIMEOUT).await?;
     let given = GiveRole { principal: caller.principal.clone(), role: role.clone(), until_ms };
-    match check_approvals(&hosted, &approval::Action::GiveRole(given), &approvals, 0) {
+    let action = approval::Action::GiveRole(given);
+    match check_approvals(&hosted, &action, &approvals, 0) {
         Ok(operators) => execute_request(node, caller, Duration::ZERO, request(operators)?).await,
         Err(error) => {
             let event =
                 SystemEvent::by(caller, Action::RequestRole.name(), vec![format!("role/{role}")]);
-            record_or_defer_event(&hosted, SystemEvent { refused: error.message.clone(), ..event })
-                .await;
+            let shares = shares_parameter(&find_signers(&hosted, &action, &approvals));
+            let (parameters, refused) = (Vec::from_iter(shares), error.audit_reason());
+            record_or_defer_event(&hosted, SystemEvent { parameters, refused, ..event }).await;
             Err(error)
         }
     }

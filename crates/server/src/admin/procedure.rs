@@ -9,8 +9,12 @@
 //!    caller's role. Each operator signs with a key derived from that operator's Shamir share.
 //! 4. `commit_step` commits each change with an audit entry. The step's *guards* name the versions
 //!    of the records that the command has read, and the step fails if a record has changed since.
+//! 5. `commit_result` commits the last step.
+//!
+//! The whole command runs inside `run`, which audits every other ending (see `outcome`).
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_kms::{AdminAction, AdminStep, Caller, Refusal, Request, Response};
@@ -22,11 +26,14 @@ use conclave_store::{GuardDigest, Kind, RecordId, Revision, Write};
 use prost::Message;
 use tokio::sync::MutexGuard;
 
-use crate::error::{RequestError, invalid, precondition, unavailable};
+use crate::admin::outcome::{Progress, Stage};
+use crate::error::{RequestError, invalid, outcome_unknown, precondition, unavailable};
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::decide::would_succeed;
 use crate::execute::request::commit_request;
-use crate::execute::system_events::{SystemEvent, record_or_defer_event};
+use crate::execute::system_events::{
+    SystemEvent, defer_event, record_or_defer_event, shares_parameter,
+};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
@@ -56,6 +63,21 @@ pub(crate) struct AdminProcedure<'a> {
     pub(crate) action: AdminAction,
     /// Whether k operators signed the command. If so, the caller needs no role.
     pub(crate) is_approved: bool,
+    progress: Mutex<Progress>,
+}
+
+/// Audits a procedure that ends outside [`AdminProcedure::run`], as after a panic or a disconnect.
+impl Drop for AdminProcedure<'_> {
+    fn drop(&mut self) {
+        let mut progress = self.progress();
+        if progress.stage < Stage::Begun || tokio::runtime::Handle::try_current().is_err() {
+            return;
+        }
+        let error = outcome_unknown("the procedure was interrupted");
+        if let Some(event) = progress.end(self.caller, Some(&error)) {
+            defer_event(self.hosted, event);
+        }
+    }
 }
 
 impl<'a> AdminProcedure<'a> {
@@ -66,7 +88,75 @@ impl<'a> AdminProcedure<'a> {
         caller: &'a Caller,
         action: AdminAction,
     ) -> Self {
-        Self { node, hosted, caller, action, is_approved: false }
+        let name = conclave_kms::Action::from(action).name();
+        let progress = Mutex::new(Progress { action: name, ..Progress::default() });
+        Self { node, hosted, caller, action, is_approved: false, progress }
+    }
+
+    /// Gives the entries of [`Self::event`] and the closing entry another action than the action
+    /// that authorizes the procedure.
+    pub(crate) fn audited_as(self, action: &'static str) -> Self {
+        self.progress().action = action;
+        self
+    }
+
+    /// Runs the steps of the procedure, and makes sure that the audit log ends with the result.
+    pub(crate) async fn run<T>(
+        &self,
+        steps: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let result = steps.await;
+        self.end(result.as_ref().err(), Vec::new()).await;
+        result
+    }
+
+    /// Writes the closing entry with more `parameters`, unless the log has the result already.
+    pub(crate) async fn end(
+        &self,
+        error: Option<&RequestError>,
+        parameters: Vec<(&'static str, String)>,
+    ) {
+        let has_new_entries = self.progress().stage >= Stage::Audited;
+        let Some(mut event) = self.progress().end(self.caller, error) else { return };
+        event.parameters.retain(|(name, _)| parameters.iter().all(|(other, _)| other != name));
+        event.parameters.extend(parameters);
+        // Each attempt of a joining node has a new request id.
+        let request_id = if self.is_approved { "" } else { self.caller.request_id.as_str() };
+        let command = format!("{} {} {request_id}", self.caller.principal, event.action);
+        let repeats = self.node.last_failure.repeats(command, &event.refused);
+        if has_new_entries || !repeats || self.caller.retry_of.is_none() {
+            record_or_defer_event(self.hosted, event).await;
+        }
+    }
+
+    /// Notes progress that happens outside [`Self::commit`].
+    pub(crate) fn reach(&self, stage: Stage) {
+        let mut progress = self.progress();
+        progress.stage = progress.stage.max(stage);
+    }
+
+    /// Sets the resources of the closing entry.
+    pub(crate) fn set_resources(&self, resources: &[&str]) {
+        self.progress().resources = resources.iter().map(|&name| name.to_owned()).collect();
+    }
+
+    /// Names operator shares in all further entries.
+    pub(crate) fn add_shares(&self, numbers: impl IntoIterator<Item = u8>) {
+        self.progress().shares.extend(numbers);
+    }
+
+    /// The numbers of the operator shares that the caller has used.
+    pub(crate) fn shares(&self) -> BTreeSet<u8> {
+        self.progress().shares.clone()
+    }
+
+    /// An entry for a step that needs no role.
+    pub(crate) fn event(&self, parameters: Vec<(&'static str, String)>) -> SystemEvent {
+        self.progress().event(self.caller, parameters)
+    }
+
+    fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Authorizes a step, and commits its writes with an audit entry.
@@ -80,8 +170,24 @@ impl<'a> AdminProcedure<'a> {
         parameters: &[(&'static str, String)],
         resources: &[&str],
     ) -> Result<Revision, StepError> {
+        let stage = if writes.is_empty() { Stage::Audited } else { Stage::Changed };
         let request = self.request(self.step(guards, writes, parameters, resources));
-        Ok(self.commit(&request, None).await?.1)
+        let (_, revision) = self.commit(&request, None).await?;
+        self.reach(stage);
+        Ok(revision)
+    }
+
+    /// Like [`Self::commit_step`], for the step that completes the procedure.
+    pub(crate) async fn commit_result(
+        &self,
+        guards: Guards,
+        writes: Vec<Write>,
+        parameters: &[(&'static str, String)],
+        resources: &[&str],
+    ) -> Result<Revision, StepError> {
+        let revision = self.commit_step(guards, writes, parameters, resources).await?;
+        self.reach(Stage::Ended);
+        Ok(revision)
     }
 
     /// Like [`Self::commit_step`], and makes `members` the members record and Raft's voters.
@@ -98,7 +204,9 @@ impl<'a> AdminProcedure<'a> {
         let (voters, names): (Vec<_>, Vec<_>) =
             members.members.iter().map(|member| (member.raft_id, member.name.as_str())).unzip();
         let request = self.request(self.step(guards, writes, parameters, &names));
-        Ok(self.commit(&request, Some(&voters)).await?.1)
+        let (_, revision) = self.commit(&request, Some(&voters)).await?;
+        self.reach(Stage::Changed);
+        Ok(revision)
     }
 
     fn step(
@@ -108,7 +216,8 @@ impl<'a> AdminProcedure<'a> {
         parameters: &[(&'static str, String)],
         resources: &[&str],
     ) -> AdminStep {
-        let parameters = parameters.iter();
+        let shares = shares_parameter(&self.progress().shares);
+        let parameters = parameters.iter().chain(&shares);
         AdminStep {
             action: self.action,
             resources: resources.iter().map(|&name| name.to_owned()).collect(),
@@ -138,14 +247,18 @@ impl<'a> AdminProcedure<'a> {
             commit_request(self.hosted, counters, self.caller, Duration::ZERO, request, voters)
                 .await?;
         if matches!(outcome.reply, Err(Refusal::Conflict)) {
+            self.reach(Stage::Audited);
             return Err(StepError::Conflict);
         }
+        let is_denied = outcome.reply.is_err() && request.action() == self.action.into();
+        self.reach(if is_denied { Stage::Ended } else { Stage::Begun });
         Ok(outcome.into_response(&self.hosted.domain_name())?)
     }
 
     /// Authorizes the procedure and writes a single audit entry across all retries. Returns when
     /// the first attempt began, so a late retry can leave newer changes alone.
     pub(crate) async fn begin(&self, resources: &[&str]) -> Result<FirstAttempt, RequestError> {
+        self.set_resources(resources);
         let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
         let newest = self.newest_epoch().0;
         let request = if self.is_approved {
@@ -182,16 +295,34 @@ impl<'a> AdminProcedure<'a> {
         if !would_succeed(self.hosted, self.caller, &request)? {
             self.commit(&request, None).await?;
         }
+        self.reach(Stage::Authorized);
         Ok(())
     }
 
-    /// Audits a refusal that concerns the node `name`, and returns `reason`.
-    pub(crate) async fn audit_refusal(&self, name: &str, reason: RequestError) -> RequestError {
-        let action = conclave_kms::Action::from(self.action).name();
-        let event = SystemEvent::by(self.caller, action, vec![name.to_owned()]);
-        let refused = reason.message.clone();
-        record_or_defer_event(self.hosted, SystemEvent { refused, ..event }).await;
-        reason
+    /// Checks the approvals for `action` signed at `since_ms` or later, and names their shares in
+    /// all further entries. Returns the numbers of the valid approvals for the audit log.
+    ///
+    /// # Errors
+    /// If fewer than k operators approved.
+    pub(crate) fn check_approvals(
+        &self,
+        action: &Action,
+        approvals: &[SignedApproval],
+        since_ms: u64,
+    ) -> Result<String, RequestError> {
+        self.add_shares(find_signers(self.hosted, action, approvals));
+        check_approvals(self.hosted, action, approvals, since_ms)
+    }
+
+    /// Like [`Self::check_approvals`], for approvals that must be newer than this process.
+    pub(crate) fn check_approvals_since_start(
+        &self,
+        action: &Action,
+        approvals: &[SignedApproval],
+    ) -> Result<String, RequestError> {
+        let uptime_ms = u64::try_from(self.node.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let started_ms = self.hosted.replica.own_clock_ms().saturating_sub(uptime_ms);
+        self.check_approvals(action, approvals, started_ms)
     }
 
     /// The number of the newest root key in the records here.
@@ -256,12 +387,23 @@ impl From<StepError> for RequestError {
     }
 }
 
+/// The numbers of the operator shares that have signed `action`, in time or not.
+pub(super) fn find_signers(
+    hosted: &HostedDomain,
+    action: &Action,
+    approvals: &[SignedApproval],
+) -> BTreeSet<u8> {
+    let Some(record) = hosted.operator_key() else { return BTreeSet::new() };
+    let approvals = &approvals[..approvals.len().min(APPROVALS_MAX)];
+    approval::find_signers(action, approvals, hosted.domain_id(), &record)
+}
+
 /// Checks the approvals for `action` signed at `since_ms` or later. Returns the operators'
 /// numbers for the audit log.
 ///
 /// # Errors
 /// If fewer than k operators approved.
-pub(crate) fn check_approvals(
+pub(super) fn check_approvals(
     hosted: &HostedDomain,
     action: &Action,
     approvals: &[SignedApproval],

@@ -1,7 +1,7 @@
 //! `conclave operator prove`: records that an operator still has a share.
 
 use conclave_proto::v1::{ProveShareRequest, ProveShareResponse};
-use conclave_seal::operator::share_proof;
+use conclave_seal::operator::share_proof::{self, ShareProofError};
 use conclave_store::Revision;
 
 use crate::admin::procedure::{AdminProcedure, StepError};
@@ -19,22 +19,18 @@ pub(crate) async fn prove_share(
 ) -> Result<(ProveShareResponse, Revision), RequestError> {
     let AdminProcedure { node, hosted, caller, .. } = procedure;
     let signed = request.proof.unwrap_or_default();
+    procedure.set_resources(&[&node.name]);
     for _ in 0..ATTEMPTS_MAX {
         procedure.refresh().await?;
         let (inputs, mut guards) = dealing_inputs(hosted)?;
         let (domain, now_ms) = (hosted.domain_id(), hosted.replica.own_clock_ms());
-        let proof = match share_proof::check(
-            &signed,
-            &caller.principal,
-            domain,
-            &inputs.operator,
-            now_ms,
-        ) {
-            Ok(proof) => proof,
-            Err(error) => {
-                return Err(procedure.audit_refusal(&node.name, invalid(error.to_string())).await);
-            }
-        };
+        let proof =
+            share_proof::check(&signed, &caller.principal, domain, &inputs.operator, now_ms);
+        // The signature is verified before the time.
+        if matches!(proof, Ok(_) | Err(ShareProofError::Time)) {
+            procedure.add_shares(u8::try_from(signed.operator).ok());
+        }
+        let proof = proof.map_err(|error| invalid(error.to_string()))?;
         let (write, guard) = hosted.edit_share_proofs(|all| share_proof::insert(all, &proof));
         guards.extend(guard);
         let parameters = [
@@ -42,7 +38,7 @@ pub(crate) async fn prove_share(
             ("share", proof.share.to_string()),
             ("signedMs", proof.signed_ms.to_string()),
         ];
-        match procedure.commit_step(guards, vec![write], &parameters, &[]).await {
+        match procedure.commit_result(guards, vec![write], &parameters, &[]).await {
             Ok(revision) => {
                 let age_ms_max = millis(node.config.restart_readiness.proof_age_max);
                 let valid_until_ms = proof.signed_ms.saturating_add(age_ms_max);

@@ -4,9 +4,6 @@
 //! the old root key stays valid, until all members have acknowledged their shares. If a member
 //! stays down, an operator can *exclude* the member, so the dealing completes without the member.
 
-use std::sync::Arc;
-
-use conclave_kms::{AdminAction, Caller};
 use conclave_proto::v1::RotateRootResponse;
 use conclave_seal::{RaftId, dealing};
 
@@ -15,16 +12,13 @@ use crate::admin::procedure::AdminProcedure;
 use crate::error::{RequestError, precondition};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
-use crate::node::Node;
 use crate::status::member_names;
 
 /// Deals a new root key to the current members.
 pub(crate) async fn rotate_root(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
 ) -> Result<RotateRootResponse, RequestError> {
-    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
+    let hosted = procedure.hosted;
     let _admin_lock = procedure.lock_and_refresh().await?;
     let began = procedure.begin(&[]).await?;
     let newest = dealing_inputs(hosted)?.0.epochs.newest().number;
@@ -33,7 +27,10 @@ pub(crate) async fn rotate_root(
     let (members, members_guard) = procedure.members_with_guard()?;
     let epoch = match newest > began.share_epoch {
         true => newest,
-        false => procedure.deal(DealingChange::deal_to(newest, members, members_guard)).await?,
+        false => {
+            let change = DealingChange::deal_to(newest, members, members_guard);
+            procedure.deal(DealingChange { is_last_step: true, ..change }).await?
+        }
     };
     Ok(RotateRootResponse { share_epoch: epoch.0, missing: members_without_share(hosted) })
 }
@@ -47,12 +44,10 @@ pub(crate) fn members_without_share(hosted: &HostedDomain) -> Vec<String> {
 
 /// Excludes a member from the pending dealing. The node remains a voting member, without a share.
 pub(crate) async fn exclude_node(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     name: &str,
 ) -> Result<(), RequestError> {
-    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::ExcludeNode);
+    let hosted = procedure.hosted;
     let _admin_lock = procedure.lock_and_refresh().await?;
     let (inputs, guards) = dealing_inputs(hosted)?;
     // Bind the request id to this dealing, so a delayed attempt cannot apply to a later dealing.
@@ -64,7 +59,7 @@ pub(crate) async fn exclude_node(
     let write = dealing::exclude_member(&inputs.epochs, RaftId(member.raft_id))
         .map_err(|error| precondition(error.to_string()))?;
     let epoch = [("epoch", inputs.epochs.newest().number.to_string())];
-    procedure.commit_step(guards, vec![write], &epoch, &[name]).await?;
+    procedure.commit_result(guards, vec![write], &epoch, &[name]).await?;
     hosted.shares_changed.notify_one();
     Ok(())
 }

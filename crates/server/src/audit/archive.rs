@@ -56,6 +56,7 @@ pub(crate) async fn archive_audit(
         return Err(invalid("give at most 16 targets, and a location of at most 2048 bytes"));
     }
     let hosted = procedure.hosted;
+    procedure.set_resources(&[RESOURCE]);
     let _lock = procedure.lock_and_refresh().await?;
     let passed_ms = hosted.replica.majority_time_ms().ok_or_else(|| {
         unavailable("only the leader archives, when it knows the clocks of a majority; include the leader in the endpoints")
@@ -63,10 +64,7 @@ pub(crate) async fn archive_audit(
     let guard = hosted.replica.view().guard(&AuditStart::RECORD);
     let start = hosted.audit_start()?;
     let (mut removable, export_size) =
-        match find_removable(procedure, request, &start, passed_ms).await {
-            Ok(found) => found,
-            Err(error) => return Err(procedure.audit_refusal(RESOURCE, error).await),
-        };
+        find_removable(procedure, request, &start, passed_ms).await?;
     let mut response = ArchiveAuditResponse {
         first: start.head.size,
         removable_end: removable.starts.last().map_or(start.head.size, |(_, first)| *first),
@@ -75,7 +73,7 @@ pub(crate) async fn archive_audit(
     removable.limit_to(request.end, String::new());
     let Some(&(segment, end)) = removable.starts.iter().take(SEGMENTS_PER_CALL).next_back() else {
         let parameters = [("step", "check".to_owned())];
-        procedure.commit_step(Guards::new(), Vec::new(), &parameters, &[RESOURCE]).await?;
+        procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[RESOURCE]).await?;
         return Ok(response);
     };
 
@@ -99,7 +97,7 @@ pub(crate) async fn archive_audit(
     parameters.extend((!forgotten.is_empty()).then(|| ("forgottenTargets", forgotten.join(","))));
     // Cursors and backups only move forward, so these records need no guards.
     let guards = [(AuditStart::RECORD, guard)].into();
-    procedure.commit_step(guards, writes, &parameters, &[RESOURCE]).await?;
+    procedure.commit_result(guards, writes, &parameters, &[RESOURCE]).await?;
     response.first = end;
     Ok(response)
 }

@@ -8,6 +8,7 @@ use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, Sta
 use conclave_store::{Kind, RecordId, Revision, View, Write};
 use prost::Message;
 
+use crate::admin::outcome::Stage;
 use crate::admin::procedure::AdminProcedure;
 use crate::drill::preflight::{Preflight, failures};
 use crate::drill::request::{DrillPlan, ReportedResult, Scope};
@@ -35,9 +36,12 @@ pub(crate) async fn start_drill(
     let running = hosted.running_drill();
     if running.as_ref().is_some_and(|running| running.id == plan.id) {
         // An earlier attempt of this call has taken effect.
+        procedure.reach(Stage::Ended);
         let now_ms = cluster_time(hosted)?;
         return Ok(StartDrillResponse { checks: Vec::new(), drill: running, now_ms });
     }
+    // The controller of such a drill has died without a report.
+    let expired = drills.running.as_ref().filter(|_| running.is_none()).map(|it| it.id.clone());
     if running.is_none() {
         end_running(&mut drills, cluster_time(hosted)?);
     }
@@ -74,18 +78,26 @@ pub(crate) async fn start_drill(
         ("faults", faults.join(",")),
         ("leaseMs", plan.lease_ms.to_string()),
     ];
-    let blocked = failures(&checks);
-    let (step, writes) = match (plan.check_only, &blocked) {
-        (true, _) => ("check", Vec::new()),
-        (false, Some(_)) => ("blocked", Vec::new()),
-        (false, None) => {
-            ("start", write_drills(&Drills { running: Some(drill.clone()), ..drills }))
-        }
-    };
-    parameters.push(("step", step.to_owned()));
-    parameters.extend(blocked.map(|reasons| ("blocked", reasons)));
     let names: Vec<_> = drill.targets.iter().map(|target| target.name.as_str()).collect();
-    procedure.commit_step(guards, writes, &parameters, &names).await?;
+    procedure.set_resources(&names);
+    let blocked = failures(&checks);
+    parameters.extend(blocked.clone().map(|reasons| ("blocked", reasons)));
+    match blocked {
+        _ if plan.check_only => {
+            parameters.push(("step", "check".to_owned()));
+            procedure.commit_result(guards, Vec::new(), &parameters, &names).await?;
+        }
+        Some(reasons) => {
+            parameters.push(("step", "blocked".to_owned()));
+            procedure.end(Some(&precondition(reasons)), parameters).await;
+        }
+        None => {
+            parameters.push(("step", "start".to_owned()));
+            parameters.extend(expired.map(|id| ("interrupted", id)));
+            let writes = write_drills(&Drills { running: Some(drill.clone()), ..drills });
+            procedure.commit_result(guards, writes, &parameters, &names).await?;
+        }
+    }
     Ok(StartDrillResponse { checks, drill: Some(drill), now_ms: cluster_time(hosted)? })
 }
 
@@ -105,15 +117,16 @@ pub(crate) async fn abort_drill(
     }
     let aborted = aborted.unwrap_or_default();
     let parameters = [("step", "abort".to_owned()), ("drill", aborted.clone())];
-    procedure.commit_step(guards, writes, &parameters, &[]).await?;
+    procedure.commit_result(guards, writes, &parameters, &[]).await?;
     Ok(aborted)
 }
 
 /// Records the result of a drill. The audit entry has the digest of the report.
 pub(crate) async fn finish_drill(
     procedure: &AdminProcedure<'_>,
-    ReportedResult(result): ReportedResult,
+    ReportedResult { result, shares }: ReportedResult,
 ) -> Result<Revision, RequestError> {
+    procedure.add_shares(shares);
     procedure.refresh().await?;
     let (mut drills, guards) = read_drills(procedure.hosted);
     let mut parameters = vec![
@@ -131,7 +144,7 @@ pub(crate) async fn finish_drill(
         parameters.extend(value.map(|value| (name, value.to_string())));
     }
     add_result(&mut drills, DrillResult { time_ms: cluster_time(procedure.hosted)?, ..result })?;
-    Ok(procedure.commit_step(guards, write_drills(&drills), &parameters, &[]).await?)
+    Ok(procedure.commit_result(guards, write_drills(&drills), &parameters, &[]).await?)
 }
 
 pub(crate) async fn list_drills(
@@ -140,7 +153,7 @@ pub(crate) async fn list_drills(
     procedure.refresh().await?;
     let (running, results) = (procedure.hosted.running_drill(), procedure.hosted.drills().results);
     let parameters = [("step", "list".to_owned())];
-    let revision = procedure.commit_step(Guards::new(), Vec::new(), &parameters, &[]).await?;
+    let revision = procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[]).await?;
     Ok((ListDrillsResponse { running, results }, revision))
 }
 

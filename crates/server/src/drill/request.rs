@@ -1,9 +1,11 @@
 //! The checked requests of a drill's controller.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use conclave_proto::record::DrillResult;
 use conclave_proto::v1::{FinishDrillRequest, StartDrillRequest};
+use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
 
 use crate::error::{RequestError, invalid};
 
@@ -52,17 +54,25 @@ impl DrillPlan {
 }
 
 /// The result of a drill, as claimed by the controller.
-pub(crate) struct ReportedResult(pub(super) DrillResult);
+pub(crate) struct ReportedResult {
+    pub(super) result: DrillResult,
+    /// The numbers of the operator shares that a restore has used.
+    pub(super) shares: BTreeSet<u8>,
+}
 
 impl ReportedResult {
     pub(crate) fn parse(request: FinishDrillRequest) -> Result<Self, RequestError> {
         let result = request.result.unwrap_or_default();
         check_id(&result.id)?;
+        let number =
+            |x: &u32| u8::try_from(*x).ok().filter(|x| (1..=OPERATOR_SHARES_MAX).contains(x));
+        let shares: Option<_> = request.shares.iter().map(number).collect();
+        let shares = shares.ok_or_else(|| invalid("the number of an operator share is 1 to 16"))?;
         let is_valid = ["leader", "node", "zone", "restore"].contains(&result.kind.as_str())
             && ["succeeded", "failed", "interrupted", "blocked"].contains(&result.verdict.as_str())
             && result.report_sha256.len() == 32;
         match is_valid {
-            true => Ok(Self(result)),
+            true => Ok(Self { result, shares }),
             false => Err(invalid("a result needs a kind, a verdict and the SHA-256 of the report")),
         }
     }

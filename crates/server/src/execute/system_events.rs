@@ -7,7 +7,7 @@
 //! A sealed node has no key to encrypt an entry, and cannot commit. The entries of a sealed node
 //! wait in memory until the node opens.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -40,6 +40,14 @@ pub(crate) struct SystemEvent {
     pub(crate) parameters: Vec<(&'static str, String)>,
     /// The reason for a refusal. Empty on success.
     pub(crate) refused: String,
+    /// Whether the event has changed nothing, so that a caller can repeat the event at will.
+    pub(crate) is_repeatable: bool,
+}
+
+/// The parameter `shares`: the numbers of the operator shares that a caller has used, if any.
+pub(crate) fn shares_parameter(shares: &BTreeSet<u8>) -> Option<(&'static str, String)> {
+    let numbers: Vec<String> = shares.iter().map(ToString::to_string).collect();
+    (!numbers.is_empty()).then(|| ("shares", numbers.join(",")))
 }
 
 impl SystemEvent {
@@ -157,7 +165,7 @@ pub(crate) async fn record_event_with(
 
 /// Audits an action that needs no quorum, such as unsealing. If the entry cannot be committed
 /// quickly, a background task commits the entry once this node is open and has a quorum.
-pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, mut event: SystemEvent) {
+pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, event: SystemEvent) {
     if hosted.is_open()
         && matches!(
             tokio::time::timeout(DEFER_AFTER, record_event(hosted, &event)).await,
@@ -166,8 +174,13 @@ pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, mut event:
     {
         return;
     }
-    // Any caller can cause many refusals, so half of the queue is reserved for successes.
-    let has_room = event.refused.is_empty()
+    defer_event(hosted, event);
+}
+
+/// Commits an audit entry in the background, once this node is open and has a quorum.
+pub(crate) fn defer_event(hosted: &Arc<HostedDomain>, mut event: SystemEvent) {
+    // Any caller can cause many refusals, so half of the queue is reserved for real changes.
+    let has_room = (event.refused.is_empty() && !event.is_repeatable)
         || hosted.deferred_events.available_permits() > DEFERRED_EVENTS_MAX / 2;
     let permit = Arc::clone(&hosted.deferred_events).try_acquire_owned();
     let Some(permit) = permit.ok().filter(|_| has_room) else {

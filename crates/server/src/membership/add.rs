@@ -35,7 +35,8 @@ use futures::future::try_join_all;
 use tracing::info;
 
 use crate::admin::dealing::DealingChange;
-use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError, check_approvals};
+use crate::admin::outcome::Stage;
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use crate::execute::caller::check_rate;
 use crate::execute::commit::read_barrier;
@@ -61,10 +62,11 @@ pub(crate) async fn add_nodes(
     let AdminProcedure { node, hosted, caller, .. } = *procedure;
     let AddNodesRequest { nodes: new_nodes, approvals, replace } = request;
     check_nodes(new_nodes, ADDED_MAX)?;
+    let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
+    procedure.set_resources(&names);
     let _admin_lock = procedure.lock_and_refresh().await?;
     // Write an audit entry before calling any node. Skip the entry for the retry of a node with a
     // join token: each such retry has a new request id, and would add another entry.
-    let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
     if !procedure.is_approved || caller.retry_of.is_none() {
         procedure.begin(&names).await?;
     }
@@ -79,10 +81,7 @@ pub(crate) async fn add_nodes(
         if former.is_some() && !replace {
             return Err(precondition(format!("{} is a member already", new.name)));
         }
-        match check_approvals(procedure.hosted, &add_node_action(new), approvals, 0) {
-            Ok(operators) => approved_by.push(operators),
-            Err(error) => return Err(procedure.audit_refusal(&new.name, error).await),
-        }
+        approved_by.push(procedure.check_approvals(&add_node_action(new), approvals, 0)?);
         let verified = verify_node(node, new).await?;
         let description = &verified.description;
         match former {
@@ -103,13 +102,11 @@ pub(crate) async fn add_nodes(
             Some(member) if procedure.is_approved && procedure.is_open(member).await => {
                 let message =
                     format!("{} is open, and a join token replaces only a lost member", new.name);
-                return Err(procedure.audit_refusal(&new.name, precondition(message)).await);
+                return Err(precondition(message));
             }
             _ => {}
         }
-        if let Err(error) = procedure.check_approvals_unused(new, &verified, approvals) {
-            return Err(procedure.audit_refusal(&new.name, error).await);
-        }
+        procedure.check_approvals_unused(new, &verified, approvals)?;
         if !description.domain_id.is_empty() && description.domain_id != hosted.domain_id().0 {
             return Err(precondition(format!(
                 "{} belongs to another domain; stop it, empty its data directory, and add it again",
@@ -254,15 +251,9 @@ async fn promote_to_voters(
     next.former.retain(|name| !joiners.iter().any(|joiner| joiner.name == *name));
     let must_store = joiners.iter().map(|joiner| RaftId(joiner.raft_id)).collect();
     next.members.extend(joiners);
-    procedure
-        .deal(DealingChange::members_change(
-            procedure.newest_epoch(),
-            next,
-            members_guard,
-            must_store,
-        ))
-        .await
-        .map(drop)
+    let change =
+        DealingChange::members_change(procedure.newest_epoch(), next, members_guard, must_store);
+    procedure.deal(DealingChange { is_last_step: true, ..change }).await.map(drop)
 }
 
 /// Adds the node `name` at its own request. The join token carries the advance approvals of k
@@ -276,23 +267,29 @@ pub(crate) async fn add_node_with_token(
     let JoinRequest { peer, approvals, retry } = request;
     let mut caller = Caller::node(name);
     caller.retry_of = retry.then(|| caller.request_id.clone());
-    let procedure = AdminProcedure::new(node, hosted, &caller, AdminAction::AddNodes);
+    let mut procedure = AdminProcedure::new(node, hosted, &caller, AdminAction::AddNodes);
+    procedure.set_resources(&[name]);
     let start_code = find_start_code(name, &approvals).unwrap_or_default();
     let new = InitMember { name: name.to_owned(), peer, start_code };
-    if let Err(error) = check_approvals(procedure.hosted, &add_node_action(&new), &approvals, 0) {
+    if let Err(error) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
         // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the
         // approvals.
         check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;
-        let error = procedure.audit_refusal(name, error).await;
+        procedure.reach(Stage::Authorized);
+        procedure.end(Some(&error), Vec::new()).await;
         return Err(permission_denied(error.message));
     }
     // An admission blocks all other membership changes, so the new node must respond first. The
     // guard limits a thief with approvals and a TLS key to a single place in the queue.
     let _join_guard = JoinGuard::try_acquire(&node.joining, name)
         .ok_or_else(|| unavailable(format!("{name} is being added already")))?;
-    verify_node(node, &new).await?;
-    let request = AddNodesRequest { nodes: vec![new], approvals, replace: true };
-    add_nodes(&AdminProcedure { is_approved: true, ..procedure }, &request).await
+    procedure.is_approved = true;
+    procedure.reach(Stage::Authorized);
+    let add = async {
+        verify_node(node, &new).await?;
+        add_nodes(&procedure, &AddNodesRequest { nodes: vec![new], approvals, replace: true }).await
+    };
+    procedure.run(add).await
 }
 
 /// A lock on a node name, against concurrent joins under the same name.

@@ -20,7 +20,7 @@ use conclave_store::{Kind, RecordId, Revision, View, Write};
 use conclave_transport::call;
 use prost::Message;
 
-use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, check_approvals};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{RequestError, precondition};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::Guards;
@@ -81,7 +81,7 @@ impl AdminProcedure<'_> {
                 )));
             }
         }
-        check_approvals(self.hosted, &add_node_action(new), approvals, since_ms)?;
+        self.check_approvals(&add_node_action(new), approvals, since_ms)?;
         Ok(guards.into())
     }
 
@@ -114,6 +114,7 @@ impl AdminProcedure<'_> {
         let mut nonce = vec![0; 16];
         SystemEntropy.fill(&mut nonce);
         let name = member.name.clone();
+        let region = member.region.clone();
         let fingerprint = hex::encode(&member.enrolment_key);
         admissions.admissions.push(Admission {
             member: Some(member),
@@ -127,6 +128,7 @@ impl AdminProcedure<'_> {
             ("step", "admit".to_owned()),
             ("enrolmentKey", fingerprint),
             ("approvedBy", approved_by),
+            ("region", region),
         ];
         let revision = self.commit_step(guards, writes, &parameters, &[&name]).await?;
         // The next admission reads these records.

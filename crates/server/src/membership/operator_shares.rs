@@ -16,19 +16,19 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, SystemEntropy};
-use conclave_kms::{AdminAction, Caller};
 use conclave_proto::seal::DealOperatorShares;
 use conclave_proto::v1::{DealtOperatorShares, NewOperatorShares, OperatorSharesPlan};
 use conclave_seal::OperatorSplit;
 use conclave_seal::approval::Action;
 use conclave_seal::dealing::NewOperators;
+use tokio::sync::oneshot;
 
 use crate::admin::dealing::DealingChange;
 use crate::admin::domain_key::{domain_key_due, rotate_domain_key_while};
-use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, check_approvals};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::admin::root_key::members_without_share;
 use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
-use crate::hosted::HostedDomain;
+use crate::execute::system_events::{SystemEvent, defer_event};
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
 use crate::node::pending::PendingOperators;
@@ -38,28 +38,17 @@ const PREPARED_LIFETIME: Duration = Duration::from_secs(600);
 
 /// Deals a new operator key in memory and gives the operators their shares.
 pub(crate) async fn prepare_operator_shares(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     request: &OperatorSharesPlan,
 ) -> Result<NewOperatorShares, RequestError> {
     let split = OperatorSplit::new(request.threshold, request.shares)
         .map_err(|error| invalid(error.to_string()))?;
-    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::DealOperatorShares);
+    let AdminProcedure { node, hosted, caller, .. } = *procedure;
     let _admin_lock = procedure.lock_and_refresh().await?;
     let (threshold, shares) = (request.threshold, request.shares);
     let principal = caller.principal.clone();
     let action = Action::DealOperatorShares(DealOperatorShares { threshold, shares, principal });
-    let approved_by = check_approvals(procedure.hosted, &action, &request.approvals, 0);
-    let outcome = match &approved_by {
-        Ok(operators) => operators.clone(),
-        Err(error) => error.message.clone(),
-    };
-    let parameters =
-        [("step", "prepare".to_owned()), ("split", split.to_string()), ("approvedBy", outcome)];
-    procedure.commit_step(BTreeMap::new(), Vec::new(), &parameters, &[]).await?;
-    approved_by?;
-
+    let approved_by = procedure.check_approvals(&action, &request.approvals, 0)?;
     let stolen = match &request.compromised {
         Some(stolen) => Some(procedure.prepare_stolen_removal(stolen).await?),
         None => None,
@@ -68,6 +57,9 @@ pub(crate) async fn prepare_operator_shares(
     let (operators, texts) =
         NewOperators::generate_next(&present, hosted.domain_id(), split, &mut SystemEntropy)
             .map_err(|error| unavailable(error.to_string()))?;
+    let parameters =
+        [("step", "prepare".to_owned()), ("split", split.to_string()), ("approvedBy", approved_by)];
+    procedure.commit_result(BTreeMap::new(), Vec::new(), &parameters, &[]).await?;
     let mut id = [0; 16];
     SystemEntropy.fill(&mut id);
     let response = NewOperatorShares {
@@ -77,26 +69,41 @@ pub(crate) async fn prepare_operator_shares(
         domain_id: operators.key.domain().0.to_vec(),
     };
     let (prepared, creator) = (Instant::now(), caller.principal.clone());
-    *lock_pending(node) = Some(PendingOperators { id, prepared, operators, stolen, creator });
-    // Wipe the dealt keys if no commit follows.
-    let node = Arc::downgrade(node);
+    let approvers = procedure.shares();
+    let (committing, commit_began) = oneshot::channel();
+    *lock_pending(node) =
+        Some(PendingOperators { id, prepared, operators, stolen, approvers, committing, creator });
+    wipe_unless_committed(procedure, id, commit_began);
+    Ok(response)
+}
+
+/// Wipes the dealt keys and audits the failure, if no commit follows.
+fn wipe_unless_committed(
+    procedure: &AdminProcedure<'_>,
+    id: [u8; 16],
+    commit_began: oneshot::Receiver<()>,
+) {
+    let refused = "the prepared operator shares were never committed, and are void".to_owned();
+    let event = SystemEvent { refused, ..procedure.event(vec![("step", "end".to_owned())]) };
+    let node = Arc::downgrade(procedure.node);
     tokio::spawn(async move {
-        tokio::time::sleep(PREPARED_LIFETIME).await;
-        if let Some(node) = node.upgrade() {
-            lock_pending(&node).take_if(|pending| pending.id == id);
+        if let Ok(Ok(())) = tokio::time::timeout(PREPARED_LIFETIME, commit_began).await {
+            return;
+        }
+        let Some(node) = node.upgrade() else { return };
+        lock_pending(&node).take_if(|pending| pending.id == id);
+        if let Some(hosted) = node.hosted() {
+            defer_event(&hosted, event);
         }
     });
-    Ok(response)
 }
 
 /// Activates the prepared shares, together with a new root key.
 pub(crate) async fn commit_operator_shares(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     id: &[u8],
 ) -> Result<DealtOperatorShares, RequestError> {
-    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::DealOperatorShares);
+    let AdminProcedure { node, hosted, caller, .. } = *procedure;
     let _admin_lock = procedure.lock_and_refresh().await?;
     let prepared = lock_pending(node).take_if(|pending| {
         pending.id == id
@@ -108,8 +115,11 @@ pub(crate) async fn commit_operator_shares(
             "these operator shares are not prepared here, or an earlier call has used them; destroy no set of shares yet",
         )
     })?;
-    let PendingOperators { operators, stolen, .. } = prepared;
+    let PendingOperators { operators, stolen, approvers, committing, .. } = prepared;
+    let _ = committing.send(());
+    procedure.add_shares(approvers);
     if let Some(stolen) = stolen {
+        procedure.set_resources(&[&stolen.name]);
         return procedure.remove_stolen_node(stolen, operators).await;
     }
     let (members, members_guard) = procedure.members_with_guard()?;

@@ -11,12 +11,10 @@
 //! authorize the step, because the record of an authorized principal may be lost.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_crypto::SystemEntropy;
-use conclave_kms::{AdminAction, Caller};
 use conclave_proto::record::{Admissions, Member, Members};
 use conclave_proto::seal::{RecoverDomain, SignedApproval};
 use conclave_proto::v1::RecoveredNode;
@@ -29,6 +27,7 @@ use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
 use tracing::{info, warn};
 
+use crate::admin::outcome::Stage;
 use crate::admin::procedure::{AdminProcedure, lock_admin};
 use crate::error::{RequestError, invalid, precondition, unavailable};
 use crate::execute::system_events::{
@@ -38,7 +37,6 @@ use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
 use crate::hosted::records::read_with_guard;
 use crate::membership::admission::add_former_member;
-use crate::node::Node;
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
 
@@ -49,18 +47,16 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Opens this node with the operator key alone. The operator shares authorize the call. A recovered
 /// node also becomes the only member, under a new root key.
 pub(crate) async fn recover_with_shares(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     submitted: &SubmittedShares,
 ) -> Result<RecoveredNode, RequestError> {
-    let given = combine_operator_shares(hosted, submitted);
-    let event = SystemEvent {
-        refused: given.as_ref().err().map(|s| s.message.clone()).unwrap_or_default(),
-        ..SystemEvent::by(caller, "Recover", vec![hosted.name.clone()])
-    };
-    record_or_defer_event(hosted, event).await;
-    let (operator, shares) = given?;
+    let AdminProcedure { node, hosted, .. } = *procedure;
+    procedure.set_resources(&[&hosted.name]);
+    procedure.add_shares(submitted.genuine_numbers(hosted));
+    // A rate limit bounds the refusals. Each refusal gets an entry, also on a retry.
+    procedure.reach(Stage::Audited);
+    let (operator, shares) = combine_operator_shares(hosted, submitted)?;
+    record_or_defer_event(hosted, procedure.event(vec![("step", "begin".to_owned())])).await;
     let record = hosted.seal().operator_record().cloned();
     let roots = record.map(|record| operator.unwrap_roots(hosted.domain_id(), &record));
     let Some((number, _)) = roots.as_ref().and_then(|roots| roots.last()) else {
@@ -93,6 +89,7 @@ pub(crate) async fn recover_with_shares(
             "the records of this node contain no valid root key. The disk may be forged or damaged: recover from another disk. {detail}"
         )));
     }
+    procedure.reach(Stage::Changed);
     // The former seal may be lost, so a recovery also approves the configured seal.
     node.is_seal_approved.store(true, Ordering::Relaxed);
     hosted.shares_changed.notify_one();
@@ -102,7 +99,7 @@ pub(crate) async fn recover_with_shares(
         return Err(unavailable(format!("the recovered node does not open: {}", hosted.detail())));
     }
     let share_epoch = match alone {
-        true => become_sole_member(node, hosted, caller, &operator, &shares).await?,
+        true => become_sole_member(procedure, &operator, &shares).await?,
         false => {
             info!("recovered: run `conclave operator rotate-root` next");
             number
@@ -143,15 +140,13 @@ fn combine_operator_shares(
 
 /// Deals a new root key to this open node alone, and removes all other members. Nodes of the old
 /// group stop on seeing the approvals signed with `shares`.
-pub(crate) async fn become_sole_member(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+async fn become_sole_member(
+    procedure: &AdminProcedure<'_>,
     operator: &OperatorKey,
     shares: &[OperatorShare],
 ) -> Result<EpochNumber, RequestError> {
+    let AdminProcedure { node, hosted, .. } = *procedure;
     let _admin_lock = lock_admin(node).await?;
-    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
     let (before, members_guard) = procedure.members_with_guard()?;
     let (mut inputs, mut guards) = unconfirmed_dealing_inputs(hosted)?;
     // The records may come from a tampered copy. Only the operators with the submitted shares get
@@ -171,7 +166,7 @@ pub(crate) async fn become_sole_member(
     let mut reserving = guards.clone();
     reserving.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
     let parameters = vec![("step", "deal".to_owned()), ("epoch", number.to_string())];
-    let event = recovery_event(hosted, caller, parameters);
+    let event = recovery_event(procedure, parameters);
     commit_event_without_retry(hosted, &event, &[reserve], reserving).await?;
 
     let member = node.member_record(hosted.raft_id().0);
@@ -203,7 +198,7 @@ pub(crate) async fn become_sole_member(
         Members { recovery, theft_ms, ..with_sole_member(before, member) }.encode_to_vec(),
     );
     put(Kind::Admissions, Admissions::default().encode_to_vec());
-    let event = recovery_event(hosted, caller, source_parameters(hosted, number));
+    let event = recovery_event(procedure, source_parameters(hosted, number));
     let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
     warn!(epoch = %number, "this node is the only member now, under a new root key");
     procedure.adopt_root(&dealt, revision.log_index.0).await?;
@@ -230,6 +225,7 @@ fn with_sole_member(before: Members, member: Member) -> Members {
 fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'static str, String)> {
     let mut parameters = vec![("step", "commit".to_owned()), ("epoch", number.to_string())];
     if let Some(from) = &hosted.dir.recovered {
+        let shares: Vec<String> = from.shares.iter().map(ToString::to_string).collect();
         parameters.extend([
             ("sourceRaftId", from.source_raft_id.to_string()),
             ("sourceIndex", from.last_index.to_string()),
@@ -239,18 +235,15 @@ fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'stati
             ("sourceAuditSize", from.audit_size.to_string()),
             ("sourceAuditHead", hex::encode(&from.audit_head)),
             ("madeMs", from.created_ms.to_string()),
+            ("madeWithShares", shares.join(",")),
         ]);
     }
     parameters
 }
 
 fn recovery_event(
-    hosted: &HostedDomain,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     parameters: Vec<(&'static str, String)>,
 ) -> SystemEvent {
-    SystemEvent {
-        parameters,
-        ..SystemEvent::by(caller, "RecoverDomain", vec![hosted.name.clone()])
-    }
+    SystemEvent { action: "RecoverDomain", ..procedure.event(parameters) }
 }

@@ -13,10 +13,9 @@
 //! including the approvals in join tokens.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_kms::{AdminAction, Caller};
+use conclave_kms::AdminAction;
 use conclave_proto::peer::TransferLeadershipRequest;
 use conclave_proto::record::{Admission, Member};
 use conclave_seal::{EpochNumber, RaftId, ShareEpochs};
@@ -28,21 +27,17 @@ use crate::admin::dealing::{DealingChange, TheftDealing};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{RequestError, precondition, unavailable};
 use crate::execute::commit::wait_applied;
-use crate::hosted::HostedDomain;
 use crate::hosted::records::read_with_guard;
 use crate::hosted::status_texts::REMOVED;
 use crate::membership::admission::add_former_member;
-use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
 
 /// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
 pub(crate) async fn remove_node(
-    node: &Arc<Node>,
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
+    procedure: &AdminProcedure<'_>,
     name: &str,
 ) -> Result<(), RequestError> {
-    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RemoveNode);
+    let hosted = procedure.hosted;
     // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
     let began = procedure.begin(&[name]).await?.log_index;
     let _admin_lock = procedure.lock_and_refresh().await?;
@@ -76,6 +71,7 @@ impl AdminProcedure<'_> {
         theft: Option<TheftDealing>,
     ) -> Result<EpochNumber, RequestError> {
         let newest = self.newest_epoch();
+        let is_last_step = self.action == AdminAction::RemoveNode;
         let (mut next, members_guard) = self.members_with_guard()?;
         let Some(at) = next.members.iter().position(|member| member.name == name) else {
             let was_admitted = self.revoke_admission(name).await?;
@@ -88,7 +84,9 @@ impl AdminProcedure<'_> {
             }
             let (members, members_guard) = self.members_with_guard()?;
             let change = DealingChange::deal_to(newest, members, members_guard);
-            return self.deal(DealingChange { theft, domain_key_due: true, ..change }).await;
+            return self
+                .deal(DealingChange { theft, domain_key_due: true, is_last_step, ..change })
+                .await;
         };
         if next.members.len() == 1 {
             return Err(precondition("the last member cannot be removed"));
@@ -104,7 +102,8 @@ impl AdminProcedure<'_> {
         // Fewer members can mean a lower Shamir threshold. A replacement keeps the threshold: an
         // attacker can stop the replacement after this step, and no operator has asked for a lower
         // threshold.
-        let change = DealingChange { theft, keeps_threshold: is_replacement, ..change };
+        let change =
+            DealingChange { theft, keeps_threshold: is_replacement, is_last_step, ..change };
         let epoch = self.deal(change).await?;
         if leaving.raft_id == self.hosted.raft_id().0 {
             // Replication to a removed node stops, so the node may never get the log entry of its

@@ -5,12 +5,13 @@
 //! commits the change, after the operators have saved their shares. A *start key* is the in-memory
 //! key of one process, and an operator authenticates the key by its *start code*.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use conclave_crypto::HpkePublicKey;
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::{DomainInit, RaftId};
+use tokio::sync::oneshot;
 
 /// A new domain with all its keys and shares, before the commit.
 pub(crate) struct PendingInit {
@@ -36,6 +37,10 @@ pub(crate) struct PendingOperators {
     pub(crate) operators: NewOperators,
     /// The stolen node to remove with the same commit.
     pub(crate) stolen: Option<StolenNode>,
+    /// The numbers of the present operator shares that have approved.
+    pub(crate) approvers: BTreeSet<u8>,
+    /// Signals the start of the commit. A drop without the signal is audited as a failure.
+    pub(crate) committing: oneshot::Sender<()>,
     pub(crate) creator: String,
 }
 

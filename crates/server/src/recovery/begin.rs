@@ -17,7 +17,7 @@ use conclave_pki::{IdentityKind, TlsMaterial};
 use conclave_proto::seal::{Recovered, RecoveredDiskKey};
 use conclave_replica::PeerNode;
 use conclave_replica::recovery;
-use conclave_seal::pool::{OperatorSharePool, PoolProgress};
+use conclave_seal::pool::{OperatorSharePool, PoolProgress, genuine_numbers};
 use conclave_seal::stored::encrypt_disk_keys;
 use conclave_seal::{DomainId, EpochNumber, OperatorKey, OperatorKeyRecord};
 use zeroize::Zeroizing;
@@ -73,8 +73,9 @@ pub async fn begin(
         return Err(recovery::RecoveryError::Changed.into());
     }
     let domain = DomainId(contents.domain_id);
-    let (operator, mut roots) =
-        decrypt_roots(domain, &operator_record(&contents)?, operator_shares)?;
+    let record = operator_record(&contents)?;
+    let (operator, mut roots) = decrypt_roots(domain, &record, operator_shares)?;
+    let shares = genuine_numbers(operator_shares.iter().map(|text| text.as_str()), domain, &record);
     if let Some(source) = &locked.dir {
         // Any attacker can encrypt a root key to the operators. Only a share proves a root key to
         // be genuine.
@@ -109,6 +110,7 @@ pub async fn begin(
         audit_size: summary.audit_size,
         audit_head: summary.audit_head.to_vec(),
         disk_keys: Vec::new(),
+        shares: shares.into_iter().map(u32::from).collect(),
     };
     let context = recovery_context(raft_id, &recovered);
     for (epoch, root) in &roots {

@@ -140,7 +140,7 @@ impl Audit for AuditApi {
         let caller = caller_of(&client_of(&request)?, &CallMeta::of_any_age(request.metadata())?);
         let hosted = self.0.require_quorum()?;
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ArchiveAudit);
-        Ok(Response::new(archive_audit(&procedure, request.get_ref()).await?))
+        Ok(Response::new(procedure.run(archive_audit(&procedure, request.get_ref())).await?))
     }
 
     async fn head(

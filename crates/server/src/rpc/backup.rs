@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 use crate::admin::procedure::AdminProcedure;
 use crate::backup::record::{ListUpdate, add_backup};
 use crate::backup::source::{CHUNK_BYTES, segment_file, stream_backup};
-use crate::error::{RequestError, invalid, unavailable};
+use crate::error::{RequestError, invalid, precondition, unavailable};
 use crate::execute::caller::{CallMeta, caller_of};
 use crate::execute::commit::COMMIT_TIMEOUT;
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
@@ -48,7 +48,9 @@ impl BackupApi {
         let _request_guard = self.0.gate.enter()?;
         let turn = STREAMS.take_turn(&caller.principal).await?;
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);
-        let revision = procedure.commit_step(Guards::new(), Vec::new(), parameters, &[]).await?;
+        // The result of a backup follows with the call `Record`.
+        let revision = procedure.commit_result(Guards::new(), Vec::new(), parameters, &[]).await?;
+        drop(procedure);
         let log_index = revision.log_index.0;
         let applied = hosted.replica.wait_applied(log_index, Instant::now() + COMMIT_TIMEOUT);
         applied.await.map_err(|_| unavailable("this node lags behind the quorum; retry"))?;
@@ -97,16 +99,29 @@ impl Backup for BackupApi {
     ) -> Result<Response<RecordBackupResponse>, Status> {
         let (caller, hosted) = (caller(&request)?, self.0.require_quorum()?);
         let _request_guard = self.0.gate.enter()?;
-        let backup = request.into_inner().backup.ok_or_else(|| invalid("the backup is missing"))?;
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);
-        procedure.refresh().await?;
-        let ListUpdate { guards, writes, parameters } = add_backup(&hosted, backup)?;
-        procedure
-            .commit_step(guards, writes, &parameters, &[])
-            .await
-            .map_err(RequestError::from)?;
+        procedure.run(record_backup(&procedure, request.into_inner())).await?;
         Ok(Response::new(RecordBackupResponse {}))
     }
+}
+
+/// Records a verified backup, or audits the failure that the caller reports.
+async fn record_backup(
+    procedure: &AdminProcedure<'_>,
+    RecordBackupRequest { backup, failure }: RecordBackupRequest,
+) -> Result<(), RequestError> {
+    if backup.is_some() != failure.is_empty() {
+        return Err(invalid("give either the backup or the reason of its failure"));
+    }
+    procedure.refresh().await?;
+    let Some(backup) = backup else {
+        let failure = precondition(format!("the caller reports a failed backup: {failure}"));
+        procedure.end(Some(&failure), Vec::new()).await;
+        return Ok(());
+    };
+    let ListUpdate { guards, writes, parameters } = add_backup(procedure.hosted, backup)?;
+    procedure.commit_result(guards, writes, &parameters, &[]).await?;
+    Ok(())
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

@@ -89,7 +89,11 @@ impl ClusterApi {
                 check_rate(&node, &node.unseal_throttle, &caller.principal)?;
                 let shares = SubmittedShares::new(text, start_keys)?;
                 let response = if method == Method::Recover {
-                    recover_with_shares(&node, &hosted, &caller, &shares).await?.encode_to_vec()
+                    // The shares authorize the call, so no role is checked for this action.
+                    let procedure =
+                        AdminProcedure::new(&node, &hosted, &caller, AdminAction::RotateRoot)
+                            .audited_as("Recover");
+                    procedure.run(recover_with_shares(&procedure, &shares)).await?.encode_to_vec()
                 } else {
                     unseal_node(&node, &hosted, &caller, &shares).await?.encode_to_vec()
                 };
@@ -190,7 +194,7 @@ impl Cluster for ClusterApi {
         let request = request.into_inner();
         let approved = async move {
             let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::ChangeSeal);
-            approve_seal(&procedure, &request).await
+            procedure.run(approve_seal(&procedure, &request)).await
         };
         run_to_completion(approved).await?;
         Ok(Response::new(ChangeSealResponse {}))
@@ -203,7 +207,8 @@ impl Cluster for ClusterApi {
         let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
         let _request_guard = self.0.gate.enter()?;
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ProveShare);
-        let (proved, revision) = prove_share(&procedure, request.into_inner()).await?;
+        let (proved, revision) =
+            procedure.run(prove_share(&procedure, request.into_inner())).await?;
         let mut response = Response::new(proved);
         put_revision(response.metadata_mut(), &hosted.domain_name(), revision);
         Ok(response)
@@ -226,7 +231,7 @@ impl Cluster for ClusterApi {
         let request = request.into_inner();
         let added = async move {
             let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes);
-            add_nodes(&procedure, &request).await
+            procedure.run(add_nodes(&procedure, &request)).await
         };
         run_to_completion(added).await?;
         let nodes = cluster_status(&self.0, false).await.nodes;
@@ -241,7 +246,10 @@ impl Cluster for ClusterApi {
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _request_guard = node.gate.enter()?;
         let name = request.into_inner().name;
-        let removed = async move { remove_node(&node, &hosted, &caller, &name).await };
+        let removed = async move {
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::RemoveNode);
+            procedure.run(remove_node(&procedure, &name)).await
+        };
         run_to_completion(removed).await?;
         Ok(Response::new(RemoveNodeResponse {}))
     }
@@ -253,7 +261,10 @@ impl Cluster for ClusterApi {
         let caller = client_caller(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _request_guard = node.gate.enter()?;
-        let rotated = async move { rotate_root(&node, &hosted, &caller).await };
+        let rotated = async move {
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::RotateRoot);
+            procedure.run(rotate_root(&procedure)).await
+        };
         Ok(Response::new(run_to_completion(rotated).await?))
     }
 
@@ -266,8 +277,10 @@ impl Cluster for ClusterApi {
             let hosted = node.require_hosted()?;
             let _request_guard = node.gate.enter()?;
             check_rate(node, &node.unseal_throttle, &caller.principal)?;
+            let procedure =
+                AdminProcedure::new(node, &hosted, &caller, AdminAction::DealOperatorShares);
             let prepared =
-                prepare_operator_shares(node, &hosted, &caller, &decode_plan(&plan)?).await?;
+                procedure.run(prepare_operator_shares(&procedure, &decode_plan(&plan)?)).await?;
             node.unseal_throttle.put_back(&caller.principal, Instant::now());
             Ok(prepared.encode_to_vec())
         };
@@ -285,7 +298,9 @@ impl Cluster for ClusterApi {
             run_to_completion(async move {
                 let hosted = node.require_hosted()?;
                 let _request_guard = node.gate.enter()?;
-                let dealt = commit_operator_shares(&node, &hosted, &caller, id.expose()).await?;
+                let procedure =
+                    AdminProcedure::new(&node, &hosted, &caller, AdminAction::DealOperatorShares);
+                let dealt = procedure.run(commit_operator_shares(&procedure, id.expose())).await?;
                 Ok(dealt.encode_to_vec())
             })
         };
@@ -312,7 +327,8 @@ impl Cluster for ClusterApi {
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _request_guard = node.gate.enter()?;
         let name = request.into_inner().name;
-        exclude_node(&node, &hosted, &caller, &name).await?;
+        let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::ExcludeNode);
+        procedure.run(exclude_node(&procedure, &name)).await?;
         Ok(Response::new(ExcludeNodeResponse {}))
     }
 
@@ -323,7 +339,8 @@ impl Cluster for ClusterApi {
         let caller = client_caller(&request)?;
         let (node, hosted) = (&self.0, self.0.require_quorum()?);
         let _request_guard = node.gate.enter()?;
-        raise_feature_level(node, &hosted, &caller, request.get_ref().level).await?;
+        let procedure = AdminProcedure::new(node, &hosted, &caller, AdminAction::RaiseFeatureLevel);
+        procedure.run(raise_feature_level(&procedure, request.get_ref().level)).await?;
         Ok(Response::new(RaiseFeatureLevelResponse {}))
     }
 
@@ -335,7 +352,11 @@ impl Cluster for ClusterApi {
         // Bypass the request gate, because a drained node must accept an undrain.
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let DrainNodeRequest { name, drained } = request.into_inner();
-        let done = async move { set_drained(&node, &hosted, &caller, &name, drained).await };
+        let action = if drained { AdminAction::DrainNode } else { AdminAction::UndrainNode };
+        let done = async move {
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, action);
+            procedure.run(set_drained(&procedure, &name, drained)).await
+        };
         run_to_completion(done).await?;
         let spare_voters = cluster_status(&self.0, false).await.spare_voters;
         Ok(Response::new(DrainNodeResponse { spare_voters }))

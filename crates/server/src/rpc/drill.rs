@@ -57,7 +57,8 @@ impl Drills for DrillsApi {
     ) -> Result<Response<StartDrillResponse>, Status> {
         let call = self.accept(&request)?;
         let plan = DrillPlan::parse(request.into_inner())?;
-        Ok(Response::new(start_drill(&call.procedure(), &plan).await?))
+        let procedure = call.procedure();
+        Ok(Response::new(procedure.run(start_drill(&procedure, &plan)).await?))
     }
 
     async fn abort_drill(
@@ -67,7 +68,8 @@ impl Drills for DrillsApi {
         let call = self.accept(&request)?;
         let id = Some(request.into_inner().id).filter(|id| !id.is_empty());
         id.as_deref().map(check_id).transpose()?;
-        let id = abort_drill(&call.procedure(), id.as_deref()).await?;
+        let procedure = call.procedure();
+        let id = procedure.run(abort_drill(&procedure, id.as_deref())).await?;
         Ok(Response::new(AbortDrillResponse { id }))
     }
 
@@ -77,7 +79,8 @@ impl Drills for DrillsApi {
     ) -> Result<Response<FinishDrillResponse>, Status> {
         let call = self.accept(&request)?;
         let result = ReportedResult::parse(request.into_inner())?;
-        let revision = finish_drill(&call.procedure(), result).await?;
+        let procedure = call.procedure();
+        let revision = procedure.run(finish_drill(&procedure, result)).await?;
         Ok(call.respond(FinishDrillResponse {}, revision))
     }
 
@@ -86,7 +89,8 @@ impl Drills for DrillsApi {
         request: Request<ListDrillsRequest>,
     ) -> Result<Response<ListDrillsResponse>, Status> {
         let call = self.accept(&request)?;
-        let (drills, revision) = list_drills(&call.procedure()).await?;
+        let procedure = call.procedure();
+        let (drills, revision) = procedure.run(list_drills(&procedure)).await?;
         Ok(call.respond(drills, revision))
     }
 }

@@ -8,6 +8,7 @@
 //! Operators encrypt their shares to the *start key*, which exists only in the memory of this
 //! process. So a thief of the node's TLS key cannot read the shares.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_crypto::Secret;
@@ -16,13 +17,14 @@ use conclave_proto::v1::UnsealProgress;
 use conclave_seal::SealState;
 use conclave_seal::node::UnsealError;
 use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
+use conclave_seal::pool::genuine_numbers;
 use conclave_seal::start_code::{SHARE_SEPARATOR, StartKeys};
 use tracing::{info, warn};
 
 use crate::error::{ErrorKind, RequestError, precondition};
 use crate::execute::decide::would_succeed;
 use crate::execute::request::commit_request;
-use crate::execute::system_events::{SystemEvent, record_or_defer_event};
+use crate::execute::system_events::{SystemEvent, record_or_defer_event, shares_parameter};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::unseal::effects::apply_effects_for_request;
@@ -54,6 +56,12 @@ impl SubmittedShares {
         }
     }
 
+    /// The numbers of the shares that belong to this domain, for the audit log.
+    pub(crate) fn genuine_numbers(&self, hosted: &HostedDomain) -> BTreeSet<u8> {
+        let Some(record) = hosted.seal().operator_record().cloned() else { return BTreeSet::new() };
+        genuine_numbers(self.iter(), hosted.domain_id(), &record)
+    }
+
     /// The texts of the shares. Invalid UTF-8 counts as one empty share.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
         std::str::from_utf8(self.text.expose()).unwrap_or_default().split(SHARE_SEPARATOR)
@@ -75,29 +83,48 @@ pub(crate) fn share_refused(reason: impl Into<UnsealError>) -> RequestError {
 }
 
 /// Accepts operator shares, which stay in memory for ten minutes. The shares themselves authorize
-/// the call.
+/// the call. Each call with a genuine or a refused share is audited.
 pub(crate) async fn unseal_node(
     node: &Node,
     hosted: &Arc<HostedDomain>,
     caller: &Caller,
     shares: &SubmittedShares,
 ) -> Result<UnsealProgress, RequestError> {
-    if let Some(reason) = hosted.unseal_disabled() {
-        return Err(precondition(reason));
-    }
-    let before = hosted.state();
+    let progress = || {
+        let state = hosted.state();
+        (state, hosted.seal().operator_shares_held())
+    };
+    let (numbers, before) = (shares.genuine_numbers(hosted), progress());
     let entered = enter_shares(node, hosted, shares);
     hosted.shares_changed.notify_one();
-    let state = hosted.state();
-    if entered.is_err() || state != before {
-        let refused = entered.as_ref().err().map(|error| error.message.clone());
-        match &refused {
-            None => info!(state = state.as_str(), "operator shares entered"),
-            Some(reason) => warn!(reason, "operator shares refused"),
+    let (state, held) = progress();
+    if entered.is_err() || !numbers.is_empty() {
+        // A restart loses the audit entries of a sealed node, so the log has the numbers too.
+        let certificate_serial = &caller.certificate_serial;
+        match &entered {
+            Ok(()) => {
+                info!(
+                    state = state.as_str(),
+                    ?numbers,
+                    certificate_serial,
+                    "operator shares entered"
+                );
+            }
+            Err(error) => {
+                warn!(
+                    reason = error.message,
+                    ?numbers,
+                    certificate_serial,
+                    "operator shares refused"
+                );
+            }
         }
+        let mut parameters = vec![("state", state.as_str().to_owned())];
+        parameters.extend(shares_parameter(&numbers));
         let event = SystemEvent {
-            parameters: vec![("state", state.as_str().to_owned())],
-            refused: refused.unwrap_or_default(),
+            parameters,
+            refused: entered.as_ref().err().map(RequestError::audit_reason).unwrap_or_default(),
+            is_repeatable: (state, held) == before,
             ..SystemEvent::by(caller, "Unseal", vec![hosted.name.clone()])
         };
         record_or_defer_event(hosted, event).await;
@@ -116,6 +143,9 @@ fn enter_shares(
     hosted: &Arc<HostedDomain>,
     shares: &SubmittedShares,
 ) -> Result<(), RequestError> {
+    if let Some(reason) = hosted.unseal_disabled() {
+        return Err(precondition(reason));
+    }
     for share in shares.iter() {
         let now_ms = hosted.replica.own_clock_ms();
         let mut seal = hosted.seal();

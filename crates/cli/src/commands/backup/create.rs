@@ -1,6 +1,8 @@
 //! `conclave backup create`: streams a backup from any open node into a repository.
 
 use std::num::NonZero;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use clap::Args;
 use conclave_backup::{BackupSource, Location, Repository, Segment};
@@ -14,6 +16,9 @@ use serde_json::json;
 use super::summary::{require_domain, to_json, to_text};
 use crate::{app::App, error::CliError, output::printable};
 
+/// How long a failed backup waits for its audit entry. The cluster may be the cause of the failure.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
     /// A folder on this machine, or s3://BUCKET/PREFIX with the usual AWS_* variables.
@@ -25,9 +30,20 @@ pub(crate) struct CreateArgs {
 }
 
 pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
-    let (source, domain) = (RemoteSource(app.client_without_request_id()?), require_domain(app)?);
+    let source = RemoteSource { client: app.client_without_request_id()?, has_begun: false.into() };
+    let domain = require_domain(app)?;
     let repository = Repository::open_or_create(&args.to)?;
-    let created = app.wait("writing the backup", repository.create(&source, domain)).await?;
+    let created = app.wait("writing the backup", repository.create(&source, domain)).await;
+    if let Err(error) = &created
+        && source.has_begun.load(Ordering::Relaxed)
+    {
+        let request = RecordBackupRequest { backup: None, failure: error.to_string() };
+        let reported = tokio::time::timeout(REPORT_TIMEOUT, source.client.record_backup(request));
+        if !matches!(reported.await, Ok(Ok(_))) {
+            app.print_warning("The audit log may lack the failure of this backup.");
+        }
+    }
+    let created = created?;
     for defect in &created.repaired {
         app.print_warning(&format!("warning: {defect}. The file is repaired; check the storage."));
     }
@@ -37,7 +53,7 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     };
     let location = location.as_ref().unwrap_or(&args.to).to_string();
     let backup = Some(created.manifest.to_record(location));
-    source.0.record_backup(RecordBackupRequest { backup }).await?;
+    source.client.record_backup(RecordBackupRequest { backup, failure: String::new() }).await?;
     let deleted = match args.keep {
         Some(keep) => repository.prune(&created, keep).await.map_err(|error| {
             let (id, error) = (&created.manifest.id, printable(&error.to_string()));
@@ -62,13 +78,18 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
 }
 
 /// The nodes of the cluster, through the gRPC API.
-struct RemoteSource(Client);
+struct RemoteSource {
+    client: Client,
+    /// Whether the audit log has the beginning of the backup.
+    has_begun: AtomicBool,
+}
 
 impl BackupSource for RemoteSource {
     type Error = CliError;
 
     async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, CliError>>, CliError> {
-        let responses = self.0.create_backup(CreateBackupRequest {}).await?.value;
+        let responses = self.client.create_backup(CreateBackupRequest {}).await?.value;
+        self.has_begun.store(true, Ordering::Relaxed);
         let chunks = futures::stream::try_unfold(responses, |mut responses| async {
             let Some(response) = responses.next().await? else { return Ok(None) };
             let chunk = response.chunk.ok_or(CliError::Protocol("an unknown part of a backup"))?;
@@ -79,7 +100,7 @@ impl BackupSource for RemoteSource {
 
     async fn segment(&self, segment: &Segment) -> Result<Vec<u8>, CliError> {
         let request = ReadSegmentRequest { number: segment.number, end: segment.entries.end };
-        let mut responses = self.0.read_backup_segment(request).await?.value;
+        let mut responses = self.client.read_backup_segment(request).await?.value;
         let mut file = Vec::new();
         while let Some(response) = responses.next().await? {
             file.extend(response.chunk);

@@ -202,7 +202,7 @@ pub(super) fn read_history(
 /// Whether the entry changed a key, an access right or the cluster. An unknown action counts as a
 /// change.
 fn is_change(entry: &Entry) -> bool {
-    const READS_AND_USES: [&str; 16] = [
+    const READS_AND_USES: [&str; 17] = [
         "Get",
         "List",
         "Describe",
@@ -219,12 +219,15 @@ fn is_change(entry: &Entry) -> bool {
         "CreateBackup",
         "ProveShare",
         "RunDrill",
+        "Unseal",
     ];
     let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
     let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;
-    let is_attempt = entry.parameters.iter().any(|it| it.name == "step" && it.value == "begin");
+    // Only the steps between the first entry and the closing entry of a procedure change records.
+    let mut steps = entry.parameters.iter().filter(|it| it.name == "step");
+    let is_frame = steps.any(|step| step.value == "begin" || step.value == "end");
     !is_routine_of_a_node
-        && !is_attempt
+        && !is_frame
         && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
 }
 

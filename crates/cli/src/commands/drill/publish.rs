@@ -23,6 +23,8 @@ pub(super) struct Publisher<'a> {
     args: &'a ReportArgs,
     domain: String,
     earlier: Vec<DrillResult>,
+    /// The numbers of the operator shares that the drill uses.
+    pub(super) shares: Vec<u32>,
 }
 
 impl<'a> Publisher<'a> {
@@ -44,7 +46,7 @@ impl<'a> Publisher<'a> {
             })?;
         }
         let domain = listed.revision.map(|revision| revision.domain).unwrap_or_default();
-        Ok(Self { app, client, args, domain, earlier: listed.value.results })
+        Ok(Self { app, client, args, domain, earlier: listed.value.results, shares: Vec::new() })
     }
 
     pub(super) fn show_preflight(&self, report: &Report) -> Result<(), CliError> {
@@ -97,7 +99,8 @@ impl<'a> Publisher<'a> {
             report_sha256: digest.to_vec(),
             ..DrillResult::default()
         };
-        let finished = self.client.finish_drill(FinishDrillRequest { result: Some(result) });
+        let request = FinishDrillRequest { result: Some(result), shares: self.shares.clone() };
+        let finished = self.client.finish_drill(request);
         let finished = self.app.wait("recording the result", finished).await;
         json["html_file"] = json!(html_file.display().to_string());
         json["json_file"] = json!(json_file.display().to_string());

@@ -29,7 +29,9 @@ const RTO_TARGET_MS: u64 = 60_000;
 pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let shares = read_shares(&args.share_files)?;
     let live = app.client_without_request_id()?;
-    let publisher = Publisher::prepare(app, &live, &args.report).await?;
+    let mut publisher = Publisher::prepare(app, &live, &args.report).await?;
+    let parsed = shares.iter().filter_map(|text| OperatorShare::from_text(text).ok());
+    publisher.shares = parsed.map(|given| given.share.x.into()).collect();
     let region = members(app, &live).await?.first().and_then(|node| node.region.parse().ok());
     let mut signals = Signals::listen()?;
     let mut drill = RestoreDrill {

@@ -252,9 +252,9 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
 
 /// The command retries until its timeout, and the old member might be healthy.
 #[test]
-fn a_wrong_address_removes_no_member_and_leaves_one_audit_entry() {
+fn a_wrong_address_removes_no_member_and_leaves_few_audit_entries() {
     let cluster = Cluster::start(3);
-    for (commands, (verb, name)) in (1..).zip([("add", "n4"), ("replace", "n3")]) {
+    for (verb, name) in [("add", "n4"), ("replace", "n3")] {
         let mut command = cluster.cli();
         command.args(["--timeout", "4", "node", verb, &format!("{name}=127.0.0.1:1")]);
         command.args(["--start-code", &format!("{name}=K7QF2-MZD4A-K7QF2-MZD4A-K7QF2")]);
@@ -263,8 +263,20 @@ fn a_wrong_address_removes_no_member_and_leaves_one_audit_entry() {
         let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
         assert!(stderr.contains(&format!("{name} at 127.0.0.1:1 does not answer")), "{stderr}");
         let mut list = cluster.cli();
-        let listed = json(list.args(["--output", "json", "audit", "list", "--action", "AddNodes"]));
-        assert_eq!(listed.unwrap()["entries"].as_array().unwrap().len(), commands);
+        list.args([
+            "--output",
+            "json",
+            "audit",
+            "list",
+            "--action",
+            "AddNodes",
+            "--resource",
+            name,
+        ]);
+        let entries = json(&mut list).unwrap()["entries"].as_array().unwrap().clone();
+        // All retries share one beginning, and one failure for each node that the client has tried.
+        let count = |outcome: &str| entries.iter().filter(|it| it["outcome"] == outcome).count();
+        assert!(count("success") == 1 && (1..=3).contains(&count("refused")), "{entries:?}");
     }
     assert_eq!(wait_voters(&cluster, &["n1", "n2", "n3"], 2, 0), 1);
 }

@@ -152,6 +152,7 @@ fn only_an_operator_reads_or_records_backups() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let record = |time_ms| RecordBackupRequest {
             backup: Some(VerifiedBackup { time_ms, ..VerifiedBackup::default() }),
+            failure: String::new(),
         };
         let segment = |end| ReadSegmentRequest { number: 1, end };
         let auditor = client_as(&cluster, "auditor", 0, LONG);

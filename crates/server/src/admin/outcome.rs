@@ -1,0 +1,110 @@
+//! Decides whether a procedure needs a closing audit entry, and what the entry says. No I/O.
+//!
+//! Each step of a procedure has an audit entry with the outcome of that step alone. So the last
+//! entry must tell the result of the whole procedure. This entry is the last step, a denial, or
+//! else a *closing entry* with `step=end`.
+
+use std::collections::BTreeSet;
+
+use conclave_kms::Caller;
+
+use crate::error::{ErrorKind, RequestError};
+use crate::execute::system_events::{SystemEvent, shares_parameter};
+
+/// How far a procedure has come. A stage never falls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// The caller may be anybody. As for a malformed KMS request, an error gets no entry.
+    #[default]
+    Unauthorized,
+    Authorized,
+    /// The log has the first entry, from this attempt or an earlier attempt.
+    Begun,
+    /// This attempt has added an entry for a step.
+    Audited,
+    /// A step has taken effect.
+    Changed,
+    /// The log has the result.
+    Ended,
+}
+
+/// The facts for the closing entry of a procedure.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub(super) action: &'static str,
+    pub(super) resources: Vec<String>,
+    /// The numbers of the verified operator shares in the request.
+    pub(super) shares: BTreeSet<u8>,
+    pub(super) stage: Stage,
+}
+
+impl Progress {
+    /// Ends the procedure, and returns the closing entry, if the log needs one.
+    pub(super) fn end(
+        &mut self,
+        caller: &Caller,
+        error: Option<&RequestError>,
+    ) -> Option<SystemEvent> {
+        let stage = std::mem::replace(&mut self.stage, Stage::Ended);
+        if matches!(stage, Stage::Unauthorized | Stage::Ended) {
+            return None;
+        }
+        let mut event = self.event(caller, vec![("step", "end".to_owned())]);
+        let Some(error) = error else { return Some(event) };
+        event.refused = error.audit_reason();
+        // An entry has no outcome "unknown", because older nodes would refuse such an entry.
+        if error.kind == ErrorKind::OutcomeUnknown {
+            event.parameters.push(("effect", "unknown".to_owned()));
+        } else if stage == Stage::Changed {
+            event.parameters.push(("effect", "partial".to_owned()));
+        }
+        Some(event)
+    }
+
+    /// An entry with the action, the resources and the shares of the procedure.
+    pub(super) fn event(
+        &self,
+        caller: &Caller,
+        mut parameters: Vec<(&'static str, String)>,
+    ) -> SystemEvent {
+        parameters.extend(shares_parameter(&self.shares));
+        SystemEvent { parameters, ..SystemEvent::by(caller, self.action, self.resources.clone()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{precondition, unfinished};
+
+    /// The parameters and the reason of the closing entry.
+    fn close(stage: Stage, error: Option<RequestError>) -> Option<String> {
+        let mut progress = Progress { shares: [5, 2].into(), stage, ..Progress::default() };
+        let event = progress.end(&Caller::node("n1"), error.as_ref())?;
+        assert!(progress.end(&Caller::node("n1"), error.as_ref()).is_none(), "a second entry");
+        let pairs = event.parameters.iter().map(|(name, value)| format!("{name}={value} "));
+        Some(pairs.chain([event.refused]).collect())
+    }
+
+    #[test]
+    fn the_closing_entry_tells_the_result_and_the_effect() {
+        let no = || Some(precondition("no"));
+        for (stage, error, expected) in [
+            (Stage::Begun, None, ""),
+            (Stage::Changed, None, ""),
+            (Stage::Authorized, no(), "KMSInvalidStateException: no"),
+            (Stage::Audited, no(), "KMSInvalidStateException: no"),
+            (Stage::Changed, no(), "effect=partial KMSInvalidStateException: no"),
+            (Stage::Changed, no().map(unfinished), "effect=unknown OutcomeUnknownException: no"),
+        ] {
+            assert_eq!(close(stage, error), Some(format!("step=end shares=2,5 {expected}")));
+        }
+    }
+
+    #[test]
+    fn an_unauthorized_caller_and_an_audited_result_get_no_closing_entry() {
+        for stage in [Stage::Unauthorized, Stage::Ended] {
+            assert_eq!(close(stage, Some(precondition("no"))), None);
+        }
+    }
+}
