@@ -24,25 +24,54 @@ pub struct AccessRequest<'a> {
 /// The values of the condition keys for a request. Numbers are decimal, dates are seconds since 1970,
 /// and booleans are `true` or `false`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Context(BTreeMap<ConditionKey, Vec<String>>);
+pub struct Context {
+    values: BTreeMap<ConditionKey, Vec<String>>,
+    alternatives: BTreeMap<ConditionKey, String>,
+}
 
 impl Context {
     /// Replaces the values of a key. An empty list makes the key absent.
     pub fn insert(&mut self, key: ConditionKey, values: Vec<String>) {
         if values.is_empty() {
-            self.0.remove(&key);
+            self.values.remove(&key);
         } else {
-            self.0.insert(key, values);
+            self.values.insert(key, values);
         }
+    }
+
+    /// Gives a single-valued key a second value. A Deny applies if it matches with either value, and
+    /// an Allow never sees the second value.
+    pub fn insert_alternative(&mut self, key: ConditionKey, value: String) {
+        self.alternatives.insert(key, value);
     }
 
     /// The values of a key. Empty if the key is absent.
     pub fn get(&self, key: &ConditionKey) -> &[String] {
-        self.0.get(key).map_or(&[], Vec::as_slice)
+        self.values.get(key).map_or(&[], Vec::as_slice)
     }
 
     /// The present keys with their values, in the order of the keys.
     pub fn iter(&self) -> impl Iterator<Item = (&ConditionKey, &[String])> {
-        self.0.iter().map(|(key, values)| (key, values.as_slice()))
+        self.values.iter().map(|(key, values)| (key, values.as_slice()))
+    }
+
+    pub(crate) fn alternatives(&self) -> impl Iterator<Item = (&ConditionKey, &String)> {
+        self.alternatives.iter()
+    }
+}
+
+/// A way to read a request: the values that replace those of the [`Context`].
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Reading(Vec<(ConditionKey, Vec<String>)>);
+
+impl Reading {
+    pub(crate) fn with(mut self, key: ConditionKey, values: Vec<String>) -> Self {
+        self.0.push((key, values));
+        self
+    }
+
+    pub(crate) fn get<'a>(&'a self, key: &ConditionKey, context: &'a Context) -> &'a [String] {
+        let replaced = self.0.iter().find(|(other, _)| other == key);
+        replaced.map_or_else(|| context.get(key), |(_, values)| values)
     }
 }

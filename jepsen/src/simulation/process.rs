@@ -137,6 +137,7 @@ impl Process {
                 now_ms: store.state().time().0,
                 node: &format!("n{}", self.peer.host),
                 region: "",
+                member_region: None,
                 domain: &self.peer.world.domain,
                 keys_max: u32::MAX,
                 caller,

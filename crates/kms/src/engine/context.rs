@@ -32,6 +32,9 @@ pub struct RequestContext<'a> {
     pub node: &'a str,
     /// The region in the node's certificate.
     pub region: &'a str,
+    /// The region in the node's member record, if it differs from `region`. Either may be empty. A
+    /// Deny applies under both regions, and an Allow only under `region`.
+    pub member_region: Option<&'a str>,
     /// The region and account parts of ARNs.
     pub domain: &'a DomainInfo,
     /// The domain's key quota. Keys pending deletion count too.

@@ -47,6 +47,7 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) now_ms: u64,
     pub(crate) domain: &'a DomainInfo,
     pub(crate) keys_max: u32,
+    pub(crate) member_region: Option<&'a str>,
     pub(crate) caller: &'a Caller,
     pub(crate) cache: &'a Cache,
     /// The audit entry, without the outcome.
@@ -75,6 +76,7 @@ impl<'a> TxnBuilder<'a> {
             now_ms: ctx.now_ms,
             domain: ctx.domain,
             keys_max: ctx.keys_max,
+            member_region: ctx.member_region,
             caller: ctx.caller,
             cache: ctx.cache,
             entry: ctx.caller.new_audit_entry("", (ctx.node, ctx.region), ctx.now_ms),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::truth::Truth;
 use crate::condition_key::ValueType;
-use crate::context::{AccessRequest, Context};
+use crate::context::{AccessRequest, Context, Reading};
 use crate::limits::MATCH_STEPS_MAX;
 use crate::syntax::condition::{Condition, Values, parse_bool, parse_number};
 use crate::syntax::document::Statement;
@@ -34,12 +34,14 @@ impl Statement {
 /// Compares the resources and conditions of a single policy with a request.
 pub(crate) struct Matcher<'a> {
     context: &'a Context,
+    /// Empty for the request as it is.
+    pub(crate) reading: Reading,
     budget: Budget,
 }
 
 impl<'a> Matcher<'a> {
     pub(crate) fn new(context: &'a Context) -> Self {
-        Self { context, budget: Budget::new(MATCH_STEPS_MAX) }
+        Self { context, reading: Reading::default(), budget: Budget::new(MATCH_STEPS_MAX) }
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
@@ -66,7 +68,7 @@ impl<'a> Matcher<'a> {
     pub(crate) fn condition(&self, condition: &Condition) -> Truth {
         let operator = condition.operator;
         let negated = operator.comparison.is_negated();
-        let values = self.context.get(&condition.key);
+        let values = self.reading.get(&condition.key, self.context);
         if let (Comparison::Null, Values::Bool(listed)) = (operator.comparison, &condition.values) {
             return listed.contains(&values.is_empty()).into();
         }
@@ -141,7 +143,7 @@ impl<'a> Matcher<'a> {
                 .ok_or(Truth::Unknown)?;
         }
         for variable in &pattern.variables {
-            let values = self.context.get(&variable.key);
+            let values = self.reading.get(&variable.key, self.context);
             let value = values.first().or(variable.default.as_ref()).ok_or(Truth::False)?;
             let steps = values.len() * (1 + value.len() / COPIED_BYTES_PER_STEP);
             if self.budget.spend(steps).is_none() || values.iter().any(|other| other != value) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod matcher;
 mod policies;
+pub(crate) mod readings;
 pub(crate) mod truth;
 
 pub(crate) use policies::Located;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::matcher::Matcher;
+use super::readings::Readings;
 use crate::condition_key::ConditionKey;
 use crate::context::{AccessRequest, Context};
 use crate::syntax::document::{Policy, Statement, StatementEffect};
@@ -174,10 +175,12 @@ impl<'a> Findings<'a> {
         context: &Context,
     ) {
         let matcher = Matcher::new(context);
+        let mut readings = Readings::new(request, context);
         for (index, statement) in policy.statements.iter().enumerate() {
             let applies = statement.matches_principal(request)
                 && statement.matches_action(lowercase_action)
-                && matcher.applies(statement, request.resource);
+                && (matcher.applies(statement, request.resource)
+                    || readings.find(statement).is_some());
             if !applies {
                 continue;
             }

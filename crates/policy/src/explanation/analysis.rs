@@ -3,8 +3,9 @@
 use super::remedy::{Remedy, key_name, quote, user_arn};
 use super::report::{Explanation, Obstacle, StatementLocation};
 use super::request_change::find_request_change;
-use crate::context::{AccessRequest, Context};
+use crate::context::{AccessRequest, Context, Reading};
 use crate::decision::matcher::Matcher;
+use crate::decision::readings::Readings;
 use crate::decision::truth::Truth;
 use crate::decision::{Layer, Located, Outcome, Policies};
 use crate::syntax::condition::Condition;
@@ -66,6 +67,7 @@ impl Policies<'_> {
         for (policy_index, (owner, policy)) in policies.into_iter().enumerate() {
             // `deciding` spends its budget exactly as in `evaluate`, so both find the same statements.
             let (deciding, diagnosing) = (Matcher::new(context), Matcher::new(context));
+            let mut readings = Readings::new(request, context);
             for (index, statement) in policy.statements.iter().enumerate() {
                 let mut mismatches = Vec::new();
                 if !statement.matches_principal(request) {
@@ -74,7 +76,10 @@ impl Policies<'_> {
                 if !statement.matches_action(&action) {
                     mismatches.push(Mismatch::Action);
                 }
-                if !(mismatches.is_empty() && deciding.applies(statement, request.resource)) {
+                let applies =
+                    mismatches.is_empty() && deciding.applies(statement, request.resource);
+                let reading = mismatches.is_empty().then(|| readings.find(statement)).flatten();
+                if !applies && reading.is_none() {
                     mismatches.extend(other_mismatches(statement, request, &diagnosing));
                     if mismatches.is_empty() || diagnosing.is_exhausted() {
                         mismatches.push(Mismatch::Cost);
@@ -88,6 +93,7 @@ impl Policies<'_> {
                     location,
                     statement,
                     mismatches,
+                    reading,
                     is_too_expensive,
                     is_cheap: deciding.is_cheap() && diagnosing.is_cheap(),
                 });
@@ -104,6 +110,8 @@ struct Candidate<'a> {
     statement: &'a Statement,
     /// Empty if the statement applies.
     mismatches: Vec<Mismatch<'a>>,
+    /// A further reading of the request under which the Deny applies.
+    reading: Option<Reading>,
     is_too_expensive: bool,
     is_cheap: bool,
 }
@@ -207,7 +215,7 @@ impl Candidate<'_> {
             }
             Mismatch::Condition(condition) => {
                 return (
-                    describe(condition, "fails", context),
+                    describe(condition, "fails", context.get(&condition.key)),
                     Some(Remedy::satisfy(condition, context)),
                 );
             }
@@ -224,8 +232,11 @@ impl Candidate<'_> {
         let (details, remedy) = if self.is_too_expensive {
             (vec![TOO_EXPENSIVE.to_owned()], Remedy::RemoveStatement)
         } else {
-            let details = conditions.map(|condition| describe(condition, "holds", context));
-            (details.collect(), Remedy::exempt(self.statement, request, context))
+            let reading = self.reading.clone().unwrap_or_default();
+            let details = conditions.map(|it| describe(it, "holds", reading.get(&it.key, context)));
+            // An exception for the values of one reading would leave the other readings denied.
+            let values = self.reading.is_none().then_some(context);
+            (details.collect(), Remedy::exempt(self.statement, request, values))
         };
         let statement = Some(self.location.clone());
         Obstacle {
@@ -238,9 +249,9 @@ impl Candidate<'_> {
     }
 }
 
-fn describe(condition: &Condition, result: &str, context: &Context) -> String {
+fn describe(condition: &Condition, result: &str, values: &[String]) -> String {
     let Condition { operator, key, written, .. } = condition;
-    let actual = match context.get(key) {
+    let actual = match values {
         [] => "lacks the key".to_owned(),
         values if values.len() > 1 && !key.definition().multivalued => {
             format!("has {} under names that differ only in case", quote(values))

@@ -54,10 +54,11 @@ impl Remedy {
     }
 
     /// Exempts the request from a Deny. Prefers the exceptions that the statement already has.
+    /// Without a `context`, the exception names no value of the request.
     pub(super) fn exempt(
         statement: &Statement,
         request: &AccessRequest<'_>,
-        context: &Context,
+        context: Option<&Context>,
     ) -> Self {
         if let Some(principals) = &statement.principals {
             if principals.negated {
@@ -68,7 +69,7 @@ impl Remedy {
             }
         }
         let negated = statement.conditions.iter().filter(|c| c.operator.comparison.is_negated());
-        if let Some(remedy) = negated.filter_map(|c| Self::list_values(c, context)).next() {
+        if let Some(remedy) = negated.filter_map(|c| Self::list_values(c, context?)).next() {
             return remedy;
         }
         if statement.actions.negated {

@@ -80,6 +80,27 @@ fn an_ambiguous_value_counts_against_the_caller() {
 }
 
 #[test]
+fn a_second_region_counts_for_a_deny_and_never_for_an_allow() {
+    const REGION: &str = "conclave:NodeRegion";
+    for (operator, first, second, allows, denies) in [
+        ("StringEquals", "", "virginia", false, true),
+        ("StringEquals", "virginia", "", true, true),
+        ("StringEquals", "paris", "", false, false),
+        ("StringNotEquals", "virginia", "", false, true),
+        ("StringNotEquals", "paris", "virginia", true, true),
+    ] {
+        let is_allowed = |identity: &[Value]| {
+            let mut case = Case::new(&[allow_for(ROOT)], identity).with(REGION, &[first]);
+            case.context.insert_alternative(ConditionKey::NodeRegion, second.to_owned());
+            case.is_allowed()
+        };
+        let elements = json!({"Condition": {operator: {REGION: "virginia"}}});
+        assert_eq!(is_allowed(&[allow(elements.clone())]), allows, "{operator} {first}");
+        assert_eq!(!is_allowed(&[allow(json!({})), deny(elements)]), denies, "{operator} {first}");
+    }
+}
+
+#[test]
 fn the_value_of_a_variable_is_never_a_wildcard() {
     let condition =
         json!({"ArnLike": {"aws:PrincipalArn": format!("arn:aws:iam::*:user/${{{TENANT}}}")}});

@@ -120,6 +120,7 @@ fn with_context<T>(
                 now_ms,
                 node: &hosted.name,
                 region: &hosted.region,
+                member_region: None,
                 domain: &info,
                 keys_max: hosted.keys_max,
                 caller,

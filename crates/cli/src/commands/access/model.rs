@@ -175,6 +175,7 @@ impl Model {
         let facts = Facts {
             domain: &self.domain,
             entry,
+            member_region: None,
             action,
             principal_tags: &to_pairs(&principal.tags),
             key: key.map(|Key { metadata, .. }| KeyFacts {

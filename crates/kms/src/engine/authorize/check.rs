@@ -242,6 +242,7 @@ impl Check {
         Facts {
             domain: txn.domain,
             entry: &txn.entry,
+            member_region: txn.member_region,
             action: &self.action,
             principal_tags: &subject.principal.tags,
             key: None,

@@ -21,6 +21,8 @@ pub struct Facts<'a> {
     pub domain: &'a DomainInfo,
     /// The request, with the action and the resource of each check.
     pub entry: &'a Entry,
+    /// The region in the member record of the deciding node, if the entry has another region.
+    pub member_region: Option<&'a str>,
     /// The action of the check, such as `kms:ReEncryptFrom`.
     pub action: &'a str,
     /// The tags of the caller.
@@ -59,6 +61,9 @@ impl<'a> Facts<'a> {
         let mut context = Context::default();
         for key in keys.iter().filter(|key| key.applies_to(self.action)) {
             context.insert((*key).clone(), self.values(key));
+        }
+        if let Some(region) = self.member_region {
+            context.insert_alternative(ConditionKey::NodeRegion, region.to_owned());
         }
         // These keys end in a name, and match all names that differ only in case.
         let families: [fn(String) -> ConditionKey; 4] = [

@@ -138,6 +138,7 @@ impl Service {
             now_ms: self.now_ms,
             node: "node-1",
             region: "eu-west",
+            member_region: None,
             domain: &self.domain,
             keys_max: self.keys_max,
             caller,

@@ -106,6 +106,7 @@ fn ctx<'a>(
         now_ms: NOW_MS,
         node: "n1",
         region: "eu",
+        member_region: None,
         domain: &FIXTURE.domain,
         keys_max: 1_000,
         caller,
