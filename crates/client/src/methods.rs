@@ -232,6 +232,8 @@ unary! { cluster_server::SERVICE_NAME:
     Procedure Recover recover(RecoverRequest) -> RecoverResponse;
     /// Excludes a node from a pending dealing.
     Procedure ExcludeNode exclude_node(ExcludeNodeRequest) -> ExcludeNodeResponse;
+    /// Changes the region of the called node.
+    Procedure SetNodeLocation set_node_location(SetNodeLocationRequest) -> SetNodeLocationResponse;
     /// Drains or undrains a node.
     Procedure DrainNode drain_node(DrainNodeRequest) -> DrainNodeResponse;
     /// Raises the feature level of the domain.

@@ -21,6 +21,7 @@ OMITTED_COMMANDS = {
     "options": "prints help, not JSON",
     "key tombstone": "needs a key whose waiting period of at least 7 days has ended",
     "operator change-seal": "needs an HSM",
+    "node set-region": "release 822d0acf runs this session too, and lacks the command",
 }
 # The session fails if the binary ignores one of these variables.
 PROVEN_VARIABLES = {

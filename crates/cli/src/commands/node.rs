@@ -14,16 +14,17 @@ use clap::{Arg, Args, Subcommand};
 use conclave_client::Client;
 use conclave_crypto::SystemEntropy;
 use conclave_pki::{NodeName, write_private};
-use conclave_proto::seal::JoinPeer;
+use conclave_proto::seal::{JoinPeer, SetNodeLocation};
 use conclave_proto::v1::{
-    AddNodesRequest, DrainNodeRequest, ExcludeNodeRequest, RemoveNodeRequest, StatusRequest,
+    AddNodesRequest, DrainNodeRequest, ExcludeNodeRequest, RemoveNodeRequest,
+    SetNodeLocationRequest, StatusRequest,
 };
 use conclave_seal::{DomainId, JoinToken, approval};
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::operator::approvals::{self, ApprovalArgs, Hours},
+    commands::operator::approvals::{self, ApprovalArgs, Hours, RegionArgs},
     commands::operator::deal::{self, DealArgs},
     commands::status::{members, node_json, nodes_table, state},
     error::CliError,
@@ -86,6 +87,19 @@ pub(crate) enum NodeCommand {
         node: Member,
         #[command(flatten)]
         admission: AdmissionArgs,
+    },
+    /// Change the region of a node, or give a node its first region.
+    ///
+    /// Needs the approvals of k operators. The node must be open, and among the endpoints.
+    /// Afterwards, restart the node with a certificate of the new region.
+    SetRegion {
+        /// The name of the node.
+        #[arg(id = "set_region", value_name = "NAME", requires = "new_region")]
+        name: NodeName,
+        #[command(flatten)]
+        region: RegionArgs,
+        #[command(flatten)]
+        approvals: ApprovalArgs,
     },
     /// Create a join token, so that an orchestrator can add a node without reading its start code.
     Token {
@@ -173,6 +187,9 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
         NodeCommand::Replace { node, admission } => {
             add(app, &client, &[node], &admission, true).await
         }
+        NodeCommand::SetRegion { name, region, approvals } => {
+            set_region(app, &client, region.location_of(&name), &approvals).await
+        }
         NodeCommand::Token { name, out, share_files, valid_hours } => {
             create_join_token(app, &client, &name, &out, &share_files, valid_hours).await
         }
@@ -218,6 +235,33 @@ async fn pin_to_other_node(client: &Client, name: &NodeName) -> Result<Client, C
     Err(CliError::Server(format!(
         "no endpoint leads to another node, and {name} cannot carry out its own removal; give --endpoints"
     )))
+}
+
+async fn set_region(
+    app: &App,
+    client: &Client,
+    location: SetNodeLocation,
+    approvals: &ApprovalArgs,
+) -> Result<(), CliError> {
+    let (name, region) = (location.name.clone(), location.region().to_owned());
+    let approvals =
+        approvals.collect_for(&[approval::Action::SetNodeLocation(location.clone())])?;
+    let request = SetNodeLocationRequest { location: Some(location), approvals };
+    let reply = app.wait("changing the region", client.set_node_location(request)).await?;
+    let needs_restart = reply.value.certificate_region != region;
+    let json = json!({ "name": name, "region": region, "needs_restart": needs_restart });
+    app.show(&with_meta(json, &reply), |out| {
+        let (region, flag) = match region.as_str() {
+            "" => ("no region".to_owned(), String::new()),
+            region => (format!("the region {region}"), format!(" --region {region}")),
+        };
+        writeln!(out, "{name} has {region}.")?;
+        if !needs_restart {
+            return Ok(());
+        }
+        writeln!(out, "Until its restart, a Deny also applies under the region of its certificate.")?;
+        writeln!(out, "Next: restart {name} with a certificate from `conclave pki issue node {name}{flag} --host …`")
+    })
 }
 
 /// Writes a *join token* file: a seed, the addresses of the voters, and the approvals. The new node

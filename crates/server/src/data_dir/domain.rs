@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use conclave_crypto::Key;
-use conclave_proto::seal::Recovered;
+use conclave_proto::seal::{NodeRegions, Recovered};
 use conclave_seal::stored::decrypt_disk_keys;
 use conclave_seal::{DomainId, EpochNumber, OperatorKey, RaftId, StoredShare};
 use prost::Message;
@@ -96,6 +96,16 @@ impl DomainDir {
         let context = recovery_context(self.raft_id, recovered);
         let mut keys = recovered.disk_keys.iter().filter(|key| key.share_epoch == epoch.0);
         keys.find_map(|key| decrypt_disk_keys(&key.encrypted, under, &context)?.pop())
+    }
+
+    /// The regions at the last opening. `None` if the node has never opened with this version.
+    pub(crate) fn regions(&self) -> Result<Option<NodeRegions>, DataDirError> {
+        let path = self.path.join("region");
+        read_file(&path)?.map(|bytes| decode_file(&path, &bytes)).transpose()
+    }
+
+    pub(crate) fn put_regions(&self, regions: &NodeRegions) -> Result<(), DataDirError> {
+        write_atomically(&self.path.join("region"), &regions.encode_to_vec())
     }
 
     /// The free and the total bytes of the file system, as an unprivileged process sees them.

@@ -112,6 +112,7 @@ fn with_context<T>(
             if reloads_left > 0 && !keyring.knows_domain_keys_of(&view) {
                 return KeyringAccess::Stale;
             }
+            let member_region = hosted.other_region(&view);
             let mut ctx = RequestContext {
                 view: &view,
                 keyring,
@@ -120,7 +121,7 @@ fn with_context<T>(
                 now_ms,
                 node: &hosted.name,
                 region: &hosted.region,
-                member_region: None,
+                member_region: member_region.as_deref(),
                 domain: &info,
                 keys_max: hosted.keys_max,
                 caller,

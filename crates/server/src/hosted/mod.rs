@@ -7,7 +7,7 @@
 //! keys of the domain.
 //!
 //! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring), `records` (reads
-//! of public records), `drills` and `restart_readiness`.
+//! of public records), `drills`, `region` and `restart_readiness`.
 
 pub(crate) mod dealing_inputs;
 pub(crate) mod drills;
@@ -15,6 +15,7 @@ pub(crate) mod hsm_token;
 mod keys;
 mod progress;
 pub(crate) mod records;
+pub(crate) mod region;
 pub(crate) mod restart_readiness;
 pub(crate) mod share_check;
 pub(crate) mod status_texts;
@@ -26,6 +27,7 @@ use conclave_kms::{Cache, DomainInfo};
 use conclave_replica::Replica;
 use conclave_seal::exchange::ShareReleaser;
 use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
+use conclave_store::BlobDigest;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use self::hsm_token::HsmToken;
@@ -42,7 +44,10 @@ pub(crate) const DEFERRED_EVENTS_MAX: usize = 1_000;
 pub(crate) struct HostedDomain {
     pub(crate) dir: DomainDir,
     pub(crate) name: String,
+    /// The region in the node's certificate. Empty: none.
     pub(crate) region: String,
+    /// The last result of [`Self::other_region`], after the digest of its members record.
+    other_region: RwLock<(Option<BlobDigest>, Option<Arc<str>>)>,
     /// The quota of keys in the domain, enforced when this node creates a key.
     pub(crate) keys_max: u32,
     pub(crate) replica: Replica,
@@ -90,6 +95,7 @@ impl HostedDomain {
             dir,
             name: credentials.name().to_owned(),
             region: region.to_owned(),
+            other_region: RwLock::default(),
             keys_max: config.limits.keys,
             replica,
             token,
@@ -150,8 +156,8 @@ impl HostedDomain {
         self.keyring.read().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
-    /// The message of a failed self-test, after which the node must stay sealed. Check this before
-    /// unwrapping a share or accepting a key.
+    /// Why the node must stay sealed: a failed self-test, or a certificate of another region. Check
+    /// this before unwrapping a share or accepting a key.
     pub(crate) fn unseal_disabled(&self) -> Option<&str> {
         self.unseal_disabled.as_deref()
     }

@@ -2,7 +2,8 @@
 //! member gets a Shamir share of the new key (see `admin::dealing`).
 //!
 //! `init`, `add`, `remove`, `theft`, `operator_shares` and `recover` run on the node called by the
-//! operator. `join` and `enter` run on a new node.
+//! operator. `join` and `enter` run on a new node. `set_region` and `own_record` concern the member
+//! record of this node, and deal no key.
 
 pub(crate) mod add;
 mod admission;
@@ -10,7 +11,9 @@ pub(crate) mod enter;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod operator_shares;
+pub(crate) mod own_record;
 pub(crate) mod recover;
 pub(crate) mod remove;
+pub(crate) mod set_region;
 mod theft;
 pub(crate) mod verify;

@@ -17,7 +17,9 @@ use conclave_proto::v1::{
     RotateDomainKeyResponse, RotateRootRequest, RotateRootResponse, SealRequest, SealResponse,
     StatusRequest, StatusResponse, UnsealRequest, UnsealResponse,
 };
-use conclave_proto::v1::{ProveShareRequest, ProveShareResponse};
+use conclave_proto::v1::{
+    ProveShareRequest, ProveShareResponse, SetNodeLocationRequest, SetNodeLocationResponse,
+};
 use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
 use tonic::{Request, Response, Status};
@@ -38,6 +40,7 @@ use crate::membership::init::{commit_init, prepare_init};
 use crate::membership::operator_shares::{commit_operator_shares, prepare_operator_shares};
 use crate::membership::recover::recover_with_shares;
 use crate::membership::remove::remove_node;
+use crate::membership::set_region::set_region;
 use crate::node::Node;
 use crate::rpc::codec::{from_message, into_message};
 use crate::rpc::metadata::{client_of, put_revision};
@@ -198,6 +201,22 @@ impl Cluster for ClusterApi {
         };
         run_to_completion(approved).await?;
         Ok(Response::new(ChangeSealResponse {}))
+    }
+
+    async fn set_node_location(
+        &self,
+        request: Request<SetNodeLocationRequest>,
+    ) -> Result<Response<SetNodeLocationResponse>, Status> {
+        let caller = client_caller(&request)?;
+        // Bypass the request gate, because operators drain a node before its restart.
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let request = request.into_inner();
+        let changed = async move {
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes)
+                .audited_as("SetNodeLocation");
+            procedure.run(set_region(&procedure, request)).await
+        };
+        Ok(Response::new(run_to_completion(changed).await?))
     }
 
     async fn prove_share(

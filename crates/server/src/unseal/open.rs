@@ -46,15 +46,21 @@ async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
         info!(%epoch, "switched to a newer root key");
         return Ok(());
     }
+    let mut parameters = vec![("epoch", epoch.to_string())];
+    let member_region = hosted.other_region(&hosted.replica.view());
+    parameters.extend(member_region.map(|region| ("memberRegion", region.to_string())));
     let event = SystemEvent {
         action: "Open",
         resources: vec![hosted.name.clone()],
-        parameters: vec![("epoch", epoch.to_string())],
+        parameters,
         ..SystemEvent::default()
     };
     record_event_with(hosted, &keyring, &event)
         .await
         .map_err(|error| format!("cannot audit its opening: {}", error.message))?;
+    if let Err(error) = hosted.save_regions() {
+        error!(%error, "cannot save this node's region: check the disk");
+    }
     if hosted.open(keyring) {
         info!(%epoch, "open");
     }

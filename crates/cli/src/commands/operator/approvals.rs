@@ -1,9 +1,10 @@
 //! Operator approvals. An approval is signed with a key derived from an operator share, so the
 //! share never leaves the operator's machine.
 //!
-//! Each operator holds a Shamir share, the *operator share*. Four actions need the approvals of k
+//! Each operator holds a Shamir share, the *operator share*. Five actions need the approvals of k
 //! operators: adding a node, replacing the operator shares (`deal`), changing a node's *seal* (the
-//! protection of the node's own share on disk), and giving a temporary role without approvers.
+//! protection of the node's own share on disk) or its region, and giving a temporary role without
+//! approvers.
 //!
 //! Each operator runs `conclave operator approve`
 //! and gives the output to the person who runs the action. That person may also sign with share
@@ -16,7 +17,10 @@ use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
-use conclave_proto::seal::{AddNode, ChangeSeal, DealOperatorShares, GiveRole, SignedApproval};
+use conclave_pki::{NodeName, RegionName};
+use conclave_proto::seal::{
+    AddNode, ChangeSeal, DealOperatorShares, GiveRole, SetNodeLocation, SignedApproval,
+};
 use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
 use serde_json::json;
@@ -83,6 +87,27 @@ impl FromStr for Hours {
 /// The values of `--to`.
 pub(crate) const SEALS: [&str; 2] = ["operator", "pkcs11"];
 
+/// The new region of a node. The command has the argument `set_region` with the node's name.
+#[derive(Debug, Args)]
+#[group(id = "new_region", multiple = false, requires = "set_region")]
+pub(crate) struct RegionArgs {
+    /// The new region of the node, such as frankfurt.
+    #[arg(long, value_name = "REGION")]
+    region: Option<RegionName>,
+    /// The node shall have no region.
+    #[arg(long)]
+    no_region: bool,
+}
+
+impl RegionArgs {
+    /// The change of the node `name`.
+    pub(crate) fn location_of(&self, name: &NodeName) -> SetNodeLocation {
+        let region = self.region.as_ref().map(ToString::to_string);
+        let region = region.or_else(|| self.no_region.then(String::new));
+        SetNodeLocation { name: name.to_string(), region }
+    }
+}
+
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("action").required(true)))]
 pub(crate) struct ApproveArgs {
@@ -109,6 +134,11 @@ pub(crate) struct ApproveArgs {
     /// The new seal. A node with the seal pkcs11 opens without operators.
     #[arg(long, value_name = "SEAL", value_parser = SEALS, requires = "change_seal")]
     to: Option<String>,
+    /// Approve another region for this node.
+    #[arg(long, value_name = "NAME", group = "action", requires = "new_region")]
+    set_region: Option<NodeName>,
+    #[command(flatten)]
+    region: RegionArgs,
     #[command(flatten)]
     start_codes: StartCodes,
     /// The validity period of the approval, 1 to 168 hours.
@@ -128,8 +158,11 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
         ApproveArgs {
             give_role: Some(role), principal: Some(name), until: Some(until), ..
         } => give_role(name, role, until.ms(SystemTime::now())),
+        ApproveArgs { set_region: Some(name), region, .. } => {
+            Action::SetNodeLocation(region.location_of(name))
+        }
         _ => {
-            let problem = "give --add-node, --deal, --change-seal or --give-role";
+            let problem = "give --add-node, --deal, --change-seal, --set-region or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };

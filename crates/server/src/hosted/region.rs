@@ -1,0 +1,129 @@
+//! The two sources of this node's region: the certificate, and the member record.
+//!
+//! Policies decide by the region, so a new certificate alone must not change the region. Each
+//! opening stores both regions in the file `region`. A later start with a certificate of any third
+//! region leaves the node sealed.
+//!
+//! The regions of an open node differ between `conclave node set-region` and the restart, and after
+//! a change of the certificate under a version without the file. A Deny then applies under both.
+
+use std::sync::{Arc, PoisonError};
+
+use conclave_proto::record::{Member, Members};
+use conclave_proto::seal::NodeRegions;
+use conclave_store::{Kind, RecordId, View};
+use prost::Message;
+use tracing::warn;
+
+use crate::data_dir::domain::DomainDir;
+use crate::data_dir::error::DataDirError;
+use crate::hosted::HostedDomain;
+
+impl HostedDomain {
+    /// This node's entry in the members record, as applied here.
+    pub(crate) fn own_member(&self) -> Option<Member> {
+        find_member(&self.replica.view(), self.dir.raft_id)
+    }
+
+    /// The region in the member record of `view`, if the certificate has another region. Every
+    /// decision asks, so the result is cached until the record changes.
+    pub(crate) fn other_region(&self, view: &impl View) -> Option<Arc<str>> {
+        let digest = view.digest(&RecordId::singleton(Kind::Members));
+        let cached = self.other_region.read().unwrap_or_else(PoisonError::into_inner).clone();
+        if cached.0 == digest {
+            return cached.1;
+        }
+        let Some(member) = find_member(view, self.dir.raft_id) else { return cached.1 };
+        let other = (member.region != self.region).then(|| Arc::from(member.region));
+        *self.other_region.write().unwrap_or_else(PoisonError::into_inner) =
+            (digest, other.clone());
+        other
+    }
+
+    /// Stores the regions that the next start accepts. Call this method only with the root key.
+    pub(crate) fn save_regions(&self) -> Result<(), DataDirError> {
+        let certificate = self.region.clone();
+        let member = self.own_member().map_or_else(|| certificate.clone(), |it| it.region);
+        let regions = NodeRegions { certificate, member };
+        if self.dir.regions().ok().flatten().as_ref() == Some(&regions) {
+            return Ok(());
+        }
+        self.dir.put_regions(&regions)
+    }
+}
+
+/// Checks that the node `name` may open with a certificate of `region`.
+///
+/// # Errors
+/// The reason for the status, with the next steps.
+pub(crate) fn check_region(
+    dir: &DomainDir,
+    view: &impl View,
+    (name, region): (&str, &str),
+) -> Result<(), String> {
+    // A crash can leave the file older than the record.
+    if find_member(view, dir.raft_id).is_some_and(|member| member.region == region) {
+        return Ok(());
+    }
+    match dir.regions() {
+        Ok(saved) => check_saved(saved.as_ref(), name, region),
+        Err(error) => {
+            warn!(%error, "cannot compare the certificate's region with the last start");
+            Ok(())
+        }
+    }
+}
+
+fn check_saved(saved: Option<&NodeRegions>, name: &str, region: &str) -> Result<(), String> {
+    match saved {
+        Some(saved) if saved.certificate != region && saved.member != region => Err(format!(
+            "its certificate has {}, but the member has {1}, and policies depend on the region. Restart it with a certificate that has {1}. To change the region, then run `{2}`",
+            describe(region),
+            describe(&saved.member),
+            set_region_command(name, region),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Names a region in a sentence.
+pub(crate) fn describe(region: &str) -> String {
+    match region {
+        "" => "no region".to_owned(),
+        region => format!("the region {region}"),
+    }
+}
+
+pub(crate) fn set_region_command(name: &str, region: &str) -> String {
+    match region {
+        "" => format!("conclave node set-region {name} --no-region"),
+        region => format!("conclave node set-region {name} --region {region}"),
+    }
+}
+
+fn find_member(view: &impl View, raft_id: u64) -> Option<Member> {
+    let blob = view.blob(&RecordId::singleton(Kind::Members)).ok()??;
+    let members = Members::decode(blob.as_ref()).ok()?.members;
+    members.into_iter().find(|member| member.raft_id == raft_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_accepts_only_the_last_certificate_and_the_member_record() {
+        for (certificate, member, accepted) in [
+            ("eu", "eu", vec!["eu"]),
+            ("", "", vec![""]),
+            ("", "eu", vec!["", "eu"]),
+            ("us", "eu", vec!["eu", "us"]),
+        ] {
+            let saved = NodeRegions { certificate: certificate.into(), member: member.into() };
+            let mut regions = vec!["", "eu", "us", "asia"];
+            regions.retain(|region| check_saved(Some(&saved), "n1", region).is_ok());
+            assert_eq!(regions, accepted, "{saved:?}");
+        }
+        assert_eq!(check_saved(None, "n1", "asia"), Ok(()));
+    }
+}

@@ -1,0 +1,81 @@
+//! `conclave node set-region`: changes the region in the member record of the called node.
+//!
+//! A region can lift a Deny, so the change needs the same rights as adding the node again: the
+//! permission to add nodes, and the approvals of k operators. The node changes its own record, and
+//! so knows at its next start that a certificate of the new region is intended.
+
+use std::time::Instant;
+
+use conclave_pki::RegionName;
+use conclave_proto::seal::SetNodeLocation;
+use conclave_proto::v1::{SetNodeLocationRequest, SetNodeLocationResponse};
+use conclave_seal::approval::Action;
+use conclave_store::{Kind, RecordId, Write};
+use prost::Message;
+
+use crate::admin::outcome::Stage;
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
+use crate::execute::commit::wait_applied;
+use crate::execute::system_events::commit_event_without_retry;
+use crate::hosted::records::Guards;
+use crate::membership::own_record::compare_own_record;
+
+/// Commits the new region with an audit entry.
+pub(crate) async fn set_region(
+    procedure: &AdminProcedure<'_>,
+    SetNodeLocationRequest { location, approvals }: SetNodeLocationRequest,
+) -> Result<SetNodeLocationResponse, RequestError> {
+    let AdminProcedure { node, hosted, .. } = *procedure;
+    let location = location.unwrap_or_default();
+    let region = parse_region(&location)?;
+    if location.name != node.name {
+        // The client goes on to its next endpoint.
+        let name = &node.name;
+        return Err(unavailable(format!("this is {name}; give the endpoint of the named node")));
+    }
+    if let Some(reason) = hosted.unseal_disabled() {
+        return Err(precondition(format!("{} stays sealed: {reason}", node.name)));
+    }
+    procedure.set_resources(&[&node.name]);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    // A move ends with a restart, so an approval from before the start could undo a later move.
+    let action = Action::SetNodeLocation(location);
+    let approved_by = procedure.check_approvals_since_start(&action, &approvals)?;
+
+    let (mut members, guard) = procedure.members_with_guard()?;
+    let member = members.members.iter_mut().find(|it| it.raft_id == hosted.raft_id().0);
+    let member = member.ok_or_else(|| precondition("this node is no member yet"))?;
+    let previous = std::mem::replace(&mut member.region, region.clone());
+    let event = procedure.event(vec![
+        ("step", "commit".to_owned()),
+        ("region", region),
+        ("previousRegion", previous),
+        ("approvedBy", approved_by),
+    ]);
+    let id = RecordId::singleton(Kind::Members);
+    let writes = [Write::put(id, members.encode_to_vec())];
+    let guards = Guards::from([(id, guard)]);
+    let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
+    procedure.reach(Stage::Ended);
+
+    let applied = wait_applied(hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT);
+    applied.await.map_err(unfinished)?;
+    compare_own_record(node, hosted);
+    hosted.save_regions().map_err(|error| {
+        tracing::error!(%error, "cannot save this node's region: check the disk");
+        unfinished(unavailable(
+            "the region is changed, but the node cannot write to its disk; check the disk, and repeat the command before a restart",
+        ))
+    })?;
+    Ok(SetNodeLocationResponse { certificate_region: node.region.clone() })
+}
+
+/// The new region. Empty: none.
+fn parse_region(location: &SetNodeLocation) -> Result<String, RequestError> {
+    let region = location.region.clone().ok_or_else(|| invalid("the region is missing"))?;
+    if !region.is_empty() {
+        region.parse::<RegionName>().map_err(|error| invalid(error.to_string()))?;
+    }
+    Ok(region)
+}
