@@ -2,7 +2,9 @@
 //! record of drills.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
+use conclave_kms::{AdminStep, ReadAudit, Request};
 use conclave_proto::record::{Drill, DrillResult, DrillTarget, Drills, Member};
 use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, StatusResponse};
 use conclave_store::{Kind, RecordId, Revision, View, Write};
@@ -13,6 +15,8 @@ use crate::admin::procedure::AdminProcedure;
 use crate::drill::preflight::{Preflight, failures};
 use crate::drill::request::{DrillPlan, ReportedResult, Scope};
 use crate::error::{RequestError, precondition, unavailable};
+use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
+use crate::execute::decide::would_succeed;
 use crate::hosted::HostedDomain;
 use crate::hosted::drills::{lease_end_ms, membership_digest};
 use crate::hosted::records::Guards;
@@ -150,10 +154,20 @@ pub(crate) async fn finish_drill(
 pub(crate) async fn list_drills(
     procedure: &AdminProcedure<'_>,
 ) -> Result<(ListDrillsResponse, Revision), RequestError> {
-    procedure.refresh().await?;
-    let (running, results) = (procedure.hosted.running_drill(), procedure.hosted.drills().results);
-    let parameters = [("step", "list".to_owned())];
-    let revision = procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[]).await?;
+    let AdminProcedure { hosted, caller, action, .. } = *procedure;
+    read_barrier(hosted, Instant::now() + COMMIT_TIMEOUT).await?;
+    let parameters = vec![("step".to_owned(), "list".to_owned())];
+    let (resources, guards, writes) = (Vec::new(), Guards::new(), Vec::new());
+    let mut request = Request::from(AdminStep { action, resources, parameters, guards, writes });
+    if !would_succeed(hosted, caller, &request)? {
+        // The audit log has the same results, so its readers need no right to cause faults.
+        let parameters = vec![("step".to_owned(), "list drills".to_owned())];
+        request = Request::from(ReadAudit { export: false, parameters });
+    }
+    let (running, results) = (hosted.running_drill(), hosted.drills().results);
+    let committed = procedure.commit(&request, None).await;
+    procedure.reach(Stage::Ended);
+    let (_, revision) = committed?;
     Ok((ListDrillsResponse { running, results }, revision))
 }
 
