@@ -20,7 +20,9 @@ use crate::backup::record::{ListUpdate, add_backup};
 use crate::backup::source::{segment_file, stream_backup};
 use crate::config::BackupSchedule;
 use crate::error::{RequestError, unavailable};
-use crate::execute::system_events::{SystemEvent, commit_event_without_retry, record_event};
+use crate::execute::system_events::{
+    SystemEvent, commit_event_without_retry, record_event, record_or_defer_event,
+};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
@@ -49,6 +51,10 @@ pub(crate) async fn run_backup_job((node, hosted): (Arc<Node>, Arc<HostedDomain>
         error!(location = %schedule.to, reason = error.message, "the scheduled backup failed");
         // A store may quote the signed request in its error, so only the log has the reason.
         node.findings.raise(FindingKind::BackupFailing, "", "the last run has failed");
+        let refused =
+            "the scheduled backup or its retention has failed; see the node's log".to_owned();
+        let end = event(vec![("step", "end".to_owned())]);
+        record_or_defer_event(&job.hosted, SystemEvent { refused, ..end }).await;
         tokio::time::sleep(RETRY_AFTER.min(schedule.every).saturating_sub(POLL_INTERVAL)).await;
     }
 }

@@ -112,7 +112,10 @@ async fn check_restart(
     let program = env::current_exe().ok().filter(|program| program.is_file());
     let program = program.ok_or("the program file was replaced or removed")?;
     let config = Config::load(config_path).map_err(|error| error.to_string())?;
-    Certificates::load(&config.tls).map_err(|error| error.to_string())?;
+    let certificates = Certificates::load(&config.tls).map_err(|error| error.to_string())?;
+    if certificates.active().material.identity().region().map_or("", AsRef::as_ref) != node.region {
+        return Err("the certificate on the disk has another region".to_owned());
+    }
     // A test login could lock the HSM, so only the PIN that has worked is trusted.
     let pin = config.seal.pkcs11.as_ref().map(|settings| &settings.pin);
     let pin_file = if let Some(PinSource::File(path)) = pin { Some(path.as_path()) } else { None };

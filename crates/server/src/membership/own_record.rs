@@ -4,12 +4,17 @@
 //! and its enrolment key from its disk. The member record keeps the values of the admission, and
 //! all other nodes use the record. So each difference is a finding.
 
+use std::time::Duration;
+
 use conclave_proto::record::Member;
 
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::region::{describe, set_region_command};
 use crate::node::Node;
+
+/// How often a background loop compares. The record may reach a restarted node late.
+pub(crate) const COMPARE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Raises a finding for each difference, and clears the other findings.
 pub(crate) fn compare_own_record(node: &Node, hosted: &HostedDomain) {
@@ -19,16 +24,13 @@ pub(crate) fn compare_own_record(node: &Node, hosted: &HostedDomain) {
     if running.peer == node.config.peer.listen.to_string() {
         running.peer.clone_from(&recorded.peer);
     }
-    // A node that stays sealed for its region has the reason in its status.
-    let region = region_difference(&running, &recorded).filter(|_| hosted.is_open());
-    let region = (FindingKind::RegionMismatch, "region", region);
-    let settings = setting_differences(&running, &recorded);
-    let settings = settings.map(|(subject, detail)| (FindingKind::SettingIgnored, subject, detail));
-    for (kind, subject, detail) in settings.into_iter().chain([region]) {
-        match detail {
-            Some(detail) => node.findings.raise(kind, subject, detail),
-            None => node.findings.clear(kind, subject),
-        }
+    // A node that must stay sealed keeps the finding of its start.
+    if hosted.unseal_disabled().is_none() {
+        let detail = region_difference(&running, &recorded);
+        node.findings.set(FindingKind::RegionMismatch, "", detail);
+    }
+    for (subject, detail) in setting_differences(&running, &recorded) {
+        node.findings.set(FindingKind::SettingIgnored, subject, detail);
     }
 }
 
@@ -46,7 +48,7 @@ fn region_difference(running: &Member, recorded: &Member) -> Option<String> {
 fn setting_differences(running: &Member, recorded: &Member) -> [(&'static str, Option<String>); 4] {
     let compare = |key: &'static str, configured: &String, used: &String| {
         let detail = format!(
-            "{key} is {configured:?}, but the cluster uses {used:?} from the node's admission; correct the configuration, or remove the node and add it again"
+            "the value is {configured:?}, but the cluster uses {used:?} from the node's admission; only removing the node and adding it again changes that"
         );
         (key, (configured != used).then_some(detail))
     };

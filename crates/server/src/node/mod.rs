@@ -18,6 +18,7 @@
 pub(crate) mod counters;
 pub(crate) mod gate;
 pub(crate) mod join_token;
+mod last_failure;
 pub(crate) mod pending;
 pub(crate) mod start_error;
 pub(crate) mod throttle;
@@ -37,11 +38,12 @@ use conclave_replica::log::DiskSpace;
 use conclave_replica::{Readiness, Replica, ReplicaConfig};
 use conclave_seal::{DomainId, NodeSeal, RaftId, SealKind, StartKeys, StoredShare};
 use conclave_transport::{Certificates, ListenerCounters};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use self::counters::RequestCounters;
 use self::gate::RequestGate;
 use self::join_token::JoinTokenFile;
+use self::last_failure::LastFailure;
 use self::pending::{PendingInit, PendingOperators};
 use self::start_error::StartError;
 use self::throttle::Throttle;
@@ -51,9 +53,10 @@ use crate::data_dir::domain::DomainDir;
 use crate::data_dir::error::DataDirError;
 use crate::data_dir::files::{create_cache_dir, put_start_code};
 use crate::error::{RequestError, unavailable};
-use crate::findings::Findings;
+use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 use crate::hosted::hsm_token::HsmToken;
+use crate::hosted::region::check_region;
 use crate::hosted::status_texts::NO_QUORUM;
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
@@ -96,6 +99,7 @@ pub(crate) struct Node {
     pub(crate) findings: Findings,
     pub(crate) tasks: Tasks,
     pub(crate) status_cache: StatusCache,
+    pub(crate) last_failure: LastFailure,
     /// The request rate limit for each principal.
     pub(crate) throttle: Throttle,
     /// The rate limit for refused attempts to unseal.
@@ -192,6 +196,7 @@ impl Node {
             pending_init: Mutex::default(),
             pending_operators: Mutex::default(),
             status_cache: StatusCache::default(),
+            last_failure: LastFailure::default(),
             domain_lock: tokio::sync::Mutex::default(),
             bound_domain: OnceLock::new(),
             last_raft_id: AtomicU64::new(0),
@@ -332,6 +337,11 @@ impl Node {
         let raft_id = RaftId(dir.raft_id);
         let seal = NodeSeal::new(domain, raft_id, self.name.clone(), shares);
         info!(%domain, %raft_id, "hosting a domain, sealed");
+        let other_region = check_region(&dir, &replica.view(), (&self.name, &self.region)).err();
+        if let Some(reason) = &other_region {
+            error!(reason, "this node stays sealed");
+            self.findings.raise(FindingKind::RegionMismatch, "", reason);
+        }
         let token = self.config.seal.pkcs11.clone();
         let token =
             token.map(|settings| HsmToken::start(settings, domain, raft_id, self.name.clone()));
@@ -342,7 +352,7 @@ impl Node {
             seal,
             token,
             Arc::clone(&self.credentials),
-            self.unseal_disabled.clone(),
+            self.unseal_disabled.clone().or(other_region),
         ));
         *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));
         self.set_peer_router(Some(&hosted));

@@ -20,6 +20,7 @@ use self::shares::{reconcile_hsm, reconcile_shares};
 use crate::audit::shipping::start_shipping;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
+use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
 use crate::tasks::Tasks;
 use crate::unseal::open::run_opener;
@@ -39,6 +40,10 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("share check", both(), run_share_checks);
     tasks.keep_running("re-encryption", both(), run_reencryption);
     tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
+    compare_own_record(node, hosted);
+    tasks.every("member record", COMPARE_INTERVAL, both(), |(node, hosted)| async move {
+        compare_own_record(&node, &hosted);
+    });
     tasks.keep_running("backup", both(), run_backup_job);
     start_shipping(node, hosted, tasks);
 }

@@ -34,10 +34,10 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     let domain = require_domain(app)?;
     let repository = Repository::open_or_create(&args.to)?;
     let created = app.wait("writing the backup", repository.create(&source, domain)).await;
-    if let Err(error) = &created
-        && source.has_begun.load(Ordering::Relaxed)
-    {
-        let request = RecordBackupRequest { backup: None, failure: error.to_string() };
+    if created.is_err() && source.has_begun.load(Ordering::Relaxed) {
+        // A store may quote the signed request in its error, so the audit log gets no reason.
+        let failure = format!("no verified backup has reached {}", args.to);
+        let request = RecordBackupRequest { backup: None, failure };
         let reported = tokio::time::timeout(REPORT_TIMEOUT, source.client.record_backup(request));
         if !matches!(reported.await, Ok(Ok(_))) {
             app.print_warning("The audit log may lack the failure of this backup.");
