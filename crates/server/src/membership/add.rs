@@ -281,7 +281,7 @@ pub(crate) async fn add_node_with_token(
     }
     // An admission blocks all other membership changes, so the new node must respond first. The
     // guard limits a thief with approvals and a TLS key to a single place in the queue.
-    let _join_guard = JoinGuard::try_acquire(&node.joining, name)
+    let _join_guard = JoinGuard::try_acquire(&node.membership.joining, name)
         .ok_or_else(|| unavailable(format!("{name} is being added already")))?;
     procedure.is_approved = true;
     procedure.reach(Stage::Authorized);

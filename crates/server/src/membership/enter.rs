@@ -28,7 +28,7 @@ pub(crate) async fn enter_as_initial_member(
     node: &Arc<Node>,
     request: &InitializeRequest,
 ) -> Result<(), RequestError> {
-    let _domain_lock = node.domain_lock.lock().await;
+    let _domain_lock = node.membership.domain_lock.lock().await;
     let domain_id = parse_domain_id(&request.domain_id)?;
     let root =
         receive_root_key(node, &request.root_key, domain_id, request.raft_id, JoinKind::Init)?;
@@ -97,15 +97,17 @@ pub(crate) async fn enter_as_learner(
     caller: &str,
     request: &AdmitRequest,
 ) -> Result<(), RequestError> {
-    let _domain_lock = node.domain_lock.lock().await;
+    let _domain_lock = node.membership.domain_lock.lock().await;
     let domain_id = parse_domain_id(&request.domain_id)?;
     let root =
         receive_root_key(node, &request.root_key, domain_id, request.raft_id, JoinKind::Admission)?;
     node.bind_to(domain_id).map_err(|error| precondition(error.to_string()))?;
     let is_resumed = node.hosted().is_some_and(|hosted| hosted.raft_id().0 == request.raft_id);
-    let has_old_id = !is_resumed && request.raft_id <= node.last_raft_id.load(Ordering::Relaxed);
+    let has_old_id =
+        !is_resumed && request.raft_id <= node.membership.last_raft_id.load(Ordering::Relaxed);
     let EpochNumber(epoch) = root.0;
-    if has_old_id || epoch < node.last_admitted_epoch.fetch_max(epoch, Ordering::Relaxed) {
+    if has_old_id || epoch < node.membership.last_admitted_epoch.fetch_max(epoch, Ordering::Relaxed)
+    {
         return Err(unavailable(
             "this node has had a later admission; retry, or restart the node with an empty data directory",
         ));

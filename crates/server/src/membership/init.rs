@@ -275,5 +275,5 @@ fn wall_clock_ms() -> u64 {
 }
 
 fn lock_pending(node: &Node) -> std::sync::MutexGuard<'_, Option<PendingInit>> {
-    node.pending_init.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    node.membership.pending_init.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

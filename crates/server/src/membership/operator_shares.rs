@@ -138,5 +138,5 @@ pub(crate) async fn commit_operator_shares(
 }
 
 fn lock_pending(node: &Node) -> MutexGuard<'_, Option<PendingOperators>> {
-    node.pending_operators.lock().unwrap_or_else(PoisonError::into_inner)
+    node.membership.pending_operators.lock().unwrap_or_else(PoisonError::into_inner)
 }

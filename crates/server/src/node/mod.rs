@@ -19,13 +19,13 @@ pub(crate) mod counters;
 pub(crate) mod gate;
 pub(crate) mod join_token;
 mod last_failure;
+mod membership_state;
 pub(crate) mod pending;
 pub(crate) mod start_error;
 pub(crate) mod throttle;
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
 use axum::Router;
@@ -44,7 +44,7 @@ use self::counters::RequestCounters;
 use self::gate::RequestGate;
 use self::join_token::JoinTokenFile;
 use self::last_failure::LastFailure;
-use self::pending::{PendingInit, PendingOperators};
+use self::membership_state::MembershipState;
 use self::start_error::StartError;
 use self::throttle::Throttle;
 use crate::config::Config;
@@ -104,27 +104,11 @@ pub(crate) struct Node {
     pub(crate) throttle: Throttle,
     /// The rate limit for refused attempts to unseal.
     pub(crate) unseal_throttle: Throttle,
-    /// A prepared init, until the operators confirm.
-    pub(crate) pending_init: Mutex<Option<PendingInit>>,
-    /// New operator shares, until the operators confirm.
-    pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
-    /// Serializes entering and abandoning a domain.
-    pub(crate) domain_lock: tokio::sync::Mutex<()>,
-    /// A process hosts a single domain in its life. Root keys, tasks and prepared shares of a
-    /// thief's domain would otherwise survive into the real domain.
-    bound_domain: OnceLock<[u8; 16]>,
-    /// The highest Raft id that this process has had. A replayed admission must not bring an id
-    /// back with an empty log.
-    pub(crate) last_raft_id: AtomicU64,
-    /// The highest share epoch (the number of a root key) that an admission has brought. A replayed
-    /// admission must not bring an older root key back.
-    pub(crate) last_admitted_epoch: AtomicU64,
+    pub(crate) membership: MembershipState,
     /// The start of this process.
     pub(crate) started: Instant,
     /// Whether k operators have approved the configured seal for this process.
     pub(crate) is_seal_approved: AtomicBool,
-    /// The names of the nodes with a running admission by join token.
-    pub(crate) joining: Mutex<BTreeSet<String>>,
     /// Serializes init, admissions and membership changes.
     pub(crate) admin_lock: tokio::sync::Mutex<()>,
     pub(crate) certificates: Arc<Certificates>,
@@ -193,17 +177,11 @@ impl Node {
             gate: RequestGate::default(),
             throttle: Throttle::new(limits.requests_per_second, limits.burst),
             unseal_throttle: Throttle::for_unsealing(),
-            pending_init: Mutex::default(),
-            pending_operators: Mutex::default(),
+            membership: MembershipState::default(),
             status_cache: StatusCache::default(),
             last_failure: LastFailure::default(),
-            domain_lock: tokio::sync::Mutex::default(),
-            bound_domain: OnceLock::new(),
-            last_raft_id: AtomicU64::new(0),
-            last_admitted_epoch: AtomicU64::new(0),
             started: Instant::now(),
             is_seal_approved: AtomicBool::new(false),
-            joining: Mutex::default(),
             admin_lock: tokio::sync::Mutex::default(),
             certificates,
             unseal_disabled: tested.err().map(|failed| failed.to_string()),
@@ -265,7 +243,7 @@ impl Node {
 
     /// Fails if the process has already hosted a different domain.
     pub(crate) fn bind_to(&self, domain_id: [u8; 16]) -> Result<(), StartError> {
-        match *self.bound_domain.get_or_init(|| domain_id) == domain_id {
+        match *self.membership.bound_domain.get_or_init(|| domain_id) == domain_id {
             true => Ok(()),
             false => Err(StartError::SecondDomain),
         }
@@ -295,7 +273,7 @@ impl Node {
         dir: DomainDir,
     ) -> Result<Arc<HostedDomain>, StartError> {
         dir.check_owner(&self.name)?;
-        self.last_raft_id.fetch_max(dir.raft_id, Ordering::Relaxed);
+        self.membership.last_raft_id.fetch_max(dir.raft_id, Ordering::Relaxed);
         let raft = self.config.raft;
         let mut config = ReplicaConfig::new(
             &dir.path,
@@ -441,8 +419,8 @@ impl Node {
         // last, because the disk may hang.
         self.replace_start_keys();
         hosted.wipe_by_operator();
-        *self.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        *self.pending_operators.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.membership.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.membership.pending_operators.lock().unwrap_or_else(PoisonError::into_inner) = None;
         self.write_new_start_code();
     }
 
