@@ -30,7 +30,7 @@ use futures::future::join_all;
 use prost::Message;
 use tracing::{info, warn};
 
-use crate::admin::outcome::Stage;
+use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{RequestError, outcome_unknown, precondition, unavailable};
 use crate::hosted::dealing_inputs::dealing_inputs;
@@ -221,7 +221,7 @@ impl AdminProcedure<'_> {
             self.commit_step(guards, writes, &parameters, &names).await?
         };
         if change.is_last_step {
-            self.reach(Stage::Ended);
+            self.reach(Phase::Ended);
         }
         info!(epoch = %number, members = ?names, missing, "a new root key was split into node shares");
         self.adopt_root(&dealt, revision.log_index.0).await?;

@@ -10,7 +10,7 @@ use conclave_proto::record::Member;
 use conclave_transport::call;
 
 use crate::admin::drain::{FINISH_TIMEOUT, drain_this_node, find_transfer_targets};
-use crate::admin::outcome::Stage;
+use crate::admin::outcome::Phase;
 use crate::admin::procedure::AdminProcedure;
 use crate::error::{ErrorKind, RequestError, outcome_unknown, precondition};
 use crate::hosted::HostedDomain;
@@ -42,7 +42,7 @@ pub(crate) async fn set_drained(
         let applied = apply_drain_request(node, hosted, request).await;
         // A failed leadership transfer leaves the node drained.
         if applied.as_ref().is_err_and(|error| error.kind == ErrorKind::Unavailable) {
-            procedure.reach(Stage::Changed);
+            procedure.reach(Phase::Changed);
         }
         return applied;
     }

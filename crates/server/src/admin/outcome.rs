@@ -11,9 +11,9 @@ use conclave_kms::Caller;
 use crate::error::{ErrorKind, RequestError};
 use crate::execute::system_events::{SystemEvent, shares_parameter};
 
-/// How far a procedure has come. A stage never falls.
+/// How far a procedure has come. A phase never falls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stage {
+pub(crate) enum Phase {
     /// The caller may be anybody. As for a malformed KMS request, an error gets no entry.
     #[default]
     Unauthorized,
@@ -35,7 +35,7 @@ pub(super) struct Progress {
     pub(super) resources: Vec<String>,
     /// The numbers of the verified operator shares in the request.
     pub(super) shares: BTreeSet<u8>,
-    pub(super) stage: Stage,
+    pub(super) phase: Phase,
 }
 
 impl Progress {
@@ -45,8 +45,8 @@ impl Progress {
         caller: &Caller,
         error: Option<&RequestError>,
     ) -> Option<SystemEvent> {
-        let stage = std::mem::replace(&mut self.stage, Stage::Ended);
-        if matches!(stage, Stage::Unauthorized | Stage::Ended) {
+        let phase = std::mem::replace(&mut self.phase, Phase::Ended);
+        if matches!(phase, Phase::Unauthorized | Phase::Ended) {
             return None;
         }
         let mut event = self.event(caller, vec![("step", "end".to_owned())]);
@@ -55,7 +55,7 @@ impl Progress {
         // An entry has no outcome "unknown", because older nodes would refuse such an entry.
         if error.kind == ErrorKind::OutcomeUnknown {
             event.parameters.push(("effect", "unknown".to_owned()));
-        } else if stage == Stage::Changed {
+        } else if phase == Phase::Changed {
             event.parameters.push(("effect", "partial".to_owned()));
         }
         Some(event)
@@ -78,8 +78,8 @@ mod tests {
     use crate::error::{precondition, unfinished};
 
     /// The parameters and the reason of the closing entry.
-    fn close(stage: Stage, error: Option<RequestError>) -> Option<String> {
-        let mut progress = Progress { shares: [5, 2].into(), stage, ..Progress::default() };
+    fn close(phase: Phase, error: Option<RequestError>) -> Option<String> {
+        let mut progress = Progress { shares: [5, 2].into(), phase, ..Progress::default() };
         let event = progress.end(&Caller::node("n1"), error.as_ref())?;
         assert!(progress.end(&Caller::node("n1"), error.as_ref()).is_none(), "a second entry");
         let pairs = event.parameters.iter().map(|(name, value)| format!("{name}={value} "));
@@ -89,22 +89,22 @@ mod tests {
     #[test]
     fn the_closing_entry_tells_the_result_and_the_effect() {
         let no = || Some(precondition("no"));
-        for (stage, error, expected) in [
-            (Stage::Begun, None, ""),
-            (Stage::Changed, None, ""),
-            (Stage::Authorized, no(), "KMSInvalidStateException: no"),
-            (Stage::Audited, no(), "KMSInvalidStateException: no"),
-            (Stage::Changed, no(), "effect=partial KMSInvalidStateException: no"),
-            (Stage::Changed, no().map(unfinished), "effect=unknown OutcomeUnknownException: no"),
+        for (phase, error, expected) in [
+            (Phase::Begun, None, ""),
+            (Phase::Changed, None, ""),
+            (Phase::Authorized, no(), "KMSInvalidStateException: no"),
+            (Phase::Audited, no(), "KMSInvalidStateException: no"),
+            (Phase::Changed, no(), "effect=partial KMSInvalidStateException: no"),
+            (Phase::Changed, no().map(unfinished), "effect=unknown OutcomeUnknownException: no"),
         ] {
-            assert_eq!(close(stage, error), Some(format!("step=end shares=2,5 {expected}")));
+            assert_eq!(close(phase, error), Some(format!("step=end shares=2,5 {expected}")));
         }
     }
 
     #[test]
     fn an_unauthorized_caller_and_an_audited_result_get_no_closing_entry() {
-        for stage in [Stage::Unauthorized, Stage::Ended] {
-            assert_eq!(close(stage, Some(precondition("no"))), None);
+        for phase in [Phase::Unauthorized, Phase::Ended] {
+            assert_eq!(close(phase, Some(precondition("no"))), None);
         }
     }
 }

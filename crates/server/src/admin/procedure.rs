@@ -26,7 +26,7 @@ use conclave_store::{GuardDigest, Kind, RecordId, Revision, Write};
 use prost::Message;
 use tokio::sync::MutexGuard;
 
-use crate::admin::outcome::{Progress, Stage};
+use crate::admin::outcome::{Phase, Progress};
 use crate::error::{RequestError, invalid, outcome_unknown, precondition, unavailable};
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::decide::would_succeed;
@@ -70,7 +70,7 @@ pub(crate) struct AdminProcedure<'a> {
 impl Drop for AdminProcedure<'_> {
     fn drop(&mut self) {
         let mut progress = self.progress();
-        if progress.stage < Stage::Begun || tokio::runtime::Handle::try_current().is_err() {
+        if progress.phase < Phase::Begun || tokio::runtime::Handle::try_current().is_err() {
             return;
         }
         let error = outcome_unknown("the procedure was interrupted");
@@ -116,7 +116,7 @@ impl<'a> AdminProcedure<'a> {
         error: Option<&RequestError>,
         parameters: Vec<(&'static str, String)>,
     ) {
-        let has_new_entries = self.progress().stage >= Stage::Audited;
+        let has_new_entries = self.progress().phase >= Phase::Audited;
         let Some(mut event) = self.progress().end(self.caller, error) else { return };
         event.parameters.retain(|(name, _)| parameters.iter().all(|(other, _)| other != name));
         event.parameters.extend(parameters);
@@ -130,9 +130,9 @@ impl<'a> AdminProcedure<'a> {
     }
 
     /// Notes progress that happens outside [`Self::commit`].
-    pub(crate) fn reach(&self, stage: Stage) {
+    pub(crate) fn reach(&self, phase: Phase) {
         let mut progress = self.progress();
-        progress.stage = progress.stage.max(stage);
+        progress.phase = progress.phase.max(phase);
     }
 
     /// Sets the resources of the closing entry.
@@ -170,10 +170,10 @@ impl<'a> AdminProcedure<'a> {
         parameters: &[(&'static str, String)],
         resources: &[&str],
     ) -> Result<Revision, StepError> {
-        let stage = if writes.is_empty() { Stage::Audited } else { Stage::Changed };
+        let phase = if writes.is_empty() { Phase::Audited } else { Phase::Changed };
         let request = self.request(self.step(guards, writes, parameters, resources));
         let (_, revision) = self.commit(&request, None).await?;
-        self.reach(stage);
+        self.reach(phase);
         Ok(revision)
     }
 
@@ -186,7 +186,7 @@ impl<'a> AdminProcedure<'a> {
         resources: &[&str],
     ) -> Result<Revision, StepError> {
         let revision = self.commit_step(guards, writes, parameters, resources).await?;
-        self.reach(Stage::Ended);
+        self.reach(Phase::Ended);
         Ok(revision)
     }
 
@@ -205,7 +205,7 @@ impl<'a> AdminProcedure<'a> {
             members.members.iter().map(|member| (member.raft_id, member.name.as_str())).unzip();
         let request = self.request(self.step(guards, writes, parameters, &names));
         let (_, revision) = self.commit(&request, Some(&voters)).await?;
-        self.reach(Stage::Changed);
+        self.reach(Phase::Changed);
         Ok(revision)
     }
 
@@ -247,11 +247,11 @@ impl<'a> AdminProcedure<'a> {
             commit_request(self.hosted, counters, self.caller, Duration::ZERO, request, voters)
                 .await?;
         if matches!(outcome.reply, Err(Refusal::Conflict)) {
-            self.reach(Stage::Audited);
+            self.reach(Phase::Audited);
             return Err(StepError::Conflict);
         }
         let is_denied = outcome.reply.is_err() && request.action() == self.action.into();
-        self.reach(if is_denied { Stage::Ended } else { Stage::Begun });
+        self.reach(if is_denied { Phase::Ended } else { Phase::Begun });
         Ok(outcome.into_response(&self.hosted.domain_name())?)
     }
 
@@ -295,7 +295,7 @@ impl<'a> AdminProcedure<'a> {
         if !would_succeed(self.hosted, self.caller, &request)? {
             self.commit(&request, None).await?;
         }
-        self.reach(Stage::Authorized);
+        self.reach(Phase::Authorized);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, Sta
 use conclave_store::{Kind, RecordId, Revision, View, Write};
 use prost::Message;
 
-use crate::admin::outcome::Stage;
+use crate::admin::outcome::Phase;
 use crate::admin::procedure::AdminProcedure;
 use crate::drill::preflight::{Preflight, failures};
 use crate::drill::request::{DrillPlan, ReportedResult, Scope};
@@ -40,7 +40,7 @@ pub(crate) async fn start_drill(
     let running = hosted.running_drill();
     if running.as_ref().is_some_and(|running| running.id == plan.id) {
         // An earlier attempt of this call has taken effect.
-        procedure.reach(Stage::Ended);
+        procedure.reach(Phase::Ended);
         let now_ms = cluster_time(hosted)?;
         return Ok(StartDrillResponse { checks: Vec::new(), drill: running, now_ms });
     }
@@ -166,7 +166,7 @@ pub(crate) async fn list_drills(
     }
     let (running, results) = (hosted.running_drill(), hosted.drills().results);
     let committed = procedure.commit(&request, None).await;
-    procedure.reach(Stage::Ended);
+    procedure.reach(Phase::Ended);
     let (_, revision) = committed?;
     Ok((ListDrillsResponse { running, results }, revision))
 }

@@ -40,8 +40,6 @@ pub(crate) struct SystemEvent {
     pub(crate) parameters: Vec<(&'static str, String)>,
     /// The reason for a refusal. Empty on success.
     pub(crate) refused: String,
-    /// Whether the event has changed nothing, so that a caller can repeat the event at will.
-    pub(crate) is_repeatable: bool,
 }
 
 /// The parameter `shares`: the numbers of the operator shares that a caller has used, if any.
@@ -177,11 +175,15 @@ pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, event: Sys
     defer_event(hosted, event);
 }
 
+/// Whether an entry that callers can repeat at will, such as a refusal, may be deferred. Half of
+/// the queue is reserved for the other entries.
+pub(crate) fn has_spare_room(hosted: &HostedDomain) -> bool {
+    hosted.deferred_events.available_permits() > DEFERRED_EVENTS_MAX / 2
+}
+
 /// Commits an audit entry in the background, once this node is open and has a quorum.
 pub(crate) fn defer_event(hosted: &Arc<HostedDomain>, mut event: SystemEvent) {
-    // Any caller can cause many refusals, so half of the queue is reserved for real changes.
-    let has_room = (event.refused.is_empty() && !event.is_repeatable)
-        || hosted.deferred_events.available_permits() > DEFERRED_EVENTS_MAX / 2;
+    let has_room = event.refused.is_empty() || has_spare_room(hosted);
     let permit = Arc::clone(&hosted.deferred_events).try_acquire_owned();
     let Some(permit) = permit.ok().filter(|_| has_room) else {
         let SystemEvent { action, refused, caller, .. } = &event;

@@ -74,7 +74,12 @@ pub(crate) fn check_region(
     }
 }
 
-fn check_saved(saved: Option<&NodeRegions>, name: &str, region: &str) -> Result<(), String> {
+/// Compares `region` with the file `region` alone.
+pub(crate) fn check_saved(
+    saved: Option<&NodeRegions>,
+    name: &str,
+    region: &str,
+) -> Result<(), String> {
     match saved {
         Some(saved) if saved.certificate != region && saved.member != region => Err(format!(
             "its certificate has {}, but the member has {1}, and policies depend on the region. Restart it with a certificate that has {1}. To change the region, then run `{2}`",

@@ -35,7 +35,7 @@ use futures::future::try_join_all;
 use tracing::info;
 
 use crate::admin::dealing::DealingChange;
-use crate::admin::outcome::Stage;
+use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use crate::execute::caller::check_rate;
@@ -275,7 +275,7 @@ pub(crate) async fn add_node_with_token(
         // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the
         // approvals.
         check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;
-        procedure.reach(Stage::Authorized);
+        procedure.reach(Phase::Authorized);
         procedure.end(Some(&error), Vec::new()).await;
         return Err(permission_denied(error.message));
     }
@@ -284,7 +284,7 @@ pub(crate) async fn add_node_with_token(
     let _join_guard = JoinGuard::try_acquire(&node.membership.joining, name)
         .ok_or_else(|| unavailable(format!("{name} is being added already")))?;
     procedure.is_approved = true;
-    procedure.reach(Stage::Authorized);
+    procedure.reach(Phase::Authorized);
     let add = async {
         verify_node(node, &new).await?;
         add_nodes(&procedure, &AddNodesRequest { nodes: vec![new], approvals, replace: true }).await

@@ -29,8 +29,9 @@ pub(crate) fn compare_own_record(node: &Node, hosted: &HostedDomain) {
         let detail = region_difference(&running, &recorded);
         node.findings.set(FindingKind::RegionMismatch, "", detail);
     }
-    for (subject, detail) in setting_differences(&running, &recorded) {
-        node.findings.set(FindingKind::SettingIgnored, subject, detail);
+    for (key, detail) in setting_differences(&running, &recorded) {
+        // The bare key is the subject of the configuration's own warnings.
+        node.findings.set(FindingKind::SettingIgnored, &format!("{key} of the member"), detail);
     }
 }
 
@@ -48,7 +49,7 @@ fn region_difference(running: &Member, recorded: &Member) -> Option<String> {
 fn setting_differences(running: &Member, recorded: &Member) -> [(&'static str, Option<String>); 4] {
     let compare = |key: &'static str, configured: &String, used: &String| {
         let detail = format!(
-            "the value is {configured:?}, but the cluster uses {used:?} from the node's admission; only removing the node and adding it again changes that"
+            "the configuration has {configured:?}, but the cluster uses {used:?} from the node's admission; only removing the node and adding it again changes that"
         );
         (key, (configured != used).then_some(detail))
     };

@@ -27,7 +27,7 @@ use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
 use tracing::{info, warn};
 
-use crate::admin::outcome::Stage;
+use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, lock_admin};
 use crate::error::{RequestError, invalid, precondition, unavailable};
 use crate::execute::system_events::{
@@ -54,7 +54,7 @@ pub(crate) async fn recover_with_shares(
     procedure.set_resources(&[&hosted.name]);
     procedure.add_shares(submitted.genuine_numbers(hosted));
     // A rate limit bounds the refusals. Each refusal gets an entry, also on a retry.
-    procedure.reach(Stage::Audited);
+    procedure.reach(Phase::Audited);
     let (operator, shares) = combine_operator_shares(hosted, submitted)?;
     record_or_defer_event(hosted, procedure.event(vec![("step", "begin".to_owned())])).await;
     let record = hosted.seal().operator_record().cloned();
@@ -89,7 +89,7 @@ pub(crate) async fn recover_with_shares(
             "the records of this node contain no valid root key. The disk may be forged or damaged: recover from another disk. {detail}"
         )));
     }
-    procedure.reach(Stage::Changed);
+    procedure.reach(Phase::Changed);
     // The former seal may be lost, so a recovery also approves the configured seal.
     node.is_seal_approved.store(true, Ordering::Relaxed);
     hosted.shares_changed.notify_one();

@@ -13,7 +13,7 @@ use conclave_seal::approval::Action;
 use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
 
-use crate::admin::outcome::Stage;
+use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use crate::execute::commit::wait_applied;
@@ -57,7 +57,7 @@ pub(crate) async fn set_region(
     let writes = [Write::put(id, members.encode_to_vec())];
     let guards = Guards::from([(id, guard)]);
     let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
-    procedure.reach(Stage::Ended);
+    procedure.reach(Phase::Ended);
 
     let applied = wait_applied(hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT);
     applied.await.map_err(unfinished)?;

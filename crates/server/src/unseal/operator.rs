@@ -24,7 +24,9 @@ use tracing::{info, warn};
 use crate::error::{ErrorKind, RequestError, precondition};
 use crate::execute::decide::would_succeed;
 use crate::execute::request::commit_request;
-use crate::execute::system_events::{SystemEvent, record_or_defer_event, shares_parameter};
+use crate::execute::system_events::{
+    SystemEvent, has_spare_room, record_or_defer_event, shares_parameter,
+};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::unseal::effects::apply_effects_for_request;
@@ -124,10 +126,12 @@ pub(crate) async fn unseal_node(
         let event = SystemEvent {
             parameters,
             refused: entered.as_ref().err().map(RequestError::audit_reason).unwrap_or_default(),
-            is_repeatable: (state, held) == before,
             ..SystemEvent::by(caller, "Unseal", vec![hosted.name.clone()])
         };
-        record_or_defer_event(hosted, event).await;
+        // A holder who repeats a share must not displace the entries of the other holders.
+        if entered.is_err() || (state, held) != before || has_spare_room(hosted) {
+            record_or_defer_event(hosted, event).await;
+        }
     }
     entered?;
     let seal = hosted.seal();
