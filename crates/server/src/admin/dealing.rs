@@ -345,6 +345,9 @@ impl AdminProcedure<'_> {
         });
         if is_member {
             hosted.adopt_root(dealt.epoch.number, dealt.root.duplicate());
+        } else if dealt.epoch.holder(hosted.raft_id()).is_none() {
+            // This node has removed itself, and reaches no quorum any more.
+            return Ok(());
         }
         // A restarted node is sealed, and applies its log only up to the commit index on its own
         // disk. Persist the commit index, so a majority knows the new dealing after a power loss.
