@@ -34,9 +34,6 @@ pub(crate) async fn set_region(
         let name = &node.name;
         return Err(unavailable(format!("this is {name}; give the endpoint of the named node")));
     }
-    if let Some(reason) = hosted.unseal_disabled() {
-        return Err(precondition(format!("{} stays sealed: {reason}", node.name)));
-    }
     procedure.set_resources(&[&node.name]);
     let _admin_lock = procedure.lock_and_refresh().await?;
     // A move ends with a restart, so an approval from before the start could undo a later move.
@@ -59,8 +56,8 @@ pub(crate) async fn set_region(
     let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
     procedure.reach(Phase::Ended);
 
-    let applied = wait_applied(hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT);
-    applied.await.map_err(unfinished)?;
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    wait_applied(hosted, revision.log_index.0, deadline).await.map_err(unfinished)?;
     compare_own_record(node, hosted);
     hosted.save_regions().map_err(|error| {
         tracing::error!(%error, "cannot save this node's region: check the disk");
@@ -68,6 +65,10 @@ pub(crate) async fn set_region(
             "the region is changed, but the node cannot write to its disk; check the disk, and repeat the command before a restart",
         ))
     })?;
+    // A restarted node applies its log only up to the commit index on its own disk.
+    if hosted.replica.persist_commit_index(deadline).await.is_err() {
+        tracing::warn!("after a crash, this node may show its old region until it is open");
+    }
     Ok(SetNodeLocationResponse { certificate_region: node.region.clone() })
 }
 

@@ -151,6 +151,17 @@ pub(crate) struct ApproveArgs {
 
 /// `conclave operator approve`.
 pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
+    // clap waives `requires` if the required option conflicts with a given option.
+    let has_region = args.region.region.is_some() || args.region.no_region;
+    for (option, is_given, action, has_action) in [
+        ("a region", has_region, "--set-region", args.set_region.is_some()),
+        ("--to", args.to.is_some(), "--change-seal", args.change_seal.is_some()),
+        ("--until", args.until.is_some(), "--give-role", args.give_role.is_some()),
+    ] {
+        if is_given && !has_action {
+            return Err(CliError::Usage(format!("{option} belongs only to {action}")));
+        }
+    }
     let action = match args {
         ApproveArgs { add_node: Some(name), start_codes, .. } => add_node(name, start_codes)?,
         ApproveArgs { deal: Some(shares), principal: Some(name), .. } => deal(*shares, name),
