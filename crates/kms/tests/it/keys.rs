@@ -183,7 +183,7 @@ fn refusals_say_what_aws_says() {
             "InvalidCiphertextException: ",
             "InvalidCiphertextException: ",
             "KMSInvalidStateException: arn:aws:kms:eu:000000000001:key/KEY is not pending deletion.",
-            "AccessDeniedException: Principal 'ada' is not authorized to perform: kms:Encrypt on resource: arn:aws:kms:eu:000000000001:key/KEY because a role is missing. An operator can run `conclave principal set-roles ada --role key-administrator --role key-user`",
+            "AccessDeniedException: Principal 'ada' is not authorized to perform: kms:Encrypt on resource: arn:aws:kms:eu:000000000001:key/KEY because a role is missing. Leave the request to a principal with this duty, or ask an operator for a role that allows only kms:Encrypt on this resource",
         ]
     );
 }

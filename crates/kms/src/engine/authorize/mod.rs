@@ -52,8 +52,7 @@ pub(crate) fn authorize(
         if !evaluation.is_allowed() && refusal.is_none() {
             explanation = check.explain(txn, &subject, &mut evaluation)?;
             let hint = approval_hint.take();
-            refusal =
-                Some(denial::denied(txn, &subject, request.action(), check, &evaluation, hint));
+            refusal = Some(denial::denied(txn, &subject, check, &evaluation, hint));
         }
         let (allowed, values) = (evaluation.is_allowed(), evaluation.audit_values());
         let named = std::mem::take(&mut txn.entry.checks[position]);

@@ -110,19 +110,22 @@ fn refusals_name_the_command_that_helps() {
         roles: vec!["auditor".to_owned()],
         tags: [].into(),
     };
-    for (result, command) in [
+    for (result, hint) in [
         (
             service.call("olga", v1::CreateKeyRequest::default()),
-            "set-roles olga --role operator --role key-administrator",
+            "ask another operator for a role that allows only kms:CreateKey",
         ),
         (
             service.call("uma", v1::ListPrincipalsRequest::default()),
-            "set-roles uma --role key-user --role ROLE",
+            "ask an operator for a role that allows only conclave:ListPrincipals",
         ),
-        (service.call("nobody", encrypt("alias/a", b"x")), "create nobody --role key-user"),
-        (service.call("olga", existing), "set-roles uma --role auditor"),
+        (
+            service.call("nobody", encrypt("alias/a", b"x")),
+            "`conclave principal create nobody --role ROLE`, with a role that allows kms:Encrypt",
+        ),
+        (service.call("olga", existing), "`conclave principal set-roles uma --role auditor`"),
     ] {
         let message = result.reply.unwrap_err().message();
-        assert!(message.contains(&format!("`conclave principal {command}`")), "{message}");
+        assert!(message.contains(hint), "{message}");
     }
 }
