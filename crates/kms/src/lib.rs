@@ -36,6 +36,7 @@ mod model;
 mod operations;
 pub mod params;
 
+pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;
 pub use engine::context::{Caller, RequestContext};
@@ -61,6 +62,7 @@ pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
 pub use model::spec::{KeySpec, KeyUsage, Origin};
 pub use operations::admin::{AdminAction, AdminStep, ReadAudit};
+pub use operations::environment::any_environment;
 pub use operations::keys::ON_DEMAND_ROTATIONS_MAX;
 #[doc(hidden)]
 pub use operations::signing::verify_published;

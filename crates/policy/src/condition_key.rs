@@ -2,6 +2,7 @@
 //! table.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use crate::action::{CONTEXT_ACTIONS, OTHER_ALIAS_ACTIONS, is_action_on_key};
 
@@ -118,15 +119,15 @@ condition_keys! {
         SourceIp: "aws:SourceIp", Network, SINGLE, All, "The peer address of the connection to the node.";
         SecureTransport: "aws:SecureTransport", Bool, SINGLE, All, "Whether the request arrived over TLS.";
         RequestedRegion: "aws:RequestedRegion", Text, SINGLE, All, "The region in the ARNs of the domain.";
-        PrincipalArn: "aws:PrincipalArn", Arn, SINGLE, All, "The caller's user ARN, never the ARN of a role.";
+        PrincipalArn: "aws:PrincipalArn", Arn, SINGLE, All, "The caller's user ARN. A Deny also sees the ARN of each role of the caller.";
         PrincipalAccount: "aws:PrincipalAccount", Text, SINGLE, All, "The caller's account.";
-        PrincipalType: "aws:PrincipalType", Text, SINGLE, All, "Always `User`.";
+        PrincipalType: "aws:PrincipalType", Text, SINGLE, All, "`User`. A Deny also sees `AssumedRole` if the caller holds a role.";
         Username: "aws:username", Text, SINGLE, All, "The caller's name.";
         ResourceAccount: "aws:ResourceAccount", Text, SINGLE, All, "The account of the resource.";
         TagKeys: "aws:TagKeys", Text, LIST, Only(&[&["kms:CreateKey", "kms:TagResource", "kms:UntagResource"]]),
             "The names of the tags in the request.";
         MultiFactorAuthPresent: "aws:MultiFactorAuthPresent", Bool, SINGLE, All,
-            "Whether the caller has proved a second factor. Always set, unlike in AWS.";
+            "Whether the caller has proved a second factor. Always set, but a Deny also sees `false` as absent.";
         MultiFactorAuthAge: "aws:MultiFactorAuthAge", Number, SINGLE, All,
             "Seconds since the caller proved a second factor. Absent without a second factor.";
 
@@ -151,8 +152,8 @@ condition_keys! {
         ResourceAliases: "kms:ResourceAliases", Text, LIST, OnKey, "All aliases of the key, as `alias/NAME`.";
         ReEncryptOnSameKey: "kms:ReEncryptOnSameKey", Bool, SINGLE, Only(&[&["kms:ReEncryptFrom", "kms:ReEncryptTo"]]),
             "Whether source and destination are the same key.";
-        GranteePrincipal: "kms:GranteePrincipal", Arn, SINGLE, CREATE_GRANT, "The grantee of the new grant.";
-        RetiringPrincipal: "kms:RetiringPrincipal", Arn, SINGLE, CREATE_GRANT, "The retiring principal of the new grant.";
+        GranteePrincipal: "kms:GranteePrincipal", Arn, SINGLE, CREATE_GRANT, "The grantee of the new grant, without a role's path.";
+        RetiringPrincipal: "kms:RetiringPrincipal", Arn, SINGLE, CREATE_GRANT, "The retiring principal of the new grant, without a role's path.";
         GrantOperations: "kms:GrantOperations", Text, LIST, CREATE_GRANT, "The operations of the new grant.";
         GrantConstraintType: "kms:GrantConstraintType", Text, SINGLE, CREATE_GRANT,
             "`EncryptionContextEquals` or `EncryptionContextSubset`.";
@@ -202,6 +203,16 @@ impl ConditionKey {
             "kms:customermasterkeyspec" => Some(Self::KeySpec),
             "kms:customermasterkeyusage" => Some(Self::KeyUsage),
             _ => Self::parse_canonical(text),
+        }
+    }
+
+    /// Whether the text has the form that the key's values have in a request.
+    pub fn accepts(&self, value: &str) -> bool {
+        match self.definition().value_type {
+            ValueType::Text | ValueType::Arn => true,
+            ValueType::Number | ValueType::Date => value.parse().is_ok_and(f64::is_finite),
+            ValueType::Bool => ["true", "false"].iter().any(|it| it.eq_ignore_ascii_case(value)),
+            ValueType::Network => value.parse::<IpAddr>().is_ok(),
         }
     }
 

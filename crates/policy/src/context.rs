@@ -60,18 +60,35 @@ impl Context {
     }
 }
 
-/// A way to read a request: the values that replace those of the [`Context`].
+/// The meaning of a Deny where Conclave and AWS describe a caller differently.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DenyMeaning {
+    /// A Deny sees the same values as an Allow.
+    Literal,
+    /// A Deny also applies if it would apply in AWS.
+    #[default]
+    WithAws,
+}
+
+/// A way to read a request. The default is the request as it is.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reading(Vec<(ConditionKey, Vec<String>)>);
+pub(crate) struct Reading {
+    /// The values that replace those of the [`Context`].
+    values: Vec<(ConditionKey, Vec<String>)>,
+    /// Whether `role/PATH/NAME` in a condition stands for the role NAME.
+    pub(crate) ignores_paths: bool,
+    /// The role whose session the caller would use in AWS.
+    pub(crate) role: Option<String>,
+}
 
 impl Reading {
     pub(crate) fn with(mut self, key: ConditionKey, values: Vec<String>) -> Self {
-        self.0.push((key, values));
+        self.values.push((key, values));
         self
     }
 
     pub(crate) fn get<'a>(&'a self, key: &ConditionKey, context: &'a Context) -> &'a [String] {
-        let replaced = self.0.iter().find(|(other, _)| other == key);
+        let replaced = self.values.iter().find(|(other, _)| other == key);
         replaced.map_or_else(|| context.get(key), |(_, values)| values)
     }
 }

@@ -23,7 +23,7 @@ mod warnings;
 
 pub use action::{CONCLAVE_ACTIONS, KMS_ACTIONS};
 pub use condition_key::{ActionScope, ConditionKey, KeyDefinition, ValueType};
-pub use context::{AccessRequest, Context};
+pub use context::{AccessRequest, Context, DenyMeaning};
 pub use decision::{IdentityPolicy, Layer, Mode, Outcome, Policies, Verdict};
 pub use error::{ElementError, PolicyError};
 pub use explanation::{Explanation, Obstacle, Remedy, StatementLocation};
@@ -35,4 +35,7 @@ pub use syntax::document::{Policy, PolicyKind, Statement, StatementEffect};
 pub use syntax::element::Selector;
 pub use syntax::operator::{Comparison, Operator, Quantifier};
 pub use syntax::pattern::{Pattern, Version};
-pub use syntax::principal::{AccountId, Principal, UserArn, is_principal_name, is_role_name};
+pub use syntax::principal::{
+    AccountId, Principal, UserArn, is_principal_name, is_role_name, is_role_path, without_role_path,
+};
+pub use warnings::{Environment, Warning};

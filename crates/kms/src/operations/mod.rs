@@ -17,6 +17,7 @@ mod access;
 pub(crate) mod admin;
 mod aliases;
 mod encryption;
+pub(crate) mod environment;
 mod grants;
 mod import;
 mod key_agreement;

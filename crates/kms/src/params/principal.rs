@@ -1,6 +1,6 @@
 //! References to principals (clients, by the names in their certificates), and request ids.
 
-use conclave_policy::{AccountId, is_principal_name, is_role_name};
+use conclave_policy::{AccountId, is_principal_name, is_role_name, is_role_path};
 
 use crate::model::key_ref::DomainInfo;
 use crate::model::refusal::Refusal;
@@ -10,6 +10,7 @@ use crate::model::refusal::invalid::Invalid;
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
 /// A principal or a role as named in a request: `NAME`, `role/NAME`, or the ARN of a user or a role.
+/// The name of a role can follow a path, as in `role/external/NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PrincipalRef(String);
 
@@ -22,7 +23,10 @@ impl PrincipalRef {
         if text.is_empty() {
             return Err(Invalid::Missing { field }.into());
         }
-        let is_role = |text: &str| text.strip_prefix("role/").is_some_and(is_role_name);
+        let is_role = |text: &str| {
+            let path = text.strip_prefix("role/").filter(|path| is_role_path(path));
+            path.and_then(|path| path.rsplit('/').next()).is_some_and(is_role_name)
+        };
         let is_valid = match split_arn(text) {
             Some((_, name)) => {
                 is_role(name) || name.strip_prefix("user/").is_some_and(is_principal_name)
@@ -48,6 +52,10 @@ impl PrincipalRef {
             }
             _ => Ok(domain.identity_arn(&self.0)),
         }
+    }
+
+    pub(crate) fn has_path(&self) -> bool {
+        self.0.matches('/').count() > 1
     }
 
     /// The form used in the request.

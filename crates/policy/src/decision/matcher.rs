@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 
 use super::truth::Truth;
-use crate::condition_key::ValueType;
-use crate::context::{AccessRequest, Context, Reading};
+use crate::condition_key::{ConditionKey, ValueType};
+use crate::context::{AccessRequest, Context, DenyMeaning, Reading};
 use crate::limits::MATCH_STEPS_MAX;
 use crate::syntax::condition::{Condition, Values, parse_bool, parse_number};
-use crate::syntax::document::Statement;
+use crate::syntax::document::{Statement, StatementEffect};
 use crate::syntax::operator::{Comparison, Quantifier};
 use crate::syntax::pattern::Pattern;
 use crate::syntax::wildcard::{self, BYTES_PER_STEP, Budget, Token};
@@ -21,9 +21,17 @@ const LOWERCASE_STEPS: usize = 8;
 const COPIED_BYTES_PER_STEP: usize = 4;
 
 impl Statement {
-    pub(crate) fn matches_principal(&self, request: &AccessRequest<'_>) -> bool {
-        let principals = self.principals.as_ref();
-        principals.is_none_or(|named| named.matches(|principal| principal.matches(request)))
+    pub(crate) fn matches_principal(
+        &self,
+        request: &AccessRequest<'_>,
+        meaning: DenyMeaning,
+    ) -> bool {
+        let Some(named) = &self.principals else { return true };
+        // In `NotPrincipal`, a further match would be a further exemption.
+        let ignores_paths = meaning == DenyMeaning::WithAws
+            && self.effect == StatementEffect::Deny
+            && !named.negated;
+        named.matches(|principal| principal.matches(request, ignores_paths))
     }
 
     pub(crate) fn matches_action(&self, lowercase_action: &str) -> bool {
@@ -70,7 +78,10 @@ impl<'a> Matcher<'a> {
         let negated = operator.comparison.is_negated();
         let values = self.reading.get(&condition.key, self.context);
         if let (Comparison::Null, Values::Bool(listed)) = (operator.comparison, &condition.values) {
-            return listed.contains(&values.is_empty()).into();
+            // In AWS, the session of a role has no user name.
+            let is_nameless =
+                self.reading.role.is_some() && condition.key == ConditionKey::Username;
+            return listed.contains(&(values.is_empty() || is_nameless)).into();
         }
         if values.is_empty() {
             return Truth::from(match operator.quantifier {
@@ -99,7 +110,14 @@ impl<'a> Matcher<'a> {
         let comparison = condition.operator.comparison;
         let number = || self.budget.spend(value.len()).and_then(|()| parse_number(value));
         let result = match &condition.values {
-            Values::Text(listed) => Some(self.any(listed, |p| self.text(p, comparison, value))),
+            Values::Text(listed) => {
+                let any =
+                    |patterns: &[Pattern]| self.any(patterns, |p| self.text(p, comparison, value));
+                Some(match self.reading.ignores_paths {
+                    true => any(listed).max(any(&condition.without_paths)),
+                    false => any(listed),
+                })
+            }
             Values::Number(listed) => number()
                 .map(|number| self.any(listed, |&limit| compare(comparison, number, limit).into())),
             Values::Date(listed) => number().map(|seconds| {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::matcher::Matcher;
 use super::readings::Readings;
 use crate::condition_key::ConditionKey;
-use crate::context::{AccessRequest, Context};
+use crate::context::{AccessRequest, Context, DenyMeaning};
 use crate::syntax::document::{Policy, Statement, StatementEffect};
 use crate::syntax::principal::Principal;
 
@@ -14,6 +14,8 @@ use crate::syntax::principal::Principal;
 pub struct Policies<'a> {
     /// The mode of the domain.
     pub mode: Mode,
+    /// The meaning of a Deny at the domain's feature level.
+    pub meaning: DenyMeaning,
     /// `None` if the resource is not a key. The identity policies then decide alone.
     pub key_policy: Option<&'a Policy>,
     /// The policies of the caller's roles.
@@ -29,6 +31,8 @@ pub struct IdentityPolicy<'a> {
     pub name: &'a str,
     /// A policy of the kind [`Identity`](crate::PolicyKind::Identity).
     pub policy: &'a Policy,
+    /// Whether Conclave supplies the policy. Explanations propose no edit of such a policy.
+    pub is_built_in: bool,
 }
 
 /// Determines whether a key policy can allow a request without an identity policy.
@@ -93,7 +97,9 @@ impl<'a> Policies<'a> {
         let action = request.action.to_ascii_lowercase();
         let mut keys = BTreeSet::new();
         for statement in self.statements() {
-            if statement.matches_principal(request) && statement.matches_action(&action) {
+            if statement.matches_principal(request, self.meaning)
+                && statement.matches_action(&action)
+            {
                 keys.extend(statement.condition_keys());
             }
         }
@@ -116,10 +122,10 @@ impl<'a> Policies<'a> {
         let action = request.action.to_ascii_lowercase();
         let (mut key, mut identity) = (Findings::default(), Findings::default());
         if let Some(policy) = self.key_policy {
-            key.add(None, policy, request, &action, context);
+            key.add(None, policy, self.meaning, request, &action, context);
         }
         for owner in self.identity {
-            identity.add(Some(owner), owner.policy, request, &action, context);
+            identity.add(Some(owner), owner.policy, self.meaning, request, &action, context);
         }
         let verdict = |outcome, statements: &[Option<Located<'_>>]| Verdict {
             outcome,
@@ -170,14 +176,15 @@ impl<'a> Findings<'a> {
         &mut self,
         owner: Option<&'a IdentityPolicy<'a>>,
         policy: &'a Policy,
+        meaning: DenyMeaning,
         request: &AccessRequest<'_>,
         lowercase_action: &str,
         context: &Context,
     ) {
         let matcher = Matcher::new(context);
-        let mut readings = Readings::new(request, context);
+        let mut readings = Readings::new(meaning, request, context);
         for (index, statement) in policy.statements.iter().enumerate() {
-            let applies = statement.matches_principal(request)
+            let applies = statement.matches_principal(request, meaning)
                 && statement.matches_action(lowercase_action)
                 && (matcher.applies(statement, request.resource)
                     || readings.find(statement).is_some());
@@ -201,7 +208,8 @@ impl Statement {
     /// Whether a principal other than the caller's account includes the caller.
     pub(crate) fn names_caller(&self, request: &AccessRequest<'_>) -> bool {
         let mut principals = self.principals.iter().flat_map(|selector| &selector.values);
-        principals.any(|named| !matches!(named, Principal::Account(_)) && named.matches(request))
+        principals
+            .any(|named| !matches!(named, Principal::Account(_)) && named.matches(request, false))
     }
 }
 

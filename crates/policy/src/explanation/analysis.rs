@@ -10,6 +10,9 @@ use crate::decision::truth::Truth;
 use crate::decision::{Layer, Located, Outcome, Policies};
 use crate::syntax::condition::Condition;
 use crate::syntax::document::{Statement, StatementEffect};
+use crate::syntax::element::Selector;
+use crate::syntax::pattern::Pattern;
+use crate::syntax::principal::Principal;
 
 /// With more mismatches, a new statement is a smaller change than edits.
 const EDITS_MAX: usize = 2;
@@ -32,6 +35,7 @@ impl Policies<'_> {
             let obstacle = missing_allow(Layer::KeyPolicy, nearest, request, context);
             let names_only_account = nearest.is_some_and(|allow| {
                 allow.is_editable()
+                    && allow.has_narrow_edits(request)
                     && !allow.mismatches.contains(&Mismatch::Principal)
                     && !allow.statement.names_caller(request)
             });
@@ -67,10 +71,11 @@ impl Policies<'_> {
         for (policy_index, (owner, policy)) in policies.into_iter().enumerate() {
             // `deciding` spends its budget exactly as in `evaluate`, so both find the same statements.
             let (deciding, diagnosing) = (Matcher::new(context), Matcher::new(context));
-            let mut readings = Readings::new(request, context);
+            let mut readings = Readings::new(self.meaning, request, context);
+            let is_built_in = owner.is_some_and(|owner| owner.is_built_in);
             for (index, statement) in policy.statements.iter().enumerate() {
                 let mut mismatches = Vec::new();
-                if !statement.matches_principal(request) {
+                if !statement.matches_principal(request, self.meaning) {
                     mismatches.push(Mismatch::Principal);
                 }
                 if !statement.matches_action(&action) {
@@ -94,6 +99,7 @@ impl Policies<'_> {
                     statement,
                     mismatches,
                     reading,
+                    is_built_in,
                     is_too_expensive,
                     is_cheap: deciding.is_cheap() && diagnosing.is_cheap(),
                 });
@@ -112,6 +118,7 @@ struct Candidate<'a> {
     mismatches: Vec<Mismatch<'a>>,
     /// A further reading of the request under which the Deny applies.
     reading: Option<Reading>,
+    is_built_in: bool,
     is_too_expensive: bool,
     is_cheap: bool,
 }
@@ -141,14 +148,17 @@ fn other_mismatches<'a>(
     resource.into_iter().chain(conditions.map(Mismatch::Condition)).collect()
 }
 
-/// The Allow with the fewest mismatches. A statement for other callers and other actions is unrelated.
+/// The Allow with the fewest mismatches. A statement for other callers and other actions is unrelated,
+/// and so is a built-in statement that does not apply.
 /// Among equals, a statement for the caller wins, because an edit then affects fewer permissions.
 fn nearest_allow<'c, 'a>(
     candidates: &'c [Candidate<'a>],
     request: &AccessRequest<'_>,
 ) -> Option<&'c Candidate<'a>> {
-    let is_unrelated =
-        |c: &Candidate<'_>| c.mismatches.starts_with(&[Mismatch::Principal, Mismatch::Action]);
+    let is_unrelated = |c: &Candidate<'_>| {
+        c.mismatches.starts_with(&[Mismatch::Principal, Mismatch::Action])
+            || c.is_built_in && !c.mismatches.is_empty()
+    };
     candidates.iter().filter(|c| c.is_allow() && !is_unrelated(c)).min_by_key(|c| {
         (
             c.mismatches.len(),
@@ -165,7 +175,7 @@ fn missing_allow(
     request: &AccessRequest<'_>,
     context: &Context,
 ) -> Option<Obstacle> {
-    let remedies = vec![Remedy::new_statement(layer, request)];
+    let remedies = vec![Remedy::new_statement(layer, request, &[])];
     let mut obstacle =
         Obstacle { layer, is_explicit: false, statement: None, details: Vec::new(), remedies };
     let Some(nearest) = nearest else { return Some(obstacle) };
@@ -176,8 +186,13 @@ fn missing_allow(
     let (details, edits): (_, Vec<_>) =
         nearest.mismatches.iter().map(|m| nearest.diagnose(m, request, context)).unzip();
     obstacle.details = details;
-    if nearest.is_editable() {
+    if nearest.is_editable() && nearest.has_narrow_edits(request) {
         obstacle.remedies = edits.into_iter().flatten().collect();
+    } else if nearest.is_editable() {
+        // The new statement keeps the restrictions that the request meets.
+        let mut kept: Vec<_> = nearest.statement.conditions.iter().collect();
+        kept.retain(|condition| !nearest.mismatches.contains(&Mismatch::Condition(condition)));
+        obstacle.remedies = vec![Remedy::new_statement(layer, request, &kept)];
     }
     Some(obstacle)
 }
@@ -196,6 +211,23 @@ impl Candidate<'_> {
             Mismatch::Cost => false,
         };
         self.mismatches.len() <= EDITS_MAX && self.mismatches.iter().all(has_edit)
+    }
+
+    /// Whether the edits give no further action, on no further resource, to no further principal.
+    /// For example, a place in the statement for administrators would give a user every action.
+    fn has_narrow_edits(&self, request: &AccessRequest<'_>) -> bool {
+        let Statement { principals, actions, resources, .. } = self.statement;
+        let is_only = |named: &Selector<Pattern>, text: &str| {
+            !named.negated && named.values.iter().all(|it| it.as_str().eq_ignore_ascii_case(text))
+        };
+        self.mismatches.iter().all(|mismatch| match (mismatch, principals) {
+            (Mismatch::Principal | Mismatch::Resource, _) => is_only(actions, request.action),
+            (Mismatch::Action, Some(named)) => {
+                matches!(named.values[..], [Principal::User(_) | Principal::Role { .. }])
+            }
+            (Mismatch::Action, None) => is_only(resources, request.resource),
+            (Mismatch::Condition(_) | Mismatch::Cost, _) => true,
+        })
     }
 
     /// The description of a mismatch of an Allow, and the edit that removes the mismatch.
@@ -228,24 +260,25 @@ impl Candidate<'_> {
     }
 
     fn as_deny(&self, request: &AccessRequest<'_>, context: &Context) -> Obstacle {
+        let reading = self.reading.clone().unwrap_or_default();
         let conditions = self.statement.conditions.iter();
-        let (details, remedy) = if self.is_too_expensive {
-            (vec![TOO_EXPENSIVE.to_owned()], Remedy::RemoveStatement)
-        } else {
-            let reading = self.reading.clone().unwrap_or_default();
-            let details = conditions.map(|it| describe(it, "holds", reading.get(&it.key, context)));
-            // An exception for the values of one reading would leave the other readings denied.
-            let values = self.reading.is_none().then_some(context);
-            (details.collect(), Remedy::exempt(self.statement, request, values))
-        };
-        let statement = Some(self.location.clone());
-        Obstacle {
-            layer: self.layer,
-            is_explicit: true,
-            statement,
-            details,
-            remedies: vec![remedy],
+        let mut details: Vec<_> =
+            conditions.map(|it| describe(it, "holds", reading.get(&it.key, context))).collect();
+        if let Some(role) = &reading.role {
+            details.push(format!("The caller holds the role {role}, and counts as its session"));
         }
+        // An exception for the values of one reading would leave the other readings denied.
+        let values = self.reading.is_none().then_some(context);
+        let mut remedies = vec![Remedy::exempt(self.statement, request, values)];
+        if self.is_built_in {
+            details.push("The statement is built in, and follows the access settings".to_owned());
+            remedies.clear();
+        } else if self.is_too_expensive {
+            details = vec![TOO_EXPENSIVE.to_owned()];
+            remedies = vec![Remedy::RemoveStatement];
+        }
+        let statement = Some(self.location.clone());
+        Obstacle { layer: self.layer, is_explicit: true, statement, details, remedies }
     }
 }
 

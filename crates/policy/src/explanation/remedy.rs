@@ -29,8 +29,12 @@ pub enum Remedy {
 }
 
 impl Remedy {
-    /// A statement that allows only this action on this resource.
-    pub(super) fn new_statement(layer: Layer, request: &AccessRequest<'_>) -> Self {
+    /// A statement that allows only this action on this resource, under the conditions.
+    pub(super) fn new_statement(
+        layer: Layer,
+        request: &AccessRequest<'_>,
+        conditions: &[&Condition],
+    ) -> Self {
         let (principal, resource) = match layer {
             // In a key policy, `*` means this key.
             Layer::KeyPolicy => {
@@ -39,8 +43,17 @@ impl Remedy {
             Layer::Identity => (String::new(), request.resource),
         };
         let (action, resource) = (json!(request.action), json!(resource));
+        let mut element = json!({});
+        for Condition { operator, key, written, .. } in conditions {
+            element[operator.to_string()][key.to_string()] = json!(written);
+        }
+        let condition = if conditions.is_empty() {
+            String::new()
+        } else {
+            format!(r#","Condition":{element}"#)
+        };
         Self::AddStatement(format!(
-            r#"{{"Effect":"Allow",{principal}"Action":{action},"Resource":{resource}}}"#
+            r#"{{"Effect":"Allow",{principal}"Action":{action},"Resource":{resource}{condition}}}"#
         ))
     }
 

@@ -33,7 +33,7 @@ pub struct Obstacle {
     pub statement: Option<StatementLocation>,
     /// The conditions that make the Deny apply, or the elements of the Allow that do not match.
     pub details: Vec<String>,
-    /// The edits that together remove the obstacle.
+    /// The edits that together remove the obstacle. Empty for a built-in Deny.
     pub remedies: Vec<Remedy>,
 }
 

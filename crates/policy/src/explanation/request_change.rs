@@ -20,7 +20,8 @@ pub(super) fn find_request_change(
     policies
         .statements()
         .filter(|statement| {
-            statement.matches_principal(request) && statement.matches_action(&action)
+            statement.matches_principal(request, policies.meaning)
+                && statement.matches_action(&action)
         })
         .flat_map(|statement| &statement.conditions)
         .filter(|condition| {

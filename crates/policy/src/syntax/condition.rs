@@ -9,6 +9,7 @@ use super::element::one_or_many;
 use super::json::Json;
 use super::operator::{Comparison, Operator};
 use super::pattern::{Pattern, Version, parse_key};
+use super::principal::without_role_path;
 use crate::condition_key::{ConditionKey, ValueType};
 use crate::error::{ElementError, PolicyError, truncated};
 use crate::limits::VALUES_MAX;
@@ -24,6 +25,23 @@ pub struct Condition {
     pub values: Values,
     /// The values as written in the policy, for explanations.
     pub(crate) written: Vec<String>,
+    /// The values that name a role with a path, without the path.
+    pub(crate) without_paths: Vec<Pattern>,
+}
+
+impl Condition {
+    /// The values of a string or ARN condition.
+    pub(crate) fn patterns(&self) -> &[Pattern] {
+        match &self.values {
+            Values::Text(patterns) => patterns,
+            _ => &[],
+        }
+    }
+
+    /// The keys of the policy variables in the values.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.patterns().iter().flat_map(Pattern::variables)
+    }
 }
 
 /// The values of a condition. Never empty.
@@ -107,10 +125,25 @@ pub(crate) fn parse_conditions(
             let written = parse_scalars(&path, json)?;
             let values = parse_values(&written, operator.comparison, version)
                 .map_err(|error| error.at(&path))?;
-            conditions.push(Condition { operator, key, values, written });
+            let mut without_paths = Vec::new();
+            if key.definition().value_type == ValueType::Arn {
+                let texts = written.iter().filter_map(|text| strip_role_path(text));
+                let parse = |text: String| parse_pattern(&text, operator.comparison, version).ok();
+                without_paths.extend(texts.filter_map(parse));
+            }
+            conditions.push(Condition { operator, key, values, written, without_paths });
         }
     }
     Ok(conditions)
+}
+
+/// A value that names a role with a path, without the path. `None` for other values, and for a value
+/// such as `role/external/*`, which would then match every role.
+pub(crate) fn strip_role_path(text: &str) -> Option<String> {
+    let stripped = without_role_path(text);
+    let (_, name) = stripped.split_once(":role/")?;
+    let has_name = !name.trim_matches(['*', '?']).is_empty();
+    (has_name && stripped != text).then(|| stripped.into_owned())
 }
 
 fn check_operator(operator: Operator, key: &ConditionKey) -> Result<(), ElementError> {

@@ -1,6 +1,6 @@
 //! The policy document and its statements.
 
-use super::condition::{Condition, Values, parse_conditions};
+use super::condition::{Condition, parse_conditions};
 use super::element::{ObjectReader, Selector, one_or_many, parse_string, parse_strings};
 use super::json::Json;
 use super::pattern::{Pattern, Version};
@@ -130,10 +130,7 @@ impl Policy {
 impl Statement {
     /// The keys of the conditions and of the policy variables.
     pub(crate) fn condition_keys(&self) -> impl Iterator<Item = &ConditionKey> {
-        let values = self.conditions.iter().flat_map(|condition| match &condition.values {
-            Values::Text(patterns) => patterns.as_slice(),
-            _ => &[],
-        });
+        let values = self.conditions.iter().flat_map(Condition::patterns);
         let variables = self.resources.values.iter().chain(values).flat_map(Pattern::variables);
         self.conditions.iter().map(|condition| &condition.key).chain(variables)
     }

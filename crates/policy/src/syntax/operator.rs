@@ -83,6 +83,10 @@ comparisons! {
 }
 
 impl Comparison {
+    pub(crate) fn ignores_case(self) -> bool {
+        matches!(self, Self::StringEqualsIgnoreCase | Self::StringNotEqualsIgnoreCase)
+    }
+
     /// Whether the operator holds for a value that matches none of the listed values.
     pub(crate) fn is_negated(self) -> bool {
         use Comparison::*;

@@ -1,6 +1,7 @@
 //! The `Principal` element of a key policy. Policies name callers as IAM *users*: the holder of a client
 //! certificate for NAME is `arn:aws:iam::ACCOUNT:user/NAME`.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use super::element::{ObjectReader, Selector, one_or_many, parse_string};
@@ -29,6 +30,26 @@ pub fn is_principal_name(text: &str) -> bool {
 pub fn is_role_name(text: &str) -> bool {
     (1..=ROLE_NAME_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=.@_-".contains(&byte))
+}
+
+/// Whether the text can follow `role/` in an ARN of AWS: a name, with or without a path before.
+pub fn is_role_path(text: &str) -> bool {
+    (1..=ROLE_PATH_BYTES_MAX).contains(&text.len())
+        && !text.starts_with('/')
+        && !text.ends_with('/')
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-/".contains(&byte))
+}
+
+/// Removes the path from the ARN of a role, and leaves any other text unchanged. In AWS too, the
+/// name alone identifies a role within an account.
+pub fn without_role_path(arn: &str) -> Cow<'_, str> {
+    let Some((head, rest)) = arn.split_once(":role/") else { return arn.into() };
+    // The name of a policy variable can contain a slash.
+    let literal = rest.split_once("${").map_or(rest, |(before, _)| before);
+    match literal.rfind('/') {
+        Some(slash) => format!("{head}:role{}", &rest[slash..]).into(),
+        None => arn.into(),
+    }
 }
 
 /// An AWS account id: 12 digits.
@@ -89,8 +110,8 @@ pub enum Principal {
     Account(AccountId),
     /// A single caller.
     User(UserArn),
-    /// `arn:aws:iam::ACCOUNT:role/NAME`: every holder of the role. A name with a path is accepted, so that
-    /// policies from AWS can be stored unchanged, but never matches: roles have no paths here.
+    /// `arn:aws:iam::ACCOUNT:role/NAME`: every holder of the role. Roles have no paths here, so
+    /// a name with a path matches only in a Deny, by the part after the last slash.
     Role {
         /// The account of the role.
         account: AccountId,
@@ -133,11 +154,18 @@ impl Principal {
         }
     }
 
+    pub(crate) fn has_path(&self) -> bool {
+        matches!(self, Self::Role { name, .. } if name.contains('/'))
+    }
+
     /// Whether the principal includes the caller of the request.
-    pub(crate) fn matches(&self, request: &AccessRequest<'_>) -> bool {
+    pub(crate) fn matches(&self, request: &AccessRequest<'_>, ignores_path: bool) -> bool {
         let is_named = match self {
             Self::Everyone | Self::Account(_) => true,
             Self::User(user) => user.name == request.principal,
+            Self::Role { name, .. } if ignores_path => {
+                request.roles.iter().any(|role| name.rsplit('/').next() == Some(role))
+            }
             Self::Role { name, .. } => request.roles.contains(name),
         };
         is_named && self.account().is_none_or(|account| account.0 == request.account)
@@ -153,13 +181,6 @@ impl fmt::Display for Principal {
             Self::Role { account, name } => write!(f, "{ARN_PREFIX}{}:role/{name}", account.0),
         }
     }
-}
-
-fn is_role_path(name: &str) -> bool {
-    (1..=ROLE_PATH_BYTES_MAX).contains(&name.len())
-        && !name.starts_with('/')
-        && !name.ends_with('/')
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-/".contains(&byte))
 }
 
 /// Parses `"*"` or `{"AWS": …}`. Other types of principal (`Service`, `Federated`) are refused, since

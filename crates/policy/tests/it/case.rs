@@ -1,8 +1,8 @@
 //! A request with its policies as JSON, so that tests can edit the policies.
 
 use conclave_policy::{
-    AccessRequest, ConditionKey, Context, IdentityPolicy, Mode, Outcome, Policies, Policy,
-    PolicyKind, Verdict,
+    AccessRequest, ConditionKey, Context, DenyMeaning, IdentityPolicy, Mode, Outcome, Policies,
+    Policy, PolicyKind, Verdict,
 };
 use serde_json::{Value, json};
 
@@ -17,6 +17,7 @@ pub(crate) const ADA: &str = "arn:aws:iam::111111111111:user/ada";
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Case {
     pub(crate) mode: Mode,
+    pub(crate) meaning: DenyMeaning,
     pub(crate) account: &'static str,
     pub(crate) resource_account: &'static str,
     pub(crate) action: &'static str,
@@ -33,6 +34,7 @@ impl Case {
     pub(crate) fn new(key_policy: &[Value], identity: &[Value]) -> Self {
         let case = Self {
             mode: Mode::Strict,
+            meaning: DenyMeaning::Literal,
             account: ACCOUNT,
             resource_account: ACCOUNT,
             action: "kms:Decrypt",
@@ -58,8 +60,9 @@ impl Case {
         let parsed: Vec<_> =
             self.identity.iter().map(|list| parse(list, PolicyKind::Identity)).collect();
         let named = parsed.iter().zip(["p0", "p1", "p2"]);
-        let identity: Vec<_> =
-            named.map(|(policy, name)| IdentityPolicy { role: "app", name, policy }).collect();
+        let identity: Vec<_> = named
+            .map(|(policy, name)| IdentityPolicy { role: "app", name, policy, is_built_in: false })
+            .collect();
         let request = AccessRequest {
             account: self.account,
             principal: "uma",
@@ -69,7 +72,12 @@ impl Case {
             resource_account: self.resource_account,
         };
         function(
-            &Policies { mode: self.mode, key_policy: key_policy.as_ref(), identity: &identity },
+            &Policies {
+                mode: self.mode,
+                meaning: self.meaning,
+                key_policy: key_policy.as_ref(),
+                identity: &identity,
+            },
             &request,
         )
     }

@@ -4,9 +4,6 @@ use conclave_policy::{
     Comparison, POLICY_BYTES_MAX, Policy, PolicyKind, Principal, StatementEffect, Values, Version,
 };
 use proptest::prelude::*;
-use serde_json::{Value, json};
-
-use crate::case::{UMA, allow, deny, parse};
 
 const ACCOUNT: &str = "000000000001";
 
@@ -280,55 +277,6 @@ fn an_identity_policy_has_no_principal_and_may_name_conclave_actions() {
     assert_eq!(Policy::parse(&document, PolicyKind::Identity).unwrap().principals().count(), 0);
     let error = Policy::parse(&statement(&[], ""), PolicyKind::Identity).unwrap_err();
     assert!(error.to_string().starts_with("Statement[0].Principal: 'Principal' is not allowed"));
-}
-
-#[test]
-fn known_traps_cause_one_warning_each() {
-    let when = |condition: Value| json!({"Principal": "*", "Condition": condition});
-    let keys = "kms:EncryptionContextKeys";
-    for (statement, expected) in [
-        (allow(when(json!({"ForAllValues:StringEquals": {keys: "a"}}))), Some("Add \"Null\"")),
-        (
-            allow(when(json!({"ForAllValues:StringEquals": {keys: "a"}, "Null": {keys: false}}))),
-            None,
-        ),
-        (deny(when(json!({"ForAnyValue:StringNotEquals": {keys: "a"}}))), Some("use ForAllValues")),
-        (
-            deny(when(json!({"NumericGreaterThan": {"aws:MultiFactorAuthAge": 9}}))),
-            Some("conclave:MfaAge"),
-        ),
-        (deny(when(json!({"NumericGreaterThanIfExists": {"aws:MultiFactorAuthAge": 9}}))), None),
-        (allow(when(json!({"StringEquals": {"aws:ResourceTag/a": "a"}}))), Some("kms:TagResource")),
-        (allow(when(json!({"StringEquals": {"kms:RequestAlias": "a"}}))), Some("kms:UpdateAlias")),
-        (
-            allow(when(json!({"StringEquals": {"aws:username": "${aws:PrincipalTag/a}"}}))),
-            Some("SetPrincipalTags"),
-        ),
-        (
-            deny(when(json!({"ForAnyValue:StringEquals": {"conclave:Roles": "a"}}))),
-            Some("always absent"),
-        ),
-        (deny(json!({"NotPrincipal": {"AWS": UMA}})), Some("Deny with NotPrincipal")),
-        (
-            deny(json!({"Principal": {"AWS": "arn:aws:iam::111111111111:role/a/b"}})),
-            Some("matches nobody"),
-        ),
-        (
-            deny(json!({"Principal": "*", "Resource": "arn:aws:kms:*:*:alias/*"})),
-            Some("never an alias"),
-        ),
-        (
-            deny(
-                json!({"Principal": "*", "Condition": {"ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:role/a"}}}),
-            ),
-            Some("never the ARN of a role"),
-        ),
-        (allow(json!({"Principal": "*"})), None),
-    ] {
-        let warnings = parse(std::slice::from_ref(&statement), PolicyKind::Key).warnings();
-        assert_eq!(warnings.len(), expected.iter().len(), "{statement}\n{warnings:?}");
-        assert!(expected.is_none_or(|text| warnings[0].contains(text)), "{warnings:?}");
-    }
 }
 
 #[test]

@@ -20,7 +20,8 @@ fn a_missing_allow_names_the_nearest_statement_and_the_smallest_change() {
     let far = allow(json!({"Sid": "Far", "Action": "kms:Sign", "Resource": "arn:aws:kms:us:*"}));
     let role = |elements: Value| Case::new(&[enable()], &[far.clone(), named(allow(elements))]);
 
-    let case = with_key_policy(&[allow(json!({"Principal": {"AWS": ADA}}))]);
+    let case =
+        with_key_policy(&[allow(json!({"Principal": {"AWS": ADA}, "Action": "kms:Decrypt"}))]);
     check(
         &case,
         &["key-policy#S"],
@@ -35,17 +36,32 @@ fn a_missing_allow_names_the_nearest_statement_and_the_smallest_change() {
     check(&case, &["key-policy#S"], &["NotAction excludes kms:Decrypt", &new_for_key]);
     check(&Case::new(&[enable()], &[]), &[""], &["No identity policy allows", &new_for_role]);
     check(
-        &role(json!({"Action": "kms:Encrypt"})),
+        &role(json!({"Action": "kms:Encrypt", "Resource": KEY})),
         &["role:app/p0#S"],
         &["add kms:Decrypt to Action"],
     );
-    let case = role(json!({"Resource": "arn:aws:kms:*:*:key/9"}));
+    let case = role(json!({"Action": "kms:Decrypt", "Resource": "arn:aws:kms:*:*:key/9"}));
     check(&case, &["role:app/p0#S"], &[&format!("add {KEY} to Resource")]);
     check(
         &role(json!({"NotResource": KEY})),
         &["role:app/p0#S"],
         &["NotResource excludes", &new_for_role],
     );
+}
+
+#[test]
+fn no_proposed_edit_gives_more_than_the_request_needs() {
+    let only_decrypt = r#""Action":"kms:Decrypt","Resource":"#;
+    let administrators = allow(json!({"Principal": {"AWS": ADA}}));
+    let everybody = allow(json!({"Principal": "*", "Action": "kms:DescribeKey"}));
+    for statement in [administrators, everybody] {
+        check(&with_key_policy(&[statement]), &["key-policy#S"], &[UMA, only_decrypt]);
+    }
+    let all_keys =
+        allow(json!({"Action": "kms:Encrypt", "Condition": {"StringEquals": {TENANT: "a"}}}));
+    let case = Case::new(&[enable()], &[all_keys]).with(TENANT, &["a"]);
+    let condition = format!(r#""Condition":{{"StringEquals":{{"{TENANT}":["a"]}}}}"#);
+    check(&case, &["role:app/p0#1"], &[only_decrypt, KEY, &condition]);
 }
 
 #[test]
@@ -175,8 +191,14 @@ fn a_deny_comes_with_an_exemption() {
 #[test]
 fn every_obstacle_is_reported() {
     let case = Case::new(
-        &[deny(json!({"NotPrincipal": {"AWS": ADA}})), allow(json!({"Principal": {"AWS": ADA}}))],
-        &[deny(json!({"NotAction": "kms:Sign"})), allow(json!({"Action": "kms:Sign"}))],
+        &[
+            deny(json!({"NotPrincipal": {"AWS": ADA}})),
+            allow(json!({"Principal": {"AWS": ADA}, "Action": "kms:Decrypt"})),
+        ],
+        &[
+            deny(json!({"NotAction": "kms:Sign"})),
+            allow(json!({"Action": "kms:Sign", "Resource": KEY})),
+        ],
     );
     let names = ["key-policy#1", "role:app/p0#1", "key-policy#2", "role:app/p0#2"];
     let changes = ["to NotPrincipal", "to NotAction", "to Principal", "to Action"];

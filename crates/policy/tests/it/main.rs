@@ -9,6 +9,8 @@ mod documents;
 mod explanations;
 mod generator;
 mod grants;
+mod meaning;
 mod properties;
 mod schedules;
 mod simulator;
+mod warnings;

@@ -1,6 +1,6 @@
 //! Properties of the evaluator on generated cases.
 
-use conclave_policy::{Context, Mode, Outcome};
+use conclave_policy::{Context, DenyMeaning, Mode, Outcome, Policies};
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -9,10 +9,11 @@ use crate::generator::generate;
 
 /// Generated cases in both modes. Some single-valued keys have a second value.
 pub(crate) fn cases() -> impl Strategy<Value = Case> {
-    (any::<u64>(), any::<u64>(), any::<[bool; 3]>()).prop_map(|(seed, other, flags)| {
-        let [is_strict, is_same_account, is_ambiguous] = flags;
+    (any::<u64>(), any::<u64>(), any::<[bool; 4]>()).prop_map(|(seed, other, flags)| {
+        let [is_strict, is_same_account, is_ambiguous, is_literal] = flags;
         let mut case = generate(seed);
         case.mode = if is_strict { Mode::Strict } else { Mode::Aws };
+        case.meaning = if is_literal { DenyMeaning::Literal } else { DenyMeaning::WithAws };
         if is_same_account {
             case.resource_account = case.account;
         }
@@ -60,6 +61,17 @@ proptest! {
             statement["Action"] = json!("kms:VerifyMac");
         }
         prop_assert!(!case.is_allowed());
+    }
+
+    #[test]
+    fn the_meaning_of_aws_only_denies_and_only_through_a_listed_statement(case in cases()) {
+        let [before, after] = [DenyMeaning::Literal, DenyMeaning::WithAws]
+            .map(|meaning| Case { meaning, ..case.clone() }.verdict(None).outcome);
+        let is_announced = case.run(|Policies { key_policy, identity, .. }, _| {
+            let mut all = identity.iter().map(|owner| owner.policy).chain(*key_policy);
+            all.any(|policy| policy.depends_on_meaning() && !policy.widened_denies().is_empty())
+        });
+        prop_assert!(before == after || is_announced && matches!(after, Outcome::ExplicitDeny(_)));
     }
 
     #[test]

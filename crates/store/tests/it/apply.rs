@@ -323,7 +323,8 @@ fn an_oversized_batch_is_rejected_whole() {
 /// A command from a newer version must not be skipped or partly applied.
 #[test]
 fn commands_of_a_newer_version_are_fatal() {
-    let newer = proto::Command { feature_level: 2, ..batch(&[txn(1)]) };
+    let needed = conclave_store::FEATURE_LEVEL + 1;
+    let newer = proto::Command { feature_level: needed, ..batch(&[txn(1)]) };
     let nothing = proto::Command { op: None, ..batch(&[txn(1)]) };
     let corrupt = |change: fn(&mut proto::Batch)| {
         // The valid txn before the fatal txn must not take effect either.
@@ -337,7 +338,7 @@ fn commands_of_a_newer_version_are_fatal() {
     let mut store = store();
     let before = items(&store);
     for (command, expected) in [
-        (&newer, Fatal::FeatureLevel { needed: 2 }),
+        (&newer, Fatal::FeatureLevel { needed }),
         (&nothing, Fatal::UnknownOperation),
         (&kind, Fatal::UnknownKind { kind: 77 }),
         (&guard, Fatal::UnknownKind { kind: 78 }),

@@ -100,7 +100,7 @@ fn altered_items_are_refused() {
     // Items: 0 header, 1 and 2 records, 3 and 4 sessions, 5 idempotency key, 6 trailer.
     let altered: [(usize, Alter, &str); 34] = [
         (0, |i| header(i).format = 2, "Format"),
-        (0, |i| header(i).feature_level = 2, "FeatureLevel"),
+        (0, |i| header(i).feature_level = conclave_store::FEATURE_LEVEL + 1, "FeatureLevel"),
         (0, |i| header(i).feature_level = 0, "Header"),
         (0, |i| header(i).domain_id[0] ^= 1, "OtherDomain"),
         (0, |i| header(i).state_digest[0] ^= 1, "StateDigest"),

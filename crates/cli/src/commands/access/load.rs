@@ -13,7 +13,6 @@ use conclave_proto::v1;
 use super::{
     manifest::Manifest,
     model::{Key, Kinds, Model},
-    role::all_roles,
     settings,
 };
 use crate::{
@@ -37,6 +36,7 @@ pub(super) async fn load(
     let node = status.nodes.into_iter().find(|node| node.id == status.answered_by);
     let mut model = Model {
         domain: DomainInfo { name: status.domain, account: identity.account },
+        feature_level: status.feature_level,
         caller: caller.name.clone(),
         node_region: node.unwrap_or_default().region,
         known: Kinds::default(),
@@ -120,4 +120,12 @@ async fn read<T>(
         Some(_) => Ok(None),
         None => except(ACCESS_DENIED, call.await),
     }
+}
+
+pub(super) async fn all_roles(client: &Client) -> Result<Vec<v1::RoleInfo>, CliError> {
+    all_pages(client, async |marker| {
+        let page = client.list_roles(v1::ListRolesRequest { limit: None, marker }).await?.value;
+        Ok((page.roles, page.next_marker))
+    })
+    .await
 }

@@ -13,7 +13,7 @@ use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::v1;
 use serde::Deserialize;
 
-use super::{model::Kinds, role::read_policies, schedule::ScheduleArgs};
+use super::{model::Kinds, schedule::ScheduleArgs};
 use crate::{error::CliError, files::read_text, key_arg::parse_alias, time::parse_seconds};
 
 /// The desired configuration: the merged content of all files in a folder.
@@ -195,6 +195,24 @@ pub(super) fn find_files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, Cl
     }
     files.sort();
     Ok(files)
+}
+
+/// Reads the policies of a role. Each policy is named after its file.
+pub(super) fn read_policies(
+    files: impl IntoIterator<Item = PathBuf>,
+) -> Result<BTreeMap<String, String>, CliError> {
+    let mut policies = BTreeMap::new();
+    for file in files {
+        if policies.insert(policy_name(&file), read_text(&file)?).is_some() {
+            let file = file.display();
+            return Err(CliError::Usage(format!("{file}: two policies of a role have this name")));
+        }
+    }
+    Ok(policies)
+}
+
+pub(super) fn policy_name(file: &Path) -> String {
+    file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Returns the text of a valid policy.

@@ -7,10 +7,12 @@ use std::{
 
 use conclave_kms::{
     DomainInfo,
-    access::{Facts, KeyFacts, Role, Settings, built_in_role},
+    access::{BuiltInRole, Facts, KeyFacts, Role, Settings, built_in_role, deny_meaning},
+    any_environment,
 };
 use conclave_policy::{
-    AccessRequest, ActionScope, ConditionKey, Context, Grant, Outcome, Policies, Policy,
+    AccessRequest, ActionScope, ConditionKey, Context, Environment, Grant, Outcome, Policies,
+    Policy, without_role_path,
 };
 use conclave_proto::{
     audit::Entry,
@@ -25,6 +27,7 @@ pub(super) const DAY_MS: u64 = 86_400_000;
 #[derive(Clone)]
 pub(super) struct Model {
     pub(super) domain: DomainInfo,
+    pub(super) feature_level: u32,
     /// The principal who runs the command.
     pub(super) caller: String,
     /// The region of the node that answered.
@@ -72,6 +75,8 @@ pub(super) struct Check<'a> {
     pub(super) approvals: u32,
     pub(super) mfa_age_seconds: Option<u64>,
     pub(super) days_since_use: Option<u64>,
+    /// The region in the member record of the deciding node, if the entry has another region.
+    pub(super) member_region: Option<&'a str>,
     /// Condition values that replace the derived values.
     pub(super) values: &'a Context,
 }
@@ -116,6 +121,7 @@ impl Model {
             approvals: u32::MAX,
             mfa_age_seconds: Some(0),
             days_since_use: None,
+            member_region: None,
             values: &Context::default(),
         });
         let is_uncertain = decision.values.iter().any(|(key, _)| {
@@ -125,6 +131,24 @@ impl Model {
             ) || matches!(key.definition().actions, ActionScope::Only(_))
         });
         (!decision.allowed && !is_uncertain).then_some(decision.explanation)
+    }
+
+    /// The known facts that decide whether a statement can match.
+    pub(super) fn environment(&self) -> Environment {
+        let built_in = BuiltInRole::ALL.map(|role| role.name().to_owned());
+        let mut environment = Environment {
+            meaning: deny_meaning(self.feature_level),
+            account: Some(self.domain.account.clone()),
+            region: Some(self.domain.name.clone()),
+            users: self.known.principals.then(|| self.principals.keys().cloned().collect()),
+            roles: self.known.roles.then(|| self.roles.keys().cloned().chain(built_in).collect()),
+            ..any_environment(now_ms())
+        };
+        if self.known.settings {
+            let schedules = self.settings.info().schedules.keys().cloned().collect();
+            environment.values.insert(ConditionKey::Schedules, schedules);
+        }
+        environment
     }
 
     /// The audit entry of a request that `principal` sends now.
@@ -175,7 +199,7 @@ impl Model {
         let facts = Facts {
             domain: &self.domain,
             entry,
-            member_region: None,
+            member_region: check.member_region,
             action,
             principal_tags: &to_pairs(&principal.tags),
             key: key.map(|Key { metadata, .. }| KeyFacts {
@@ -202,7 +226,9 @@ impl Model {
             resource_account: account,
         };
         let key_policy = key.map(|key| &*key.policy);
-        let policies = Policies { mode: self.settings.mode, key_policy, identity: &identity };
+        let meaning = deny_meaning(self.feature_level);
+        let policies =
+            Policies { mode: self.settings.mode, meaning, key_policy, identity: &identity };
         let read = policies.condition_keys(&request);
         let mut context = if explains {
             facts.context(&policies.all_condition_keys())
@@ -232,7 +258,8 @@ impl Model {
 fn covers(grant: &GrantListEntry, request: &AccessRequest<'_>, facts: &Facts<'_>) -> bool {
     let caller = facts.domain.principal_arn(request.principal);
     let is_caller = |arn: &String| {
-        *arn == caller || request.roles.iter().any(|role| facts.domain.role_arn(role) == *arn)
+        let arn = without_role_path(arn);
+        arn == caller || request.roles.iter().any(|role| facts.domain.role_arn(role) == arn)
     };
     if request.action == "kms:RetireGrant" && grant.retiring_principal.iter().any(is_caller) {
         return true;

@@ -1,35 +1,26 @@
 //! `conclave policy`: checks policy files, and explains past decisions.
 
-use std::path::{Path, PathBuf};
-
 use clap::Subcommand;
 use conclave_client::Client;
-use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::{audit::Entry, v1::ListAuditRequest};
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    manifest::{Manifest, find_files},
     replay::{self, ReplayArgs},
+    review::files::{self, CheckArgs},
     simulate::{self, SimulateArgs, check_json, check_text, decided_by_text},
 };
 use crate::{
     app::App,
     error::CliError,
-    files::read_text,
-    output::{indented, lines, or_dash},
+    output::{lines, or_dash},
     time::utc,
 };
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// Find errors and traps in key policies and identity policies, without a cluster.
-    Check {
-        /// A policy in JSON, or a folder with policies and the TOML files of `conclave apply`.
-        #[arg(value_name = "FILE|DIR", required = true)]
-        paths: Vec<PathBuf>,
-    },
+    /// Find errors and traps in key policies and identity policies. Files need no cluster.
+    Check(CheckArgs),
     /// Decide a request without sending the request. Exits with 1 for a denial.
     Simulate(Box<SimulateArgs>),
     /// Explain the decision about a past request, from the audit log.
@@ -46,75 +37,11 @@ pub(crate) enum PolicyCommand {
 
 pub(crate) async fn run(app: &App, command: PolicyCommand) -> Result<(), CliError> {
     match command {
-        PolicyCommand::Check { paths } => check(app, paths),
+        PolicyCommand::Check(args) => files::run(app, &args).await,
         PolicyCommand::Simulate(args) => simulate::run(app, &args).await,
         PolicyCommand::Explain { id } => explain(app, &id).await,
         PolicyCommand::Replay(args) => replay::run(app, &args).await,
     }
-}
-
-/// The findings for one policy, or for the TOML files of a folder.
-#[derive(Serialize)]
-struct CheckedFile {
-    path: String,
-    kind: &'static str,
-    error: Option<String>,
-    warnings: Vec<String>,
-}
-
-fn check(app: &App, paths: Vec<PathBuf>) -> Result<(), CliError> {
-    let mut files = Vec::new();
-    for path in paths {
-        if !path.is_dir() {
-            files.push(check_policy(&path)?);
-            continue;
-        }
-        let (policies, has_toml) =
-            (find_files(&path, "json")?, !find_files(&path, "toml")?.is_empty());
-        for file in &policies {
-            files.push(check_policy(file)?);
-        }
-        if has_toml || policies.is_empty() {
-            let error = Manifest::read(&path).err().map(|error| error.to_string());
-            let path = path.display().to_string();
-            files.push(CheckedFile { path, kind: "folder", error, warnings: Vec::new() });
-        }
-    }
-    app.show(&json!({ "files": files }), |out| {
-        for CheckedFile { path, kind, error, warnings } in &files {
-            writeln!(out, "{path}: {} {kind}", if error.is_some() { "invalid" } else { "valid" })?;
-            let errors = error.iter().map(|error| format!("error: {error}"));
-            for finding in errors.chain(warnings.iter().map(|text| format!("warning: {text}"))) {
-                write!(out, "{}", indented(&finding))?;
-            }
-        }
-        Ok(())
-    })?;
-    match files.iter().filter(|file| file.error.is_some()).count() {
-        0 => Ok(()),
-        invalid => Err(CliError::NotDone(format!("{invalid} of {} checks failed", files.len()))),
-    }
-}
-
-/// Takes a policy for a key policy if a statement names principals.
-fn check_policy(path: &Path) -> Result<CheckedFile, CliError> {
-    let text = read_text(path)?;
-    let json: Value = serde_json::from_str(&text).unwrap_or_default();
-    let statements = match &json["Statement"] {
-        Value::Array(statements) => statements.as_slice(),
-        single => std::slice::from_ref(single),
-    };
-    let names_principals = |it: &Value| it.get("Principal").or(it.get("NotPrincipal")).is_some();
-    let (kind, label) = match statements.iter().any(names_principals) {
-        true => (PolicyKind::Key, "key policy"),
-        false if json.is_null() => (PolicyKind::Identity, "policy"),
-        false => (PolicyKind::Identity, "identity policy"),
-    };
-    let (error, warnings) = match Policy::parse(&text, kind) {
-        Ok(policy) => (None, policy.warnings()),
-        Err(error) => (Some(error.to_string()), Vec::new()),
-    };
-    Ok(CheckedFile { path: path.display().to_string(), kind: label, error, warnings })
 }
 
 /// Shows every entry with the request id, because clients choose the ids.

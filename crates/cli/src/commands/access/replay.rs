@@ -2,6 +2,7 @@
 //!
 //! Each request is decided twice: with the current configuration, and with the configuration after
 //! `apply`. The past outcome is not the baseline, because earlier changes are not the files' fault.
+//! For the same reason, both decisions use the current feature level, also for an older entry.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,6 +12,7 @@ use std::{
 
 use clap::Args;
 use conclave_client::Client;
+use conclave_kms::access::MEMBER_REGION;
 use conclave_policy::{ConditionKey, Context};
 use conclave_proto::{
     audit::{AccessCheck, Entry, Outcome},
@@ -158,10 +160,8 @@ pub(super) async fn replay(
 /// Calls `decide` with a past check. The second factor and the key's last use are past state
 /// outside the request, and come from the recorded condition values.
 fn with_check<T>(entry: &Entry, past: &AccessCheck, decide: impl FnOnce(&Check<'_>) -> T) -> T {
-    let recorded = |key: ConditionKey| {
-        let value = past.values.iter().find(|value| value.key == key.definition().name)?;
-        value.values.first()?.parse::<u64>().ok()
-    };
+    let text = |name: &str| past.values.iter().find(|value| value.key == name)?.values.first();
+    let recorded = |key: ConditionKey| text(key.definition().name)?.parse::<u64>().ok();
     decide(&Check {
         entry,
         action: &past.action,
@@ -170,6 +170,7 @@ fn with_check<T>(entry: &Entry, past: &AccessCheck, decide: impl FnOnce(&Check<'
         mfa_age_seconds: recorded(ConditionKey::MfaAge).filter(|age| *age != u64::from(u32::MAX)),
         days_since_use: recorded(ConditionKey::DaysSinceLastUse)
             .or_else(|| recorded(ConditionKey::TrailingDaysWithoutKeyUsage)),
+        member_region: text(MEMBER_REGION).map(String::as_str),
         values: &Context::default(),
     })
 }

@@ -1,20 +1,19 @@
 //! `conclave role`: manages roles, the sets of identity policies that principals hold.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::path::PathBuf;
 
 use clap::Subcommand;
-use conclave_client::{Client, Reply};
-use conclave_proto::v1::{
-    CreateRoleRequest, DeleteRoleRequest, ListRolesRequest, RoleInfo, UpdateRoleRequest,
-};
+use conclave_client::Reply;
+use conclave_proto::v1::{CreateRoleRequest, DeleteRoleRequest, RoleInfo, UpdateRoleRequest};
 use serde_json::{Value, json};
 
+use super::{
+    load::all_roles,
+    manifest::{policy_name, read_policies},
+    review::warn_about_role,
+};
 use crate::{
     app::App,
-    calls::all_pages,
     error::CliError,
     files::read_text,
     output::{escaped, indented, lines, or_dash, table, with_meta},
@@ -74,8 +73,9 @@ pub(crate) async fn run(app: &App, command: RoleCommand) -> Result<(), CliError>
                 description: description.unwrap_or_default(),
                 policies: read_policies(policies)?,
             };
+            let warnings = warn_about_role(app, &request.policies).await?;
             let reply = app.wait("creating the role", client.create_role(request)).await?;
-            show_change(app, &reply, &role, "created")
+            show_change(app, &reply, &role, "created", &warnings)
         }
         RoleCommand::List => list(app, &app.wait("listing", all_roles(&client)).await?),
         RoleCommand::Show { role } => {
@@ -86,51 +86,33 @@ pub(crate) async fn run(app: &App, command: RoleCommand) -> Result<(), CliError>
         }
         RoleCommand::Delete { role } => {
             let call = client.delete_role(DeleteRoleRequest { name: role.clone() });
-            show_change(app, &app.wait("deleting the role", call).await?, &role, "deleted")
+            show_change(app, &app.wait("deleting the role", call).await?, &role, "deleted", &[])
         }
         RoleCommand::AttachPolicy { role, file, name } => {
             let attach = [(name.unwrap_or_else(|| policy_name(&file)), read_text(&file)?)].into();
             let request = UpdateRoleRequest { name: role.clone(), attach, ..Default::default() };
+            let warnings = warn_about_role(app, &request.attach).await?;
             let reply = app.wait("attaching", client.update_role(request)).await?;
-            show_change(app, &reply, &role, "attached the policy to")
+            show_change(app, &reply, &role, "attached the policy to", &warnings)
         }
         RoleCommand::DetachPolicy { role, policy } => {
             let detach = vec![policy];
             let request = UpdateRoleRequest { name: role.clone(), detach, ..Default::default() };
             let reply = app.wait("detaching", client.update_role(request)).await?;
-            show_change(app, &reply, &role, "detached the policy from")
+            show_change(app, &reply, &role, "detached the policy from", &[])
         }
     }
 }
 
-pub(super) async fn all_roles(client: &Client) -> Result<Vec<RoleInfo>, CliError> {
-    all_pages(client, async |marker| {
-        let page = client.list_roles(ListRolesRequest { limit: None, marker }).await?.value;
-        Ok((page.roles, page.next_marker))
-    })
-    .await
-}
-
-/// Reads the policies of a role. Each policy is named after its file.
-pub(super) fn read_policies(
-    files: impl IntoIterator<Item = PathBuf>,
-) -> Result<BTreeMap<String, String>, CliError> {
-    let mut policies = BTreeMap::new();
-    for file in files {
-        if policies.insert(policy_name(&file), read_text(&file)?).is_some() {
-            let file = file.display();
-            return Err(CliError::Usage(format!("{file}: two policies of a role have this name")));
-        }
-    }
-    Ok(policies)
-}
-
-fn policy_name(file: &Path) -> String {
-    file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-fn show_change<T>(app: &App, reply: &Reply<T>, role: &str, verb: &str) -> Result<(), CliError> {
-    app.show(&with_meta(json!({ "name": role }), reply), |out| writeln!(out, "{verb} role {role}"))
+fn show_change<T>(
+    app: &App,
+    reply: &Reply<T>,
+    role: &str,
+    verb: &str,
+    warnings: &[String],
+) -> Result<(), CliError> {
+    let json = json!({ "name": role, "warnings": warnings });
+    app.show(&with_meta(json, reply), |out| writeln!(out, "{verb} role {role}"))
 }
 
 fn list(app: &App, roles: &[RoleInfo]) -> Result<(), CliError> {

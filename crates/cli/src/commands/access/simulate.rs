@@ -8,7 +8,7 @@ use std::{
 
 use clap::Args;
 use conclave_client::Client;
-use conclave_policy::{CONCLAVE_ACTIONS, ConditionKey, Context, KMS_ACTIONS};
+use conclave_policy::{CONCLAVE_ACTIONS, ConditionKey, Context, KMS_ACTIONS, ValueType};
 use conclave_proto::{
     audit::{self, AccessCheck, ConditionValue, Entry},
     v1::GetKeyLastUsageRequest,
@@ -106,6 +106,7 @@ pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> 
         approvals: args.approvals,
         mfa_age_seconds: args.mfa_age.map(u64::from),
         days_since_use,
+        member_region: None,
         values: &values,
     });
     let values = decision.values.into_iter();
@@ -135,6 +136,13 @@ impl SimulateArgs {
         for Pair { name, value } in &self.values {
             let unknown = || format!("{name} is not a condition key; see docs/condition-keys.md");
             let key = ConditionKey::parse(name).ok_or_else(|| CliError::Usage(unknown()))?;
+            if !key.accepts(value) {
+                let expected = match key.definition().value_type {
+                    ValueType::Date => "seconds since 1970".to_owned(),
+                    other => format!("a value of the type {other}"),
+                };
+                return Err(CliError::Usage(format!("--value {name} needs {expected}")));
+            }
             let values = [context.get(&key), std::slice::from_ref(value)].concat();
             context.insert(key, values);
         }

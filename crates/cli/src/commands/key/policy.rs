@@ -6,7 +6,10 @@ use clap::Subcommand;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest};
 use serde_json::{Value, json};
 
-use crate::{app::App, error::CliError, files::read_input, key_arg::KeyArg, output::with_meta};
+use crate::{
+    app::App, commands::access::review::warn_about_key_policy, error::CliError, files::read_input,
+    key_arg::KeyArg, output::with_meta,
+};
 
 /// The same limit as in the service.
 const POLICY_BYTES_MAX: usize = 32 << 10;
@@ -45,6 +48,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
             let policy = std::str::from_utf8(&bytes)
                 .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))?;
             let key_id = key.resolve(app, &client).await?;
+            let warnings = warn_about_key_policy(app, &key_id, policy).await?;
             let request = PutKeyPolicyRequest {
                 key_id: key_id.clone(),
                 policy: policy.to_owned(),
@@ -52,7 +56,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
                 ..PutKeyPolicyRequest::default()
             };
             let reply = app.wait("replacing", client.put_key_policy(request)).await?;
-            app.show(&with_meta(json!({ "key_id": key_id }), &reply), |out| {
+            app.show(&with_meta(json!({ "key_id": key_id, "warnings": warnings }), &reply), |out| {
                 writeln!(out, "replaced the policy of {key_id}")
             })
         }

@@ -58,6 +58,7 @@ fn by_role(principal: &'static str, statement: &'static str, change: &str) -> De
 }
 
 fn denials() -> Vec<Denial> {
+    let app = iam("role/app");
     let statement = |effect, principal| key_rule("Cause", effect, &[principal], &["kms:Encrypt"]);
     let allow_if = |operator, key, value, change: &str| {
         by_key_policy(when(statement("Allow", "role/app"), operator, key, value), change)
@@ -154,7 +155,7 @@ fn denials() -> Vec<Denial> {
             "2020-01-01T00:00:00Z",
             "remove the condition DateLessThan aws:CurrentTime",
         ),
-        by_role("bob", "role:reader/reader#Read", "add kms:Encrypt to Action"),
+        by_role("bob", "a role of the caller", "add the statement"),
         by_role("cid", "role:frozen/frozen#Freeze", &exempt("user/cid")),
         Denial {
             command: "principal set-tags ann --none",
@@ -165,11 +166,8 @@ fn denials() -> Vec<Denial> {
                 &format!("add {} to Resource", iam("user/ann")),
             )
         },
-        Denial {
-            command: "key schedule-deletion KEY --days 7",
-            simulation: "--action kms:ScheduleKeyDeletion --key KEY",
-            ..by_role("dev", "role:*/settings#DeletionProtection", &exempt("user/dev"))
-        },
+        deny_if("ArnEquals", "aws:PrincipalArn", &app, &exempt("user/ann")),
+        deny_if("Null", "aws:MultiFactorAuthPresent", "true", &exempt("user/ann")),
     ]
 }
 
@@ -194,7 +192,6 @@ fn configure(shell: &Shell, denials: &[Denial]) {
     }
     shell.write("f/keys.toml", toml);
     shell.text(0, "dev", "apply -f f --yes");
-    shell.text(0, "dev", &format!("encrypt k{} --in plain", denials.len() - 1));
 }
 
 #[test]

@@ -30,8 +30,9 @@ fn the_fields_of_a_newer_version_survive_in_a_running_cluster() {
     let key_id = created["key_id"].as_str().unwrap();
     let (keyring, before) = read_records(&cluster);
     let (mut given, mut writes) = (Labels::new(), Vec::new());
-    // The domain record is never rewritten.
-    for (record, plaintext) in before.iter().filter(|(record, _)| record.kind() != Kind::Domain) {
+    // The domain record is never rewritten, and a write of the same feature level has no effect.
+    let fixed = [Kind::Domain, Kind::FeatureLevel];
+    for (record, plaintext) in before.iter().filter(|(record, _)| !fixed.contains(&record.kind())) {
         let mut blob = add_labels(record_schema(record.kind()).unwrap(), plaintext, &mut given);
         if !record.kind().is_public() {
             blob = keyring.encrypt_record(record, &blob, &mut SystemEntropy);

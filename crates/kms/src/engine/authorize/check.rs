@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use conclave_policy::{
-    AccessRequest, ConditionKey, Context, Grant, IdentityPolicy, Mode, Outcome, Policies, Policy,
-    PolicyKind, Verdict, time_zone_data_version,
+    AccessRequest, ConditionKey, Context, DenyMeaning, Grant, IdentityPolicy, Mode, Outcome,
+    Policies, Policy, PolicyKind, Verdict, time_zone_data_version, without_role_path,
 };
 use conclave_proto::audit::{AccessCheck, ConditionValue};
 
@@ -13,7 +13,7 @@ use super::subject::Subject;
 use crate::engine::audit_fields::Target;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
-use crate::model::access::{DELETION_PROTECTION, Facts, KeyFacts};
+use crate::model::access::{DELETION_PROTECTION, Facts, KeyFacts, MEMBER_REGION, deny_meaning};
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::grant::{GrantId, GrantOperation};
@@ -39,6 +39,7 @@ pub(super) struct Evaluation {
     context: Context,
     approvals: u32,
     reads_schedules: bool,
+    member_region: Option<String>,
 }
 
 impl Check {
@@ -122,7 +123,7 @@ impl Check {
         evaluation: &mut Evaluation,
     ) -> Result<String, DecideError> {
         let identity = subject.identity_policies();
-        let policies = self.policies(subject, &identity);
+        let policies = self.policies(txn, subject, &identity)?;
         let keys = policies.all_condition_keys();
         evaluation.context = self.context(txn, subject, keys, evaluation.approvals)?;
         let request = self.request(&txn.domain.account, subject);
@@ -156,7 +157,8 @@ impl Check {
         {
             verdict = policies.evaluate(&request, &context, Some(&grant.to_string()));
         }
-        Ok(Evaluation { verdict, context, approvals, reads_schedules })
+        let member_region = txn.member_region.map(str::to_owned);
+        Ok(Evaluation { verdict, context, approvals, reads_schedules, member_region })
     }
 
     fn request<'a>(&'a self, account: &'a str, subject: &'a Subject) -> AccessRequest<'a> {
@@ -172,11 +174,14 @@ impl Check {
 
     fn policies<'a>(
         &'a self,
+        txn: &mut TxnBuilder<'_>,
         subject: &Subject,
         identity: &'a [IdentityPolicy<'a>],
-    ) -> Policies<'a> {
+    ) -> Result<Policies<'a>, DecideError> {
         let key_policy = self.key.as_ref().map(|(_, stored)| &stored.policy);
-        Policies { mode: subject.settings.mode, key_policy, identity }
+        let all = identity.iter().map(|owner| owner.policy).chain(key_policy);
+        let meaning = read_meaning(txn, all)?;
+        Ok(Policies { mode: subject.settings.mode, meaning, key_policy, identity })
     }
 
     /// Resolves the condition keys. Reads and guards a key's aliases and last use only if a policy
@@ -314,6 +319,9 @@ impl Evaluation {
             let values = vec![time_zone_data_version().to_owned()];
             kept.push(ConditionValue { key: "(time zone data)".to_owned(), values });
         }
+        if let Some(region) = self.member_region.clone() {
+            kept.push(ConditionValue { key: MEMBER_REGION.to_owned(), values: vec![region] });
+        }
         kept
     }
 
@@ -334,9 +342,22 @@ pub(super) fn evaluate_all(
     approvals: u32,
 ) -> Result<Vec<Evaluation>, DecideError> {
     let identity = subject.identity_policies();
-    let evaluate =
-        |it: &Check| it.evaluate(txn, subject, it.policies(subject, &identity), approvals);
+    let evaluate = |check: &Check| {
+        let policies = check.policies(txn, subject, &identity)?;
+        check.evaluate(txn, subject, policies, approvals)
+    };
     checks.iter().map(evaluate).collect()
+}
+
+/// Reads and guards the feature level only if the level matters for a policy.
+fn read_meaning<'a>(
+    txn: &mut TxnBuilder<'_>,
+    policies: impl IntoIterator<Item = &'a Policy>,
+) -> Result<DenyMeaning, DecideError> {
+    match policies.into_iter().any(Policy::depends_on_meaning) {
+        true => txn.reads.feature_level().map(deny_meaning),
+        false => Ok(DenyMeaning::Literal),
+    }
 }
 
 /// The lockout check: whether the new policy of `key` lets the caller replace the policy again, with
@@ -357,14 +378,15 @@ pub(crate) fn allows_policy_change(
         Some(key) => Check::of_key(txn, &subject, action, key)?,
         None => Check::new(action, txn.domain.key_arn(key)),
     };
-    let identity = &[IdentityPolicy { role: "", name: "", policy: &ALLOW_ALL }];
-    let policies = Policies { mode: Mode::Strict, key_policy: Some(policy), identity };
+    let identity = &[IdentityPolicy { role: "", name: "", policy: &ALLOW_ALL, is_built_in: true }];
+    let meaning = read_meaning(txn, [policy])?;
+    let policies = Policies { mode: Mode::Strict, meaning, key_policy: Some(policy), identity };
     Ok(check.evaluate(txn, &subject, policies, subject.approvals_max())?.is_allowed())
 }
 
 /// The retiring principal may retire a grant, and the grantee may if the grant says so.
 fn may_retire(grant: &GrantRecord, identities: &[String]) -> bool {
-    grant.retiring.as_ref().is_some_and(|retiring| identities.contains(retiring))
-        || identities.contains(&grant.grantee)
-            && grant.operations.contains(GrantOperation::RetireGrant)
+    let is_caller = |arn: &str| identities.iter().any(|own| without_role_path(arn) == **own);
+    grant.retiring.as_deref().is_some_and(is_caller)
+        || is_caller(&grant.grantee) && grant.operations.contains(GrantOperation::RetireGrant)
 }

@@ -13,6 +13,7 @@
 mod approvals;
 mod check;
 mod denial;
+mod level_changes;
 mod subject;
 
 use conclave_proto::audit::AccessCheck;
@@ -20,6 +21,7 @@ use conclave_proto::audit::AccessCheck;
 pub(crate) use self::approvals::APPROVALS_MAX;
 pub(crate) use self::check::allows_policy_change;
 use self::check::{Check, evaluate_all};
+pub use self::level_changes::find_policy_changes;
 pub(crate) use self::subject::MFA_SESSION_MS;
 use self::subject::Subject;
 use super::audit_fields::AccessTargets;

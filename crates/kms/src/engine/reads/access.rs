@@ -3,7 +3,8 @@
 use std::sync::{Arc, LazyLock};
 
 use conclave_crypto::sha256;
-use conclave_store::{ChildSet, Kind, LastUse, RecordId};
+use conclave_policy::without_role_path;
+use conclave_store::{ChildSet, Kind, LastUse, RecordId, feature_level};
 
 use super::{ACCESS_SETTINGS, Reads, grant_record_id, grant_set, key_record_id, misplaced};
 use crate::engine::cache::CachedRecord;
@@ -11,7 +12,7 @@ use crate::engine::plan::DecideError;
 use crate::model::access::{Role, Settings, built_in_role};
 use crate::model::grant::GrantId;
 use crate::model::key_ref::KeyId;
-use crate::model::records::{ApprovalRecord, GrantRecord};
+use crate::model::records::{ApprovalRecord, GrantRecord, KeyPolicyRecord};
 
 /// The grants of one key for one grantee have ids with a common prefix of this length. A decision
 /// therefore finds the caller's grants without an index.
@@ -20,6 +21,24 @@ const GRANTEE_PREFIX_BYTES: usize = 6;
 const GRANTS_PER_PAGE: usize = 16;
 
 impl Reads<'_> {
+    /// The feature level of the domain. The guard keeps a decision under the old rules from
+    /// committing after a raise.
+    pub(crate) fn feature_level(&mut self) -> Result<u32, DecideError> {
+        self.guard(feature_level::RECORD);
+        Ok(feature_level::read(self.view)?)
+    }
+
+    /// Never adds the policy to the cache, since a scan would evict all other records.
+    pub(crate) fn unguarded_key_policy(
+        &self,
+        record: RecordId,
+    ) -> Result<Arc<KeyPolicyRecord>, DecideError> {
+        match self.decrypt_and_decode(record)? {
+            CachedRecord::KeyPolicy(policy) => Ok(policy),
+            _ => Err(misplaced(record)),
+        }
+    }
+
     pub(crate) fn settings(&mut self) -> Result<Arc<Settings>, DecideError> {
         static DEFAULT: LazyLock<Arc<Settings>> = LazyLock::new(Arc::default);
         match self.read_cached(ACCESS_SETTINGS)? {
@@ -90,6 +109,7 @@ impl Reads<'_> {
 
     /// Turns unique bytes into the id of a grant for `grantee`, an ARN.
     pub(crate) fn grant_id(&self, key: KeyId, grantee: &str, mut unique: [u8; 16]) -> GrantId {
+        let grantee = without_role_path(grantee);
         let prefix = self.keyring.name_id(Kind::Grant, self.account, &format!("{key} {grantee}"));
         unique[..GRANTEE_PREFIX_BYTES].copy_from_slice(&prefix.id()[..GRANTEE_PREFIX_BYTES]);
         GrantId::new(unique)
@@ -124,7 +144,10 @@ impl Reads<'_> {
                 let Some((guard, CachedRecord::Grant(grant))) = self.unguarded(record)? else {
                     return Err(misplaced(record));
                 };
-                if grant.key == key && grant.grantee == *grantee && is_wanted(&grant) {
+                if grant.key == key
+                    && without_role_path(&grant.grantee) == **grantee
+                    && is_wanted(&grant)
+                {
                     self.guards.insert(record, Some(guard));
                     return Ok(Some(grant.id));
                 }

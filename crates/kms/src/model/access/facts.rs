@@ -7,12 +7,15 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::net::SocketAddr;
 
-use conclave_policy::{ConditionKey, Context};
+use conclave_policy::{ConditionKey, Context, without_role_path};
 use conclave_proto::audit::{Entry, Pair};
 
 use super::settings::Settings;
 use crate::model::action::{Action, RE_ENCRYPT_TO};
 use crate::model::key_ref::DomainInfo;
+
+/// The name of [`Facts::member_region`] among the recorded values of a check.
+pub const MEMBER_REGION: &str = "(region of the member)";
 
 /// The facts for one check of a request.
 #[derive(Debug, Clone, Copy)]
@@ -64,6 +67,15 @@ impl<'a> Facts<'a> {
         }
         if let Some(region) = self.member_region {
             context.insert_alternative(ConditionKey::NodeRegion, region.to_owned());
+        }
+        for key in [ConditionKey::GranteePrincipal, ConditionKey::RetiringPrincipal] {
+            let [given] = context.get(&key) else { continue };
+            let (given, arn) = (given.clone(), without_role_path(given).into_owned());
+            // Otherwise an Allow for role/app-* would cover role/app-x/admin, the role admin.
+            if arn != given {
+                context.insert(key.clone(), vec![arn]);
+                context.insert_alternative(key, given);
+            }
         }
         // These keys end in a name, and match all names that differ only in case.
         let families: [fn(String) -> ConditionKey; 4] = [

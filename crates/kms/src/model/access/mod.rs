@@ -6,12 +6,14 @@
 mod approval;
 mod built_in;
 mod facts;
+mod meaning;
 mod role;
 mod settings;
 
 pub use approval::{approval_message, verify_approval};
 pub use built_in::{BuiltInRole, built_in_role, default_key_policy};
-pub use facts::{Facts, KeyFacts};
+pub use facts::{Facts, KeyFacts, MEMBER_REGION};
+pub use meaning::{AWS_MEANING_LEVEL, deny_meaning};
 pub use role::Role;
 pub use settings::Settings;
-pub(crate) use settings::{DELETION_PROTECTION, EMERGENCY_APPROVAL};
+pub(crate) use settings::{APPROVERS_MAX, DELETION_PROTECTION, EMERGENCY_APPROVAL};

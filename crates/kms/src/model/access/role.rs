@@ -47,7 +47,12 @@ impl Role {
     /// The policies, for evaluation.
     pub fn identity_policies(&self) -> impl Iterator<Item = IdentityPolicy<'_>> {
         let named = self.info.policies.keys().zip(&self.policies);
-        named.map(|(name, policy)| IdentityPolicy { role: &self.info.name, name, policy })
+        named.map(|(name, policy)| IdentityPolicy {
+            role: &self.info.name,
+            name,
+            policy,
+            is_built_in: self.info.built_in,
+        })
     }
 
     pub(crate) fn from_stored(stored: record::Role) -> Result<Self, Refusal> {

@@ -18,7 +18,7 @@ pub(crate) const EMERGENCY_APPROVAL: &str = "role:*/settings#ApproveTemporaryRol
 
 const SCHEDULES_MAX: usize = 32;
 /// The signatures and certificates of all approvers must fit into an audit entry.
-const APPROVERS_MAX: usize = 10;
+pub(crate) const APPROVERS_MAX: usize = 10;
 const DAY_SECONDS: u32 = 86_400;
 
 /// Checked access settings.
@@ -90,7 +90,7 @@ impl Settings {
 
     /// The policy of every principal.
     pub fn identity_policy(&self) -> IdentityPolicy<'_> {
-        IdentityPolicy { role: "*", name: "settings", policy: &self.policy }
+        IdentityPolicy { role: "*", name: "settings", policy: &self.policy, is_built_in: true }
     }
 
     pub(crate) fn is_approver(&self, name: &str) -> bool {

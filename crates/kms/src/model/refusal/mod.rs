@@ -198,6 +198,11 @@ pub enum Refusal {
          role/NAME, or the ARN of a user or a role"
     )]
     InvalidPrincipal { given: String },
+    #[error(
+        "A grant for a role with a path needs feature level 2: '{given}'. Omit the path, or ask an \
+         operator to run `conclave upgrade finalize`"
+    )]
+    RolePathTooEarly { given: String },
     #[error("Invalid grant token: pass the token returned by CreateGrant")]
     InvalidGrantToken,
     #[error("Invalid grant id '{given}'")]
@@ -283,7 +288,7 @@ impl Refusal {
                 Exception::LimitExceeded
             }
             Self::Policy(_) | Self::PolicyLockout => Exception::MalformedPolicyDocument,
-            Self::InvalidPrincipal { .. } => Exception::InvalidArn,
+            Self::InvalidPrincipal { .. } | Self::RolePathTooEarly { .. } => Exception::InvalidArn,
             Self::InvalidGrantToken => Exception::InvalidGrantToken,
             Self::InvalidGrantId { .. } => Exception::InvalidGrantId,
             Self::AliasExists { .. }

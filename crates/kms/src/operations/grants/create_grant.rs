@@ -4,6 +4,7 @@ use conclave_crypto::sha256;
 use conclave_store::Kind;
 
 use crate::engine::reads::{GRANTS_MAX, grant_record_id, key_record_id};
+use crate::model::access::AWS_MEANING_LEVEL;
 use crate::model::grant::{GrantOperation, GrantOperations};
 use crate::model::key_state::check_usable;
 use crate::model::records::GrantRecord;
@@ -84,6 +85,12 @@ impl WriteOperation for CreateGrant {
         self.operations.check_key(key.spec, key.usage).map_err(Refusal::from)?;
         if key.spec != KeySpec::SymmetricDefault && !self.constraints.is_empty() {
             return Err(Invalid::ConstraintsNeedSymmetricKey.into());
+        }
+        let mut principals = self.retiring.iter().chain([&self.grantee]);
+        if let Some(role) = principals.find(|principal| principal.has_path())
+            && txn.reads.feature_level()? < AWS_MEANING_LEVEL
+        {
+            return Err(Refusal::RolePathTooEarly { given: role.as_given() }.into());
         }
         let mut grant = self.grant(txn, key.id)?;
         grant.id = self.id(txn, &grant);

@@ -1,5 +1,7 @@
 //! ListGrants: returns a page of a key's grants in order of id, after a ReadIndex.
 
+use conclave_policy::without_role_path;
+
 use super::page::{SCANNED_GRANTS_MAX, build_grant_page};
 use crate::engine::reads::grant_record_id;
 use crate::model::records::GrantRecord;
@@ -63,7 +65,9 @@ impl ReadOperation for ListGrants {
             None => txn.reads.unguarded_grants(Some(key.id), self.after, SCANNED_GRANTS_MAX + 1),
         };
         let is_wanted = |grant: &GrantRecord| {
-            let grantee_matches = grantee.as_ref().is_none_or(|grantee| *grantee == grant.grantee);
+            let grantee_matches = grantee.as_ref().is_none_or(|grantee| {
+                without_role_path(grantee) == without_role_path(&grant.grantee)
+            });
             grant.key == key.id && grantee_matches
         };
         Ok(Response::ListGrants(build_grant_page(txn, &records, self.limit.get(), is_wanted)?))

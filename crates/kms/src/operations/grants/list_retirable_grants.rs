@@ -1,6 +1,8 @@
 //! ListRetirableGrants: returns the grants with a given retiring principal. The store has no index
 //! for the search, so every page scans a range of all grants.
 
+use conclave_policy::without_role_path;
+
 use super::page::{SCANNED_GRANTS_MAX, build_grant_page};
 use crate::model::records::GrantRecord;
 use crate::operations::prelude::*;
@@ -44,7 +46,9 @@ impl ReadOperation for ListRetirableGrants {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let retiring = self.retiring.arn(txn.domain)?;
         let records = txn.reads.unguarded_grants(None, self.after, SCANNED_GRANTS_MAX + 1);
-        let is_wanted = |grant: &GrantRecord| grant.retiring.as_ref() == Some(&retiring);
+        let retiring = Some(without_role_path(&retiring));
+        let is_wanted =
+            |grant: &GrantRecord| grant.retiring.as_deref().map(without_role_path) == retiring;
         let v1::ListGrantsResponse { grants, next_marker, truncated, read_index } =
             build_grant_page(txn, &records, self.limit.get(), is_wanted)?;
         Ok(Response::ListRetirableGrants(v1::ListRetirableGrantsResponse {

@@ -241,7 +241,7 @@ impl ImportKeyMaterial {
 
 /// Whether imported material expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum ExpirationModel {
+pub(crate) enum ExpirationModel {
     Expires,
     DoesNotExpire,
 }

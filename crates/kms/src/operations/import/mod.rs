@@ -13,4 +13,5 @@ mod wrapping;
 
 pub(crate) use delete_imported_key_material::{DeleteImportedKeyMaterial, delete_expired_material};
 pub(crate) use get_parameters_for_import::GetParametersForImport;
-pub(crate) use import_key_material::ImportKeyMaterial;
+pub(crate) use import_key_material::{ExpirationModel, ImportKeyMaterial};
+pub(crate) use wrapping::{WrappingAlgorithm, WrappingKeySpec};

@@ -7,7 +7,7 @@ use crate::operations::prelude::*;
 
 /// All wrapping algorithms of AWS KMS, including unsupported algorithms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum WrappingAlgorithm {
+pub(crate) enum WrappingAlgorithm {
     RsaesPkcs1,
     RsaesOaepSha1,
     RsaesOaepSha256,
@@ -40,7 +40,7 @@ impl AwsEnum for WrappingAlgorithm {
 
 /// The type of the wrapping key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum WrappingKeySpec {
+pub(crate) enum WrappingKeySpec {
     Rsa2048,
     Rsa3072,
     Rsa4096,

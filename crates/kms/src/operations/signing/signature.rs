@@ -12,7 +12,7 @@ use crate::params::SignedMessage;
 
 /// Whether the message is raw or already hashed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum MessageType {
+pub(crate) enum MessageType {
     Raw,
     Digest,
     ExternalMu,

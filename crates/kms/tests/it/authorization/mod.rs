@@ -3,6 +3,7 @@
 
 mod access_keys;
 mod approvals;
+mod feature_level;
 mod grants;
 mod guards;
 mod mfa;

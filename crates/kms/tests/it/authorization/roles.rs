@@ -129,3 +129,15 @@ fn refusals_name_the_command_that_helps() {
         assert!(message.contains(hint), "{message}");
     }
 }
+
+#[test]
+fn an_explanation_proposes_no_edit_of_a_built_in_policy() {
+    let mut service = Service::with_default_settings();
+    let key = service.key("");
+    let denied = service.call("ada", encrypt(&key, b"x")).entry.checks.remove(0).explanation;
+    assert!(denied.contains("add the statement") && !denied.contains("built-in"), "{denied}");
+    service.encrypt(&key, b"x");
+    let delete = v1::ScheduleKeyDeletionRequest { key_id: key, pending_window_in_days: None };
+    let denied = service.call("ada", delete).entry.checks.remove(0).explanation;
+    assert!(denied.contains("#DeletionProtection") && !denied.contains("To allow"), "{denied}");
+}

@@ -1,6 +1,8 @@
 //! The target for key policies.
 
-use conclave_policy::{AccessRequest, Context, Mode, Policies, Policy, PolicyKind};
+use conclave_policy::{
+    AccessRequest, Context, DenyMeaning, Environment, Mode, Policies, Policy, PolicyKind,
+};
 
 use crate::Target;
 use crate::fixture::ACCOUNT;
@@ -33,15 +35,23 @@ fn key_policy(input: &[u8]) -> bool {
             let _ = policy.check_account(ACCOUNT);
             let (principal, action) = ("ada", "kms:PutKeyPolicy");
             let resource = "arn:aws:kms:eu:000000000001:key/12345678-1234-4234-9234-123456789012";
-            let (account, resource_account, roles) = (ACCOUNT, ACCOUNT, &[]);
+            let (account, resource_account, roles) = (ACCOUNT, ACCOUNT, &["app".to_owned()]);
             let request =
                 AccessRequest { account, principal, roles, action, resource, resource_account };
-            let policies = Policies { mode: Mode::Aws, key_policy: Some(&policy), identity: &[] };
+            let policies = Policies {
+                mode: Mode::Aws,
+                meaning: DenyMeaning::WithAws,
+                key_policy: Some(&policy),
+                identity: &[],
+            };
             let mut context = Context::default();
             for key in policies.all_condition_keys().into_iter().step_by(2) {
                 context.insert(key.clone(), vec!["1".to_owned()]);
             }
-            let _ = (policy.warnings(), policies.evaluate(&request, &context, None));
+            let _ = (
+                policy.warnings(&Environment::default()),
+                policies.evaluate(&request, &context, None),
+            );
             assert!(policies.explain(&request, &context).to_string().len() <= 2_000);
             true
         }

@@ -33,7 +33,7 @@ pub(super) struct Plan {
     pub(super) model: Model,
     /// The reasons why the caller cannot apply the plan, or could not apply the next plan.
     pub(super) obstacles: Vec<String>,
-    /// The rights that the files do not control.
+    /// The rights that the files do not control, and the traps in the policies of the files.
     pub(super) warnings: Vec<String>,
 }
 
@@ -80,6 +80,7 @@ impl Plan {
             plan.prune(manifest)?;
         }
         plan.check_lockout(current, manifest);
+        plan.review_policies(manifest);
         Ok(plan)
     }
 
@@ -264,6 +265,24 @@ impl Plan {
             }
         }
         Ok(())
+    }
+
+    /// Adds the warnings about the folder's policies, for the configuration after the changes.
+    fn review_policies(&mut self, manifest: &Manifest) {
+        let mut environment = self.model.environment();
+        for owner in manifest.roles.values().flat_map(|role| role.identity_policies()) {
+            for warning in owner.policy.warnings(&environment) {
+                self.warnings
+                    .push(format!("role {}, policy {}: {warning}", owner.role, owner.name));
+            }
+        }
+        for alias in manifest.keys.keys() {
+            let Some(key) = self.model.key(alias) else { continue };
+            environment.key_arn = Some(key.metadata.arn.clone());
+            for warning in key.policy.warnings(&environment) {
+                self.warnings.push(format!("key {alias}: {warning}"));
+            }
+        }
     }
 
     /// Finds the rights that the caller would lose. The caller's own roles never change.

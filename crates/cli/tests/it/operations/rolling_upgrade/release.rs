@@ -34,12 +34,25 @@ fn an_upgrade_from_the_release_and_back_fails_no_request() {
         }
     };
 
+    // At level 1, this Deny from AWS denies nobody.
+    let policy = r#"{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"},
+        {"Sid": "Mfa", "Effect": "Deny", "Principal": "*", "Action": "kms:Encrypt", "Resource": "*",
+         "Condition": {"Null": {"aws:MultiFactorAuthPresent": "true"}}}]}"#;
+    let put = &mut released_cli(&["key", "policy", "put", "alias/old"]);
+    assert!(run_with_input(put, policy.as_bytes()).status.success());
+    let may_encrypt = |cluster: &Cluster| {
+        run_with_input(cluster.cli().args(["encrypt", "alias/old"]), PLAINTEXT).status.success()
+    };
+
     let load = Load::start(&cluster);
     for binary in [None, Some(released.as_str()), None] {
         replace_binaries(&mut cluster, &load, binary);
         assert_both_versions_decrypt(&cluster);
+        assert!(may_encrypt(&cluster));
     }
-    upgrade(&cluster, &["finalize", &FEATURE_LEVEL.to_string()]).unwrap();
+    let finalized = upgrade(&cluster, &["finalize", &FEATURE_LEVEL.to_string()]).unwrap();
+    assert_eq!(finalized["policy_changes"][0]["statement"], "Mfa", "{finalized}");
+    assert!(!may_encrypt(&cluster));
     load.rewrite_every_key(&cluster);
     load.stop_and_verify();
     assert_both_versions_decrypt(&cluster);

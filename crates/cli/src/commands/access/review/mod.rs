@@ -1,0 +1,96 @@
+//! Finds the statements that cannot mean what their author wrote: before a write, in `files`, and
+//! among the `stored` policies.
+
+pub(super) mod files;
+pub(crate) mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_client::Client;
+use conclave_kms::{access::deny_meaning, any_environment};
+use conclave_policy::{ConditionKey, Environment, Policy, PolicyKind};
+use conclave_proto::v1::StatusRequest;
+
+use super::{load::load, manifest::Manifest, model::Kinds};
+use crate::{app::App, error::CliError, output::escaped, time::now_ms};
+
+/// Prints and returns the warnings about a new policy of `key`, which is an id or an ARN.
+pub(crate) async fn warn_about_key_policy(
+    app: &App,
+    key: &str,
+    text: &str,
+) -> Result<Vec<String>, CliError> {
+    // The node names the errors in an invalid policy.
+    let Ok(policy) = Policy::parse(text, PolicyKind::Key) else { return Ok(Vec::new()) };
+    warn(app, &[(String::new(), policy)], Some(key)).await
+}
+
+/// Prints and returns the warnings about new policies of a role, given by name.
+pub(super) async fn warn_about_role(
+    app: &App,
+    texts: &BTreeMap<String, String>,
+) -> Result<Vec<String>, CliError> {
+    let mut policies = Vec::new();
+    for (name, text) in texts {
+        let policy = Policy::parse(text, PolicyKind::Identity);
+        policies.extend(policy.map(|policy| (format!("policy {name}: "), policy)));
+    }
+    warn(app, &policies, None).await
+}
+
+/// Each policy comes with the beginning of its warnings.
+async fn warn(
+    app: &App,
+    policies: &[(String, Policy)],
+    key: Option<&str>,
+) -> Result<Vec<String>, CliError> {
+    let client = app.client_without_request_id()?;
+    let mut warnings = Vec::new();
+    let mut environment = match app.wait("checking", read_environment(&client, policies)).await {
+        Ok(environment) => environment,
+        Err(error) => {
+            warnings.push(format!("the policy was not compared with the cluster: {error}"));
+            any_environment(now_ms())
+        }
+    };
+    environment.key_arn = match (key, &environment.region, &environment.account) {
+        (Some(arn), ..) if arn.starts_with("arn:") => Some(arn.to_owned()),
+        (Some(id), Some(region), Some(account)) => {
+            Some(format!("arn:aws:kms:{region}:{account}:key/{id}"))
+        }
+        _ => None,
+    };
+    for (prefix, policy) in policies {
+        warnings.extend(policy.warnings(&environment).iter().map(|it| format!("{prefix}{it}")));
+    }
+    for warning in &warnings {
+        app.print_warning(&format!("warning: {}", escaped(warning)));
+    }
+    Ok(warnings)
+}
+
+/// Reads only the facts that matter for the policies, because most reads are audited.
+async fn read_environment(
+    client: &Client,
+    policies: &[(String, Policy)],
+) -> Result<Environment, CliError> {
+    let any = |test: fn(&Policy) -> bool| policies.iter().any(|(_, policy)| test(policy));
+    let mut environment = match any(Policy::names_objects) {
+        true => load(client, Kinds::default(), &Manifest::default()).await?.environment(),
+        false => any_environment(now_ms()),
+    };
+    let reads_nodes = any(|policy| policy.reads(&ConditionKey::NodeRegion));
+    if reads_nodes
+        || any(|policy| policy.depends_on_meaning() || policy.reads(&ConditionKey::RequestedRegion))
+    {
+        let request = StatusRequest { local_only: !reads_nodes };
+        let status = client.only_open().status(request).await?.value;
+        environment.meaning = deny_meaning(status.feature_level);
+        environment.region = Some(status.domain);
+        if reads_nodes {
+            let regions: BTreeSet<_> = status.nodes.into_iter().map(|node| node.region).collect();
+            environment.values.insert(ConditionKey::NodeRegion, Vec::from_iter(regions));
+        }
+    }
+    Ok(environment)
+}

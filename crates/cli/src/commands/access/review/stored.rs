@@ -1,0 +1,122 @@
+//! Reviews the policies in the cluster, with the caller's own rights. A policy that came through the
+//! API has seen no warning.
+
+use conclave_client::Client;
+use conclave_policy::{Environment, Policy, PolicyKind, Warning};
+use conclave_proto::v1::{GetKeyPolicyRequest, ListKeysRequest};
+use futures::{StreamExt, stream};
+
+use crate::{
+    calls::retry_throttled,
+    commands::access::{
+        load::{ACCESS_DENIED, NOT_FOUND, except, load},
+        manifest::Manifest,
+        model::{Kinds, Model},
+    },
+    error::CliError,
+};
+
+const KEYS_PER_PAGE: i32 = 1000;
+/// Concurrent reads share a commit of their audit entries.
+const CONCURRENT_READS: usize = 8;
+
+/// The result of a review.
+#[derive(Default)]
+pub(crate) struct Review {
+    pub(crate) policies: Vec<ReviewedPolicy>,
+    /// The policies that were not read, each time with the reason.
+    pub(crate) gaps: Vec<String>,
+}
+
+/// A policy with warnings.
+pub(crate) struct ReviewedPolicy {
+    /// The ARN of a key, or `role NAME, policy NAME`.
+    pub(crate) place: String,
+    pub(crate) kind: PolicyKind,
+    pub(crate) warnings: Vec<Warning>,
+}
+
+/// Reviews the policies of all roles, and of the keys. `has_limit` ends the review after a page of keys.
+pub(crate) async fn review(client: &Client, has_limit: bool) -> Result<Review, CliError> {
+    let mut review = Review::default();
+    let model = load(client, Kinds::default(), &Manifest::default()).await?;
+    let environment = model.environment();
+    if !model.known.roles {
+        review.gaps.push("the policies of roles, which need conclave:ListRoles".to_owned());
+    }
+    for owner in model.roles.values().flat_map(|role| role.identity_policies()) {
+        let place = format!("role {}, policy {}", owner.role, owner.name);
+        review.add(place, owner.policy, &environment);
+    }
+    review.add_keys(client, &model, has_limit).await?;
+    Ok(review)
+}
+
+impl Review {
+    fn add(&mut self, place: String, policy: &Policy, environment: &Environment) {
+        let warnings = policy.warnings(environment);
+        if !warnings.is_empty() {
+            self.policies.push(ReviewedPolicy { place, kind: policy.kind, warnings });
+        }
+    }
+
+    async fn add_keys(
+        &mut self,
+        client: &Client,
+        model: &Model,
+        has_limit: bool,
+    ) -> Result<(), CliError> {
+        const NO_RIGHT: &str = "the key policies, which need kms:ListKeys and kms:GetKeyPolicy";
+        // A call that is certain to be denied would only put a denial into the audit log.
+        let may_list = model.denial_of_caller("kms:ListKeys", "*").is_none();
+        let mut environment = model.environment();
+        let (mut next, mut unreadable) = (Some(String::new()), 0_u64);
+        while let Some(marker) = next {
+            let request = ListKeysRequest { limit: Some(KEYS_PER_PAGE), marker };
+            let page = match may_list {
+                false => None,
+                true => {
+                    let listed = retry_throttled(client, || client.list_keys(request.clone()));
+                    except(ACCESS_DENIED, listed.await)?
+                }
+            };
+            let Some(page) = page.map(|reply| reply.value) else {
+                self.gaps.push(NO_RIGHT.to_owned());
+                break;
+            };
+            let mut arns: Vec<_> = page.keys.into_iter().map(|key| key.key_arn).collect();
+            let listed = arns.len();
+            arns.retain(|arn| model.denial_of_caller("kms:GetKeyPolicy", arn).is_none());
+            unreadable += (listed - arns.len()) as u64;
+            let reads = arns.into_iter().map(|arn| async move { (read(client, &arn).await, arn) });
+            let mut reads = stream::iter(reads).buffered(CONCURRENT_READS);
+            while let Some((result, arn)) = reads.next().await {
+                match except(ACCESS_DENIED, except(NOT_FOUND, result))? {
+                    Some(Some(policy)) => {
+                        environment.key_arn = Some(arn.clone());
+                        self.add(arn, &policy, &environment);
+                    }
+                    Some(None) => {} // The key was destroyed meanwhile.
+                    None => unreadable += 1,
+                }
+            }
+            next = page.next_marker;
+            if has_limit && next.is_some() {
+                self.gaps.push(format!("the key policies after the first {KEYS_PER_PAGE} keys"));
+                break;
+            }
+        }
+        if unreadable > 0 {
+            self.gaps
+                .push(format!("{unreadable} of the key policies, which need kms:GetKeyPolicy"));
+        }
+        Ok(())
+    }
+}
+
+async fn read(client: &Client, arn: &str) -> Result<Policy, CliError> {
+    let request = GetKeyPolicyRequest { key_id: arn.to_owned(), ..Default::default() };
+    let reply = retry_throttled(client, || client.get_key_policy(request.clone())).await?;
+    Policy::parse(&reply.value.policy, PolicyKind::Key)
+        .map_err(|_| CliError::Protocol("a key policy is invalid"))
+}
