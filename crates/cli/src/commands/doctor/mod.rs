@@ -1,13 +1,16 @@
 //! `conclave doctor`: checks the cluster as an operator would before and after a change.
 //!
-//! The command needs only the status, so any client certificate is enough, and sealed nodes without
-//! a quorum answer too. `checks` finds the problems, and `baseline` compares two runs.
+//! Except for `policies`, the checks need only the status, so any client certificate is enough, and
+//! sealed nodes without a quorum answer too.
+//! `checks` finds the problems, and `baseline` compares two runs.
 
 mod baseline;
 mod checks;
 mod findings;
+mod policies;
 mod problem;
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -47,6 +50,8 @@ struct Report {
     checks: Vec<(&'static str, Vec<Problem>)>,
     /// The differences from the baseline.
     changes: Vec<String>,
+    /// The checks that were not made in full, each with the missing part.
+    not_checked: BTreeMap<&'static str, String>,
 }
 
 /// Prints the report.
@@ -81,12 +86,23 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         let history = app.wait("comparing", baseline.check_history(&client, &seen.status)).await;
         report.checks.push(("history", history.into_iter().collect()));
     }
+    // After the comparison, because a change of the nodes changes no policy.
+    if report.is_serving() {
+        let reader = app.client_without_request_id()?;
+        let (problems, gap) = app.wait("reading the policies", policies::check(&reader)).await;
+        report.checks.push(("policies", problems));
+        report.not_checked.extend(gap.map(|gap| ("policies", gap)));
+    }
     report.finish(app, args, Some(&seen))
 }
 
 impl Report {
     fn problems(&self) -> Vec<Problem> {
         self.checks.iter().flat_map(|(_, problems)| problems).cloned().collect()
+    }
+
+    fn is_serving(&self) -> bool {
+        !self.problems().iter().any(|it| [NO_QUORUM, NOT_INITIALIZED].contains(&it.code.as_ref()))
     }
 
     /// Lists new and solved problems as changes. A new warning is a failure of the change, except
@@ -119,6 +135,7 @@ impl Report {
             "ok": is_ok,
             "problems": problems,
             "changes": self.changes,
+            "not_checked": self.not_checked,
             "restart_readiness": readiness.map(restart_readiness::to_json),
         });
         app.show(&json, |out| {
@@ -146,12 +163,11 @@ impl Report {
 
     fn write_checks(&self, out: &mut dyn Write) -> io::Result<()> {
         // Without a serving cluster, a check finds no problem only because it has no data.
-        let has_data = !self
-            .problems()
-            .iter()
-            .any(|it| [NO_QUORUM, NOT_INITIALIZED].contains(&it.code.as_ref()));
+        let has_data = self.is_serving();
         for (name, problems) in &self.checks {
-            if problems.is_empty() && has_data {
+            if let Some(gap) = self.not_checked.get(name) {
+                writeln!(out, "skip  {name}: not checked: {}", printable(gap))?;
+            } else if problems.is_empty() && has_data {
                 writeln!(out, "ok    {name}")?;
             }
             for group in problems.chunk_by(|a, b| a.next_step == b.next_step) {

@@ -4,5 +4,5 @@ mod apply;
 mod commands;
 mod explain;
 mod revocation;
-mod shell;
+pub(crate) mod shell;
 mod situations;
