@@ -9,6 +9,7 @@ pub(crate) mod drain_command;
 pub(crate) mod feature_level;
 pub(crate) mod give_role;
 pub(crate) mod outcome;
+pub(crate) mod policy_changes;
 pub(crate) mod procedure;
 pub(crate) mod prove_share;
 pub(crate) mod root_key;

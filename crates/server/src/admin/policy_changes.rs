@@ -24,7 +24,7 @@ pub(crate) async fn list_policy_changes(
     procedure.refresh().await?;
     let (parameters, resource) =
         ([("DryRun", "true".to_owned())], format!("dry-run/feature-level/{level}"));
-    procedure.commit_step(Guards::new(), Vec::new(), &parameters, &[&resource]).await?;
+    procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[&resource]).await?;
     let mut response = RaiseFeatureLevelResponse::default();
     let current = hosted.feature_level();
     if deny_meaning(current) == deny_meaning(level.max(current)) {

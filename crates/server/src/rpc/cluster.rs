@@ -29,6 +29,7 @@ use crate::admin::change_seal::approve_seal;
 use crate::admin::drain_command::set_drained;
 use crate::admin::feature_level::raise_feature_level;
 use crate::admin::give_role::give_role;
+use crate::admin::policy_changes::list_policy_changes;
 use crate::admin::procedure::AdminProcedure;
 use crate::admin::prove_share::prove_share;
 use crate::admin::root_key::{exclude_node, rotate_root};
@@ -359,8 +360,12 @@ impl Cluster for ClusterApi {
         let (node, hosted) = (&self.0, self.0.require_quorum()?);
         let _request_guard = node.gate.enter()?;
         let procedure = AdminProcedure::new(node, &hosted, &caller, AdminAction::RaiseFeatureLevel);
-        procedure.run(raise_feature_level(&procedure, request.get_ref().level)).await?;
-        Ok(Response::new(RaiseFeatureLevelResponse {}))
+        let RaiseFeatureLevelRequest { level, dry_run } = *request.get_ref();
+        if dry_run {
+            return Ok(Response::new(procedure.run(list_policy_changes(&procedure, level)).await?));
+        }
+        procedure.run(raise_feature_level(&procedure, level)).await?;
+        Ok(Response::new(RaiseFeatureLevelResponse::default()))
     }
 
     async fn drain_node(
