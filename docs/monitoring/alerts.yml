@@ -125,7 +125,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.instance }} names another region than its member record"
-          description: "Run `conclave doctor`; see docs/guides/certificates.md."
+          description: "Run `conclave doctor`; see docs/guides/regions.md."
       - alert: ConclaveSettingIgnored
         expr: conclave_findings{kind=~"setting-ignored|process-limit"} > 0
         for: 5m

@@ -24,7 +24,6 @@ async fn run(node: Arc<Node>) {
     let mut reported: BTreeMap<&str, String> = BTreeMap::new();
     loop {
         let mut found = Warnings::default();
-        compare_member_record(&node, &mut found);
         let tls = node.config.tls.clone();
         let read = move || {
             [("tls.ca", tls.ca), ("tls.cert", tls.cert)]
@@ -44,23 +43,5 @@ async fn run(node: Arc<Node>) {
         }
         reported = found;
         tokio::time::sleep(CHECK_INTERVAL).await;
-    }
-}
-
-/// The cluster uses the zone and the API address from the node's admission. The peer address is
-/// not compared, because operators may admit a node under the address of a proxy.
-fn compare_member_record(node: &Node, found: &mut Warnings) {
-    let Some(hosted) = node.hosted() else { return };
-    let members = hosted.members().unwrap_or_default().members;
-    let Some(own) = members.iter().find(|member| member.raft_id == hosted.raft_id().0) else {
-        return;
-    };
-    for (key, configured, recorded) in [
-        ("zone", &node.config.zone, &own.zone),
-        ("api.advertise", &node.config.api.advertise, &own.api),
-    ] {
-        if configured != recorded {
-            found.add(key, format!("is {configured:?}, but the cluster goes on using {recorded:?} from the node's admission; restore the value, or remove the node and add it again"));
-        }
     }
 }

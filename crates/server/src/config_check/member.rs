@@ -7,6 +7,7 @@ use conclave_seal::{DomainId, SealKind, StoredShare};
 use crate::config::{Config, Warnings};
 use crate::data_dir::error::DataDirError;
 use crate::data_dir::peek_domain;
+use crate::hosted::region::check_saved;
 use crate::node::join_token::JoinTokenFile;
 use crate::node::start_error::StartError;
 
@@ -15,7 +16,7 @@ const ATTEMPTS: usize = 3;
 
 pub(super) fn check_data_dir(
     config: &Config,
-    node: &str,
+    (node, region): (&str, &str),
     warnings: &mut Warnings,
 ) -> Result<(), StartError> {
     let mut shares = read_shares(config, node);
@@ -27,6 +28,11 @@ pub(super) fn check_data_dir(
             let seal = shares.last().map(|stored| stored.share.wrap.kind());
             if seal == Some(SealKind::Pkcs11) && config.seal.pkcs11.is_none() {
                 warnings.add("seal.pkcs11", "is missing, but an HSM encrypts this node's share, so the node would stay sealed; put the section back");
+            }
+            let saved = peek_domain(&config.data_dir).ok().flatten();
+            let saved = saved.and_then(|dir| dir.regions().ok().flatten());
+            if let Err(reason) = check_saved(saved.as_ref(), node, region) {
+                warnings.add("tls.cert", format!("would keep the node sealed: {reason}"));
             }
             Ok(())
         }

@@ -38,11 +38,12 @@ pub struct CheckedConfig {
 pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     let config = Config::load(path)?;
     let mut warnings = config.warnings.clone();
-    let node = load_certificates(&config)?.active().material.identity().name().to_owned();
+    let identity = load_certificates(&config)?.active().material.identity().clone();
+    let (node, region) = (identity.name().to_owned(), identity.region().map_or("", AsRef::as_ref));
     addresses::check_listeners(&config, &mut warnings)?;
     check_hsm(&config)?;
     storage::check_folders(&config, &node, &mut warnings)?;
-    member::check_data_dir(&config, &node, &mut warnings)?;
+    member::check_data_dir(&config, (&node, region), &mut warnings)?;
     storage::check_remote_targets(&config, &mut warnings);
     for (key, file) in [("tls.ca", &config.tls.ca), ("tls.cert", &config.tls.cert)] {
         if let Some(text) = describe_unread_certificates(file) {

@@ -87,7 +87,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::RegionMismatch => failure(
             "certificates",
             "has a certificate of another region",
-            "give the node a certificate of its recorded region; see docs/guides/certificates.md",
+            "give the node a certificate of its recorded region; see docs/guides/regions.md",
         ),
         FindingKind::ShippingStalled => failure(
             "audit shipping",
