@@ -26,11 +26,14 @@ fn a_node_under_hostile_limits_serves_and_names_each_problem() {
     restart_under(&mut cluster, limits, "");
     wait_for_findings(
         &cluster,
-        &["", "LimitFSIZE", "limits.connections", "log.level", "tls.ca", "zone"],
+        &["", "LimitFSIZE", "limits.connections", "log.level", "tls.ca", "zone of the member"],
     );
     assert!(cluster.log_of("n1").contains("setting=\"log.level\""), "the level hides no warning");
     fs::write(&ca, one_ca).unwrap();
-    wait_for_findings(&cluster, &["", "LimitFSIZE", "limits.connections", "log.level", "zone"]);
+    wait_for_findings(
+        &cluster,
+        &["", "LimitFSIZE", "limits.connections", "log.level", "zone of the member"],
+    );
 
     // A log that cannot be written, and signals of other programs, end no node.
     cluster.terminate("n1");

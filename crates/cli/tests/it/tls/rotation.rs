@@ -122,7 +122,8 @@ async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
     let now = SystemTime::now();
     let n1 = "spiffe://dev/node/n1";
     let elsewhere = Ca::new("dev");
-    let (other, fresh) = (ca.issue("spiffe://dev/node/n2"), ca.issue(n1));
+    let other = ca.issue("spiffe://dev/node/n2");
+    let fresh = ca.issue_for(n1, now - 9 * day, now + day);
     let client = ca.issue("spiffe://dev/client/n1");
     let (past, future) =
         (ca.issue_for(n1, now - 2 * day, now - day), ca.issue_for(n1, now + day, now + 2 * day));
@@ -174,7 +175,7 @@ async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
         bad.len() as u64 + 1
     );
     let log = cluster.log_of(&node.id);
-    assert!(log.contains("expires in less than"), "a certificate of a day is warned of");
+    assert!(log.contains("expires in less than"), "the last of ten days is warned of");
 }
 
 fn node_dir(node: &NodeInfo) -> PathBuf {
