@@ -1,13 +1,15 @@
 //! Notices files that the next start would refuse, and a disk that is too full for the cache. A
 //! running node has read its files already, and would otherwise look healthy until a restart.
 
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::config_check::{check_advertised_host, load_certificates};
+use crate::config_check::{check_start, load_certificates};
+use crate::data_dir::peek_domain;
 use crate::findings::FindingKind;
 use crate::node::Node;
 
@@ -16,31 +18,55 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 
 pub(crate) fn watch_start_files(node: &Arc<Node>, config_path: &Path) {
-    let context = (Arc::clone(node), config_path.to_owned());
+    let file = ConfigFile { path: config_path.to_owned(), at_start: fs::read(config_path).ok() };
+    let context = (Arc::clone(node), Arc::new(file));
     node.tasks.every("check of the start files", INTERVAL, context, check_start_files);
 }
 
-async fn check_start_files((node, config_path): (Arc<Node>, PathBuf)) {
-    node.findings.set(FindingKind::TlsFilesRefused, "", node.certificates.refusal());
+struct ConfigFile {
+    path: PathBuf,
+    at_start: Option<Vec<u8>>,
+}
+
+async fn check_start_files((node, file): (Arc<Node>, Arc<ConfigFile>)) {
     let checked = tokio::task::spawn_blocking(move || {
-        node.findings.set(FindingKind::ConfigRefused, "", find_refusal(&node, &config_path));
+        let refusal = node.certificates.refusal().filter(|_| !awaits_new_region(&node));
+        node.findings.set(FindingKind::TlsFilesRefused, "", refusal);
+        let is_changed = fs::read(&file.path).ok() != file.at_start;
+        let refusal = is_changed.then(|| check_changed_config(&node, &file.path).err());
+        node.findings.set(FindingKind::ConfigRefused, "", refusal.flatten());
         node.findings.set(FindingKind::CacheDiskNearlyFull, "", find_full_cache(&node.config));
     });
     // Only a shutdown cancels the check, and the log has any panic.
     let _ = checked.await;
 }
 
-fn find_refusal(node: &Node, config_path: &Path) -> Option<String> {
+/// Whether the TLS files are right for the restart that ends a change of the region.
+fn awaits_new_region(node: &Node) -> bool {
+    let member = node.hosted().and_then(|hosted| hosted.own_member());
+    let Some(member) = member.filter(|member| member.region != node.region) else { return false };
+    load_certificates(&node.config).is_ok_and(|certificates| {
+        let active = certificates.active();
+        let identity = active.material.identity();
+        identity.name() == node.name && identity.region().map_or("", AsRef::as_ref) == member.region
+    })
+}
+
+fn check_changed_config(node: &Node, path: &Path) -> Result<(), String> {
     // A parser quotes the file, and the file may name secrets. `--check` tells the reason.
-    let Ok(config) = Config::load(config_path) else {
-        return Some("the file is unreadable or invalid".to_owned());
+    let config = Config::load(path).map_err(|_| "the file is unreadable or invalid")?;
+    // The reload judges the node's own TLS files, and waits until a renewal is complete.
+    let active = match config.tls == node.config.tls {
+        true => node.certificates.active(),
+        false => load_certificates(&config).map_err(|error| error.to_string())?.active(),
     };
-    // The reload has judged the node's own files, and waits until a renewal is complete.
-    let checked = match config.tls == node.config.tls {
-        true => check_advertised_host(&config, &node.certificates.active().material),
-        false => load_certificates(&config).map(drop),
-    };
-    checked.err().map(|error| error.to_string())
+    check_start(&config, &active.material).map_err(|error| error.to_string())?;
+    let is_moved = config.data_dir != node.config.data_dir && node.hosted().is_some();
+    if is_moved && !matches!(peek_domain(&config.data_dir), Ok(Some(_))) {
+        let folder = config.data_dir.display();
+        return Err(format!("data_dir is {folder}, which lacks the node's domain"));
+    }
+    Ok(())
 }
 
 /// The status has the file system of the data directory, so only another file system counts.

@@ -53,6 +53,8 @@ pub struct Certificates {
     replaced: AtomicU64,
     refused: AtomicU64,
     refusal: Mutex<Option<String>>,
+    /// A host that every reloaded certificate must name.
+    required_host: Option<String>,
 }
 
 impl Certificates {
@@ -70,7 +72,15 @@ impl Certificates {
             replaced: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             refusal: Mutex::default(),
+            required_host: None,
         })
+    }
+
+    /// Refuses all later certificates that are not for `host`. `None` if the active certificate is
+    /// not for `host`.
+    pub fn require_host(self, host: &str) -> Option<Self> {
+        let is_for_host = self.active().material.is_for_host(host);
+        is_for_host.then(|| Self { required_host: Some(host.to_owned()), ..self })
     }
 
     /// The material for new connections.
@@ -164,9 +174,13 @@ impl Certificates {
         }
     }
 
-    fn activate(&self, pem: &TlsPem) -> Result<Arc<ActiveTls>, TlsLoadError> {
+    fn activate(&self, pem: &TlsPem) -> Result<Arc<ActiveTls>, Box<dyn std::error::Error>> {
         let material = pem.check(&[IdentityKind::Node], SystemTime::now())?;
         material.check_replaces(&self.active.borrow().material)?;
+        if let Some(host) = self.required_host.as_ref().filter(|it| !material.is_for_host(it)) {
+            let advice = "issue the certificate with --host";
+            return Err(format!("clients reach this node as {host}; {advice} {host}").into());
+        }
         let active = Arc::new(ActiveTls::new(material, &self.cluster)?);
         self.active.send_replace(Arc::clone(&active));
         Ok(active)

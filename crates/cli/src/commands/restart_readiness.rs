@@ -1,13 +1,28 @@
 //! Formats the *restart readiness* for `status` and `doctor`: the ways in which the domain could
 //! open again if all nodes stopped now.
 
-use conclave_proto::v1::RestartReadiness;
+use conclave_proto::v1::{FindingKind, NodeStatus, RestartReadiness};
 use serde_json::{Value, json};
 
 use crate::time::utc;
 
 /// The line in `conclave status`.
-pub(super) fn summary(readiness: &RestartReadiness) -> String {
+pub(super) fn summary(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> String {
+    let refusals = [FindingKind::TlsFilesRefused, FindingKind::ConfigRefused];
+    let is_stuck =
+        |node: &&NodeStatus| node.findings.iter().any(|it| refusals.contains(&it.kind()));
+    let stuck: Vec<_> = nodes.iter().filter(is_stuck).map(|node| node.id.as_str()).collect();
+    match stuck.is_empty() {
+        true => describe_ways(readiness),
+        false => format!(
+            "{} would NOT start, see `conclave doctor`; otherwise: {}",
+            stuck.join(", "),
+            describe_ways(readiness)
+        ),
+    }
+}
+
+fn describe_ways(readiness: &RestartReadiness) -> String {
     let (ways, losses) = (readiness.ways.join(" or "), readiness.single_losses.join(" or "));
     if ways.is_empty() {
         "NO proved way to open again; see `conclave doctor`".to_owned()

@@ -174,7 +174,8 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
         } else {
             let shares = format!("{} of {}", status.operator_threshold, status.operator_shares);
             let operators = format!("{shares}, generation {}", status.operator_generation);
-            let readiness = status.restart_readiness.as_ref().map(restart_readiness::summary);
+            let readiness = status.restart_readiness.as_ref();
+            let readiness = readiness.map(|it| restart_readiness::summary(it, &status.nodes));
             let text = lines([
                 ("cluster", or_dash(&status.cluster)),
                 ("domain", or_dash(&status.domain)),
@@ -361,6 +362,12 @@ fn to_json(status: &StatusResponse) -> Value {
     })
 }
 
+/// Whether the region in the certificate keeps `node` sealed. An open node passes on only the detail
+/// of a sealed node, and not the findings.
+pub(super) fn has_other_region(node: &NodeStatus) -> bool {
+    node.detail.trim_start_matches("unverified: ").starts_with("its certificate has ")
+}
+
 /// The command that opens `node`. `None` unless the node is sealed.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, state, unseal_progress, .. } = node;
@@ -373,6 +380,8 @@ fn hint(node: &NodeStatus) -> Option<String> {
             format!("{id} waits for the end of its recovery: run `conclave recover finish --endpoints {endpoint}`")
         } else if node.detail.starts_with("its HSM cannot unwrap") {
             format!("{id} is sealed: repair its HSM. If the HSMs of a majority are lost, replace no node, and run {recover}")
+        } else if has_other_region(node) {
+            format!("{id} is sealed: restart it with a certificate of its region")
         } else {
             format!(
                 "{id} is sealed ({unseal_progress} operator shares given so far): run \

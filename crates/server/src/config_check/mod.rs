@@ -37,13 +37,8 @@ pub struct CheckedConfig {
 /// The first error.
 pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     let config = Config::load(path)?;
-    let mut warnings = config.warnings.clone();
-    let identity = load_certificates(&config)?.active().material.identity().clone();
-    let (node, region) = (identity.name().to_owned(), identity.region().map_or("", AsRef::as_ref));
-    addresses::check_listeners(&config, &mut warnings)?;
-    check_hsm(&config)?;
-    storage::check_folders(&config, &node, &mut warnings)?;
-    member::check_data_dir(&config, (&node, region), &mut warnings)?;
+    let material = &load_certificates(&config)?.active().material;
+    let CheckedConfig { node, mut warnings } = check_start(&config, material)?;
     storage::check_remote_targets(&config, &mut warnings);
     for (key, file) in [("tls.ca", &config.tls.ca), ("tls.cert", &config.tls.cert)] {
         if let Some(text) = describe_unread_certificates(file) {
@@ -53,23 +48,34 @@ pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     Ok(CheckedConfig { node, warnings })
 }
 
+/// The steps of [`check_config`] that can stop a start, for a node with the TLS material `own`.
+pub(crate) fn check_start(config: &Config, own: &TlsMaterial) -> Result<CheckedConfig, StartError> {
+    if !own.is_for_host(advertised_host(config)) {
+        return Err(StartError::AdvertisedHost { advertised: config.api.advertise.clone() });
+    }
+    let mut warnings = config.warnings.clone();
+    let (node, region) = (own.identity().name(), own.identity().region().map_or("", AsRef::as_ref));
+    addresses::check_listeners(config, &mut warnings)?;
+    check_hsm(config)?;
+    storage::check_folders(config, node, &mut warnings)?;
+    member::check_data_dir(config, (node, region), &mut warnings)?;
+    Ok(CheckedConfig { node: node.to_owned(), warnings })
+}
+
 /// Loads the TLS files, and checks that the certificate covers the advertised API address.
 pub(crate) fn load_certificates(config: &Config) -> Result<Certificates, StartError> {
     let certificates = Certificates::load(&config.tls).map_err(|error| match error {
         TlsLoadError::Material(error) => StartError::Material(error),
         TlsLoadError::Config(error) => StartError::Tls(error),
     })?;
-    check_advertised_host(config, &certificates.active().material)?;
-    Ok(certificates)
+    let advertised = config.api.advertise.clone();
+    let certificates = certificates.require_host(advertised_host(config));
+    certificates.ok_or(StartError::AdvertisedHost { advertised })
 }
 
-pub(crate) fn check_advertised_host(config: &Config, own: &TlsMaterial) -> Result<(), StartError> {
-    let advertised = &config.api.advertise;
-    let host = advertised.rsplit_once(':').map_or("", |(host, _)| host);
-    if !own.is_for_host(host.trim_matches(['[', ']'])) {
-        return Err(StartError::AdvertisedHost { advertised: advertised.clone() });
-    }
-    Ok(())
+fn advertised_host(config: &Config) -> &str {
+    let host = config.api.advertise.rsplit_once(':').map_or("", |(host, _)| host);
+    host.trim_matches(['[', ']'])
 }
 
 fn check_hsm(config: &Config) -> Result<(), StartError> {

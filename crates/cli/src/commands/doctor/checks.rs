@@ -11,7 +11,7 @@ use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse
 
 use super::findings;
 use super::problem::Problem;
-use crate::commands::status::{EMPTY_NODE_ADVICE, explain_no_quorum, has_quorum};
+use crate::commands::status::{EMPTY_NODE_ADVICE, explain_no_quorum, has_other_region, has_quorum};
 use crate::time::{utc, utc_secs};
 
 /// The notice of an expiry for a node of an older version, which names no date for the renewal.
@@ -94,8 +94,8 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
     }
     let applied_max =
         status.nodes.iter().filter(|node| node.has_quorum).map(|node| node.applied_index).max();
-    for NodeStatus { id, state, detail, .. } in status.nodes.iter().filter(|it| it.state != "open")
-    {
+    for node in status.nodes.iter().filter(|it| it.state != "open") {
+        let NodeStatus { id, state, detail, .. } = node;
         problems.push(match state.as_str() {
             "unreachable" => Problem::failure(
                 "node-down",
@@ -113,7 +113,10 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
                 "node-sealed",
                 id,
                 format!("{id} is {state} ({detail})"),
-                "run `conclave operator unseal --all`, or repair the node's HSM",
+                match has_other_region(node) {
+                    true => "restart the node with a certificate of its region",
+                    false => "run `conclave operator unseal --all`, or repair the node's HSM",
+                },
             ),
         });
     }

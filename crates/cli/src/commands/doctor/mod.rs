@@ -144,8 +144,8 @@ impl Report {
             for change in &self.changes {
                 writeln!(out, "changed  {}", printable(change))?;
             }
-            if let Some(readiness) = readiness {
-                let summary = restart_readiness::summary(readiness);
+            if let Some((readiness, seen)) = readiness.zip(seen) {
+                let summary = restart_readiness::summary(readiness, &seen.status.nodes);
                 writeln!(out, "restart readiness: {}", printable(&summary))?;
             }
             writeln!(out, "{counts}")

@@ -37,18 +37,40 @@ fn files_that_the_next_start_would_refuse_fail_doctor_and_fire_an_alert() {
     assert_eq!(observer.wait_exactly(&cluster).0, 1);
 
     // The whole renewal, for a single day, is no reason for a warning.
-    fs::write(config, settings).unwrap();
+    fs::write(config, &settings).unwrap();
     fs::rename(dir.join("n1.key"), dir.join("node.key")).unwrap();
     observer.remove("tls-files", "NodeWouldNot").remove("config", "");
     assert_eq!(observer.wait_exactly(&cluster).0, 0);
 
-    // A reload accepts a certificate for other hosts, but a start needs the advertised host.
-    let settings = fs::read_to_string(config).unwrap();
-    fs::write(config, settings.replace("[api]\n", "[api]\nadvertise = \"other.test:1\"\n"))
-        .unwrap();
-    observer.add("config-refused n1", &format!(r#"{alert}"config-refused""#));
-    let report = observer.wait_exactly(&cluster).1.to_string();
-    assert!(report.contains("other.test:1"), "{report}");
+    let expect = |problem: &str, cause: &str| {
+        wait_for(cause, LONG, || {
+            let report = doctor(cluster.cli(), &[]).1;
+            (problems(&report).contains(problem) && report.to_string().contains(cause))
+                .then_some(())
+        });
+    };
+    let settings = String::from_utf8(settings).unwrap();
+    let other_domain = format!("domain = \"{}\"\n", "0".repeat(32));
+    let without_domain: Vec<_> = settings.lines().filter(|it| !it.starts_with("domain")).collect();
+    for (changed, cause) in [
+        (settings.replace("[api]\n", "[api]\nadvertise = \"other.test:1\"\n"), "other.test:1"),
+        (settings.replace("data_dir = \"data\"", "data_dir = \"dta\""), "dta, which lacks"),
+        (other_domain + &without_domain.join("\n"), &"0".repeat(32)),
+    ] {
+        fs::write(config, changed).unwrap();
+        expect("config-refused n1", cause);
+    }
+    let status = String::from_utf8(run(cluster.cli().arg("status"))).unwrap();
+    assert!(status.contains("n1 would NOT start"), "{status}");
+
+    // A certificate for another host would lock the clients out.
+    let mut issue = cluster.cli();
+    issue.args(["pki", "issue", "node", "n1", "--host", "other.test", "--region", "local"]);
+    let new = dir.join("new");
+    run(issue.args(["--days", "1", "--dir"]).arg(cluster.pki()).arg("--out").arg(&new));
+    fs::rename(new.join("n1.key"), dir.join("node.key")).unwrap();
+    fs::rename(new.join("n1.pem"), dir.join("node.pem")).unwrap();
+    expect("tls-files-refused n1", &format!("--host {host}"));
 }
 
 #[test]
