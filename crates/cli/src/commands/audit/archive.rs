@@ -76,6 +76,11 @@ pub(super) async fn run(app: &App, args: ArchiveArgs) -> Result<(), CliError> {
         kept_from = done.first;
     }
     let removed = kept_from - first;
+    if removed == 0 && !args.check && !request.forget_targets.is_empty() {
+        app.print_warning(
+            "warning: --forget-target had no effect, because no entry was archived; give the option again next time",
+        );
+    }
     let json =
         json!({ "first": kept_from, "removed": removed, "removable_end": end, "limit": limit });
     app.show(&json, |out| match removed {
