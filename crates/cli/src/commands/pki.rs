@@ -143,6 +143,7 @@ fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
 fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
     // A valid client or node name is also a safe file name.
     let _: PrincipalName = name.parse()?;
+    files::create_private_dir(dir)?;
     let requested = create_request()?;
     let (csr, key) = (dir.join(format!("{name}.csr")), dir.join(format!("{name}.key")));
     write_pair(&requested.request_pem, &requested.key_pem, &csr, &key)?;
