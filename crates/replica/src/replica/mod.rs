@@ -164,7 +164,9 @@ impl Replica {
     /// Whether this node reached a leader with a majority within twice the longest election
     /// timeout, and has the state of a majority.
     pub fn has_quorum(&self) -> bool {
-        self.core.quorum.has_quorum() && self.core.readiness.is_ready()
+        // After a stop, no task updates the quorum monitor any more.
+        let readiness = &self.core.readiness;
+        self.core.quorum.has_quorum() && readiness.is_ready() && readiness.stop_reason().is_none()
     }
 
     /// Waits until the last contact with a majority is too old for [`Replica::has_quorum`].

@@ -59,6 +59,12 @@ async fn a_panic_in_openraft_ends_all_tasks() {
     let _ = replica.core.raft.external_request(|_| panic!("in the core")).await;
     let reason = stop_reason(&replica).await;
     assert!(reason.starts_with("openraft's core task panicked"), "{reason}");
+
+    // The last contact with a majority no longer ages.
+    let now = std::time::Instant::now();
+    replica.core.quorum.update(Some(now), now);
+    replica.core.readiness.set(crate::Readiness::Ready);
+    assert!(replica.core.readiness.is_ready() && !replica.has_quorum());
 }
 
 #[tokio::test]
