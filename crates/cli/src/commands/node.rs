@@ -14,7 +14,7 @@ use clap::{Arg, Args, Subcommand};
 use conclave_client::Client;
 use conclave_crypto::SystemEntropy;
 use conclave_pki::{NodeName, write_private};
-use conclave_proto::seal::{JoinPeer, SetNodeLocation};
+use conclave_proto::seal::{JoinPeer, NodeLocation};
 use conclave_proto::v1::{
     AddNodesRequest, DrainNodeRequest, ExcludeNodeRequest, RemoveNodeRequest,
     SetNodeLocationRequest, StatusRequest,
@@ -240,7 +240,7 @@ async fn pin_to_other_node(client: &Client, name: &NodeName) -> Result<Client, C
 async fn set_region(
     app: &App,
     client: &Client,
-    location: SetNodeLocation,
+    location: NodeLocation,
     approvals: &ApprovalArgs,
 ) -> Result<(), CliError> {
     let (name, region) = (location.name.clone(), location.region().to_owned());

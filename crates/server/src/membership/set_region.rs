@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use conclave_pki::RegionName;
-use conclave_proto::seal::SetNodeLocation;
+use conclave_proto::seal::NodeLocation;
 use conclave_proto::v1::{SetNodeLocationRequest, SetNodeLocationResponse};
 use conclave_seal::approval::Action;
 use conclave_store::{Kind, RecordId, Write};
@@ -73,7 +73,7 @@ pub(crate) async fn set_region(
 }
 
 /// The new region. Empty: none.
-fn parse_region(location: &SetNodeLocation) -> Result<String, RequestError> {
+fn parse_region(location: &NodeLocation) -> Result<String, RequestError> {
     let region = location.region.clone().ok_or_else(|| invalid("the region is missing"))?;
     if !region.is_empty() {
         region.parse::<RegionName>().map_err(|error| invalid(error.to_string()))?;

@@ -19,7 +19,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::{ArgGroup, Args};
 use conclave_pki::{NodeName, RegionName};
 use conclave_proto::seal::{
-    AddNode, ChangeSeal, DealOperatorShares, GiveRole, SetNodeLocation, SignedApproval,
+    AddNode, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation, SignedApproval,
 };
 use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
@@ -101,10 +101,10 @@ pub(crate) struct RegionArgs {
 
 impl RegionArgs {
     /// The change of the node `name`.
-    pub(crate) fn location_of(&self, name: &NodeName) -> SetNodeLocation {
+    pub(crate) fn location_of(&self, name: &NodeName) -> NodeLocation {
         let region = self.region.as_ref().map(ToString::to_string);
         let region = region.or_else(|| self.no_region.then(String::new));
-        SetNodeLocation { name: name.to_string(), region }
+        NodeLocation { name: name.to_string(), region }
     }
 }
 
