@@ -8,6 +8,7 @@
 pub mod codec;
 mod finding;
 pub mod json;
+mod node_status;
 pub mod schema;
 pub mod unknown_fields;
 
@@ -63,6 +64,7 @@ pub use conclave::seal::v1 as seal;
 pub use conclave::store::v1 as store;
 /// The gRPC API for clients.
 pub use conclave::v1;
+pub use node_status::{MemberRole, NodeState};
 
 include!(concat!(env!("OUT_DIR"), "/operations.rs"));
 include!(concat!(env!("OUT_DIR"), "/peer_methods.rs"));

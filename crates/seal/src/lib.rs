@@ -17,6 +17,7 @@
 //! 4. [`init`] and [`dealing`]: the first dealing, and later dealings.
 //! 5. [`exchange`] and [`node`]: the path of a node from sealed to open.
 //! 6. [`keyring`]: the keys of an open node.
+//! 7. [`membership`]: who may get the root key.
 
 pub mod dealing;
 pub mod exchange;
@@ -26,6 +27,7 @@ pub mod init;
 pub mod join_token;
 pub mod keyring;
 pub mod labels;
+pub mod membership;
 pub mod node;
 pub mod operator;
 pub mod proof;
@@ -42,6 +44,7 @@ pub use ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 pub use init::{DomainInit, DomainInitInput, init_domain};
 pub use join_token::JoinToken;
 pub use keyring::Keyring;
+pub use membership::Roster;
 pub use node::{NodeSeal, SealEffect, SealState};
 pub use operator::share::{OperatorShareText, OperatorSplit};
 pub use operator::{OperatorKey, OperatorKeyRecord};

@@ -9,10 +9,11 @@ use std::time::Instant;
 use conclave_proto::peer::{NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::{Member, PublicKeys};
 use conclave_proto::v1::{NodeStatus, StatusResponse};
+use conclave_proto::{MemberRole, NodeState};
 use conclave_replica::Readiness;
 use conclave_replica::log::DiskSpace;
+use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
-use conclave_seal::{RaftId, SealState};
 use conclave_store::Kind;
 use conclave_transport::call;
 use futures::future::join_all;
@@ -131,7 +132,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         let material = &node.certificates.active().material;
         response.nodes.push(NodeStatus {
             id: node.name.clone(),
-            state: "sealed".to_owned(),
+            state: NodeState::Sealed.as_str().to_owned(),
             seal: node.config.seal.kind.as_str().to_owned(),
             api: node.config.api.advertise.clone(),
             peer: node.config.peer.advertise.clone(),
@@ -154,14 +155,15 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     response.drill = hosted.running_drill();
     response.initialized = hosted.is_initialized();
     response.feature_level = hosted.feature_level();
-    let members = hosted.members().unwrap_or_default().members;
+    let roster = hosted.roster();
     if let Some(epochs) = hosted.share_epochs() {
         response.share_epoch = epochs.complete.number.0;
         response.share_threshold = epochs.complete.threshold.into();
         if let Some(pending) = epochs.pending {
             response.pending_epoch = pending.number.0;
             response.pending_threshold = pending.threshold.into();
-            response.pending_missing = member_names(&members, pending.unacknowledged());
+            response.pending_missing =
+                member_names(roster.share_holders(), pending.unacknowledged());
         }
     }
     if let Some(operator) = hosted.operator_key() {
@@ -181,18 +183,17 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         response.audit_verifier_key = keys.audit_verifier;
     }
 
-    let admitted = hosted.admissions().admissions.into_iter().filter_map(|a| a.member);
-    let mut known: Vec<(Member, &str)> =
-        members.into_iter().map(|member| (member, "voter")).collect();
-    known.extend(admitted.map(|member| (member, "admitted")));
+    let admissions = hosted.admissions();
+    let mut known: Vec<(Member, MemberRole)> =
+        roster.replicas(&admissions).map(|(member, role)| (member.clone(), role)).collect();
     if !known.iter().any(|(member, _)| member.name == node.name) {
-        known.push((node.member_record(own_id), "learner"));
+        known.push((node.member_record(own_id), MemberRole::Learner));
     }
     if hosted.is_recovery_pending() {
         // The records still list the members of the lost group.
         known.retain(|(member, _)| member.name == node.name);
         for (member, role) in &mut known {
-            (member.raft_id, *role) = (own_id, "recovered");
+            (member.raft_id, *role) = (own_id, MemberRole::Recovered);
         }
     }
     known.retain(|(member, _)| !local_only || member.name == node.name);
@@ -274,11 +275,8 @@ pub(crate) async fn fetch_member_status(
         for word in [&mut report.seal, &mut report.version] {
             word.truncate(word.floor_char_boundary(UNVERIFIED_WORD_BYTES_MAX));
         }
-        if ![SealState::Sealed, SealState::ShareReady]
-            .map(SealState::as_str)
-            .contains(&&*report.state)
-        {
-            report.state = "unproven".to_owned();
+        if !report.is_in(NodeState::Sealed) && !report.is_in(NodeState::ShareReady) {
+            report.state = NodeState::Unproven.as_str().to_owned();
             report.detail = "says that it is open, without proof".to_owned();
             if let Some(serial) = node.credentials.false_proof_serial(&member.name) {
                 report.detail += &format!("; certificate serial {serial}");
@@ -288,9 +286,9 @@ pub(crate) async fn fetch_member_status(
     Some((report, false))
 }
 
-fn node_status(member: Member, role: &str, report: Option<NodeStatusResponse>) -> NodeStatus {
+fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusResponse>) -> NodeStatus {
     let report = report.unwrap_or_else(|| NodeStatusResponse {
-        state: "unreachable".to_owned(),
+        state: NodeState::Unreachable.as_str().to_owned(),
         detail: "does not answer".to_owned(),
         raft_id: member.raft_id,
         ..NodeStatusResponse::default()
@@ -307,7 +305,7 @@ fn node_status(member: Member, role: &str, report: Option<NodeStatusResponse>) -
         peer: member.peer,
         region: member.region,
         zone: member.zone,
-        role: role.to_owned(),
+        role: role.as_str().to_owned(),
         version: report.version,
         feature_level: report.feature_level,
         detail: report.detail,

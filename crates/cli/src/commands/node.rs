@@ -282,7 +282,7 @@ async fn create_join_token(
     let request = StatusRequest { local_only: false };
     let status =
         app.wait("waiting for the cluster", client.only_open().status(request)).await?.value;
-    let members = status.nodes.into_iter().filter(|node| node.role == "voter");
+    let members = status.nodes.into_iter().filter(|node| node.is_voter());
     let peers = members.map(|node| JoinPeer { name: node.id, peer: node.peer }).collect();
     let name = name.to_string();
     let token = JoinToken::new(name.clone(), DomainId(domain.0), peers, &mut SystemEntropy);
@@ -336,7 +336,7 @@ async fn add(
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
-        if nodes.iter().all(|node| node.state == "open") {
+        if nodes.iter().all(|node| node.is_open()) {
             return Ok(());
         }
         writeln!(

@@ -13,6 +13,7 @@ use std::time::Duration;
 use conclave_client::{Client, Endpoint};
 use conclave_pki::NodeName;
 use conclave_proto::v1::{NodeStatus, StatusRequest, StatusResponse};
+use conclave_proto::{MemberRole, NodeState};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -132,7 +133,7 @@ pub(super) fn has_quorum(status: &StatusResponse) -> bool {
 
 /// Names the missing voters and the remedy.
 pub(super) fn explain_no_quorum(status: &StatusResponse) -> String {
-    let voters = || status.nodes.iter().filter(|node| node.role == "voter");
+    let voters = || status.nodes.iter().filter(|node| node.is_voter());
     let total = voters().count();
     let mut text = match total {
         0 => "the domain serves only while a majority of the voters is open and connected."
@@ -143,13 +144,13 @@ pub(super) fn explain_no_quorum(status: &StatusResponse) -> String {
         ),
     };
     for (state, remedy) in [
-        ("unproven", "Check which machines answer at the addresses of these nodes"),
-        ("unreachable", "Start these nodes, or repair the network"),
-        ("sealed", "Unseal these nodes"),
-        ("open", "Check the peer connections of these nodes in both directions"),
+        (NodeState::Unproven, "Check which machines answer at the addresses of these nodes"),
+        (NodeState::Unreachable, "Start these nodes, or repair the network"),
+        (NodeState::Sealed, "Unseal these nodes"),
+        (NodeState::Open, "Check the peer connections of these nodes in both directions"),
     ] {
         // An impostor must not inject its own advice into the message.
-        let names = voters().filter(|node| node.state == state).map(|node| node.id.as_str());
+        let names = voters().filter(|node| node.is_in(state)).map(|node| node.id.as_str());
         let names: Vec<_> = names.filter(|name| name.parse::<NodeName>().is_ok()).collect();
         if !names.is_empty() {
             text += &format!(" {remedy}: {}.", names.join(", "));
@@ -370,13 +371,13 @@ pub(super) fn has_other_region(node: &NodeStatus) -> bool {
 
 /// The command that opens `node`. `None` unless the node is sealed.
 fn hint(node: &NodeStatus) -> Option<String> {
-    let NodeStatus { id, api, state, unseal_progress, .. } = node;
+    let NodeStatus { id, api, unseal_progress, .. } = node;
     // An impostor must not inject arguments into the suggested command.
     let (id, endpoint): (NodeName, Endpoint) =
         (id.parse().ok()?, format!("https://{api}").parse().ok()?);
     let recover = format!("`conclave operator recover --endpoints {endpoint}`");
-    (state == "sealed").then(|| {
-        if node.role == "recovered" {
+    node.is_in(NodeState::Sealed).then(|| {
+        if node.has_role(MemberRole::Recovered) {
             format!("{id} waits for the end of its recovery: run `conclave recover finish --endpoints {endpoint}`")
         } else if node.detail.starts_with("its HSM cannot unwrap") {
             format!("{id} is sealed: repair its HSM. If the HSMs of a majority are lost, replace no node, and run {recover}")

@@ -113,7 +113,7 @@ fn change_json(change: &PolicyChange) -> Value {
 fn show_status(app: &App, status: &StatusResponse) -> Result<(), CliError> {
     let StatusResponse { feature_level, nodes, .. } = status;
     // Only an open node has proved its report.
-    let is_known = nodes.iter().all(|node| node.state == "open");
+    let is_known = nodes.iter().all(|node| node.is_open());
     let common = nodes.iter().map(|node| node.feature_level).min().filter(|_| is_known);
     let next = common.filter(|common| common > feature_level);
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();

@@ -65,7 +65,7 @@ pub(super) async fn initialize_cluster(layout: &Layout, nodes: &mut Nodes) -> Re
 
     loop {
         let status = operator.status(v1::StatusRequest { local_only: false }).await?.value;
-        let open = status.nodes.iter().filter(|node| node.state == "open").count();
+        let open = status.nodes.iter().filter(|node| node.is_open()).count();
         if open == layout.nodes.len() && !status.leader.is_empty() {
             break;
         }

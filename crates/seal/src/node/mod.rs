@@ -36,6 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::secret::Key;
 use conclave_crypto::sharing::Share;
+use conclave_proto::NodeState;
 
 pub use errors::{CollectError, StoreShareError, UnsealError};
 
@@ -59,11 +60,12 @@ pub enum SealState {
 impl SealState {
     /// The name of the state in the status output.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Sealed => "sealed",
-            Self::ShareReady => "share-ready",
-            Self::Open => "open",
-        }
+        let state = match self {
+            Self::Sealed => NodeState::Sealed,
+            Self::ShareReady => NodeState::ShareReady,
+            Self::Open => NodeState::Open,
+        };
+        state.as_str()
     }
 }
 

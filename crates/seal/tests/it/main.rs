@@ -2,6 +2,7 @@
 #![allow(missing_docs, reason = "tests are named after what they prove")]
 #![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
+mod admission;
 mod ceremony;
 mod exchange;
 mod failed_dealings;

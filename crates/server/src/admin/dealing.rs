@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
-use conclave_proto::record::{Admissions, Members, ShareCounter};
+use conclave_proto::record::{Admissions, ShareCounter};
+use conclave_seal::Roster;
 use conclave_seal::dealing::{self, DealingError, DealingParams, NewOperators};
 use conclave_seal::delivery::Delivery;
 use conclave_seal::members::recipients;
@@ -52,7 +53,7 @@ pub(crate) struct DealingChange {
     /// epoch, so that a delayed attempt cannot undo a later exclusion.
     pub(crate) replaces: EpochNumber,
     /// The recipients of the shares.
-    pub(crate) members: Members,
+    pub(crate) members: Roster,
     /// The guard on the members record. A concurrent change of the record conflicts.
     pub(crate) members_guard: Option<GuardDigest>,
     /// Whether the voters change too.
@@ -86,7 +87,7 @@ impl DealingChange {
     /// A dealing to the present members.
     pub(crate) fn deal_to(
         replaces: EpochNumber,
-        members: Members,
+        members: Roster,
         members_guard: Option<GuardDigest>,
     ) -> Self {
         Self {
@@ -107,7 +108,7 @@ impl DealingChange {
     /// their shares.
     pub(crate) fn members_change(
         replaces: EpochNumber,
-        next: Members,
+        next: Roster,
         members_guard: Option<GuardDigest>,
         must_store: Vec<RaftId>,
     ) -> DealingChange {
@@ -162,7 +163,7 @@ impl AdminProcedure<'_> {
     ) -> Result<EpochNumber, StepError> {
         let (hosted, theft) = (self.hosted, change.theft.as_ref());
         let names: Vec<&str> =
-            change.members.members.iter().map(|member| member.name.as_str()).collect();
+            change.members.share_holders().iter().map(|member| member.name.as_str()).collect();
         let (mut inputs, mut guards) = dealing_inputs(hosted)?;
         if inputs.epochs.newest().number != change.replaces {
             return Err(unavailable("another new root key came first; retry").into());
@@ -179,8 +180,8 @@ impl AdminProcedure<'_> {
             apply_effects_for_request(hosted, effects)?;
         }
 
-        let mut recipients =
-            recipients(&change.members.members).map_err(|error| precondition(error.to_string()))?;
+        let mut recipients = recipients(change.members.share_holders())
+            .map_err(|error| precondition(error.to_string()))?;
         for recipient in &mut recipients {
             let start_key = theft.and_then(|theft| theft.start_keys.get(&recipient.raft_id));
             recipient.enrolment_key = *start_key.unwrap_or(&recipient.enrolment_key);
@@ -287,8 +288,7 @@ impl AdminProcedure<'_> {
         plan: &Plan,
         change: &DealingChange,
     ) -> Result<SealKind, RequestError> {
-        let members = &change.members.members;
-        let member = members.iter().find(|member| member.raft_id == delivery.to.0);
+        let member = change.members.voter(delivery.to.0);
         let member = member.ok_or_else(|| unavailable("a node share is for an unknown member"))?;
         let theft = change.theft.as_ref();
         if theft.is_some_and(|theft| !theft.start_keys.contains_key(&delivery.to)) {

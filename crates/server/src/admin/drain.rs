@@ -96,10 +96,9 @@ pub(crate) async fn find_transfer_targets(
     hosted: &Arc<HostedDomain>,
 ) -> Vec<u64> {
     let status = hosted.replica.status();
-    let members = hosted.members().unwrap_or_default().members;
     let own = hosted.raft_id().0;
     let mut calls = Vec::new();
-    for member in members {
+    for member in hosted.roster().voters().iter().cloned() {
         if member.raft_id == own || !status.voters.contains(&member.raft_id) {
             continue;
         }
@@ -114,8 +113,7 @@ pub(crate) async fn find_transfer_targets(
                 node.dialer.client(&member.name, &member.peer, to, RequiredProof::Open).ok()?;
             let response = client.node_status(NodeStatusRequest { requester: own });
             let response = call(STATUS_TIMEOUT, response).await.ok()?;
-            let is_suitable =
-                lag <= TARGET_LAG_MAX && !response.drained && response.state == "open";
+            let is_suitable = lag <= TARGET_LAG_MAX && !response.drained && response.is_open();
             is_suitable.then_some((lag, member.raft_id))
         });
     }

@@ -29,8 +29,7 @@ pub(crate) async fn set_drained(
     let AdminProcedure { node, hosted, .. } = *procedure;
     let request = DrainRequest { drained, log_index: procedure.begin(&[name]).await?.log_index };
     procedure.refresh().await?;
-    let members = procedure.members()?.members;
-    let Some(member) = members.into_iter().find(|member| member.name == name) else {
+    let Some(member) = procedure.roster()?.voter_named(name).cloned() else {
         return Err(precondition(format!("{name} is not a member; see `conclave node list`")));
     };
     if drained && !can_another_node_serve(node, hosted, &member).await {

@@ -54,7 +54,8 @@ async fn check_raise(
             "{name} is still joining; repeat `conclave node add`, or run `conclave node remove {name}`"
         )));
     }
-    let members = procedure.members()?.members;
+    let roster = procedure.roster()?;
+    let members = roster.voters();
     let obstacles = join_all(members.iter().map(|it| find_obstacle(procedure, it, level))).await;
     let obstacles: Vec<String> = obstacles.into_iter().flatten().collect();
     if obstacles.is_empty() {

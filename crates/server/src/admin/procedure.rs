@@ -18,12 +18,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_kms::{AdminAction, AdminStep, Caller, Refusal, Request, Response};
-use conclave_proto::record::{Member, Members};
+use conclave_proto::record::Member;
 use conclave_proto::seal::SignedApproval;
 use conclave_seal::approval::{self, APPROVALS_MAX, Action};
-use conclave_seal::{EpochNumber, RaftId};
-use conclave_store::{GuardDigest, Kind, RecordId, Revision, Write};
-use prost::Message;
+use conclave_seal::{EpochNumber, RaftId, Roster};
+use conclave_store::{GuardDigest, Kind, Revision, Write};
 use tokio::sync::MutexGuard;
 
 use crate::admin::outcome::{Phase, Progress};
@@ -190,19 +189,17 @@ impl<'a> AdminProcedure<'a> {
         Ok(revision)
     }
 
-    /// Like [`Self::commit_step`], and makes `members` the members record and Raft's voters.
+    /// Like [`Self::commit_step`], and makes `roster` the members record and Raft's voters.
     pub(crate) async fn commit_members(
         &self,
-        members: &Members,
+        roster: &Roster,
         guards: Guards,
         mut writes: Vec<Write>,
         parameters: &[(&'static str, String)],
     ) -> Result<Revision, StepError> {
-        let mut members = members.clone();
-        members.members.sort_by_key(|member| member.raft_id);
-        writes.push(Write::put(RecordId::singleton(Kind::Members), members.encode_to_vec()));
+        writes.push(roster.to_write());
         let (voters, names): (Vec<_>, Vec<_>) =
-            members.members.iter().map(|member| (member.raft_id, member.name.as_str())).unzip();
+            roster.voters().iter().map(|member| (member.raft_id, member.name.as_str())).unzip();
         let request = self.request(self.step(guards, writes, parameters, &names));
         let (_, revision) = self.commit(&request, Some(&voters)).await?;
         self.reach(Phase::Changed);
@@ -330,18 +327,16 @@ impl<'a> AdminProcedure<'a> {
         self.hosted.share_epochs().map_or(EpochNumber(0), |epochs| epochs.newest().number)
     }
 
-    pub(crate) fn members(&self) -> Result<Members, RequestError> {
-        self.hosted.members().ok_or_else(|| unavailable("no members known here yet"))
+    pub(crate) fn roster(&self) -> Result<Roster, RequestError> {
+        self.hosted.known_roster().ok_or_else(|| unavailable("no members known here yet"))
     }
 
     /// The members, and the guard for this version of the record.
-    pub(crate) fn members_with_guard(
-        &self,
-    ) -> Result<(Members, Option<GuardDigest>), RequestError> {
+    pub(crate) fn roster_with_guard(&self) -> Result<(Roster, Option<GuardDigest>), RequestError> {
         let (blob, guard) = read_with_guard(&self.hosted.replica.view(), Kind::Members)?;
-        let members = Members::decode(blob.as_ref())
-            .map_err(|_| unavailable("the members record cannot be read here"))?;
-        Ok((members, guard))
+        let roster = Roster::parse(&blob)
+            .ok_or_else(|| unavailable("the members record cannot be read here"))?;
+        Ok((roster, guard))
     }
 
     pub(crate) fn client(
@@ -416,8 +411,9 @@ pub(super) fn check_approvals(
     // Use the local clock, because a stolen member may have advanced the cluster time.
     let now_ms = hosted.replica.own_clock_ms();
     // The removal of a stolen node and a recovery invalidate all earlier approvals.
-    let since_ms = since_ms
-        .max(hosted.members().ok_or_else(|| unavailable("no members known here yet"))?.theft_ms);
+    let since_ms = since_ms.max(
+        hosted.known_roster().ok_or_else(|| unavailable("no members known here yet"))?.theft_ms(),
+    );
     let domain = hosted.domain_id();
     let approved = approval::check(action, approvals, domain, &record, (since_ms, now_ms));
     let operators = approved.map_err(|error| precondition(error.to_string()))?;

@@ -24,7 +24,7 @@ pub(crate) async fn rotate_root(
     let newest = dealing_inputs(hosted)?.0.epochs.newest().number;
     // After a newer dealing, an earlier attempt or another command has done the work. Do not deal
     // again, because a second dealing would undo an exclusion made in the meantime.
-    let (members, members_guard) = procedure.members_with_guard()?;
+    let (members, members_guard) = procedure.roster_with_guard()?;
     let epoch = match newest > began.share_epoch {
         true => newest,
         false => {
@@ -37,9 +37,10 @@ pub(crate) async fn rotate_root(
 
 /// The members without an acknowledgement in the pending dealing.
 pub(crate) fn members_without_share(hosted: &HostedDomain) -> Vec<String> {
-    let members = hosted.members().unwrap_or_default().members;
+    let roster = hosted.roster();
+    let members = roster.voters();
     let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
-    pending.map(|pending| member_names(&members, pending.unacknowledged())).unwrap_or_default()
+    pending.map(|pending| member_names(members, pending.unacknowledged())).unwrap_or_default()
 }
 
 /// Excludes a member from the pending dealing. The node remains a voting member, without a share.
@@ -52,9 +53,9 @@ pub(crate) async fn exclude_node(
     let (inputs, guards) = dealing_inputs(hosted)?;
     // Bind the request id to this dealing, so a delayed attempt cannot apply to a later dealing.
     procedure.begin(&[name, &format!("share-epoch/{}", inputs.epochs.newest().number)]).await?;
-    let members = procedure.members()?.members;
-    let member = members.iter().find(|member| member.name == name);
-    let member = member
+    let roster = procedure.roster()?;
+    let member = roster
+        .voter_named(name)
         .ok_or_else(|| precondition(format!("{name} is not a member; see `conclave node list`")))?;
     let write = dealing::exclude_member(&inputs.epochs, RaftId(member.raft_id))
         .map_err(|error| precondition(error.to_string()))?;

@@ -67,7 +67,8 @@ struct BackupJob<'a> {
 impl BackupJob<'_> {
     fn is_due(&self, newest: Option<&Manifest>) -> bool {
         let (hosted, every) = (&self.hosted, self.schedule.every);
-        let members = hosted.members().unwrap_or_default().members;
+        let roster = hosted.roster();
+        let members = roster.voters();
         let rank = members.iter().position(|member| member.raft_id == hosted.raft_id().0);
         let (Some(rank), Some(now_ms)) = (rank, hosted.replica.now_ms()) else { return false };
         let wait = every + STAGGER_MAX.min(every / 10) * rank as u32;

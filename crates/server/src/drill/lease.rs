@@ -107,7 +107,7 @@ impl FaultLease {
         let status = client.node_status(NodeStatusRequest { requester: self.raft_id });
         match call(STATUS_TIMEOUT, status).await {
             Err(_) => Err(format!("second fault: {name} does not answer as an open node")),
-            Ok(status) if status.state != "open" || status.drained => {
+            Ok(status) if !status.is_open() || status.drained => {
                 Err(format!("second fault: {name} does not serve"))
             }
             Ok(status) if status.drill_id != self.drill_id => {

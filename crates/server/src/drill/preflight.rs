@@ -39,13 +39,13 @@ impl<'a> Preflight<'a> {
         drill: &Drill,
         is_healthy: impl Fn(&Member) -> bool,
     ) -> Result<Self, RequestError> {
-        let known = (hosted.members(), hosted.share_epochs(), hosted.operator_key());
+        let known = (hosted.known_roster(), hosted.share_epochs(), hosted.operator_key());
         let ((Some(members), Some(epochs), Some(operators)), Some(now_ms)) =
             (known, hosted.replica.now_ms())
         else {
             return Err(unavailable("the domain's records are not known here yet"));
         };
-        let voters = members.members.iter().map(|member| Voter {
+        let voters = members.voters().iter().map(|member| Voter {
             name: member.name.clone(),
             is_healthy: is_healthy(member),
             is_target: drill.targets.iter().any(|target| target.name == member.name),

@@ -65,7 +65,7 @@ pub(crate) async fn start_drill(
     };
     let is_healthy = |member: &Member| {
         status.nodes.iter().any(|node| {
-            (node.id == member.name && node.state == "open" && node.has_quorum)
+            (node.id == member.name && node.is_open() && node.has_quorum)
                 && (!node.drained && node.detail.is_empty())
                 && node.applied_index.saturating_add(LAG_MAX) >= applied_index
         })
@@ -186,7 +186,7 @@ fn find_targets(
         let fault = if node.seal == "pkcs11" && !plan.isolate { "stop" } else { "isolate" };
         DrillTarget { name: node.id.clone(), fault: fault.to_owned() }
     };
-    let voters = status.nodes.iter().filter(|node| node.role == "voter");
+    let voters = status.nodes.iter().filter(|node| node.is_voter());
     let targets: Vec<_> = voters.filter(is_target).map(target).collect();
     match &plan.scope {
         _ if !targets.is_empty() => Ok(targets),

@@ -152,7 +152,7 @@ async fn acquire_lease(
     if let Some(reason) = node.not_ready_reason() {
         return Err(reason);
     }
-    let mut members = hosted.members().unwrap_or_default().members;
+    let mut members = hosted.roster().voters().to_vec();
     members.retain(|member| drill.targets.iter().all(|target| target.name != member.name));
     let survivors = members.into_iter();
     let lease = FaultLease {

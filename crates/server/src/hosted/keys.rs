@@ -15,7 +15,7 @@
 use std::sync::PoisonError;
 
 use conclave_crypto::{Key, SystemEntropy};
-use conclave_proto::record::{Member, Members};
+use conclave_proto::record::Member;
 use conclave_seal::keyring::KeyringError;
 use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs};
 
@@ -204,12 +204,15 @@ impl HostedDomain {
     /// to members without a share in the complete dealing, because a removed machine may have had
     /// the name.
     pub(crate) fn refuse_removed(&self, epochs: &ShareEpochs) {
-        let Members { members, former, .. } = self.members().unwrap_or_default();
-        let is_new = |member: &Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();
-        let new = members.into_iter().filter(is_new).map(|member| member.name);
-        let removed =
-            former.into_iter().filter(|name| !self.is_member_or_admitted(name)).chain(new);
-        self.credentials.set_removed(removed.collect(), epochs.newest().number);
+        let roster = self.roster();
+        let is_new = |member: &&Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();
+        let new = roster.share_holders().iter().filter(is_new).map(|member| &member.name);
+        let removed = roster
+            .removed_names()
+            .iter()
+            .filter(|name| !self.is_member_or_admitted(name))
+            .chain(new);
+        self.credentials.set_removed(removed.cloned().collect(), epochs.newest().number);
     }
 
     /// Wipes the root keys of obsolete dealings. A root key newer than the records may come from a

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
 use conclave_kms::DomainInfo;
-use conclave_proto::record::{Admissions, Domain, Members, ShareCounter};
-use conclave_seal::{DealingState, EpochNumber, OperatorKeyRecord, ShareEpochs};
+use conclave_proto::record::{Admissions, Domain, ShareCounter};
+use conclave_seal::{DealingState, EpochNumber, OperatorKeyRecord, Roster, ShareEpochs};
 use conclave_store::{GuardDigest, Kind, RecordId, View};
 use prost::Message;
 
@@ -62,20 +62,24 @@ impl HostedDomain {
     }
 
     /// The members as applied here. `None` before init.
-    pub(crate) fn members(&self) -> Option<Members> {
-        self.public_record(Kind::Members)
+    pub(crate) fn known_roster(&self) -> Option<Roster> {
+        Roster::read(&self.replica.view())
+    }
+
+    /// The members as applied here. Empty before init.
+    pub(crate) fn roster(&self) -> Roster {
+        self.known_roster().unwrap_or_default()
     }
 
     /// Whether this node is a member, as applied here.
     pub(crate) fn is_member(&self) -> bool {
-        let members = self.members().unwrap_or_default().members;
-        members.iter().any(|member| member.raft_id == self.raft_id().0)
+        self.roster().voter(self.raft_id().0).is_some()
     }
 
     /// Whether `conclave recover begin` built this data directory, and the node has yet to become
     /// the only member.
     pub(crate) fn is_recovery_pending(&self) -> bool {
-        self.dir.recovered.is_some() && self.members().is_some() && !self.is_member()
+        self.dir.recovered.is_some() && self.known_roster().is_some() && !self.is_member()
     }
 
     /// The feature level of the domain, as applied here.
@@ -113,11 +117,8 @@ impl HostedDomain {
     /// record arrives: init needs calls between nodes, and a learner gets the record from the
     /// leader.
     pub(crate) fn is_member_or_admitted(&self, name: &str) -> bool {
-        let Some(members) = self.members() else { return !self.has_record(Kind::Members) };
-        members.members.iter().any(|member| member.name == name)
-            || self.admissions().admissions.iter().any(|admission| {
-                admission.member.as_ref().is_some_and(|member| member.name == name)
-            })
+        let Some(roster) = self.known_roster() else { return !self.has_record(Kind::Members) };
+        roster.replicas(&self.admissions()).any(|(member, _)| member.name == name)
     }
 
     /// Checks that the caller is a member and holds a valid root key according to the applied
@@ -156,7 +157,7 @@ impl HostedDomain {
 
     /// Whether `name` is among the former members.
     pub(crate) fn has_removed(&self, name: &str) -> bool {
-        self.members().is_some_and(|members| members.former.iter().any(|former| former == name))
+        self.roster().removed_names().iter().any(|former| former == name)
     }
 }
 

@@ -9,10 +9,10 @@
 
 use std::sync::{Arc, PoisonError};
 
-use conclave_proto::record::{Member, Members};
+use conclave_proto::record::Member;
 use conclave_proto::seal::NodeRegions;
-use conclave_store::{Kind, RecordId, View};
-use prost::Message;
+use conclave_seal::Roster;
+use conclave_store::View;
 use tracing::warn;
 
 use crate::data_dir::domain::DomainDir;
@@ -28,7 +28,7 @@ impl HostedDomain {
     /// The region in the member record of `view`, if the certificate has another region. Every
     /// decision asks, so the result is cached until the record changes.
     pub(crate) fn other_region(&self, view: &impl View) -> Option<Arc<str>> {
-        let digest = view.digest(&RecordId::singleton(Kind::Members));
+        let digest = view.digest(&Roster::RECORD);
         let cached = self.other_region.read().unwrap_or_else(PoisonError::into_inner).clone();
         if cached.0 == digest {
             return cached.1;
@@ -107,9 +107,7 @@ pub(crate) fn set_region_command(name: &str, region: &str) -> String {
 }
 
 fn find_member(view: &impl View, raft_id: u64) -> Option<Member> {
-    let blob = view.blob(&RecordId::singleton(Kind::Members)).ok()??;
-    let members = Members::decode(blob.as_ref()).ok()?.members;
-    members.into_iter().find(|member| member.raft_id == raft_id)
+    Roster::read(view)?.voter(raft_id).cloned()
 }
 
 #[cfg(test)]

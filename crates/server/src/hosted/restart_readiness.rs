@@ -26,7 +26,8 @@ impl HostedDomain {
         nodes: &[NodeStatus],
     ) -> Option<RestartReadiness> {
         let (operator, dealing) = (self.operator_key()?, self.share_epochs()?.complete);
-        let members = self.members()?.members;
+        let roster = self.known_roster()?;
+        let members = roster.share_holders();
         let holder = |member: &Member| {
             let raft_id = RaftId(member.raft_id);
             Some((raft_id, member.name.clone(), dealing.holder(raft_id)?.acknowledged?))

@@ -23,12 +23,13 @@ use std::time::{Duration, Instant};
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::{AdmitRequest, JoinRequest};
-use conclave_proto::record::{Admission, Member, Members};
+use conclave_proto::record::{Admission, Member};
 use conclave_proto::v1::{AddNodesRequest, InitMember};
 use conclave_replica::{MembershipError, PeerNode};
-use conclave_seal::RaftId;
 use conclave_seal::approval::find_start_code;
+use conclave_seal::membership::admission::{AdmissionRequest, Verdict, check_name};
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
+use conclave_seal::{RaftId, Roster};
 use conclave_store::{Kind, RecordId, View};
 use conclave_transport::call;
 use futures::future::try_join_all;
@@ -49,8 +50,6 @@ use crate::peer::dialer::RequiredProof;
 
 /// The limit on new nodes in a single change.
 const ADDED_MAX: usize = 8;
-/// How long a `conclave node replace` may be retried.
-const RETRY_WINDOW_MS: u64 = 15 * 60 * 1_000;
 /// How long a learner may take to copy the records and the audit log.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -70,55 +69,31 @@ pub(crate) async fn add_nodes(
     if !procedure.is_approved || caller.retry_of.is_none() {
         procedure.begin(&names).await?;
     }
-    let current = procedure.members()?;
+    let current = procedure.roster()?;
     if caller.retry_of.is_some() && !replace && are_members(node, new_nodes, &current).await? {
         return Ok(());
     }
     let identity = dealing_inputs(hosted)?.0.operator.identity;
     let (mut verified_nodes, mut approved_by) = (Vec::new(), Vec::new());
     for new in new_nodes {
-        let former = current.members.iter().find(|member| member.name == new.name);
-        if former.is_some() && !replace {
-            return Err(precondition(format!("{} is a member already", new.name)));
-        }
+        check_name(&current, &new.name, *replace).map_err(|it| precondition(it.to_string()))?;
         approved_by.push(procedure.check_approvals(&add_node_action(new), approvals, 0)?);
         let verified = verify_node(node, new).await?;
-        let description = &verified.description;
-        match former {
-            Some(member)
-                if member.raft_id == description.raft_id
-                    && member.enrolment_key == description.enrolment_key
-                    && caller.retry_of.is_some()
-                    && member.added_ms + RETRY_WINDOW_MS > procedure.change_time_ms() =>
-            {
-                return Ok(()); // The first attempt replaced the node.
-            }
-            Some(_) if !description.domain_id.is_empty() => {
-                return Err(precondition(format!(
-                    "{} still has its disk; to replace the node, stop it and empty its data directory first",
-                    new.name
-                )));
-            }
-            Some(member) if procedure.is_approved && procedure.is_open(member).await => {
-                let message =
-                    format!("{} is open, and a join token replaces only a lost member", new.name);
-                return Err(precondition(message));
-            }
-            _ => {}
-        }
-        procedure.check_approvals_unused(new, &verified, approvals)?;
-        if !description.domain_id.is_empty() && description.domain_id != hosted.domain_id().0 {
-            return Err(precondition(format!(
-                "{} belongs to another domain; stop it, empty its data directory, and add it again",
-                new.name
-            )));
+        let is_member_open = match current.voter_named(&new.name) {
+            Some(member) if procedure.is_approved => procedure.is_open(member).await,
+            _ => false,
+        };
+        let request = procedure.admission_request(new, &verified);
+        let request = AdmissionRequest { replace: *replace, is_member_open, ..request };
+        if procedure.decide_admission(new, &request, approvals)?.0 == Verdict::Done {
+            return Ok(());
         }
         verified_nodes.push(verified);
     }
     // The new machines have answered and are approved. Only now are the lost members removed.
-    for lost in current.members.iter().filter(|member| names.contains(&member.name.as_str())) {
+    for lost in current.voters().iter().filter(|member| names.contains(&member.name.as_str())) {
         // Another command may have replaced the member while this command waited for a node.
-        if !procedure.members()?.members.contains(lost) {
+        if !procedure.roster()?.voters().contains(lost) {
             return Err(StepError::Conflict.into());
         }
         procedure.remove_member(&lost.name, None).await?;
@@ -127,19 +102,23 @@ pub(crate) async fn add_nodes(
     for ((new, verified), approved_by) in new_nodes.iter().zip(verified_nodes).zip(approved_by) {
         // Check again, with guards: a second process may be using the same approvals at another
         // member.
-        let guards = procedure.check_approvals_unused(new, &verified, approvals)?;
+        let request = procedure.admission_request(new, &verified);
+        let (verdict, guards) = procedure.decide_admission(new, &request, approvals)?;
         let description = verified.description.clone();
         // Do not use the start key: with a join token, the start key derives from the token, and
         // the token may leak later.
         let admission_key = HpkePublicKey::from_bytes(&description.admission_key)
             .map_err(|_| precondition(format!("{} has no key for the root key", new.name)))?;
-        let raft_id = match procedure.find_earlier_admission(new, &description) {
-            Some(raft_id) => {
+        let raft_id = match verdict {
+            Verdict::Resume { raft_id, .. } => {
                 let parameters = [("step", "resume".to_owned())];
                 procedure.commit_step(guards, Vec::new(), &parameters, &[&new.name]).await?;
                 raft_id
             }
-            None => procedure.admit(new, verified, guards, approved_by).await?.log_index.0,
+            Verdict::Admit { .. } => {
+                procedure.admit(new, verified, guards, approved_by).await?.log_index.0
+            }
+            Verdict::Done => continue,
         };
         let mut client = node.dialer.client(&new.name, &new.peer, None, RequiredProof::None)?;
         let domain_id = hosted.domain_id().0.to_vec();
@@ -189,10 +168,10 @@ pub(crate) async fn add_nodes(
 async fn are_members(
     node: &Arc<Node>,
     new_nodes: &[InitMember],
-    current: &Members,
+    current: &Roster,
 ) -> Result<bool, RequestError> {
     for new in new_nodes {
-        let member = current.members.iter().find(|it| it.name == new.name && it.peer == new.peer);
+        let member = current.voter_named(&new.name).filter(|it| it.peer == new.peer);
         let Some(member) = member else { return Ok(false) };
         if verify_node(node, new).await?.description.enrolment_key != member.enrolment_key {
             return Ok(false);
@@ -212,11 +191,11 @@ async fn catch_up(
         // Read the guards first. The leader then refuses if the check below is out of date.
         let records = [Kind::Members, Kind::Admissions].map(RecordId::singleton);
         let guards = records.map(|id| (id, hosted.replica.view().guard(&id))).into();
-        let admitted = hosted.admissions().admissions.into_iter().filter_map(|it| it.member);
-        let members = hosted.members().unwrap_or_default().members;
-        if !admitted
-            .chain(members)
-            .any(|it| it.name == *name && it.enrolment_key == joiner.enrolment_key)
+        let admissions = hosted.admissions();
+        if !hosted
+            .roster()
+            .replicas(&admissions)
+            .any(|(it, _)| it.name == *name && it.enrolment_key == joiner.enrolment_key)
         {
             return Err(precondition(format!("{name} was removed during its catch-up")));
         }
@@ -239,18 +218,16 @@ async fn promote_to_voters(
     let hosted = procedure.hosted;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     try_join_all(joiners.iter().map(|joiner| catch_up(hosted, joiner, deadline))).await?;
-    let (mut next, members_guard) = procedure.members_with_guard()?;
-    let is_member = |new: &Member| next.members.iter().any(|it| it.raft_id == new.raft_id);
+    let (mut next, members_guard) = procedure.roster_with_guard()?;
+    let is_member = |new: &Member| next.voter(new.raft_id).is_some();
     if joiners.iter().all(is_member) {
         return Ok(()); // Another attempt of this command, at another node, was faster.
     }
-    if let Some(removed) = joiners.iter().find(|new| next.former_keys.contains(&new.enrolment_key))
-    {
+    if let Some(removed) = joiners.iter().find(|new| next.has_removed_key(&new.enrolment_key)) {
         return Err(precondition(format!("{} was removed during its catch-up", removed.name)));
     }
-    next.former.retain(|name| !joiners.iter().any(|joiner| joiner.name == *name));
     let must_store = joiners.iter().map(|joiner| RaftId(joiner.raft_id)).collect();
-    next.members.extend(joiners);
+    next.add_voters(joiners);
     let change =
         DealingChange::members_change(procedure.newest_epoch(), next, members_guard, must_store);
     procedure.deal(DealingChange { is_last_step: true, ..change }).await.map(drop)

@@ -122,7 +122,7 @@ pub(crate) async fn commit_operator_shares(
         procedure.set_resources(&[&stolen.name]);
         return procedure.remove_stolen_node(stolen, operators).await;
     }
-    let (members, members_guard) = procedure.members_with_guard()?;
+    let (members, members_guard) = procedure.roster_with_guard()?;
     let operators = Some(operators);
     let change = DealingChange {
         operators,

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_crypto::SystemEntropy;
-use conclave_proto::record::{Admissions, Member, Members};
+use conclave_proto::record::Admissions;
 use conclave_proto::seal::{RecoverDomain, SignedApproval};
 use conclave_proto::v1::RecoveredNode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
@@ -36,7 +36,6 @@ use crate::execute::system_events::{
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
 use crate::hosted::records::read_with_guard;
-use crate::membership::admission::add_former_member;
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
 
@@ -147,7 +146,7 @@ async fn become_sole_member(
 ) -> Result<EpochNumber, RequestError> {
     let AdminProcedure { node, hosted, .. } = *procedure;
     let _admin_lock = lock_admin(node).await?;
-    let (before, members_guard) = procedure.members_with_guard()?;
+    let (before, members_guard) = procedure.roster_with_guard()?;
     let (mut inputs, mut guards) = unconfirmed_dealing_inputs(hosted)?;
     // The records may come from a tampered copy. Only the operators with the submitted shares get
     // the new root key.
@@ -192,12 +191,13 @@ async fn become_sole_member(
     let recovery = sign_recovery(hosted, shares);
     // The recovered records may not know that a join token was used, so all earlier approvals end.
     let theft_ms = hosted.replica.own_clock_ms();
-    let mut put = |kind, blob| writes.push(Write::put(RecordId::singleton(kind), blob));
-    put(
-        Kind::Members,
-        Members { recovery, theft_ms, ..with_sole_member(before, member) }.encode_to_vec(),
-    );
-    put(Kind::Admissions, Admissions::default().encode_to_vec());
+    let mut roster = before.recovered(member, recovery);
+    roster.set_theft_ms(theft_ms);
+    writes.push(roster.to_write());
+    writes.push(Write::put(
+        RecordId::singleton(Kind::Admissions),
+        Admissions::default().encode_to_vec(),
+    ));
     let event = recovery_event(procedure, source_parameters(hosted, number));
     let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
     warn!(epoch = %number, "this node is the only member now, under a new root key");
@@ -211,14 +211,6 @@ fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedA
     let action = Action::RecoverDomain(RecoverDomain { raft_id: hosted.raft_id().0 });
     let now_ms = hosted.replica.own_clock_ms();
     shares.iter().map(|share| approval::sign(&action, share, now_ms, VALID_MS_DEFAULT)).collect()
-}
-
-/// The members after the recovery: this node alone. All others become former members.
-fn with_sole_member(before: Members, member: Member) -> Members {
-    let mut next = Members { members: vec![member], recovery: Vec::new(), ..before.clone() };
-    before.members.into_iter().for_each(|former| add_former_member(&mut next, former, 0, 0));
-    next.former.retain(|name| *name != next.members[0].name);
-    next
 }
 
 /// Describes the source of the recovery for the audit log.

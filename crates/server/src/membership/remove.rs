@@ -29,7 +29,6 @@ use crate::error::{RequestError, precondition, unavailable};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::read_with_guard;
 use crate::hosted::status_texts::REMOVED;
-use crate::membership::admission::add_former_member;
 use crate::peer::dialer::RequiredProof;
 
 /// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
@@ -43,12 +42,7 @@ pub(crate) async fn remove_node(
     let _admin_lock = procedure.lock_and_refresh().await?;
     // A Raft id is the log index of the node's admission, so an id above `began` belongs to a node
     // that joined after the first attempt of this command.
-    if procedure
-        .members()?
-        .members
-        .iter()
-        .any(|member| member.name == name && member.raft_id > began)
-    {
+    if procedure.roster()?.voter_named(name).is_some_and(|member| member.raft_id > began) {
         return Err(precondition(format!(
             "{name} was added after this request began, and stays; to remove the new {name}, use a new request id"
         )));
@@ -72,8 +66,12 @@ impl AdminProcedure<'_> {
     ) -> Result<EpochNumber, RequestError> {
         let newest = self.newest_epoch();
         let is_last_step = self.action == AdminAction::RemoveNode;
-        let (mut next, members_guard) = self.members_with_guard()?;
-        let Some(at) = next.members.iter().position(|member| member.name == name) else {
+        let (mut next, members_guard) = self.roster_with_guard()?;
+        // A removal ends all approvals and join tokens for the name, but a replacement still needs
+        // its approvals.
+        let is_replacement = self.action == AdminAction::AddNodes;
+        let since_ms = if is_replacement { 0 } else { self.change_time_ms() };
+        let Some(leaving) = next.remove_voter(name, since_ms) else {
             let was_admitted = self.revoke_admission(name).await?;
             // An earlier removal may have stopped half-way.
             let is_repeated =
@@ -82,22 +80,16 @@ impl AdminProcedure<'_> {
                 let message = format!("{name} is not a member; see `conclave node list`");
                 return Err(precondition(message));
             }
-            let (members, members_guard) = self.members_with_guard()?;
+            let (members, members_guard) = self.roster_with_guard()?;
             let change = DealingChange::deal_to(newest, members, members_guard);
             return self
                 .deal(DealingChange { theft, domain_key_due: true, is_last_step, ..change })
                 .await;
         };
-        if next.members.len() == 1 {
+        if next.voters().is_empty() {
             return Err(precondition("the last member cannot be removed"));
         }
-        let leaving = next.members.remove(at);
-        // A removal ends all approvals and join tokens for the name, but a replacement still needs
-        // its approvals.
-        let is_replacement = self.action == AdminAction::AddNodes;
-        let since_ms = if is_replacement { 0 } else { self.change_time_ms() };
-        add_former_member(&mut next, leaving.clone(), since_ms, 0);
-        self.transfer_leadership_from(&leaving, &next.members).await?;
+        self.transfer_leadership_from(&leaving, next.voters()).await?;
         let change = DealingChange::members_change(newest, next, members_guard, Vec::new());
         // Fewer members can mean a lower Shamir threshold. A replacement keeps the threshold: an
         // attacker can stop the replacement after this step, and no operator has asked for a lower
@@ -117,12 +109,9 @@ impl AdminProcedure<'_> {
     /// Ends all approvals and join tokens for the removed node `name`.
     async fn end_approvals(&self, name: &str) -> Result<(), RequestError> {
         let id = RecordId::singleton(Kind::Members);
-        let (mut members, guard) = self.members_with_guard()?;
-        for former in members.former_members.iter_mut().filter(|former| former.name == name) {
-            former.approvals_since_ms = former.approvals_since_ms.max(self.change_time_ms());
-        }
-        let (guards, write) =
-            (BTreeMap::from([(id, guard)]), Write::put(id, members.encode_to_vec()));
+        let (mut members, guard) = self.roster_with_guard()?;
+        members.end_approvals(name, self.change_time_ms());
+        let (guards, write) = (BTreeMap::from([(id, guard)]), members.to_write());
         let parameters = [("step", "end approvals".to_owned())];
         let revision = self.commit_step(guards, vec![write], &parameters, &[name]).await?;
         wait_applied(self.hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await
@@ -132,9 +121,7 @@ impl AdminProcedure<'_> {
     fn may_know_root_key(&self, name: &str) -> Result<bool, RequestError> {
         let epochs =
             self.hosted.share_epochs().ok_or_else(|| unavailable("no share epoch known here"))?;
-        let newest = epochs.newest().number;
-        let former = self.members()?.former_members;
-        Ok(former.iter().any(|former| former.name == name && former.known_epoch >= newest.0))
+        Ok(self.roster()?.may_know_root_key(name, epochs.newest().number.0))
     }
 
     /// Removes a node after an interrupted admission. Such a node already has the root key and the
@@ -149,12 +136,12 @@ impl AdminProcedure<'_> {
         if removed.is_empty() {
             return Ok(false);
         }
-        let (mut members, members_guard) = self.members_with_guard()?;
+        let (mut members, members_guard) = self.roster_with_guard()?;
         let (epochs, epochs_guard) = read_with_guard(&replica.view(), Kind::ShareEpoch)?;
         let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
         for member in removed.into_iter().filter_map(|it| it.member) {
             let known_epoch = epochs.newest().number.0;
-            add_former_member(&mut members, member, self.change_time_ms(), known_epoch);
+            members.add_former(member, self.change_time_ms(), known_epoch);
         }
         // The node may know the domain key too.
         let epochs = ShareEpochs { domain_key_due: true, ..epochs };
@@ -167,7 +154,7 @@ impl AdminProcedure<'_> {
         ]);
         let writes = vec![
             Write::put(admissions_id, admissions.encode_to_vec()),
-            Write::put(members_id, members.encode_to_vec()),
+            members.to_write(),
             Write::put(epochs_id, epochs.encode()),
         ];
         let parameters = [("step", "forget admission".to_owned())];

@@ -9,9 +9,8 @@ use std::time::Instant;
 use conclave_pki::RegionName;
 use conclave_proto::seal::NodeLocation;
 use conclave_proto::v1::{SetNodeLocationRequest, SetNodeLocationResponse};
+use conclave_seal::Roster;
 use conclave_seal::approval::Action;
-use conclave_store::{Kind, RecordId, Write};
-use prost::Message;
 
 use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
@@ -40,8 +39,8 @@ pub(crate) async fn set_region(
     let action = Action::SetNodeLocation(location);
     let approved_by = procedure.check_approvals_since_start(&action, &approvals)?;
 
-    let (mut members, guard) = procedure.members_with_guard()?;
-    let member = members.members.iter_mut().find(|it| it.raft_id == hosted.raft_id().0);
+    let (mut members, guard) = procedure.roster_with_guard()?;
+    let member = members.voter_mut(hosted.raft_id().0);
     let member = member.ok_or_else(|| precondition("this node is no member yet"))?;
     let previous = std::mem::replace(&mut member.region, region.clone());
     let event = procedure.event(vec![
@@ -50,9 +49,8 @@ pub(crate) async fn set_region(
         ("previousRegion", previous),
         ("approvedBy", approved_by),
     ]);
-    let id = RecordId::singleton(Kind::Members);
-    let writes = [Write::put(id, members.encode_to_vec())];
-    let guards = Guards::from([(id, guard)]);
+    let writes = [members.to_write()];
+    let guards = Guards::from([(Roster::RECORD, guard)]);
     let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
     procedure.reach(Phase::Ended);
 

@@ -23,9 +23,8 @@ use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::{DealingState, EpochNumber, RaftId};
-use conclave_store::{Kind, RecordId, View, Write};
+use conclave_store::{Kind, RecordId, View};
 use futures::future::join_all;
-use prost::Message;
 
 use crate::admin::dealing::TheftDealing;
 use crate::admin::domain_key::{current_domain_key, rotate_domain_key_while};
@@ -57,7 +56,7 @@ impl AdminProcedure<'_> {
                 "{name} cannot carry out its own removal; send the command to another node"
             )));
         }
-        let mut members = self.members()?.members;
+        let mut members = self.roster()?.voters().to_vec();
         members.retain(|member| member.name != *name);
         // A member with a known start code gets a share, also over a slow connection.
         let calls = members.iter().map(async |member| {
@@ -106,11 +105,10 @@ impl AdminProcedure<'_> {
         let hosted = self.hosted;
         // Setting `theft_ms` invalidates all earlier approvals of the operators. The thief may have
         // an unused join token with such approvals, or may have changed the date in the record.
-        let (mut members, members_guard) = self.members_with_guard()?;
-        members.theft_ms = hosted.replica.own_clock_ms();
+        let (mut members, members_guard) = self.roster_with_guard()?;
+        members.set_theft_ms(hosted.replica.own_clock_ms());
         let id = RecordId::singleton(Kind::Members);
-        let (guards, writes) =
-            (BTreeMap::from([(id, members_guard)]), vec![Write::put(id, members.encode_to_vec())]);
+        let (guards, writes) = (BTreeMap::from([(id, members_guard)]), vec![members.to_write()]);
         let parameters = [("step", "begin".to_owned()), ("compromised", true.to_string())];
         let begun = self.commit_step(guards, writes, &parameters, &[&name]).await?.log_index.0;
         let applied = hosted.replica.wait_applied(begun, Instant::now() + STEP_TIMEOUT).await;
@@ -193,7 +191,8 @@ impl AdminProcedure<'_> {
         let AdminProcedure { node, hosted, .. } = *self;
         let rotated_at = hosted.replica.view().state().head().size;
         loop {
-            let members = hosted.members().unwrap_or_default().members;
+            let roster = hosted.roster();
+            let members = roster.voters();
             let others = members.iter().filter(|member| member.name != node.name);
             let calls = others.map(async |member| {
                 // `None` is a good member. The flag tells a member with a shorter or different

@@ -128,7 +128,7 @@ fn follow_records(
     {
         let effects = hosted.seal().on_epochs_changed(record.clone());
         hosted.drop_old_roots(&record, &hosted.seal());
-        let theft_ms = hosted.members().map(|members| members.theft_ms);
+        let theft_ms = hosted.known_roster().map(|roster| roster.theft_ms());
         // After a theft or a recovery, reset the votes and log ends that the rollback detector has
         // recorded for the other nodes.
         if observed.theft_ms.is_some_and(|known| Some(known) != theft_ms) {

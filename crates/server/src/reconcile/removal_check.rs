@@ -43,10 +43,10 @@ pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>
 /// Returns a status text if most other members refuse this node, or if a member was recovered. Only
 /// open nodes of the domain count: a thief of TLS keys must not be able to trigger a wipe.
 async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<&'static str> {
-    let members = hosted.members().filter(|_| !hosted.is_recovery_pending())?;
+    let roster = hosted.known_roster().filter(|_| !hosted.is_recovery_pending())?;
     let operators = hosted.operator_key()?;
     let (mut others, mut refusing) = (0, 0);
-    for member in members.members.iter().filter(|m| m.raft_id != hosted.raft_id().0) {
+    for member in roster.voters().iter().filter(|m| m.raft_id != hosted.raft_id().0) {
         others += 1;
         let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
         let required = RequiredProof::Domain(hosted.known_id());

@@ -78,8 +78,9 @@ async fn run_action(
 }
 
 fn is_recently_recovered(hosted: &HostedDomain, passed_ms: u64) -> bool {
-    let approvals = hosted.members().unwrap_or_default().recovery;
-    let approval = approvals.first().and_then(|signed| Approval::decode(&*signed.approval).ok());
+    let roster = hosted.roster();
+    let approval =
+        roster.recovery().first().and_then(|signed| Approval::decode(&*signed.approval).ok());
     hosted.is_recovery_pending()
         || approval.is_some_and(|it| passed_ms < it.signed_ms.saturating_add(RECOVERY_GRACE_MS))
 }

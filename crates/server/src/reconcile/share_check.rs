@@ -100,9 +100,9 @@ async fn record_check(
     } else if has_changed {
         info!("this node's share has passed its check");
     }
-    let members = hosted.members().unwrap_or_default().members;
+    let roster = hosted.roster();
     let (write, guards) = hosted.edit_share_proofs(|proofs| {
-        let is_member = |id| members.iter().any(|member| member.raft_id == id);
+        let is_member = |id| roster.voter(id).is_some();
         proofs.nodes.retain(|check| check.raft_id != raft_id && is_member(check.raft_id));
         proofs.nodes.push(NodeShareCheck { raft_id, checked_ms, result: result.into() });
         proofs.nodes.sort_by_key(|check| check.raft_id);

@@ -134,7 +134,8 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
     let Some(plan) = plan else { return Ok(()) };
     let pending = &plan.dealing;
     let missing: Vec<RaftId> = pending.unacknowledged().collect();
-    let members = hosted.members().unwrap_or_default().members;
+    let roster = hosted.roster();
+    let members = roster.voters();
     let waiting = members.iter().filter(|member| missing.contains(&RaftId(member.raft_id)));
     let deliver = async |member: &Member| {
         // The delivery contains the new root key, so the member must prove to hold the old one.

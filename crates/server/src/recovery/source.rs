@@ -7,8 +7,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use conclave_audit::VerifierKey;
-use conclave_proto::record::{Domain, Members, PublicKeys};
+use conclave_proto::record::{Domain, PublicKeys};
 use conclave_replica::recovery::{self, Source, SourceContents};
+use conclave_seal::Roster;
 use conclave_seal::{OperatorKeyRecord, ShareEpochs};
 use conclave_store::{Kind, RecordId};
 use prost::Message;
@@ -121,8 +122,8 @@ impl LockedSource {
         let unreadable = RecoverError::NotInitialized;
         let domain = Domain::decode(record(Kind::Domain, "the domain record")?)
             .map_err(|_| unreadable("a readable domain record"))?;
-        let members = Members::decode(record(Kind::Members, "the members")?)
-            .map_err(|_| unreadable("readable members"))?;
+        let roster = Roster::parse(record(Kind::Members, "the members")?)
+            .ok_or_else(|| unreadable("readable members"))?;
         let epochs = ShareEpochs::parse(record(Kind::ShareEpoch, "the share epochs")?)
             .map_err(|_| unreadable("readable share epochs"))?;
         let operator = operator_record(contents)?;
@@ -143,7 +144,7 @@ impl LockedSource {
             audit_size: contents.audit_size,
             audit_head: contents.audit_head,
             records: contents.records,
-            members: members.members.into_iter().map(|member| member.name).collect(),
+            members: roster.voters().iter().map(|member| member.name.clone()).collect(),
             share_epoch: epochs.newest().number.0,
             operator_generation: operator.generation.0,
             operator_threshold: operator.split.threshold(),

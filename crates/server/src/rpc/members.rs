@@ -83,13 +83,13 @@ impl Members for MembersApi {
         _: Request<GetNodeInfoRequest>,
     ) -> Result<Response<GetNodeInfoResponse>, Status> {
         let node = self.node()?;
-        let members = node.hosted().and_then(|hosted| hosted.members());
+        let roster = node.hosted().map(|hosted| hosted.roster()).unwrap_or_default();
         let start_keys = node.start_keys();
         Ok(Response::new(GetNodeInfoResponse {
             start_key: start_keys.key.public().as_bytes().to_vec(),
             enrolment_key: node.enrolment.public().as_bytes().to_vec(),
             encrypted_salt: start_keys.encrypted_salt.clone(),
-            recovery: members.map(|members| members.recovery).unwrap_or_default(),
+            recovery: roster.recovery().to_vec(),
         }))
     }
 
@@ -226,8 +226,7 @@ impl Members for MembersApi {
     ) -> Result<Response<NodeStatusResponse>, Status> {
         let (node, hosted, caller) = self.check_target_and_caller(&request)?;
         let requester = request.get_ref().requester;
-        let mut members = hosted.members().unwrap_or_default().members.into_iter();
-        if members.any(|member| member.name == caller && member.raft_id > requester) {
+        if hosted.roster().voter_named(&caller).is_some_and(|member| member.raft_id > requester) {
             return Err(Status::permission_denied(format!(
                 "another machine took the place of {caller}"
             )));

@@ -47,7 +47,7 @@ pub(super) async fn fetch_heads(
     for (number, node) in nodes.iter().enumerate() {
         let mut node_head = NodeHead {
             node: node.id.clone(),
-            voter: node.role == "voter",
+            voter: node.is_voter(),
             head: None,
             error: "unknown API address; the node is down or isolated".to_owned(),
         };

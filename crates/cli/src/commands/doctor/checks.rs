@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use conclave_pki::Expiry;
 use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
+use conclave_proto::{MemberRole, NodeState};
 
 use super::findings;
 use super::problem::Problem;
@@ -94,16 +95,16 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
     }
     let applied_max =
         status.nodes.iter().filter(|node| node.has_quorum).map(|node| node.applied_index).max();
-    for node in status.nodes.iter().filter(|it| it.state != "open") {
+    for node in status.nodes.iter().filter(|it| !it.is_open()) {
         let NodeStatus { id, state, detail, .. } = node;
-        problems.push(match state.as_str() {
-            "unreachable" => Problem::failure(
+        problems.push(match node.node_state() {
+            Some(NodeState::Unreachable) => Problem::failure(
                 "node-down",
                 id,
                 format!("{id} does not answer {}", status.answered_by),
                 "start the node, or repair the network. If the disk is lost, run `conclave node replace`",
             ),
-            "unproven" => Problem::failure(
+            Some(NodeState::Unproven) => Problem::failure(
                 "node-unproven",
                 id,
                 format!("{id} claims to be open, without proof"),
@@ -120,7 +121,7 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
             ),
         });
     }
-    for node in status.nodes.iter().filter(|node| node.state == "open") {
+    for node in status.nodes.iter().filter(|node| node.is_open()) {
         let NodeStatus { id, detail, .. } = node;
         let lag = applied_max.unwrap_or(0).saturating_sub(node.applied_index);
         if !node.has_quorum && has_quorum(status) {
@@ -142,7 +143,9 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
             problems.push(Problem::warning("node-drained", id, message, next));
         }
     }
-    for NodeStatus { id, .. } in status.nodes.iter().filter(|node| node.role == "admitted") {
+    for NodeStatus { id, .. } in
+        status.nodes.iter().filter(|node| node.has_role(MemberRole::Admitted))
+    {
         let message = format!("{id} is admitted, but is not a voter yet");
         let next = "repeat `conclave node add`, or run `conclave node remove`";
         problems.push(Problem::warning("node-not-voter", id, message, next));

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use conclave_client::Client;
+use conclave_proto::NodeState;
 use conclave_proto::v1::{AbortDrillRequest, StartDrillRequest, StatusRequest, StatusResponse};
 use futures::future::join_all;
 
@@ -39,7 +40,7 @@ pub(super) async fn run(
     let publisher = Publisher::prepare(app, &client, &args.report).await?;
     let rto_target_ms = args.report.rto_ms.unwrap_or(if kind == "zone" { 3_000 } else { 2_000 });
     let mut nodes = members(app, &client).await?;
-    nodes.retain(|node| node.role == "voter");
+    nodes.retain(|node| node.is_voter());
     let canary = match args.report.check {
         true => None,
         false => Some(Canary::prepare(app, &nodes).await?),
@@ -158,7 +159,7 @@ impl Controller<'_> {
         while self.seen.borrow().unreachable.len() < self.targets.len() {
             let nodes = status_of(client, false).await.unwrap_or_default().nodes;
             for node in nodes.into_iter().filter(|node| self.targets.contains(&node.id)) {
-                if node.state == "unreachable"
+                if node.is_in(NodeState::Unreachable)
                     && self.seen.borrow_mut().unreachable.insert(node.id.clone())
                 {
                     self.note(format!("{witness} cannot reach {}", node.id));
@@ -239,5 +240,5 @@ async fn status_of(client: &Client, local_only: bool) -> Option<StatusResponse> 
 }
 
 fn serves(status: &StatusResponse) -> bool {
-    status.nodes.first().is_some_and(|node| node.state == "open" && !node.drained)
+    status.nodes.first().is_some_and(|node| node.is_open() && !node.drained)
 }

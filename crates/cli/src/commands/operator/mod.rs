@@ -22,6 +22,7 @@ mod unseal_all;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use conclave_proto::NodeState;
 use conclave_proto::v1::{
     ChangeSealRequest, RecoveredNode, RotateDomainKeyRequest, RotateRootRequest,
     RotateRootResponse, SealRequest,
@@ -152,7 +153,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                      The recovery has also rotated the root key.\nNext: `conclave node add` \
                      grows the domain again, and `conclave audit verify` checks its history"
                 }
-                false if state != "open" => {
+                false if state != NodeState::Open.as_str() => {
                     "The node has the root key, and waits until a majority of the nodes is open.\n\
                      Next: run this command for another node"
                 }

@@ -10,6 +10,7 @@
 use std::{io::IsTerminal, path::PathBuf};
 
 use conclave_client::{Client, ClientError};
+use conclave_proto::NodeState;
 use conclave_proto::v1::UnsealProgress;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -40,13 +41,13 @@ pub(super) async fn run(
     let json = json!({ "state": state, "progress": progress, "threshold": threshold });
     app.show(&with_meta(json, &reply), |out| {
         let node = &reply.endpoint;
-        match state.as_str() {
-            "sealed" => writeln!(
+        match NodeState::parse(state) {
+            Some(NodeState::Sealed) => writeln!(
                 out,
                 "{node}: sealed, {progress} of {threshold} operator shares given\n\
                  Next: submit more shares; the node keeps the earlier shares in memory"
             ),
-            "share-ready" => writeln!(
+            Some(NodeState::ShareReady) => writeln!(
                 out,
                 "{node}: share-ready\n\
                  The node opens as soon as enough other nodes are unsealed too; see `conclave status`"
@@ -81,7 +82,7 @@ async fn prompt_for_shares(
             )));
         }
         match app.wait("unsealing", start_key.unseal(client, &[typed])).await {
-            Ok(reply) if reply.value.state == "sealed" => {
+            Ok(reply) if reply.value.is_in(NodeState::Sealed) => {
                 let UnsealProgress { progress, threshold, .. } = reply.value;
                 given = progress;
                 app.print_note(&format!("{progress} of {threshold} shares"));

@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use conclave_client::{Client, Endpoint};
+use conclave_proto::NodeState;
 use conclave_proto::v1::{StatusRequest, UnsealProgress};
 use futures::future::join_all;
 use serde::Serialize;
@@ -95,15 +96,17 @@ async fn unseal(
     shares: &[Zeroizing<String>],
 ) -> Result<(String, String), CliError> {
     let status = client.only_open().status(StatusRequest { local_only: true }).await;
-    if status.is_ok_and(|reply| reply.value.nodes.iter().any(|node| node.state == "open")) {
+    if status.is_ok_and(|reply| reply.value.nodes.iter().any(|node| node.is_open())) {
         return Ok(("open".to_owned(), "was open; no share was sent".to_owned()));
     }
     let start_key = start_codes.check(client).await?;
     let UnsealProgress { state, progress, threshold } =
         start_key.unseal(client, shares).await?.value;
-    let detail = match state.as_str() {
-        "sealed" if progress > 0 => format!("{progress} of {threshold} operator shares given"),
-        "share-ready" => "opens together with the other nodes".to_owned(),
+    let detail = match NodeState::parse(&state) {
+        Some(NodeState::Sealed) if progress > 0 => {
+            format!("{progress} of {threshold} operator shares given")
+        }
+        Some(NodeState::ShareReady) => "opens together with the other nodes".to_owned(),
         _ => String::new(),
     };
     Ok((state, detail))

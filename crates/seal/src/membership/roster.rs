@@ -1,0 +1,169 @@
+//! The members of a domain, and the memory of its former members.
+
+use conclave_proto::MemberRole;
+use conclave_proto::record::{Admissions, FormerMember, Member, Members};
+use conclave_proto::seal::SignedApproval;
+use conclave_store::{Kind, RecordId, View, Write};
+use prost::Message;
+
+/// How many removed nodes are kept. The oldest are dropped first. With the longest names, the
+/// record stays below its limit of 64 KiB.
+const FORMER_MAX: usize = 256;
+
+/// The record `Members`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Roster(Members);
+
+impl From<Vec<Member>> for Roster {
+    fn from(voters: Vec<Member>) -> Self {
+        let mut roster = Self::default();
+        roster.add_voters(voters);
+        roster
+    }
+}
+
+impl Roster {
+    /// The id of the record.
+    pub const RECORD: RecordId = RecordId::singleton(Kind::Members);
+
+    /// `None` before init, and for an unreadable record.
+    pub fn read(view: &(impl View + ?Sized)) -> Option<Self> {
+        Self::parse(&view.blob(&Self::RECORD).ok()??)
+    }
+
+    /// `None` for a malformed record.
+    pub fn parse(blob: &[u8]) -> Option<Self> {
+        Members::decode(blob).ok().map(Self)
+    }
+
+    /// The write that stores this roster.
+    pub fn to_write(&self) -> Write {
+        Write::put(Self::RECORD, self.0.encode_to_vec())
+    }
+
+    /// The members that vote in Raft, by Raft id.
+    pub fn voters(&self) -> &[Member] {
+        &self.0.members
+    }
+
+    /// The members among which a dealing splits the root key: all voters.
+    pub fn share_holders(&self) -> &[Member] {
+        self.voters()
+    }
+
+    /// All nodes that may have a copy of the records, and the root key.
+    pub fn replicas<'a>(
+        &'a self,
+        admissions: &'a Admissions,
+    ) -> impl Iterator<Item = (&'a Member, MemberRole)> {
+        let admitted = admissions.admissions.iter().filter_map(|it| it.member.as_ref());
+        let voters = self.voters().iter().map(|member| (member, MemberRole::Voter));
+        voters.chain(admitted.map(|member| (member, MemberRole::Admitted)))
+    }
+
+    /// The voter with this Raft id.
+    pub fn voter(&self, raft_id: u64) -> Option<&Member> {
+        self.voters().iter().find(|member| member.raft_id == raft_id)
+    }
+
+    /// The voter with this name.
+    pub fn voter_named(&self, name: &str) -> Option<&Member> {
+        self.voters().iter().find(|member| member.name == name)
+    }
+
+    /// The voter with this Raft id, for a change of its location.
+    pub fn voter_mut(&mut self, raft_id: u64) -> Option<&mut Member> {
+        self.0.members.iter_mut().find(|member| member.raft_id == raft_id)
+    }
+
+    /// The names of the nodes that were removed, and not admitted again.
+    pub fn removed_names(&self) -> &[String] {
+        &self.0.former
+    }
+
+    /// Whether a removed node had this enrolment key.
+    pub fn has_removed_key(&self, enrolment_key: &[u8]) -> bool {
+        self.0.former_keys.iter().any(|key| key == enrolment_key)
+    }
+
+    /// Whether the admission of `name` was revoked while the root key of `epoch` was known.
+    pub fn may_know_root_key(&self, name: &str, epoch: u64) -> bool {
+        self.0.former_members.iter().any(|it| it.name == name && it.known_epoch >= epoch)
+    }
+
+    /// The operators' signatures of the last recovery.
+    pub fn recovery(&self) -> &[SignedApproval] {
+        &self.0.recovery
+    }
+
+    /// The Unix time in milliseconds of the last theft or recovery. Older approvals do not count.
+    pub fn theft_ms(&self) -> u64 {
+        self.0.theft_ms
+    }
+
+    /// The Unix time in milliseconds from which approvals for this name count: the last addition
+    /// or removal. 0 for initial members and new names.
+    pub fn approvals_since_ms(&self, name: &str) -> u64 {
+        let present = self.voter_named(name).map(|member| member.added_ms);
+        let former = self.0.former_members.iter().filter(|former| former.name == name);
+        former.map(|former| former.approvals_since_ms).chain(present).max().unwrap_or(0)
+    }
+
+    /// Makes `joiners` voters.
+    pub fn add_voters(&mut self, joiners: Vec<Member>) {
+        self.0.former.retain(|name| joiners.iter().all(|joiner| joiner.name != *name));
+        self.0.members.extend(joiners);
+        self.0.members.sort_by_key(|member| member.raft_id);
+    }
+
+    /// Makes the voter `name` a former member, whose approvals count only from `since_ms` on.
+    pub fn remove_voter(&mut self, name: &str, since_ms: u64) -> Option<Member> {
+        let at = self.voters().iter().position(|member| member.name == name)?;
+        let leaving = self.0.members.remove(at);
+        self.add_former(leaving.clone(), since_ms, 0);
+        Some(leaving)
+    }
+
+    /// Keeps the name and the enrolment key of a removed node. Approvals for the name count only
+    /// from `since_ms` on. `known_epoch` is the number of the newest root key that the node may
+    /// know, or 0 if the same transaction replaces the root key.
+    pub fn add_former(&mut self, leaving: Member, since_ms: u64, known_epoch: u64) {
+        let Member { name, added_ms, enrolment_key, .. } = leaving;
+        let approvals_since_ms = self.approvals_since_ms(&name).max(added_ms).max(since_ms);
+        self.0.former_members.retain(|former| former.name != name);
+        let former = FormerMember { name: name.clone(), approvals_since_ms, known_epoch };
+        push_former(&mut self.0.former_members, former);
+        push_former(&mut self.0.former, name);
+        self.retire_key(enrolment_key);
+    }
+
+    /// Refuses this enrolment key, and so its join token, from now on.
+    pub fn retire_key(&mut self, enrolment_key: Vec<u8>) {
+        push_former(&mut self.0.former_keys, enrolment_key);
+    }
+
+    /// Ends the approvals from before `now_ms` for the removed node `name`.
+    pub fn end_approvals(&mut self, name: &str, now_ms: u64) {
+        for former in self.0.former_members.iter_mut().filter(|former| former.name == name) {
+            former.approvals_since_ms = former.approvals_since_ms.max(now_ms);
+        }
+    }
+
+    /// Ends all approvals from before `theft_ms`.
+    pub fn set_theft_ms(&mut self, theft_ms: u64) {
+        self.0.theft_ms = theft_ms;
+    }
+
+    /// The roster after a recovery: `survivor` alone. All others become former members.
+    pub fn recovered(mut self, survivor: Member, recovery: Vec<SignedApproval>) -> Self {
+        let lost = std::mem::replace(&mut self.0.members, vec![survivor.clone()]);
+        lost.into_iter().for_each(|member| self.add_former(member, 0, 0));
+        self.0.former.retain(|name| *name != survivor.name);
+        Self(Members { recovery, ..self.0 })
+    }
+}
+
+fn push_former<T>(list: &mut Vec<T>, item: T) {
+    list.push(item);
+    list.drain(..list.len().saturating_sub(FORMER_MAX));
+}
