@@ -234,6 +234,8 @@ unary! { cluster_server::SERVICE_NAME:
     Procedure ExcludeNode exclude_node(ExcludeNodeRequest) -> ExcludeNodeResponse;
     /// Changes the region of the called node.
     Procedure SetNodeLocation set_node_location(SetNodeLocationRequest) -> SetNodeLocationResponse;
+    /// Changes the allowed regions, the survival goal or the home region.
+    Procedure SetPlacement set_placement(SetPlacementRequest) -> SetPlacementResponse;
     /// Drains or undrains a node.
     Procedure DrainNode drain_node(DrainNodeRequest) -> DrainNodeResponse;
     /// Raises the feature level of the domain.

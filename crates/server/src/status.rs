@@ -101,6 +101,9 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
         drill_id: hosted.leased_drill().map(|drill| drill.id).unwrap_or_default(),
+        region: node.region.clone(),
+        zone: node.config.zone.clone(),
+        ..NodeStatusResponse::default()
     }
 }
 
@@ -152,6 +155,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let own_id = hosted.raft_id().0;
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
+    response.placement = hosted.placement_status();
     response.drill = hosted.running_drill();
     response.initialized = hosted.is_initialized();
     response.feature_level = hosted.feature_level();
@@ -324,5 +328,6 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         has_quorum: report.has_quorum,
         checkpoint_index: report.checkpoint_index,
         state_digest: hex::encode(report.state_digest),
+        ..NodeStatus::default()
     }
 }

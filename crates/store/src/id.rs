@@ -19,7 +19,7 @@ use std::ops::Bound;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Kind {
-    /// Name, regions and parameters of the domain.
+    /// Name and parameters of the domain.
     Domain = 1,
     /// The members: names, regions, zones, addresses.
     Members = 2,
@@ -45,6 +45,8 @@ pub enum Kind {
     Drills = 12,
     /// The [feature level](crate::feature_level) of the domain.
     FeatureLevel = 13,
+    /// The allowed regions and the survival goal.
+    Placement = 14,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -75,7 +77,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 26] = [
+    pub const ALL: [Kind; 27] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -89,6 +91,7 @@ impl Kind {
         Kind::AuditCursors,
         Kind::Drills,
         Kind::FeatureLevel,
+        Kind::Placement,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,

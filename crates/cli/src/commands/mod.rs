@@ -8,6 +8,7 @@ pub(crate) mod backup;
 pub(crate) mod completions;
 pub(crate) mod crypto;
 pub(crate) mod doctor;
+pub(crate) mod domain;
 pub(crate) mod drill;
 pub(crate) mod grant;
 pub(crate) mod key;

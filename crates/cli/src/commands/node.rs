@@ -139,7 +139,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             deal::run(app, &client, &deal, Some(&name)).await
         }
         NodeCommand::Remove { name, .. } => {
-            let request = RemoveNodeRequest { name: name.to_string() };
+            let request = RemoveNodeRequest { name: name.to_string(), force: false };
             let reply = app.wait("removing", client.remove_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
                 writeln!(out, "{name} is removed; stop it and wipe its data directory")
@@ -330,6 +330,7 @@ async fn add(
         nodes: nodes.iter().map(|node| node.to_proto(codes)).collect::<Result<_, _>>()?,
         approvals: admission.approvals.collect_for(&actions.collect::<Result<Vec<_>, _>>()?)?,
         replace,
+        force: false,
     };
     let reply = app.wait("adding nodes", client.add_nodes(request)).await?;
     let nodes = &reply.value.nodes;

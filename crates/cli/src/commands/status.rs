@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     app::App,
-    commands::restart_readiness,
+    commands::{domain, restart_readiness},
     error::CliError,
     output::{lines, or_dash, printable, table},
     time::{utc, utc_secs},
@@ -162,6 +162,7 @@ pub(super) fn explain_no_quorum(status: &StatusResponse) -> String {
 fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliError> {
     let mut json = to_json(status);
     json["drill"] = json!(status.drill.as_ref().map(|drill| &drill.id));
+    json["placement"] = json!(status.placement.as_ref().map(domain::placement_json));
     json["proven"] = json!(is_proven);
     app.show(&json, |out| {
         if app.domain().is_some() && !is_proven {

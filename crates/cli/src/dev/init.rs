@@ -29,7 +29,11 @@ const OPERATOR_SHARES: u32 = 5;
 const OPERATOR_THRESHOLD: u32 = 3;
 
 /// Initializes the cluster, waits until all nodes are open, and creates the principals.
-pub(super) async fn initialize_cluster(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliError> {
+pub(super) async fn initialize_cluster(
+    layout: &Layout,
+    nodes: &mut Nodes,
+    placement: Option<conclave_proto::record::Placement>,
+) -> Result<(), CliError> {
     let deadline = Instant::now() + START_TIMEOUT;
     let operator = client(layout, "operator")?;
     for endpoint in operator.endpoints() {
@@ -54,6 +58,7 @@ pub(super) async fn initialize_cluster(layout: &Layout, nodes: &mut Nodes) -> Re
         shares: OPERATOR_SHARES,
         threshold: OPERATOR_THRESHOLD,
         principal: "operator".to_owned(),
+        placement,
     };
     let start_key = start_codes.check(&first).await?;
     let prepared = start_key.prepare_init(&first, &plan).await?;

@@ -16,6 +16,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use conclave_pki::RegionName;
+use conclave_proto::record::Placement;
+use conclave_seal::membership::SurvivalGoal;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::layout::Layout;
@@ -39,6 +41,12 @@ pub(crate) struct DevArgs {
     /// The zone of each node, such as a,a,b,b,c. By default, each node has a zone with its name.
     #[arg(long, value_delimiter = ',', value_name = "ZONE,...")]
     zones: Vec<String>,
+    /// Allow only these regions, with the survival goal zone, region or standby.
+    #[arg(long, value_name = "GOAL")]
+    survive: Option<SurvivalGoal>,
+    /// Allow only these regions, and keep the leader in this one.
+    #[arg(long, value_name = "REGION")]
+    home: Option<RegionName>,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
@@ -111,12 +119,25 @@ fn node_regions(args: &DevArgs) -> Result<Vec<RegionName>, CliError> {
     }
 }
 
+/// `None` without `--survive` and `--home`.
+fn placement(args: &DevArgs) -> Result<Option<Placement>, CliError> {
+    let mut regions: Vec<String> = node_regions(args)?.iter().map(ToString::to_string).collect();
+    regions.sort();
+    regions.dedup();
+    Ok((args.survive.is_some() || args.home.is_some()).then(|| Placement {
+        regions,
+        survive: args.survive.map(|goal| goal.to_string()).unwrap_or_default(),
+        home: args.home.as_ref().map(ToString::to_string).unwrap_or_default(),
+        changed_ms: 0,
+    }))
+}
+
 async fn initialize_and_run(
     args: &DevArgs,
     layout: &Layout,
     nodes: &mut Nodes,
 ) -> Result<ExitCode, CliError> {
-    init::initialize_cluster(layout, nodes).await?;
+    init::initialize_cluster(layout, nodes, placement(args)?).await?;
     layout.publish(&nodes.pids())?;
     print_ready()?;
     match &args.exec {

@@ -20,6 +20,7 @@ mod harness;
 mod keys;
 mod membership;
 mod operations;
+mod regions;
 mod seals;
 mod silent;
 mod tls;

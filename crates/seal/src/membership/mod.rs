@@ -1,7 +1,15 @@
-//! Who belongs to a domain, and who may join: the rules behind `conclave node add`.
+//! Who belongs to a domain, and who may join: the rules behind `conclave node add` and
+//! `conclave domain set`.
 
 pub mod admission;
+mod placement;
 mod roster;
+mod survival;
 
 pub use conclave_proto::{MemberRole, NodeState};
+pub use placement::{
+    ForeignRegion, Placement, PlacementError, REGIONS_LEVEL, REGIONS_MAX, SurvivalGoal,
+    members_parameter,
+};
 pub use roster::Roster;
+pub use survival::describe_fatal_zones;

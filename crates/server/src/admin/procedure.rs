@@ -189,6 +189,20 @@ impl<'a> AdminProcedure<'a> {
         Ok(revision)
     }
 
+    /// Like [`Self::commit_result`], with the action of [`Self::audited_as`] in the audit entry.
+    pub(crate) async fn commit_as_audited(
+        &self,
+        guards: Guards,
+        writes: Vec<Write>,
+        parameters: &[(&'static str, String)],
+    ) -> Result<Revision, StepError> {
+        let SystemEvent { action, resources, .. } = self.event(Vec::new());
+        let step = AdminStep { resources, ..self.step(guards, writes, parameters, &[]) };
+        let (_, revision) = self.commit(&Request::audited_as(step, action), None).await?;
+        self.reach(Phase::Ended);
+        Ok(revision)
+    }
+
     /// Like [`Self::commit_step`], and makes `roster` the members record and Raft's voters.
     pub(crate) async fn commit_members(
         &self,

@@ -11,7 +11,9 @@ use std::sync::{Arc, PoisonError};
 
 use conclave_proto::record::Member;
 use conclave_proto::seal::NodeRegions;
+use conclave_proto::v1::PlacementStatus;
 use conclave_seal::Roster;
+use conclave_seal::membership::Placement;
 use conclave_store::View;
 use tracing::warn;
 
@@ -20,6 +22,18 @@ use crate::data_dir::error::DataDirError;
 use crate::hosted::HostedDomain;
 
 impl HostedDomain {
+    /// The allowed regions and the survival goal, as applied here. `None`: any region.
+    pub(crate) fn placement(&self) -> Option<Placement> {
+        Placement::read(&self.replica.view())
+    }
+
+    /// The placement, and whether the members meet its goal.
+    pub(crate) fn placement_status(&self) -> Option<PlacementStatus> {
+        let placement = self.placement()?;
+        let threshold = self.share_epochs().map_or(0, |epochs| epochs.newest().threshold);
+        Some(placement.assess(self.roster().voters(), threshold.into()))
+    }
+
     /// This node's entry in the members record, as applied here.
     pub(crate) fn own_member(&self) -> Option<Member> {
         find_member(&self.replica.view(), self.dir.raft_id)

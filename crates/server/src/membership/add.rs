@@ -59,7 +59,7 @@ pub(crate) async fn add_nodes(
     request: &AddNodesRequest,
 ) -> Result<(), RequestError> {
     let AdminProcedure { node, hosted, caller, .. } = *procedure;
-    let AddNodesRequest { nodes: new_nodes, approvals, replace } = request;
+    let AddNodesRequest { nodes: new_nodes, approvals, replace, .. } = request;
     check_nodes(new_nodes, ADDED_MAX)?;
     let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
     procedure.set_resources(&names);
@@ -264,7 +264,11 @@ pub(crate) async fn add_node_with_token(
     procedure.reach(Phase::Authorized);
     let add = async {
         verify_node(node, &new).await?;
-        add_nodes(&procedure, &AddNodesRequest { nodes: vec![new], approvals, replace: true }).await
+        add_nodes(
+            &procedure,
+            &AddNodesRequest { nodes: vec![new], approvals, replace: true, force: true },
+        )
+        .await
     };
     procedure.run(add).await
 }

@@ -14,9 +14,11 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_kms::Caller;
-use conclave_proto::peer::{InitializeRequest, StoreShareRequest};
+use conclave_proto::peer::{InitializeRequest, NodeDescription, StoreShareRequest};
+use conclave_proto::record::{self, Member};
 use conclave_proto::v1::{InitMember, InitPlan, InitShares};
 use conclave_replica::PeerNode;
+use conclave_seal::membership::{Placement, REGIONS_LEVEL, members_parameter};
 use conclave_seal::operator_share::OperatorSplit;
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_seal::{DomainInitInput, RaftId, SealKind, init_domain};
@@ -53,6 +55,9 @@ pub(crate) async fn prepare_init(
     }
     let split = OperatorSplit::new(request.threshold, request.shares)
         .map_err(|error| invalid(error.to_string()))?;
+    let placement = request.placement.clone().map(|it| record::Placement { changed_ms: 0, ..it });
+    let placement = placement.as_ref().map(Placement::parse).transpose();
+    let placement = placement.map_err(|error| invalid(error.to_string()))?;
 
     let mut initial_members = Vec::new();
     let mut members = Vec::new();
@@ -68,6 +73,9 @@ pub(crate) async fn prepare_init(
         }
         if !verified.description.domain_id.is_empty() {
             unfinished.push(member.name.as_str());
+        }
+        if let Some(placement) = &placement {
+            check_placed(placement, &verified.description)?;
         }
         supported_levels.push(verified.description.feature_level);
         initial_members.push(InitialMember {
@@ -88,6 +96,7 @@ pub(crate) async fn prepare_init(
         )));
     }
 
+    let voters: Vec<Member> = members.iter().map(|(member, _)| member.clone()).collect();
     let mut entropy = SystemEntropy;
     let mut init_id = [0; 16];
     entropy.fill(&mut init_id);
@@ -103,7 +112,9 @@ pub(crate) async fn prepare_init(
     let mut domain_init =
         init_domain(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
     domain_init.writes.extend(feature_level::initial_write(supported_levels));
+    domain_init.writes.extend(placement.as_ref().map(Placement::to_write));
     let response = InitShares {
+        placement: placement.as_ref().map(|placement| placement.assess(&voters, 0)),
         init_id: init_id.to_vec(),
         operator_shares: domain_init
             .operator_shares
@@ -119,6 +130,10 @@ pub(crate) async fn prepare_init(
         initial_members,
         domain_init,
         creator: caller.principal.clone(),
+        parameters: match &placement {
+            Some(placement) => placement.audit_parameters(&voters),
+            None => vec![members_parameter(&voters)],
+        },
     };
     *lock_pending(node) = Some(pending);
     // Wipe the dealt keys if no commit follows.
@@ -208,7 +223,8 @@ pub(crate) async fn commit_init(
 
     let initial_members =
         pending.initial_members.iter().map(|member| member.name.clone()).collect();
-    let event = SystemEvent::by(caller, "Init", initial_members);
+    let parameters = pending.parameters.clone();
+    let event = SystemEvent { parameters, ..SystemEvent::by(caller, "Init", initial_members) };
     let mut records = Some((pending.domain_init.guards(), pending.domain_init.writes.clone()));
     let txn = |now_ms| {
         let first = || precondition("another init came first");
@@ -253,6 +269,16 @@ fn check_members<'a>(
         )));
     }
     Ok(members)
+}
+
+fn check_placed(placement: &Placement, node: &NodeDescription) -> Result<(), RequestError> {
+    let NodeDescription { name, region, feature_level, .. } = node;
+    if *feature_level < REGIONS_LEVEL {
+        return Err(precondition(format!("{name} is too old for --regions; upgrade it first")));
+    }
+    placement.check(name, region).map_err(|error| {
+        precondition(format!("{error}; correct --regions, or issue the certificate with --region"))
+    })
 }
 
 fn check_not_initialized(node: &Node) -> Result<(), RequestError> {

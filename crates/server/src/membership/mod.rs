@@ -12,6 +12,7 @@ pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod operator_shares;
 pub(crate) mod own_record;
+pub(crate) mod placement;
 pub(crate) mod recover;
 pub(crate) mod remove;
 pub(crate) mod set_region;

@@ -20,6 +20,8 @@ pub(crate) struct PendingInit {
     pub(crate) initial_members: Vec<InitialMember>,
     pub(crate) domain_init: DomainInit,
     pub(crate) creator: String,
+    /// For the audit entry: the placement, and the region of each member.
+    pub(crate) parameters: Vec<(&'static str, String)>,
 }
 
 pub(crate) struct InitialMember {

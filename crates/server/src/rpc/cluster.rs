@@ -19,6 +19,7 @@ use conclave_proto::v1::{
 };
 use conclave_proto::v1::{
     ProveShareRequest, ProveShareResponse, SetNodeLocationRequest, SetNodeLocationResponse,
+    SetPlacementRequest, SetPlacementResponse,
 };
 use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
@@ -39,6 +40,7 @@ use crate::execute::request::execute_request;
 use crate::membership::add::add_nodes;
 use crate::membership::init::{commit_init, prepare_init};
 use crate::membership::operator_shares::{commit_operator_shares, prepare_operator_shares};
+use crate::membership::placement::set_placement;
 use crate::membership::recover::recover_with_shares;
 use crate::membership::remove::remove_node;
 use crate::membership::set_region::set_region;
@@ -216,6 +218,21 @@ impl Cluster for ClusterApi {
             let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes)
                 .audited_as("SetNodeLocation");
             procedure.run(set_region(&procedure, request)).await
+        };
+        Ok(Response::new(run_to_completion(changed).await?))
+    }
+
+    async fn set_placement(
+        &self,
+        request: Request<SetPlacementRequest>,
+    ) -> Result<Response<SetPlacementResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let request = request.into_inner();
+        let changed = async move {
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes)
+                .audited_as("SetPlacement");
+            procedure.run(set_placement(&procedure, request)).await
         };
         Ok(Response::new(run_to_completion(changed).await?))
     }

@@ -35,6 +35,7 @@ const NODE_ACTIONS: &[&str] = &[
     "ReleaseShare",
     "RetireDomainKey",
     "SetNodeLocation",
+    "SetPlacement",
     "ShipAudit",
     "Throttle",
     "Unseal",

@@ -99,6 +99,16 @@ fn meaning(kind: FindingKind) -> Meaning {
             "has little space for its cache_dir",
             "enlarge the disk, or free space outside cache_dir. A full disk stops the node",
         ),
+        FindingKind::Fenced => failure(
+            "nodes",
+            "is fenced",
+            "start and unseal all voters. If nobody has promoted a standby, run `conclave standby resume`",
+        ),
+        FindingKind::ClientsHeld => failure(
+            "nodes",
+            "keeps clients out",
+            "repair the changes that the recovery has undone, and then admit the clients",
+        ),
         FindingKind::Unspecified => warning(
             "nodes",
             "reports a problem that this program does not know",

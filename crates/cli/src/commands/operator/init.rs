@@ -19,6 +19,7 @@ use serde_json::json;
 use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{
     app::App,
+    commands::domain::InitialPlacement,
     error::CliError,
     output::with_meta,
     start_codes::StartCodes,
@@ -36,6 +37,8 @@ pub(crate) struct InitArgs {
     /// The account in ARNs: 12 digits.
     #[arg(long, default_value = "000000000000")]
     account: String,
+    #[command(flatten)]
+    placement: InitialPlacement,
     #[command(flatten)]
     start_codes: StartCodes,
     #[command(flatten)]
@@ -55,9 +58,15 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
         shares: args.new_shares.shares.total,
         threshold: args.new_shares.shares.threshold,
         principal: app.tls()?.identity().name().to_owned(),
+        placement: args.placement.to_record()?,
     };
     let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
     let mut prepared = app.wait("preparing", start_key.prepare_init(client, &plan)).await?;
+    if plan.placement.is_some() && prepared.placement.is_none() {
+        return Err(CliError::Usage(
+            "the node is too old for --regions; upgrade it first".to_owned(),
+        ));
+    }
     write_shares(
         &paths,
         std::mem::take(&mut prepared.operator_shares),

@@ -62,6 +62,7 @@ async fn attack(cluster: &Cluster, own_machine: &NodeInfo) {
                 shares: 1,
                 threshold: 1,
                 principal: (*principal).to_owned(),
+                placement: None,
             };
             let (encrypted, _) =
                 encrypt_request(Method::PrepareInit, &plan.encode_to_vec(), &start_key, entropy)

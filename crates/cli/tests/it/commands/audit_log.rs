@@ -47,7 +47,10 @@ fn a_denial_with_a_very_long_name_is_audited() {
     let (own, ca) = (Certificate::load(&cluster.pki(), "key-user"), Ca::of(&cluster.pki()));
     let refused = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut client = ClusterClient::new(channel(&cluster.node("n1").api, &own, &ca));
-        client.remove_node(RemoveNodeRequest { name: "n".repeat(3_000) }).await.unwrap_err()
+        client
+            .remove_node(RemoveNodeRequest { name: "n".repeat(3_000), force: false })
+            .await
+            .unwrap_err()
     });
     assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{refused}");
     let mut list = cluster.cli();

@@ -278,6 +278,7 @@ fn shares_are_on_disk_before_init_is_committed() {
                 operator_shares: vec!["one".to_owned(), "two".to_owned(), "three".to_owned()],
                 audit_verifier_key: "key".to_owned(),
                 domain_id: vec![0xd0; 16],
+                placement: None,
             };
             let encrypted = reply_key.encrypt(&shares.encode_to_vec(), &mut SystemEntropy);
             ScriptedResponse::of(&v1::PrepareInitResponse { encrypted })

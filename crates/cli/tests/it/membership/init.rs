@@ -283,6 +283,7 @@ fn prepare_as(nodes: &EmptyNodes, at: &str, principal: &str) -> Result<InitShare
         shares: 3,
         threshold: 2,
         principal: principal.to_owned(),
+        placement: None,
     };
     blocking(async {
         let client = nodes.client_at(at).at_first();

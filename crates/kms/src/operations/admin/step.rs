@@ -89,6 +89,12 @@ impl Request {
         let fingerprint = compute_fingerprint(step.action(), step.resources.join("\0").as_bytes());
         Self::internal(RequestKind::Write(Box::new(FirstStep { step, share_epoch }), fingerprint))
     }
+
+    /// Wraps a step whose audit entry has the action `name`. A denial keeps the step's action,
+    /// which is the missing permission.
+    pub fn audited_as(step: AdminStep, name: &'static str) -> Self {
+        Self::internal(RequestKind::Read(Box::new(RenamedStep { step, name })))
+    }
 }
 
 impl From<AdminStep> for Request {
@@ -119,6 +125,30 @@ impl ReadOperation for AdminStep {
         }
         txn.write_all(&self.writes);
         Ok(Response::Done)
+    }
+}
+
+/// See [`Request::audited_as`].
+#[derive(Debug)]
+struct RenamedStep {
+    step: AdminStep,
+    name: &'static str,
+}
+
+impl Operation for RenamedStep {
+    fn action(&self) -> Action {
+        self.step.action()
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.step.describe(audit);
+    }
+}
+
+impl ReadOperation for RenamedStep {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        self.name.clone_into(&mut txn.entry.action);
+        self.step.perform(txn)
     }
 }
 

@@ -266,6 +266,7 @@ fn cluster_requests() -> Vec<Vec<u8>> {
         shares: 5,
         threshold: 3,
         principal: "operator".to_owned(),
+        placement: None,
     };
     let shares: Vec<_> =
         FIXTURE.init.operator_shares.iter().map(OperatorShareText::expose).collect();

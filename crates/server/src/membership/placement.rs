@@ -1,0 +1,156 @@
+//! `conclave domain set`: changes the allowed regions, the survival goal and the home region.
+//!
+//! The same txn records the region and the zone that each member reports with its proof of being
+//! open. So no member is outside the list at any time, and a restart with a new certificate or zone
+//! is enough to correct a member's record.
+
+use std::time::Instant;
+
+use conclave_proto::record::{self, Member};
+use conclave_proto::seal::AllowRegions;
+use conclave_proto::v1::{SetPlacementRequest, SetPlacementResponse};
+use conclave_seal::Roster;
+use conclave_seal::approval::Action;
+use conclave_seal::membership::{Placement, REGIONS_LEVEL};
+use conclave_store::{Kind, RecordId, View};
+use futures::future::try_join_all;
+
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
+use crate::error::{RequestError, invalid, precondition, unfinished};
+use crate::execute::commit::wait_applied;
+use crate::hosted::records::Guards;
+use crate::status::{fetch_member_status, local_status};
+
+/// A change of any of these records can give a node the root key, or change who may have the key.
+const GUARDED: [Kind; 6] = [
+    Kind::Placement,
+    Kind::Members,
+    Kind::Admissions,
+    Kind::ShareEpoch,
+    Kind::ShareCounter,
+    Kind::Drills,
+];
+
+/// Commits the placement and the members' locations with an audit entry.
+pub(crate) async fn set_placement(
+    procedure: &AdminProcedure<'_>,
+    request: SetPlacementRequest,
+) -> Result<SetPlacementResponse, RequestError> {
+    let hosted = procedure.hosted;
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    let ids = GUARDED.map(RecordId::singleton);
+    let guards: Guards = ids.map(|id| (id, hosted.replica.view().guard(&id))).into();
+    check_settled(procedure)?;
+    let current = hosted.placement();
+    let before = current.as_ref().map(Placement::to_record).unwrap_or_default();
+    let mut placement = parse(merge(&before, &request))?;
+
+    let recorded = procedure.roster()?;
+    let roster = locate_members(procedure, &recorded).await?;
+    for Member { name, region, .. } in roster.voters() {
+        placement.check(name, region).map_err(|error| {
+            precondition(format!(
+                "{error}; allow its region, give {name} a certificate of an allowed region, or remove {name}"
+            ))
+        })?;
+    }
+    let pairs = || roster.voters().iter().zip(recorded.voters());
+    let moved: Vec<String> =
+        pairs().filter(|(new, old)| new != old).map(|(new, _)| new.name.clone()).collect();
+    let regions = placement.to_record().regions;
+    let mut parameters = placement.audit_parameters(roster.voters());
+    parameters.push(("step", "commit".to_owned()));
+    // A member's region can lift a Deny, so its change needs approvals too.
+    if regions != before.regions || pairs().any(|(new, old)| new.region != old.region) {
+        let action = Action::AllowRegions(AllowRegions { regions });
+        let approved_by =
+            procedure.check_approvals(&action, &request.approvals, before.changed_ms)?;
+        parameters.push(("approvedBy", approved_by));
+        let changed_ms = procedure.change_time_ms().max(before.changed_ms);
+        placement = parse(record::Placement { changed_ms, ..placement.to_record() })?;
+    }
+
+    let writes = vec![placement.to_write(), roster.to_write()];
+    let revision = procedure.commit_as_audited(guards, writes, &parameters).await?;
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    wait_applied(hosted, revision.log_index.0, deadline).await.map_err(unfinished)?;
+    Ok(SetPlacementResponse { placement: hosted.placement_status(), moved })
+}
+
+fn parse(record: record::Placement) -> Result<Placement, RequestError> {
+    Placement::parse(&record).map_err(|error| invalid(error.to_string()))
+}
+
+fn merge(before: &record::Placement, request: &SetPlacementRequest) -> record::Placement {
+    let SetPlacementRequest { regions, survive, home, .. } = request.clone();
+    record::Placement {
+        regions: if regions.is_empty() { before.regions.clone() } else { regions },
+        survive: survive.unwrap_or_else(|| before.survive.clone()),
+        home: home.unwrap_or_else(|| before.home.clone()),
+        changed_ms: before.changed_ms,
+    }
+}
+
+/// Refuses while a node outside the roster may have the root key, or an older node may take part.
+fn check_settled(procedure: &AdminProcedure<'_>) -> Result<(), RequestError> {
+    let hosted = procedure.hosted;
+    let level = hosted.feature_level();
+    if level < REGIONS_LEVEL {
+        return Err(precondition(format!(
+            "regions need feature level {REGIONS_LEVEL}, and the domain has level {level}; upgrade all nodes, and run `conclave upgrade finalize {REGIONS_LEVEL}`"
+        )));
+    }
+    let mut admitted = hosted.admissions().admissions.into_iter().filter_map(|it| it.member);
+    if let Some(Member { name, .. }) = admitted.next() {
+        return Err(precondition(format!(
+            "{name} is admitted, but is no voter yet; finish its `conclave node add`, or run `conclave node remove {name}`"
+        )));
+    }
+    let epochs = hosted.share_epochs().ok_or(StepError::Conflict)?;
+    let roster = hosted.roster();
+    let newest = epochs.newest().number.0;
+    if let Some(name) =
+        roster.removed_names().iter().find(|it| roster.may_know_root_key(it, newest))
+    {
+        return Err(precondition(format!(
+            "{name} may still know the root key; finish `conclave node remove {name}`"
+        )));
+    }
+    if epochs.pending.is_some() {
+        return Err(precondition(
+            "a new root key is pending; open the nodes that `conclave status` names, and repeat the command",
+        ));
+    }
+    if hosted.running_drill().is_some() {
+        return Err(precondition("a drill is running; repeat the command after its end"));
+    }
+    Ok(())
+}
+
+/// The roster with the regions and zones of the running processes.
+async fn locate_members(
+    procedure: &AdminProcedure<'_>,
+    recorded: &Roster,
+) -> Result<Roster, RequestError> {
+    let AdminProcedure { node, hosted, .. } = *procedure;
+    let calls = recorded.voters().iter().map(async |member| {
+        if member.raft_id == hosted.raft_id().0 {
+            return Ok(local_status(node, hosted));
+        }
+        match fetch_member_status(node, hosted, member).await {
+            Some((report, true)) if report.feature_level >= REGIONS_LEVEL => Ok(report),
+            _ => Err(precondition(format!(
+                "{0} does not answer as an open node, so its region is not known; start and unseal {0}, or remove it",
+                member.name
+            ))),
+        }
+    });
+    let reports = try_join_all(calls).await?;
+    let mut roster = recorded.clone();
+    for (recorded, report) in recorded.voters().iter().zip(reports) {
+        if let Some(member) = roster.voter_mut(recorded.raft_id) {
+            (member.region, member.zone) = (report.region, report.zone);
+        }
+    }
+    Ok(roster)
+}
