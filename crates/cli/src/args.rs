@@ -83,6 +83,9 @@ pub(crate) enum Command {
     /// Add, remove, drain and list nodes.
     #[command(subcommand)]
     Node(commands::node::NodeCommand),
+    /// Set and show the allowed regions and the survival goal.
+    #[command(subcommand)]
+    Domain(commands::domain::DomainCommand),
     /// Create, verify and restore backups.
     #[command(subcommand)]
     Backup(commands::backup::BackupCommand),

@@ -99,6 +99,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,
+        Command::Domain(command) => commands::domain::run(app, command).await,
         Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Upgrade(command) => commands::upgrade::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,

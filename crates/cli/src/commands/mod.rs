@@ -15,6 +15,7 @@ pub(crate) mod key;
 pub(crate) mod node;
 pub(crate) mod operator;
 pub(crate) mod pki;
+pub(crate) mod placement;
 pub(crate) mod principal;
 pub(crate) mod recover;
 mod restart_readiness;

@@ -19,7 +19,8 @@ use tokio::task::JoinSet;
 
 use crate::{
     app::App,
-    commands::{domain, restart_readiness},
+    commands::placement::{goal_line, placement_json},
+    commands::restart_readiness,
     error::CliError,
     output::{lines, or_dash, printable, table},
     time::{utc, utc_secs},
@@ -162,7 +163,7 @@ pub(super) fn explain_no_quorum(status: &StatusResponse) -> String {
 fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliError> {
     let mut json = to_json(status);
     json["drill"] = json!(status.drill.as_ref().map(|drill| &drill.id));
-    json["placement"] = json!(status.placement.as_ref().map(domain::placement_json));
+    json["placement"] = json!(status.placement.as_ref().map(placement_json));
     json["proven"] = json!(is_proven);
     app.show(&json, |out| {
         if app.domain().is_some() && !is_proven {
@@ -178,6 +179,8 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             let operators = format!("{shares}, generation {}", status.operator_generation);
             let readiness = status.restart_readiness.as_ref();
             let readiness = readiness.map(|it| restart_readiness::summary(it, &status.nodes));
+            let placement = status.placement.as_ref();
+let regions = placement.map(|it| it.regions.join(", "));
             let text = lines([
                 ("cluster", or_dash(&status.cluster)),
                 ("domain", or_dash(&status.domain)),
@@ -185,6 +188,8 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
                 ("leader", or_dash(&status.leader)),
                 ("answered by", or_dash(&status.answered_by)),
                 ("nodes that may stop", or_dash(&spare_voters(status))),
+                ("allowed regions", or_dash(&regions.unwrap_or_else(|| "any".to_owned()))),
+                ("survival goal", placement.map_or_else(|| "none".to_owned(), goal_line)),
                 ("node shares needed to open", status.share_threshold.to_string()),
                 ("operator shares needed", operators),
                 ("restart readiness", or_dash(&readiness.unwrap_or_default())),

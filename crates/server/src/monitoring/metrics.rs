@@ -16,6 +16,7 @@ use crate::hosted::HostedDomain;
 use crate::monitoring::audit_metrics::register_audit;
 use crate::monitoring::families::{gauges, label, optional_gauge};
 use crate::monitoring::load::{register_load, register_process};
+use crate::monitoring::placement::register_placement;
 use crate::monitoring::restart_readiness::register_restart_readiness;
 use crate::node::Node;
 use crate::tasks::PANICS;
@@ -74,6 +75,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
         gauge(&mut registry, name, help, value.into(), Unit::Other("bool".to_owned()));
     }
     if let Some(hosted) = node.hosted() {
+        register_placement(&mut registry, &hosted);
         register_load(&mut registry, &hosted);
         register_restart_readiness(&mut registry, &hosted, &node.config);
         register_replica(&mut registry, &hosted, has_quorum);

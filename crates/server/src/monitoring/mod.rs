@@ -4,6 +4,7 @@ mod audit_metrics;
 mod families;
 mod load;
 mod metrics;
+mod placement;
 pub(crate) mod probe;
 mod restart_readiness;
 pub(crate) mod routes;

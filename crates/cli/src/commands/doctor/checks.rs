@@ -11,6 +11,7 @@ use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse
 use conclave_proto::{MemberRole, NodeState};
 
 use super::findings;
+use super::placement::check_placement;
 use super::problem::Problem;
 use crate::commands::status::{EMPTY_NODE_ADVICE, explain_no_quorum, has_other_region, has_quorum};
 use crate::time::{utc, utc_secs};
@@ -45,9 +46,10 @@ pub(super) struct Observation {
 type Check = fn(&Observation, &mut Vec<Problem>);
 
 /// The name and the function of each check. The nodes' findings belong to these names too.
-const CHECKS: [(&str, Check); 13] = [
+const CHECKS: [(&str, Check); 14] = [
     ("quorum", check_quorum),
     ("nodes", check_nodes),
+    ("placement", |seen, problems| problems.extend(check_placement(&seen.status))),
     ("replicas", check_replicas),
     ("versions", check_versions),
     ("certificates", check_certificates),
@@ -341,6 +343,7 @@ mod tests {
     fn problems_after(change: impl FnOnce(&mut Observation)) -> Vec<String> {
         let node = |id: &str| NodeStatus {
             id: id.to_owned(),
+            zone: id.to_owned(),
             role: "voter".to_owned(),
             state: "open".to_owned(),
             version: "1.0.0".to_owned(),
@@ -368,7 +371,8 @@ mod tests {
     #[test]
     fn each_fault_of_a_node_causes_exactly_one_problem() {
         type Fault = fn(&mut NodeStatus);
-        let faults: [(Fault, &str); 10] = [
+        let faults: [(Fault, &str); 11] = [
+            (|node| node.zone = "n1".to_owned(), "zone-loss-stops-domain"),
             (|node| node.applied_index = 100, "node-lagging n3"),
             (|node| node.has_quorum = false, "node-cut-off n3"),
             (|node| node.drained = true, "node-drained n3"),

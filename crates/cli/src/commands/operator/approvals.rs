@@ -1,9 +1,10 @@
 //! Operator approvals. An approval is signed with a key derived from an operator share, so the
 //! share never leaves the operator's machine.
 //!
-//! Each operator holds a Shamir share, the *operator share*. Five actions need the approvals of k
+//! Each operator holds a Shamir share, the *operator share*. These actions need the approvals of k
 //! operators: adding a node, replacing the operator shares (`deal`), changing a node's *seal* (the
-//! protection of the node's own share on disk) or its region, and giving a temporary role without
+//! protection of the node's own share on disk) or its region, changing the allowed regions, and
+//! giving a temporary role without
 //! approvers.
 //!
 //! Each operator runs `conclave operator approve`
@@ -19,7 +20,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::{ArgGroup, Args};
 use conclave_pki::{NodeName, RegionName};
 use conclave_proto::seal::{
-    AddNode, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation, SignedApproval,
+    AddNode, AllowRegions, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation, SignedApproval,
 };
 use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
@@ -49,6 +50,10 @@ pub(crate) struct ApprovalArgs {
 }
 
 impl ApprovalArgs {
+    pub(crate) fn has_share_files(&self) -> bool {
+        !self.share_files.is_empty()
+    }
+
     /// Signs `actions` with each share file, and appends the approvals from the approval files.
     pub(crate) fn collect_for(&self, actions: &[Action]) -> Result<Vec<SignedApproval>, CliError> {
         let mut approvals = Vec::new();
@@ -137,6 +142,9 @@ pub(crate) struct ApproveArgs {
     /// Approve another region for this node.
     #[arg(long, value_name = "NAME", group = "action", requires = "new_region")]
     set_region: Option<NodeName>,
+    /// Approve this complete list of allowed regions, for `conclave domain set`.
+    #[arg(long, value_delimiter = ',', value_name = "REGION,...", group = "action")]
+    allow_regions: Vec<RegionName>,
     #[command(flatten)]
     region: RegionArgs,
     #[command(flatten)]
@@ -172,8 +180,9 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
         ApproveArgs { set_region: Some(name), region, .. } => {
             Action::SetNodeLocation(region.location_of(name))
         }
+        ApproveArgs { allow_regions: regions, .. } if !regions.is_empty() => allow_regions(regions),
         _ => {
-            let problem = "give --add-node, --deal, --change-seal, --set-region or --give-role";
+            let problem = "give --add-node, --deal, --change-seal, --set-region, --allow-regions or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };
@@ -202,6 +211,13 @@ pub(crate) fn deal(shares: ShareScheme, principal: &str) -> Action {
 /// The action of moving the share of the node `name` to another kind of seal.
 pub(crate) fn change_seal(name: &str, seal: &str) -> Action {
     Action::ChangeSeal(ChangeSeal { name: name.to_owned(), seal: seal.to_owned() })
+}
+
+/// The action of allowing exactly these regions.
+pub(crate) fn allow_regions(regions: &[RegionName]) -> Action {
+    let mut regions: Vec<String> = regions.iter().map(ToString::to_string).collect();
+    regions.sort();
+    Action::AllowRegions(AllowRegions { regions })
 }
 
 /// The action of giving `principal` a temporary role until the Unix time.

@@ -19,9 +19,9 @@ use serde_json::json;
 use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{
     app::App,
-    commands::domain::InitialPlacement,
+    commands::placement::{InitialPlacement, goal_line, placement_json},
     error::CliError,
-    output::with_meta,
+    output::{printable, with_meta},
     start_codes::StartCodes,
     values::{Member, ShareScheme},
 };
@@ -86,10 +86,15 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
         "principal": plan.principal,
         "shares": paths,
         "share_threshold": threshold,
+        "placement": prepared.placement.as_ref().map(placement_json),
     });
     app.show(&with_meta(json, &reply), |out| {
         let dir = args.new_shares.dir().display();
         writeln!(out, "The cluster is initialized. {} is its first operator.", plan.principal)?;
+        if let Some(placement) = &prepared.placement {
+            writeln!(out, "Allowed regions: {}", printable(&placement.regions.join(", ")))?;
+            writeln!(out, "Goal {}", goal_line(placement))?;
+        }
         writeln!(out, "\nGive the domain id to each client, so that the client refuses impostors:")?;
         writeln!(out, "  export CONCLAVE_DOMAIN={domain_id}")?;
         writeln!(

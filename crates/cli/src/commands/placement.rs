@@ -1,0 +1,66 @@
+//! The placement of a domain in flags and in output.
+
+use clap::Args;
+use conclave_pki::RegionName;
+use conclave_proto::record;
+use conclave_proto::v1::PlacementStatus;
+use conclave_seal::membership::{Placement, SurvivalGoal};
+use serde_json::{Value, json};
+
+use crate::error::CliError;
+use crate::output::printable;
+
+/// The placement of a new domain.
+#[derive(Debug, Args)]
+pub(crate) struct InitialPlacement {
+    /// The allowed regions: only nodes whose certificate names one of them get the root key.
+    #[arg(long, value_delimiter = ',', value_name = "REGION,...")]
+    regions: Vec<RegionName>,
+    /// The loss that the domain must survive: zone, region or standby.
+    #[arg(long, value_name = "GOAL", requires = "regions")]
+    survive: Option<SurvivalGoal>,
+    /// The region in which the leader stays.
+    #[arg(long, value_name = "REGION", requires = "regions")]
+    home: Option<RegionName>,
+}
+
+impl InitialPlacement {
+    /// `None` without `--regions`.
+    pub(crate) fn to_record(&self) -> Result<Option<record::Placement>, CliError> {
+        if self.regions.is_empty() {
+            return Ok(None);
+        }
+        let record = record::Placement {
+            regions: self.regions.iter().map(ToString::to_string).collect(),
+            survive: self.survive.map(|goal| goal.to_string()).unwrap_or_default(),
+            home: self.home.as_ref().map(ToString::to_string).unwrap_or_default(),
+            changed_ms: 0,
+        };
+        let placement = Placement::parse(&record).map_err(|it| CliError::Usage(it.to_string()))?;
+        Ok(Some(placement.to_record()))
+    }
+}
+
+/// The JSON form of a placement. An absent value is null.
+pub(crate) fn placement_json(placement: &PlacementStatus) -> Value {
+    let or_null = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    json!({
+        "regions": placement.regions,
+        "survive": or_null(&placement.survive),
+        "home": or_null(&placement.home),
+        "goal_met": placement.goal_met,
+        "summary": or_null(&placement.summary),
+        "advice": or_null(&placement.advice),
+    })
+}
+
+/// The goal, whether it is met, and what to add, such as `zone: met. …`.
+pub(crate) fn goal_line(placement: &PlacementStatus) -> String {
+    let PlacementStatus { survive, goal_met, summary, advice, .. } = placement;
+    printable(&match (survive.is_empty(), goal_met) {
+        (true, _) => "none".to_owned(),
+        (false, true) => format!("{survive}: met. {summary}"),
+        (false, false) => format!("{survive}: NOT met. {summary} {advice}"),
+    })
+    .to_string()
+}
