@@ -252,7 +252,8 @@ pub(crate) async fn fetch_member_status(
 ) -> Option<(NodeStatusResponse, bool)> {
     let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
     let fetch = async |required| {
-        let mut client = node.dialer.client(&member.name, &member.peer, to, required).ok()?;
+        let mut client =
+            node.dialer.any_region().client(&member.name, &member.peer, to, required).ok()?;
         let reports = client.node_status(NodeStatusRequest { requester: hosted.raft_id().0 });
         call(STATUS_TIMEOUT, reports).await.ok()
     };

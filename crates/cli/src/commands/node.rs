@@ -42,6 +42,9 @@ pub(crate) enum NodeCommand {
         nodes: Vec<Member>,
         #[command(flatten)]
         admission: AdmissionArgs,
+        /// Add the nodes even if the domain then misses its survival goal.
+        #[arg(long)]
+        force: bool,
     },
     /// Remove a node. The other nodes refuse its connections and get shares of a new root key.
     #[command(mut_args(require_compromised))]
@@ -53,6 +56,9 @@ pub(crate) enum NodeCommand {
         /// must be replaced afterwards.
         #[arg(long, requires = "shares_out")]
         compromised: bool,
+        /// Remove the node even if the domain then misses its survival goal.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         deal: DealArgs,
     },
@@ -129,17 +135,32 @@ pub(crate) struct AdmissionArgs {
     start_codes: StartCodes,
 }
 
+impl AdmissionArgs {
+    fn request_for(&self, nodes: &[Member]) -> Result<AddNodesRequest, CliError> {
+        let codes = &self.start_codes;
+        let actions = nodes.iter().map(|node| approvals::add_node(node.name(), codes));
+        Ok(AddNodesRequest {
+            nodes: nodes.iter().map(|node| node.to_proto(codes)).collect::<Result<_, _>>()?,
+            approvals: self.approvals.collect_for(&actions.collect::<Result<Vec<_>, _>>()?)?,
+            ..AddNodesRequest::default()
+        })
+    }
+}
+
 pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        NodeCommand::Add { nodes, admission } => add(app, &client, &nodes, &admission, false).await,
-        NodeCommand::Remove { name, compromised: true, deal } => {
+        NodeCommand::Add { nodes, admission, force } => {
+            let request = AddNodesRequest { force, ..admission.request_for(&nodes)? };
+            add(app, &client, request).await
+        }
+        NodeCommand::Remove { name, compromised: true, deal, .. } => {
             let client =
                 app.wait("waiting for the cluster", pin_to_other_node(&client, &name)).await?;
             deal::run(app, &client, &deal, Some(&name)).await
         }
-        NodeCommand::Remove { name, .. } => {
-            let request = RemoveNodeRequest { name: name.to_string(), force: false };
+        NodeCommand::Remove { name, force, .. } => {
+            let request = RemoveNodeRequest { name: name.to_string(), force };
             let reply = app.wait("removing", client.remove_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
                 writeln!(out, "{name} is removed; stop it and wipe its data directory")
@@ -185,7 +206,8 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             app.show(&with_meta(json, &reply), |out| writeln!(out, "{name} serves again"))
         }
         NodeCommand::Replace { node, admission } => {
-            add(app, &client, &[node], &admission, true).await
+            let request = AddNodesRequest { replace: true, ..admission.request_for(&[node])? };
+            add(app, &client, request).await
         }
         NodeCommand::SetRegion { name, region, approvals } => {
             set_region(app, &client, region.location_of(&name), &approvals).await
@@ -317,21 +339,7 @@ async fn create_join_token(
     })
 }
 
-async fn add(
-    app: &App,
-    client: &Client,
-    nodes: &[Member],
-    admission: &AdmissionArgs,
-    replace: bool,
-) -> Result<(), CliError> {
-    let codes = &admission.start_codes;
-    let actions = nodes.iter().map(|node| approvals::add_node(node.name(), codes));
-    let request = AddNodesRequest {
-        nodes: nodes.iter().map(|node| node.to_proto(codes)).collect::<Result<_, _>>()?,
-        approvals: admission.approvals.collect_for(&actions.collect::<Result<Vec<_>, _>>()?)?,
-        replace,
-        force: false,
-    };
+async fn add(app: &App, client: &Client, request: AddNodesRequest) -> Result<(), CliError> {
     let reply = app.wait("adding nodes", client.add_nodes(request)).await?;
     let nodes = &reply.value.nodes;
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();

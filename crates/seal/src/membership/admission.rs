@@ -8,7 +8,7 @@
 use conclave_proto::peer::NodeDescription;
 use conclave_proto::record::{Admission, Admissions, Member};
 
-use super::Roster;
+use super::{ForeignRegion, Placement, Roster};
 use crate::DomainId;
 
 /// How long a `conclave node replace` may be retried.
@@ -21,6 +21,8 @@ pub struct AdmissionRecords {
     pub domain: DomainId,
     /// The present and the former members.
     pub roster: Roster,
+    /// `None`: any region is allowed.
+    pub placement: Option<Placement>,
     /// The unfinished admissions.
     pub admissions: Admissions,
     /// The log index up to which the records are applied.
@@ -65,10 +67,12 @@ pub enum Verdict {
     Done,
 }
 
-/// Why a process stays out. Each variant has the node's name.
+/// Why a process stays out.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum Refusal {
+    #[error(transparent)]
+    Region(#[from] ForeignRegion),
     #[error("{0} is a member already")]
     Member(String),
     #[error(
@@ -108,6 +112,9 @@ pub fn check_admission(
     let description = request.description;
     let name = || description.name.clone();
     check_name(&records.roster, &description.name, request.replace)?;
+    if let Some(placement) = &records.placement {
+        placement.check(&description.name, &description.region)?;
+    }
     if let Some(member) = records.roster.voter_named(&description.name) {
         let is_same = member.raft_id == description.raft_id && has_same_disk(member, description);
         if is_same && request.is_retry && member.added_ms + RETRY_WINDOW_MS > now_ms {

@@ -12,4 +12,4 @@ pub use placement::{
     members_parameter,
 };
 pub use roster::Roster;
-pub use survival::describe_fatal_zones;
+pub use survival::{GoalBroken, describe_fatal_zones};

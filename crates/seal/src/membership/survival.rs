@@ -13,6 +13,16 @@ const STANDBY_VOTERS_MIN: usize = 3;
 /// The number of voters in each zone or region, by a name for people.
 type Places = BTreeMap<String, usize>;
 
+/// A change of members would break a goal that is met.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the domain would no longer meet its goal {goal}. {summary} Add other voters first or in the same command, or accept the risk with --force"
+)]
+pub struct GoalBroken {
+    goal: String,
+    summary: String,
+}
+
 impl Placement {
     /// Judges `voters`, of which `share_threshold` together restore the root key.
     pub fn assess(&self, voters: &[Member], share_threshold: usize) -> PlacementStatus {
@@ -30,6 +40,15 @@ impl Placement {
             goal_met: advice.is_none(),
             summary,
             advice: advice.unwrap_or_default(),
+        }
+    }
+
+    /// Refuses a change from the voters `before` to the voters `after` that breaks a met goal.
+    pub fn check_change(&self, before: &[Member], after: &[Member]) -> Result<(), GoalBroken> {
+        let PlacementStatus { goal_met, survive, summary, .. } = self.assess(after, 0);
+        match goal_met || !self.assess(before, 0).goal_met {
+            true => Ok(()),
+            false => Err(GoalBroken { goal: survive, summary }),
         }
     }
 

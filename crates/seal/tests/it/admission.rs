@@ -1,12 +1,12 @@
 //! The verdict on each kind of process that asks to join.
 
 use conclave_proto::peer::NodeDescription;
-use conclave_proto::record::{Admission, Admissions, Member};
+use conclave_proto::record::{self, Admission, Admissions, Member};
 use conclave_seal::DomainId;
-use conclave_seal::membership::Roster;
 use conclave_seal::membership::admission::{
     AdmissionRecords, AdmissionRequest, Refusal, Verdict, check_admission,
 };
+use conclave_seal::membership::{Placement, Roster};
 
 const DOMAIN: [u8; 16] = [7; 16];
 const NOW_MS: u64 = 1_000_000;
@@ -35,7 +35,13 @@ fn records() -> AdmissionRecords {
         ..Admission::default()
     };
     let admissions = Admissions { admissions: vec![admission] };
-    AdmissionRecords { domain: DomainId(DOMAIN), roster, admissions, applied_index: 100 }
+    AdmissionRecords {
+        domain: DomainId(DOMAIN),
+        roster,
+        placement: None,
+        admissions,
+        applied_index: 100,
+    }
 }
 
 /// Decides on `name` with the enrolment and start key `key`. `facts` are words such as `retry`.
@@ -51,6 +57,7 @@ fn decide(
         enrolment_key: vec![key],
         admission_key: vec![if has("second-process") { 99 } else { key }],
         raft_id,
+        region: ["eu", "us"].into_iter().find(|it| has(it)).unwrap_or_default().to_owned(),
         domain_id: match (has("disk"), has("foreign")) {
             (true, _) => DOMAIN.to_vec(),
             (_, true) => vec![8; 16],
@@ -103,5 +110,21 @@ fn each_process_gets_its_verdict() {
         (("n4", 9, 0), "", admit(40)),
     ] {
         assert_eq!(decide(&records(), node, facts), expected, "{node:?} {facts}");
+    }
+}
+
+#[test]
+fn only_an_allowed_region_gets_in() {
+    let record = record::Placement { regions: vec!["eu".to_owned()], ..Default::default() };
+    let records =
+        AdmissionRecords { placement: Some(Placement::parse(&record).unwrap()), ..records() };
+    for (node, facts) in
+        [(("n5", 5, 0), "token"), (("n1", 9, 0), "replace"), (("n4", 4, 50), "disk")]
+    {
+        assert!(decide(&records, node, &format!("{facts} eu")).is_ok());
+        for region in ["us", ""] {
+            let verdict = decide(&records, node, &format!("{facts} {region}"));
+            assert!(matches!(verdict, Err(Refusal::Region(_))), "{node:?} in {region:?}");
+        }
     }
 }

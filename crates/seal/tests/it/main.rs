@@ -11,6 +11,7 @@ mod golden;
 mod joining;
 mod keyring;
 mod operators;
+mod placement;
 mod restart_readiness;
 mod rotation;
 mod theft;

@@ -6,6 +6,8 @@
 //!
 //! The regions of an open node differ between `conclave node set-region` and the restart, and after
 //! a change of the certificate under a version without the file. A Deny then applies under both.
+//!
+//! A member whose certificate names no allowed region stays sealed in any case.
 
 use std::sync::{Arc, PoisonError};
 
@@ -15,7 +17,7 @@ use conclave_proto::v1::PlacementStatus;
 use conclave_seal::Roster;
 use conclave_seal::membership::Placement;
 use conclave_store::View;
-use tracing::warn;
+use tracing::{error, warn};
 
 use crate::data_dir::domain::DomainDir;
 use crate::data_dir::error::DataDirError;
@@ -32,6 +34,27 @@ impl HostedDomain {
         let placement = self.placement()?;
         let threshold = self.share_epochs().map_or(0, |epochs| epochs.newest().threshold);
         Some(placement.assess(self.roster().voters(), threshold.into()))
+    }
+
+    /// Applies the current placement to the connections with other nodes.
+    pub(crate) fn refresh_allowed_regions(&self) {
+        self.credentials.regions.refresh(|| self.placement());
+    }
+
+    /// Wipes the keys of a member outside the allowed regions. Such a member can open only if the
+    /// records on its disk were older than the placement. A learner is exempt, because a learner
+    /// passes through the placements from before its admission.
+    pub(crate) fn seal_if_foreign(&self) {
+        if self.credentials.regions.check(&self.name, &self.region).is_ok() || !self.holds_root() {
+            return;
+        }
+        let checked =
+            check_allowed(&self.replica.view(), self.dir.raft_id, &self.name, &self.region);
+        if let Err(reason) = checked {
+            error!(reason, "all keys wiped");
+            self.wipe_by_operator();
+            self.set_detail(reason);
+        }
     }
 
     /// This node's entry in the members record, as applied here.
@@ -75,6 +98,7 @@ pub(crate) fn check_region(
     view: &impl View,
     (name, region): (&str, &str),
 ) -> Result<(), String> {
+    check_allowed(view, dir.raft_id, name, region)?;
     // A crash can leave the file older than the record.
     if find_member(view, dir.raft_id).is_some_and(|member| member.region == region) {
         return Ok(());
@@ -86,6 +110,25 @@ pub(crate) fn check_region(
             Ok(())
         }
     }
+}
+
+/// Checks a member against the placement. A node with a pending recovery is no member yet, and
+/// its recovery checks the region.
+fn check_allowed(view: &impl View, raft_id: u64, name: &str, region: &str) -> Result<(), String> {
+    let (Some(placement), Some(member)) = (Placement::read(view), find_member(view, raft_id))
+    else {
+        return Ok(());
+    };
+    if placement.allows(region) {
+        return Ok(());
+    }
+    let allowed: Vec<&str> = placement.regions().iter().map(String::as_str).collect();
+    Err(format!(
+        "its certificate has {}, but the allowed regions are {}. Restart {name} with a certificate that has {}",
+        describe(region),
+        allowed.join(", "),
+        describe(&member.region),
+    ))
 }
 
 /// Compares `region` with the file `region` alone.

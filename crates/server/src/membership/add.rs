@@ -59,7 +59,7 @@ pub(crate) async fn add_nodes(
     request: &AddNodesRequest,
 ) -> Result<(), RequestError> {
     let AdminProcedure { node, hosted, caller, .. } = *procedure;
-    let AddNodesRequest { nodes: new_nodes, approvals, replace, .. } = request;
+    let AddNodesRequest { nodes: new_nodes, approvals, replace, force } = request;
     check_nodes(new_nodes, ADDED_MAX)?;
     let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
     procedure.set_resources(&names);
@@ -89,6 +89,10 @@ pub(crate) async fn add_nodes(
             return Ok(());
         }
         verified_nodes.push(verified);
+    }
+    if !replace && !force {
+        let joiners = verified_nodes.iter().map(|it| member_record("", 0, it.description.clone()));
+        procedure.check_goal(&current, current.voters().iter().cloned().chain(joiners))?;
     }
     // The new machines have answered and are approved. Only now are the lost members removed.
     for lost in current.voters().iter().filter(|member| names.contains(&member.name.as_str())) {
@@ -266,7 +270,7 @@ pub(crate) async fn add_node_with_token(
         verify_node(node, &new).await?;
         add_nodes(
             &procedure,
-            &AddNodesRequest { nodes: vec![new], approvals, replace: true, force: true },
+            &AddNodesRequest { nodes: vec![new], approvals, replace: true, force: false },
         )
         .await
     };

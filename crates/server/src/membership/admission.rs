@@ -54,12 +54,13 @@ impl AdminProcedure<'_> {
         request: &AdmissionRequest<'_>,
         approvals: &[SignedApproval],
     ) -> Result<(Verdict, Guards), RequestError> {
-        let ids = [Kind::Members, Kind::Admissions].map(RecordId::singleton);
+        let ids = [Kind::Members, Kind::Admissions, Kind::Placement].map(RecordId::singleton);
         let guards = ids.map(|id| (id, self.hosted.replica.view().guard(&id)));
         let applied_index = self.hosted.replica.view().applied().0;
         let records = AdmissionRecords {
             domain: self.hosted.domain_id(),
             roster: self.roster()?,
+            placement: self.hosted.placement(),
             admissions: self.hosted.admissions(),
             applied_index,
         };

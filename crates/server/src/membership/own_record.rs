@@ -48,8 +48,12 @@ fn region_difference(running: &Member, recorded: &Member) -> Option<String> {
 
 fn setting_differences(running: &Member, recorded: &Member) -> [(&'static str, Option<String>); 4] {
     let compare = |key: &'static str, configured: &String, used: &String| {
+        let remedy = match key {
+            "zone" => "`conclave domain set` records the new zone",
+            _ => "only removing the node and adding it again changes that",
+        };
         let detail = format!(
-            "the configuration has {configured:?}, but the cluster uses {used:?} from the node's admission; only removing the node and adding it again changes that"
+            "the configuration has {configured:?}, but the cluster uses {used:?}; {remedy}"
         );
         (key, (configured != used).then_some(detail))
     };

@@ -61,10 +61,17 @@ pub(crate) async fn set_placement(
     let mut parameters = placement.audit_parameters(roster.voters());
     parameters.push(("step", "commit".to_owned()));
     // A member's region can lift a Deny, so its change needs approvals too.
-    if regions != before.regions || pairs().any(|(new, old)| new.region != old.region) {
+    let moving = pairs().find(|(new, old)| new.region != old.region);
+    if regions != before.regions || moving.is_some() {
+        let what = match moving.filter(|_| regions == before.regions) {
+            Some((new, _)) => format!("the new region {} of {}", new.region, new.name),
+            None => format!("the allowed regions {}", regions.join(",")),
+        };
         let action = Action::AllowRegions(AllowRegions { regions });
         let approved_by =
-            procedure.check_approvals(&action, &request.approvals, before.changed_ms)?;
+            procedure.check_approvals(&action, &request.approvals, before.changed_ms).map_err(
+                |error| precondition(format!("k operators must approve {what}: {}", error.message)),
+            )?;
         parameters.push(("approvedBy", approved_by));
         let changed_ms = procedure.change_time_ms().max(before.changed_ms);
         placement = parse(record::Placement { changed_ms, ..placement.to_record() })?;
@@ -74,7 +81,25 @@ pub(crate) async fn set_placement(
     let revision = procedure.commit_as_audited(guards, writes, &parameters).await?;
     let deadline = Instant::now() + STEP_TIMEOUT;
     wait_applied(hosted, revision.log_index.0, deadline).await.map_err(unfinished)?;
+    hosted.refresh_allowed_regions();
+    // A restarted node applies its log only up to the commit index on its own disk.
+    if hosted.replica.persist_commit_index(deadline).await.is_err() {
+        tracing::warn!("after a crash, this node may use the old regions until it is open");
+    }
     Ok(SetPlacementResponse { placement: hosted.placement_status(), moved })
+}
+
+impl AdminProcedure<'_> {
+    /// Refuses a change of the voters that breaks a met survival goal.
+    pub(super) fn check_goal(
+        &self,
+        before: &Roster,
+        after: impl Iterator<Item = Member>,
+    ) -> Result<(), RequestError> {
+        let Some(placement) = self.hosted.placement() else { return Ok(()) };
+        let checked = placement.check_change(before.voters(), &after.collect::<Vec<_>>());
+        checked.map_err(|error| precondition(error.to_string()))
+    }
 }
 
 fn parse(record: record::Placement) -> Result<Placement, RequestError> {

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use conclave_kms::AdminAction;
 use conclave_proto::peer::TransferLeadershipRequest;
 use conclave_proto::record::{Admission, Member};
+use conclave_proto::v1::RemoveNodeRequest;
 use conclave_seal::{EpochNumber, RaftId, ShareEpochs};
 use conclave_store::{Kind, RecordId, View, Write};
 use conclave_transport::call;
@@ -34,7 +35,7 @@ use crate::peer::dialer::RequiredProof;
 /// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
 pub(crate) async fn remove_node(
     procedure: &AdminProcedure<'_>,
-    name: &str,
+    RemoveNodeRequest { name, force }: &RemoveNodeRequest,
 ) -> Result<(), RequestError> {
     let hosted = procedure.hosted;
     // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
@@ -53,6 +54,11 @@ pub(crate) async fn remove_node(
         if !procedure.may_know_root_key(name)? {
             return Ok(());
         }
+    }
+    if !force {
+        let roster = procedure.roster()?;
+        let staying = roster.voters().iter().filter(|member| member.name != *name);
+        procedure.check_goal(&roster, staying.cloned())?;
     }
     procedure.remove_member(name, None).await.map(drop)
 }

@@ -11,13 +11,14 @@ use conclave_proto::seal::NodeLocation;
 use conclave_proto::v1::{SetNodeLocationRequest, SetNodeLocationResponse};
 use conclave_seal::Roster;
 use conclave_seal::approval::Action;
+use conclave_seal::membership::Placement;
+use conclave_store::View;
 
-use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use crate::execute::commit::wait_applied;
-use crate::execute::system_events::commit_event_without_retry;
 use crate::hosted::records::Guards;
+use crate::hosted::region::describe;
 use crate::membership::own_record::compare_own_record;
 
 /// Commits the new region with an audit entry.
@@ -39,20 +40,26 @@ pub(crate) async fn set_region(
     let action = Action::SetNodeLocation(location);
     let approved_by = procedure.check_approvals_since_start(&action, &approvals)?;
 
+    let placement_guard = hosted.replica.view().guard(&Placement::RECORD);
+    if hosted.placement().is_some_and(|placement| !placement.allows(&region)) {
+        return Err(precondition(format!(
+            "the domain allows no node with {}; first allow the region with `conclave domain set --regions`",
+            describe(&region)
+        )));
+    }
     let (mut members, guard) = procedure.roster_with_guard()?;
     let member = members.voter_mut(hosted.raft_id().0);
     let member = member.ok_or_else(|| precondition("this node is no member yet"))?;
     let previous = std::mem::replace(&mut member.region, region.clone());
-    let event = procedure.event(vec![
+    let parameters = [
         ("step", "commit".to_owned()),
         ("region", region),
         ("previousRegion", previous),
         ("approvedBy", approved_by),
-    ]);
-    let writes = [members.to_write()];
-    let guards = Guards::from([(Roster::RECORD, guard)]);
-    let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
-    procedure.reach(Phase::Ended);
+    ];
+    let writes = vec![members.to_write()];
+    let guards = Guards::from([(Roster::RECORD, guard), (Placement::RECORD, placement_guard)]);
+    let revision = procedure.commit_as_audited(guards, writes, &parameters).await?;
 
     let deadline = Instant::now() + STEP_TIMEOUT;
     wait_applied(hosted, revision.log_index.0, deadline).await.map_err(unfinished)?;

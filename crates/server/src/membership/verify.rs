@@ -44,7 +44,11 @@ pub(crate) async fn verify_node(
         let error: StartCodeError = error;
         invalid(format!("{name}: {error}"))
     })?;
-    let mut client = node.dialer.client(name, addr, None, RequiredProof::None)?;
+    // These calls fetch public facts. `check_region` then names a foreign region as the cause.
+    if let Some(hosted) = node.hosted() {
+        hosted.refresh_allowed_regions();
+    }
+    let mut client = node.dialer.any_region().client(name, addr, None, RequiredProof::None)?;
     let info = call(CALL_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await;
     let info = info.map_err(|error| unverified_call_failed(new, error))?;
     let keys = [&info.start_key, &info.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
@@ -86,7 +90,7 @@ pub(crate) async fn verify_node(
     Ok(VerifiedNode { description, start_key })
 }
 
-/// Refuses a node that claims another region than the region in the node's certificate.
+/// Refuses a node whose certificate names no allowed region, or another region than the node claims.
 async fn check_region(node: &Node, new: &InitMember, claimed: &str) -> Result<(), RequestError> {
     let InitMember { name, peer, .. } = new;
     let fetched = tokio::time::timeout(CALL_TIMEOUT, node.dialer.fetch_identity(name, peer)).await;
@@ -95,7 +99,11 @@ async fn check_region(node: &Node, new: &InitMember, claimed: &str) -> Result<()
         .map_err(|error| unavailable(format!("{name} at {peer} does not answer: {error}")))?;
     let certified = identity.region().map_or("", AsRef::as_ref);
     if claimed == certified {
-        return Ok(());
+        return node.credentials.regions.check_peer(&identity).map_err(|error| {
+            precondition(format!(
+                "{error}; issue its certificate with an allowed --region, or allow its region with `conclave domain set`"
+            ))
+        });
     }
     Err(precondition(format!(
         "{name} at {peer} claims another region than {certified:?}, the region in its certificate; check which process answers at that address"

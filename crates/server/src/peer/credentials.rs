@@ -31,6 +31,8 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
+use crate::peer::regions::AllowedRegions;
+
 /// The limit on concurrent calls that need no proof, for each connection. Each unfinished call
 /// holds memory, and any node certificate can call. Honest nodes make one such call at a time on a
 /// connection.
@@ -49,6 +51,8 @@ pub(crate) struct Credentials {
     /// For each former member's name, the oldest share epoch with an acceptable root key. A new
     /// node may reuse the name.
     removed: RwLock<BTreeMap<String, EpochNumber>>,
+    /// The regions whose nodes may have the root key.
+    pub(crate) regions: AllowedRegions,
     /// The number of connections on which a peer falsely claimed to be open.
     pub(crate) false_proofs: AtomicU64,
     /// The certificate serial of the last false proof, by node name.
@@ -65,6 +69,7 @@ impl Credentials {
             version: AtomicU64::new(1),
             open: Mutex::default(),
             removed: RwLock::default(),
+            regions: AllowedRegions::default(),
             false_proofs: AtomicU64::new(0),
             false_proof_serials: Mutex::default(),
         }

@@ -3,6 +3,8 @@
 //! The certificate shows only the name of a node. The proofs show whether the node is *open* (holds
 //! a root key that this node holds too) or *sealed* (holds no root key). Each caller chooses a
 //! `RequiredProof`. Raft always requires an open node.
+//!
+//! The certificate must also name an allowed region, unless the caller chooses `any_region`.
 
 use std::io;
 use std::sync::Arc;
@@ -41,6 +43,7 @@ pub(crate) struct Dialer {
     credentials: Arc<Credentials>,
     /// Whether the connections ignore the isolation of a drill.
     is_exempt: bool,
+    checks_region: bool,
 }
 
 impl Dialer {
@@ -49,7 +52,7 @@ impl Dialer {
         cluster: ClusterName,
         credentials: Arc<Credentials>,
     ) -> Self {
-        Self { certificates, cluster, credentials, is_exempt: false }
+        Self { certificates, cluster, credentials, is_exempt: false, checks_region: true }
     }
 
     /// Returns a dialer whose connections work during a drill. The dialer has no root key, so the
@@ -58,7 +61,7 @@ impl Dialer {
         let identity = certificates.active().material.identity().clone();
         let credentials = Arc::new(Credentials::new(identity.name().to_owned()));
         let cluster = identity.cluster().clone();
-        Self { certificates: Arc::clone(certificates), cluster, credentials, is_exempt: true }
+        Self { is_exempt: true, ..Self::new(Arc::clone(certificates), cluster, credentials) }
     }
 
     /// Returns a dialer with `root` as its only root key, regardless of the node's own root keys.
@@ -66,6 +69,12 @@ impl Dialer {
         let credentials = Credentials::new(self.credentials.name().to_owned());
         credentials.insert(epoch, root);
         Self { credentials: Arc::new(credentials), ..self.clone() }
+    }
+
+    /// Returns a dialer that also reaches nodes outside the allowed regions. Use the dialer only to
+    /// ask for public facts.
+    pub(crate) fn any_region(&self) -> Self {
+        Self { checks_region: false, ..self.clone() }
     }
 
     /// Returns a lazy channel to the node `name`. Each connection uses the currently active
@@ -97,7 +106,7 @@ impl Dialer {
         addr: String,
         required: RequiredProof,
     ) -> io::Result<ProvenStream<IsolatableStream<TlsStream<TcpStream>>>> {
-        let Self { certificates, credentials, is_exempt, .. } = self;
+        let Self { certificates, credentials, is_exempt, checks_region, .. } = self;
         if !is_exempt {
             wait_while_isolated().await;
         }
@@ -105,6 +114,11 @@ impl Dialer {
             return Err(io::Error::other("this node is sealed"));
         }
         let mut stream = connect_tls(&certificates, &name, &addr).await?;
+        let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
+        let peer = peer.map_err(io::Error::other)?;
+        if checks_region {
+            credentials.regions.check_peer(&peer).map_err(io::Error::other)?;
+        }
         let (proof, sealed) = credentials.exchange_proofs(&mut stream, name.as_ref()).await?;
         let is_accepted = match required {
             RequiredProof::None => true,
@@ -120,7 +134,10 @@ impl Dialer {
             return Err(io::Error::new(kind, format!("{name} has not proved to be open")));
         }
         // A node that was removed keeps its old root key, and must not answer in place of a member.
-        let is_proven = move || required != RequiredProof::Open || credentials.accepts(&proof);
+        let is_proven = move || {
+            (required != RequiredProof::Open || credentials.accepts(&proof))
+                && (!checks_region || credentials.regions.check_peer(&peer).is_ok())
+        };
         Ok(ProvenStream::new(IsolatableStream::new(stream, is_exempt), sealed, is_proven))
     }
 }

@@ -5,3 +5,4 @@ pub(crate) mod client;
 pub(crate) mod credentials;
 pub(crate) mod dialer;
 mod proven_stream;
+mod regions;

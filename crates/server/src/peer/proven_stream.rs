@@ -41,9 +41,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for ProvenStream<S> {
                 ready!(self.sealed.as_mut().poll(cx));
                 Poll::Ready(Err(io::Error::other("this node was sealed")))
             }
-            _ if !(self.is_proven)() => {
-                Poll::Ready(Err(io::Error::other("the other node holds an old root key")))
-            }
+            _ if !(self.is_proven)() => Poll::Ready(Err(io::Error::other(
+                "the other node holds an old root key, or its region is no longer allowed",
+            ))),
             read => read,
         }
     }

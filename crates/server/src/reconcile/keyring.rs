@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::SecretKey;
+use conclave_seal::membership::Placement;
 use conclave_seal::{SealEffect, SealState};
 use conclave_store::{BlobDigest, Kind, RecordId, View, Write};
 use prost::Message;
@@ -85,6 +86,7 @@ pub(super) struct ObservedRecords {
     counter: Option<BlobDigest>,
     operator: Option<BlobDigest>,
     members: Option<BlobDigest>,
+    placement: Option<BlobDigest>,
     /// The value of `Members::theft_ms` at the last change of the share epochs: the time of the
     /// last removal of a stolen node, or of the last recovery.
     theft_ms: Option<u64>,
@@ -110,6 +112,12 @@ fn follow_records(
             view.digest(&RecordId::singleton(Kind::Members)),
         )
     };
+    let placement = hosted.replica.view().digest(&Placement::RECORD);
+    if placement != observed.placement {
+        hosted.refresh_allowed_regions();
+        observed.placement = placement;
+    }
+    hosted.seal_if_foreign();
     let is_other_dealing = (epoch, counter) != (observed.epoch, observed.counter);
     if operator != observed.operator
         && let Some(record) = hosted.operator_key()

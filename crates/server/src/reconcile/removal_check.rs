@@ -50,7 +50,9 @@ async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Op
         others += 1;
         let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
         let required = RequiredProof::Domain(hosted.known_id());
-        let Ok(mut client) = node.dialer.client(&member.name, &member.peer, to, required) else {
+        // A recovery may have added the region of the recovered node.
+        let dialer = node.dialer.any_region();
+        let Ok(mut client) = dialer.client(&member.name, &member.peer, to, required) else {
             continue;
         };
         let response = call(

@@ -282,10 +282,10 @@ impl Cluster for ClusterApi {
         let caller = client_caller(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _request_guard = node.gate.enter()?;
-        let name = request.into_inner().name;
+        let request = request.into_inner();
         let removed = async move {
             let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::RemoveNode);
-            procedure.run(remove_node(&procedure, &name)).await
+            procedure.run(remove_node(&procedure, &request)).await
         };
         run_to_completion(removed).await?;
         Ok(Response::new(RemoveNodeResponse {}))

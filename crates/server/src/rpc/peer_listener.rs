@@ -4,6 +4,8 @@
 //! connection (see `peer::credentials`). Only open nodes take part in Raft, so every method
 //! requires the caller's proof of being open. The exceptions are the methods for unsealing and for
 //! becoming a member, whose callers or targets have no root key yet.
+//!
+//! The caller's certificate must also name an allowed region.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -47,6 +49,17 @@ const FOR_MEMBERS: [&str; 4] = [
     "/conclave.peer.v1.Replication/ReadIndex",
     "/conclave.peer.v1.Replication/AddLearner",
     "/conclave.peer.v1.Replication/ChangeMembers",
+];
+/// The methods that a node of any region may call. `Join` checks the region itself, and audits the
+/// refusal. The last three methods need the proof, and only bring log entries: after an absence,
+/// this node learns from these entries that the leader's region has been allowed.
+const FROM_ANY_REGION: [&str; 6] = [
+    "/conclave.peer.v1.Members/GetNodeInfo",
+    "/conclave.peer.v1.Members/NodeStatus",
+    "/conclave.peer.v1.Members/Join",
+    "/conclave.peer.v1.Replication/AppendEntries",
+    "/conclave.peer.v1.Replication/AppendStream",
+    "/conclave.peer.v1.Replication/InstallSnapshot",
 ];
 
 /// The largest request is a share with its signed dealing.
@@ -103,6 +116,12 @@ fn check_proof(
 ) -> Result<Option<OwnedSemaphorePermit>, Status> {
     let path = request.uri().path();
     let proof = request.extensions().get::<Arc<PeerProof>>().cloned();
+    let connection = request.extensions().get::<Connection>().cloned();
+    let connection = connection.ok_or_else(|| Status::unauthenticated("no node certificate"))?;
+    if !FROM_ANY_REGION.contains(&path) {
+        let checked = credentials.regions.check_peer(&connection.identity);
+        checked.map_err(|error| Status::permission_denied(error.to_string()))?;
+    }
     if WITHOUT_PROOF.contains(&path) {
         let permit =
             proof.and_then(|it| Arc::clone(&it.calls_without_proof).try_acquire_owned().ok());
@@ -111,8 +130,6 @@ fn check_proof(
             .ok_or_else(|| Status::resource_exhausted("too many calls at once"));
     }
     let needs_membership = FOR_MEMBERS.contains(&path);
-    let connection = request.extensions().get::<Connection>().cloned();
-    let connection = connection.ok_or_else(|| Status::unauthenticated("no node certificate"))?;
     let name = connection.identity.name().to_owned();
     let (credentials, hosted) = (Arc::clone(credentials), hosted.cloned().unwrap_or_default());
     let check = move |as_member: bool| {

@@ -10,6 +10,7 @@ pub mod offline;
 #[path = "../../../src/dev/ports.rs"]
 pub mod ports;
 mod process;
+mod regions;
 pub mod scanner;
 pub mod softhsm;
 pub mod steady;

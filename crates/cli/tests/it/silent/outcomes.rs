@@ -1,12 +1,10 @@
 //! The audit log tells the result of each procedure, and a region changes only on purpose.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, LONG, conclave, json, run, run_with_input, wait_for};
+use crate::harness::{Cluster, LONG, json, run, run_with_input, wait_for};
 
 #[test]
 fn every_procedure_ends_with_its_result() {
@@ -35,7 +33,7 @@ fn every_procedure_ends_with_its_result() {
         (&add, &[1, 2, 3], "AddNodes", "dev success commit 1,2,3"),
     ] {
         let before = entries(&cluster, action).len();
-        let output = command(&cluster, line, shares).output().unwrap();
+        let output = cluster.command(line, shares).output().unwrap();
         assert_eq!(output.status.success(), expected.contains("success"), "{line}: {output:?}");
         wait_for(&format!("`{line}` to end with {expected}"), LONG, || {
             (entries(&cluster, action)[before..].last()? == expected).then_some(())
@@ -45,7 +43,7 @@ fn every_procedure_ends_with_its_result() {
     // A node that removes itself can write no closing entry, so the commit must tell the result.
     // The node may wipe its keys before it answers. The client then retries at n2.
     cluster.set_endpoints(&["n1", "n2"]);
-    run(&mut command(&cluster, "node remove n1", &[]));
+    run(&mut cluster.command("node remove n1", &[]));
     cluster.set_endpoints(&["n2"]);
     let removal = entries(&cluster, "RemoveNode");
     assert!(removal.iter().any(|entry| entry == "dev success commit -"), "{removal:?}");
@@ -73,8 +71,8 @@ fn an_unsealing_names_every_holder_and_share() {
 #[test]
 fn a_region_changes_only_with_the_approvals_of_the_operators() {
     let mut cluster = cluster_with_key_denied_in_virginia();
-    for region in [None, Some("frankfurt")] {
-        restart_in(&mut cluster, region);
+    for region in ["", "frankfurt"] {
+        cluster.restart_in("n1", region);
         let refused = String::from_utf8(cluster.enter_shares("n1", &[1, 2, 3]).stderr).unwrap();
         let status = cluster.own_status("n1").unwrap();
         assert_eq!(status["state"], "sealed");
@@ -82,12 +80,12 @@ fn a_region_changes_only_with_the_approvals_of_the_operators() {
             assert!(text.contains("the member has the region virginia"), "{text}");
         }
     }
-    restart_in(&mut cluster, Some("virginia"));
+    cluster.restart_in("n1", "virginia");
     cluster.unseal("n1");
     let set_region = "node set-region n1 --region frankfurt";
-    assert!(json(&mut command(&cluster, set_region, &[1, 2])).unwrap_err().contains("3 must"));
+    assert!(json(&mut cluster.command(set_region, &[1, 2])).unwrap_err().contains("3 must"));
     assert_eq!(cluster.own_status("n1").unwrap()["region"], "virginia");
-    let changed = json(&mut command(&cluster, set_region, &[1, 2, 4])).unwrap();
+    let changed = json(&mut cluster.command(set_region, &[1, 2, 4])).unwrap();
     assert_eq!(changed["needs_restart"], true);
     assert_eq!(
         entries(&cluster, "SetNodeLocation"),
@@ -95,7 +93,7 @@ fn a_region_changes_only_with_the_approvals_of_the_operators() {
     );
     assert!(is_denied(&cluster), "the process still has the certificate for virginia");
 
-    restart_in(&mut cluster, Some("frankfurt"));
+    cluster.restart_in("n1", "frankfurt");
     cluster.unseal("n1");
     assert_eq!(cluster.own_status("n1").unwrap()["region"], "frankfurt");
     assert!(!is_denied(&cluster));
@@ -105,12 +103,12 @@ fn a_region_changes_only_with_the_approvals_of_the_operators() {
 #[test]
 fn an_older_mismatch_keeps_the_node_open_and_the_deny_in_force() {
     let mut cluster = cluster_with_key_denied_in_virginia();
-    fs::remove_file(domain_dir(&cluster).join("region")).unwrap();
+    fs::remove_file(cluster.domain_dir("n1").join("region")).unwrap();
     let config = cluster.node("n1").config.clone();
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, text.replace("zone = \"n1\"", "zone = \"b\"")).unwrap();
     for _ in 0..2 {
-        restart_in(&mut cluster, None);
+        cluster.restart_in("n1", "");
         cluster.unseal("n1");
         assert!(is_denied(&cluster));
     }
@@ -121,24 +119,15 @@ fn an_older_mismatch_keeps_the_node_open_and_the_deny_in_force() {
     assert!(!failed.status.success());
     assert!(String::from_utf8_lossy(&failed.stdout).contains("zone of the member"), "{failed:?}");
 
-    let changed = json(&mut command(&cluster, "node set-region n1 --no-region", &[1, 2, 3]));
+    let changed = json(&mut cluster.command("node set-region n1 --no-region", &[1, 2, 3]));
     assert_eq!(changed.unwrap()["needs_restart"], false);
     assert!(!is_denied(&cluster));
     assert!(!String::from_utf8_lossy(&doctor().stdout).contains("under both"));
 }
 
-fn command(cluster: &Cluster, line: &str, shares: &[usize]) -> Command {
-    let mut command = cluster.cli();
-    command.args(["--output", "json"]).args(line.split(' '));
-    for share in shares {
-        command.arg("--share-file").arg(cluster.share_file(*share));
-    }
-    command
-}
-
 /// The principal, the outcome, the step and the shares of each entry, oldest first.
 fn entries(cluster: &Cluster, action: &str) -> Vec<String> {
-    let listed = json(&mut command(cluster, &format!("audit list --action {action}"), &[]));
+    let listed = json(&mut cluster.command(&format!("audit list --action {action}"), &[]));
     let mut entries = listed.unwrap()["entries"].as_array().unwrap().clone();
     entries.sort_by_key(|entry| entry["index"].as_u64());
     let describe = |entry: &Value| {
@@ -162,8 +151,8 @@ fn cluster_with_key_denied_in_virginia() -> Cluster {
     ]});
     let file = cluster.dir.path().join("policy.json");
     fs::write(&file, policy.to_string()).unwrap();
-    run(&mut command(&cluster, "key create --alias local", &[]));
-    run(command(&cluster, "key policy put local --in", &[]).arg(file));
+    run(&mut cluster.command("key create --alias local", &[]));
+    run(cluster.command("key policy put local --in", &[]).arg(file));
     assert!(is_denied(&cluster));
     cluster
 }
@@ -173,24 +162,4 @@ fn is_denied(cluster: &Cluster) -> bool {
     let is_denied = String::from_utf8_lossy(&output.stderr).contains("AccessDenied");
     assert_ne!(is_denied, output.status.success(), "{output:?}");
     is_denied
-}
-
-/// Restarts n1 with a new certificate.
-fn restart_in(cluster: &mut Cluster, region: Option<&str>) {
-    cluster.terminate("n1");
-    let out = tempfile::tempdir_in(cluster.dir.path()).unwrap();
-    let mut issue = conclave();
-    issue.args(["pki", "issue", "node", "n1", "--host", "127.0.0.1", "--days", "1"]);
-    issue.args(region.map(|region| format!("--region={region}")));
-    run(issue.arg("--dir").arg(cluster.pki()).arg("--out").arg(out.path()));
-    for suffix in ["pem", "key"] {
-        let to = cluster.node("n1").config.with_file_name(format!("node.{suffix}"));
-        fs::rename(out.path().join(format!("n1.{suffix}")), to).unwrap();
-    }
-    cluster.restart("n1");
-}
-
-fn domain_dir(cluster: &Cluster) -> PathBuf {
-    let mut domains = fs::read_dir(cluster.node("n1").data_dir.join("domains")).unwrap();
-    domains.next().unwrap().unwrap().path()
 }

@@ -3,6 +3,7 @@
 
 mod load;
 mod next_version;
+mod regions;
 mod release;
 
 use std::fs;

@@ -1,0 +1,76 @@
+//! Certificates of other regions, and a second init with these certificates.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{Cluster, conclave, json, run};
+
+impl Cluster {
+    /// Replaces the certificate of a stopped node. An empty `region` stands for none.
+    pub fn issue_in(&self, id: &str, region: &str) {
+        let out = tempfile::tempdir_in(self.dir.path()).unwrap();
+        let mut issue = conclave();
+        issue.args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--days", "1"]);
+        issue.args((!region.is_empty()).then(|| format!("--region={region}")));
+        run(issue.arg("--dir").arg(self.pki()).arg("--out").arg(out.path()));
+        let config = &self.node(id).config;
+        let is_spare = config.with_file_name(format!("{id}.pem")).exists();
+        for suffix in ["pem", "key"] {
+            let to = format!("{}.{suffix}", if is_spare { id } else { "node" });
+            fs::rename(out.path().join(format!("{id}.{suffix}")), config.with_file_name(to))
+                .unwrap();
+        }
+    }
+
+    /// Restarts a node, sealed, with a certificate of `region`.
+    pub fn restart_in(&mut self, id: &str, region: &str) {
+        self.terminate(id);
+        self.issue_in(id, region);
+        self.restart(id);
+    }
+
+    /// Restarts the nodes with empty data directories, each in its item of `regions`.
+    pub fn empty_in(&mut self, regions: &[&str]) {
+        self.env.remove("CONCLAVE_DOMAIN");
+        self.env.remove("CONCLAVE_AUDIT_KEY");
+        for (node, region) in self.nodes.clone().iter().zip(regions) {
+            self.kill(&node.id);
+            fs::remove_dir_all(&node.data_dir).unwrap();
+            let config = fs::read_to_string(&node.config).unwrap();
+            let kept: Vec<&str> = config.lines().filter(|it| !it.starts_with("domain")).collect();
+            fs::write(&node.config, kept.join("\n")).unwrap();
+            self.issue_in(&node.id, region);
+            self.restart(&node.id);
+        }
+    }
+
+    /// Initializes empty nodes with more `flags`, and gives the client all roles again.
+    pub fn init_again(&mut self, flags: &[&str]) -> Result<Value, String> {
+        let shares = tempfile::tempdir_in(self.dir.path()).unwrap().keep();
+        let mut init = self.command("operator init --shares 3-of-5", &[]);
+        init.args(self.nodes.iter().map(|node| format!("--member={}={}", node.id, node.peer)));
+        let created = json(init.args(flags).arg("--shares-out").arg(&shares))?;
+        self.operator_shares = shares;
+        let domain = created["domain_id"].as_str().unwrap().to_owned();
+        self.env.insert("CONCLAVE_DOMAIN".to_owned(), domain);
+        // Nobody can change their own roles.
+        run(&mut self.command("principal create operator --role operator", &[]));
+        let roles = ["operator", "key-administrator", "key-user", "auditor"];
+        let mut set_roles = self.cli_as("operator");
+        set_roles.args(["principal", "set-roles", "dev"]);
+        run(set_roles.args(roles.map(|role| format!("--role={role}"))));
+        Ok(created)
+    }
+
+    /// The command `line` with JSON output, approved by the numbered operator shares.
+    pub fn command(&self, line: &str, shares: &[usize]) -> Command {
+        let mut command = self.cli();
+        command.args(["--output", "json"]).args(line.split(' '));
+        for share in shares {
+            command.arg("--share-file").arg(self.share_file(*share));
+        }
+        command
+    }
+}
