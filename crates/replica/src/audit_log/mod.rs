@@ -17,6 +17,7 @@ mod archive;
 mod error;
 mod files;
 mod layout;
+mod offline;
 mod read;
 mod scan;
 mod scrub;
@@ -29,3 +30,4 @@ pub use self::read::CHAIN_ENTRIES_PER_READ_MAX;
 
 pub(crate) use self::files::AuditLog;
 pub(crate) use self::layout::ChainEnd;
+pub(crate) use self::offline::read_chain;

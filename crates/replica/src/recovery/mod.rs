@@ -9,11 +9,13 @@
 //! The member gets a new Raft id, and exchanges no calls with the old group.
 
 mod error;
+mod history;
 mod read;
 mod rebuild;
 mod source;
 
 pub use self::error::RecoveryError;
-pub use self::read::{read, read_keys};
+pub use self::history::read_history;
+pub use self::read::{read, read_keeping, read_keys};
 pub use self::rebuild::{INDEX_GAP, rebuild};
 pub use self::source::{Source, SourceContents};

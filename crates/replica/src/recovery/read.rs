@@ -5,6 +5,7 @@
 //! operators, and uses the summary's *public* (unencrypted) records to find the encrypted root key.
 //! `rebuild` then reads the source again, with the helpers in this file.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,21 +31,33 @@ use crate::types::{Entry, LogId};
 /// # Errors
 /// If the source is empty or damaged, or the log does not continue the snapshot.
 pub async fn read(source: &Source) -> Result<SourceContents, RecoveryError> {
+    read_keeping(source, |kind| kind < Kind::Key).await
+}
+
+/// Like [`read`], and keeps the blobs of the kinds that `is_kept` selects.
+///
+/// # Errors
+/// See [`read`].
+pub async fn read_keeping(
+    source: &Source,
+    is_kept: impl Fn(Kind) -> bool,
+) -> Result<SourceContents, RecoveryError> {
     let files = SourceFiles::open(source)?;
     let config = files.config();
     let snapshots = SnapshotStore::detached(&config);
-    let mut public = std::collections::BTreeMap::new();
+    let (mut blobs, mut voter_sets) = (BTreeMap::new(), Vec::new());
     let mut state = State::with_segment_bytes(config.domain_id, config.segment_bytes);
     let mut last = None;
     let mut macs = SourceMacs { snapshot: None, log: None };
     if let Some(file) = &files.snapshot {
-        let (RestoredState { state: restored, last_applied, .. }, current) =
+        let (RestoredState { state: restored, last_applied, membership, .. }, current) =
             snapshots.check(file)?;
         (state, last) = (restored, last_applied);
+        voter_sets.clone_from(membership.membership().get_joint_config());
         for record in snapshots.records_of(macs.snapshot.insert(current))? {
             let (id, blob) = record?;
-            if id.kind().is_public() {
-                public.insert(id, Arc::from(blob));
+            if is_kept(id.kind()) {
+                blobs.insert(id, Arc::from(blob));
             }
         }
     }
@@ -62,14 +75,20 @@ pub async fn read(source: &Source) -> Result<SourceContents, RecoveryError> {
         while let Some(entries) = pages.next(&files).await? {
             for entry in entries {
                 let index = entry.log_id.index;
+                if let Some(membership) = &entry.payload.membership {
+                    if index <= committed_index {
+                        voter_sets.clear();
+                    }
+                    voter_sets.extend_from_slice(membership.get_joint_config());
+                }
                 match &entry.payload.command {
                     None => state.apply_blank(index)?,
                     Some(command) => {
                         let applied = state.apply(index, &decode(index, command.bytes())?)?;
                         for (id, blob) in applied.writes {
                             match blob {
-                                Some(blob) if id.kind().is_public() => public.insert(id, blob),
-                                _ => public.remove(&id),
+                                Some(blob) if is_kept(id.kind()) => blobs.insert(id, blob),
+                                _ => blobs.remove(&id),
                             };
                         }
                     }
@@ -91,7 +110,8 @@ pub async fn read(source: &Source) -> Result<SourceContents, RecoveryError> {
         audit_head: state.head().hash,
         state_digest: state.state_digest(),
         records: state.records(),
-        public,
+        keys: MemoryStore::restored(state, blobs, Vec::new()),
+        voter_sets,
         macs,
     })
 }
@@ -104,7 +124,7 @@ pub async fn read(source: &Source) -> Result<SourceContents, RecoveryError> {
 pub fn read_keys(file: &Path, domain_id: [u8; 16]) -> Result<MemoryStore, RecoveryError> {
     let snapshots = SnapshotStore::detached(&ReplicaConfig::new("", "", domain_id, 0, ""));
     let (RestoredState { state, .. }, checked) = snapshots.check(file)?;
-    let mut blobs = std::collections::BTreeMap::new();
+    let mut blobs = BTreeMap::new();
     for record in snapshots.records_of(&checked)? {
         match record? {
             (id, blob) if id.kind() < Kind::Key => blobs.insert(id, Arc::from(blob)),
@@ -114,7 +134,7 @@ pub fn read_keys(file: &Path, domain_id: [u8; 16]) -> Result<MemoryStore, Recove
     Ok(MemoryStore::restored(state, blobs, Vec::new()))
 }
 
-fn decode(index: u64, command: &Bytes) -> Result<Command, ApplyError> {
+pub(super) fn decode(index: u64, command: &Bytes) -> Result<Command, ApplyError> {
     Command::decode(command.clone()).map_err(|source| ApplyError::Command { index, source })
 }
 

@@ -2,12 +2,11 @@
 //!
 //! A recovery builds a new Raft group from the source, after the old group has lost its quorum.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use conclave_crypto::Key;
-use conclave_store::RecordId;
+use conclave_store::MemoryStore;
 
 use crate::log::LogEnd;
 use crate::snapshot::CheckedSnapshot;
@@ -57,8 +56,12 @@ pub struct SourceContents {
     pub state_digest: [u8; 32],
     /// The number of records.
     pub records: usize,
-    /// The unencrypted records after the last log entry.
-    pub public: BTreeMap<RecordId, Arc<[u8]>>,
+    /// The state after the last log entry. By default, only the public records and the domain's own
+    /// keys have blobs.
+    pub keys: MemoryStore,
+    /// The sets of voters that may still commit: the last committed configuration, and all later
+    /// configurations in the log.
+    pub voter_sets: Vec<BTreeSet<RaftId>>,
     pub(super) macs: SourceMacs,
 }
 

@@ -1,0 +1,48 @@
+//! Reads the audit files of a stopped node, without changing a file.
+
+use std::fs;
+use std::path::Path;
+
+use conclave_audit::check_chain_entry;
+use conclave_audit::segment::Reader;
+use conclave_proto::audit::ChainEntry;
+use conclave_store::AuditStart;
+
+use super::error::AuditLogError;
+use super::layout::{ChainEnd, segment_path};
+use crate::disk::OnFile;
+
+/// Gives each entry from `start` to `end` to `take`. The entries are authentic only if the call
+/// succeeds.
+pub(crate) fn read_chain(
+    dir: &Path,
+    start: &AuditStart,
+    end: ChainEnd,
+    take: &mut impl FnMut(&ChainEntry),
+) -> Result<(), AuditLogError> {
+    let (mut at, mut number) = (ChainEnd::of(&start.head), start.segment);
+    while at.size < end.size {
+        let path = segment_path(dir, number);
+        let (bytes, file) = (fs::read(&path).on(&path)?, || path.clone());
+        let (_, mut reader) = Reader::open(&bytes)
+            .map_err(|source| AuditLogError::Header { file: file(), source })?;
+        while at.size < end.size {
+            let offset = reader.offset();
+            let frame = reader
+                .next_frame()
+                .map_err(|source| AuditLogError::Frame { file: file(), source })?;
+            let Some(frame) = frame else { break };
+            check_chain_entry(&at.hash, at.size, &frame.chain_entry)
+                .map_err(|source| AuditLogError::Chain { file: file(), offset, source })?;
+            at = ChainEnd::after(&frame.chain_entry);
+            take(&frame.chain_entry);
+        }
+        number += 1;
+    }
+    match at == end {
+        true => Ok(()),
+        false => {
+            Err(AuditLogError::Differs { dir: dir.to_owned(), found: at.size, named: end.size })
+        }
+    }
+}
