@@ -6,6 +6,7 @@
 //!    with its keys). The directory holds no share of the root key.
 //! 3. The operator starts the node and runs `finish` with *operator shares*, the
 //!    Shamir shares that people hold. The node then decrypts and replaces the root key.
+//! 4. After `begin --hold-clients`, `admit-clients` lets the applications in.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
@@ -13,14 +14,18 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use conclave_server::recovery::{self, RecoveredDataDir, RecoveryInput, SourceSummary};
+use conclave_pki::RegionName;
+use conclave_proto::v1::AdmitClientsRequest;
+use conclave_server::recovery::{
+    self, RecoveredDataDir, RecoveryInput, RecoveryOptions, SourceSummary,
+};
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
     commands::operator::{self, OperatorCommand, RecoverArgs, shares::read_shares},
     error::CliError,
-    output::{lines, or_dash, printable},
+    output::{lines, or_dash, printable, with_meta},
     time::utc,
 };
 
@@ -30,8 +35,31 @@ pub(crate) enum RecoverCommand {
     Inspect(SourceArgs),
     /// Create the data directory for a new single-node cluster. The source is not modified.
     Begin(BeginArgs),
-    /// Open the started node, after `recover begin` or `backup restore`.
+    /// Open the started node, after `recover begin`, `backup restore` or `standby promote`.
     Finish(RecoverArgs),
+    /// End the hold from --hold-clients, once you have repaired the undone changes.
+    AdmitClients,
+}
+
+/// The options of every recovery, restore and promotion.
+#[derive(Debug, Args)]
+pub(crate) struct RecoveryFlags {
+    /// Let only operators through and destroy no key, until `conclave recover admit-clients`.
+    #[arg(long)]
+    hold_clients: bool,
+    /// Raise the feature level, if the domain is too old for --hold-clients. Cannot be undone.
+    #[arg(long, requires = "hold_clients")]
+    finalize_upgrade: bool,
+    /// Add the region of this node's certificate to the allowed regions. The change is audited.
+    #[arg(long, value_name = "REGION")]
+    add_region: Option<RegionName>,
+}
+
+impl RecoveryFlags {
+    pub(crate) fn options(&self) -> RecoveryOptions {
+        let Self { hold_clients, finalize_upgrade, ref add_region } = *self;
+        RecoveryOptions { hold_clients, finalize_upgrade, add_region: add_region.clone() }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -62,6 +90,8 @@ pub(crate) struct BeginArgs {
     /// Confirm without a prompt that the other disks are permanently gone, and accept the losses.
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    flags: RecoveryFlags,
 }
 
 pub(crate) async fn run(app: &App, command: RecoverCommand) -> Result<(), CliError> {
@@ -73,7 +103,18 @@ pub(crate) async fn run(app: &App, command: RecoverCommand) -> Result<(), CliErr
         RecoverCommand::Begin(args) => begin(app, &args).await,
         // The node knows whether it was recovered, so the call is the same as for a lost HSM.
         RecoverCommand::Finish(args) => operator::run(app, OperatorCommand::Recover(args)).await,
+        RecoverCommand::AdmitClients => admit_clients(app).await,
     }
+}
+
+async fn admit_clients(app: &App) -> Result<(), CliError> {
+    let client = app.client()?;
+    let reply = app.wait("admitting clients", client.admit_clients(AdmitClientsRequest {})).await?;
+    let was_held = reply.value.was_held;
+    app.show(&with_meta(json!({ "was_held": was_held }), &reply), |out| match was_held {
+        true => writeln!(out, "The hold has ended: all clients get through again."),
+        false => writeln!(out, "There is no hold: all clients get through."),
+    })
 }
 
 impl SourceArgs {
@@ -99,19 +140,27 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
     let shares = read_shares(&args.share_files)?;
     let summary = inspect(app, &source).await?;
+    let options = args.flags.options();
+    recovery::check_target(&args.config, &summary.terms, &options)?;
     app.print_note(&to_text(&summary));
     if !args.yes {
         confirm(&summary.domain)?;
     }
-    let created = recovery::begin(&source, &summary, &args.config, &shares);
+    let created = recovery::begin(&source, &summary, &args.config, &shares, &options);
     let created = app.wait("creating the data directory", created).await?;
-    let json = json!({
+    let mut json = created_json(&created);
+    json["recovered_from"] = to_json(&summary);
+    app.show(&json, |out| write_next_steps(out, &created, &args.config, &summary))
+}
+
+pub(crate) fn created_json(created: &RecoveredDataDir) -> Value {
+    json!({
         "node": created.node,
         "data_dir": created.data_dir,
         "raft_id": created.raft_id,
-        "recovered_from": to_json(&summary),
-    });
-    app.show(&json, |out| write_next_steps(out, &created, &args.config, &summary))
+        "hold_clients": created.holds_clients,
+        "added_region": created.added_region,
+    })
 }
 
 pub(crate) fn write_next_steps(
@@ -131,7 +180,14 @@ pub(crate) fn write_next_steps(
         created.data_dir.display(),
         created.node,
         config.display(),
-    )
+    )?;
+    if let Some(region) = &created.added_region {
+        writeln!(out, "`conclave recover finish` adds {region} to the allowed regions.")?;
+    }
+    if created.holds_clients {
+        writeln!(out, "Only operators get through until `conclave recover admit-clients`.")?;
+    }
+    Ok(())
 }
 
 pub(crate) fn confirm(domain: &str) -> Result<(), CliError> {
@@ -194,7 +250,7 @@ fn to_text(summary: &SourceSummary) -> String {
     )
 }
 
-fn to_json(summary: &SourceSummary) -> Value {
+pub(crate) fn to_json(summary: &SourceSummary) -> Value {
     json!({
         "domain": summary.domain,
         "audit_origin": summary.origin,
@@ -215,5 +271,7 @@ fn to_json(summary: &SourceSummary) -> Value {
         "operator_generation": summary.operator_generation,
         "operator_threshold": summary.operator_threshold,
         "operator_shares": summary.operator_shares,
+        "allowed_regions": summary.terms.placement.as_ref().map(|placement| placement.regions()),
+        "feature_level": summary.terms.feature_level,
     })
 }

@@ -337,7 +337,8 @@ impl<'a> TxnBuilder<'a> {
     ///   the late first attempt cannot take effect.
     ///
     /// The denial of an unknown principal gets the key but no record. Otherwise any certificate
-    /// holder could fill the store's table of idempotency records.
+    /// holder could fill the store's table of idempotency records. A client hold gets no record
+    /// either, so that a retry succeeds after the hold.
     pub(crate) fn finish(
         mut self,
         fingerprint: Option<[u8; 16]>,
@@ -350,7 +351,9 @@ impl<'a> TxnBuilder<'a> {
         }
         let (idempotency_key, idempotency_record) = match fingerprint {
             None => (None, Vec::new()),
-            Some(_) if self.is_principal_unknown => (Some(self.idempotency_key()), Vec::new()),
+            Some(_) if self.is_principal_unknown || matches!(reply, Err(Refusal::ClientsHeld)) => {
+                (Some(self.idempotency_key()), Vec::new())
+            }
             Some(fingerprint) => {
                 let key = self.idempotency_key();
                 let empty = WriteOutcome::empty(self.now_ms);

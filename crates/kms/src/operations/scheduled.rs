@@ -70,6 +70,10 @@ impl Request {
             None => Some(ScheduledActionKind::DeleteGrants),
         };
         let Some(kind) = kind else { return Ok(None) };
+        // The recovery may have undone a CancelKeyDeletion, which the operators have yet to repeat.
+        if kind == ScheduledActionKind::Destroy && txn.reads.are_clients_held() {
+            return Ok(None);
+        }
         let operation = ScheduledAction { key, due, kind, passed_ms };
         Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(operation)))))
     }

@@ -59,7 +59,7 @@ pub enum DataDirError {
     },
     /// A recovery into this directory was not finished.
     #[error(
-        "{path} holds an interrupted recovery: run `conclave recover begin` again, or empty the directory"
+        "{path} holds an interrupted recovery: repeat the interrupted `conclave recover begin`, `backup restore` or `standby promote`. After a promotion, keep the directory: it also has the old files"
     )]
     Unfinished {
         /// The directory.

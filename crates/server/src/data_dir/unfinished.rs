@@ -1,5 +1,9 @@
 //! The staging directory of a recovery. The domain is built in `<data_dir>/recovering`, and takes
 //! effect with a single rename.
+//!
+//! A promotion recovers a node from its own disk, and first moves the old domain into
+//! `<data_dir>/before-promotion-<Raft id>`. No node starts while `recovering` has a domain, so a
+//! crash between the two renames never leaves a directory that passes for empty.
 
 use std::fs;
 use std::io;
@@ -8,11 +12,12 @@ use std::path::{Path, PathBuf};
 use conclave_proto::seal::{NodeIdentity, Recovered};
 use prost::Message;
 
-use crate::data_dir::DataDir;
+use crate::data_dir::domain::DomainDir;
 use crate::data_dir::error::{DataDirError, io_at};
 use crate::data_dir::files::{
     FORMAT, create_private_dir, exists, remove_tree, sync_dir, write_atomically,
 };
+use crate::data_dir::{DataDir, scan_domains};
 
 const UNFINISHED: &str = "recovering";
 const DOMAINS: &str = "domains";
@@ -41,15 +46,52 @@ impl DataDir {
         remove_tree(&self.path.join(UNFINISHED))
     }
 
-    /// Returns false if the directory has data. Otherwise removes the enrolment key, which a node
-    /// leaves behind if the node was started before the recovery.
+    /// Returns the domain for a promotion. Completes a promotion that was interrupted between its
+    /// two renames, and removes the leftovers of an earlier interruption.
+    pub(crate) fn settle_promotion(&self) -> Result<Option<DomainDir>, DataDirError> {
+        let (staged, domains) = (self.path.join(UNFINISHED).join(DOMAINS), self.path.join(DOMAINS));
+        if !exists(&domains)? && scan_domains(&staged)?.0.is_some() {
+            self.install_unfinished()?;
+        }
+        self.clear_unfinished()?;
+        Ok(scan_domains(&domains)?.0)
+    }
+
+    /// Where a promotion keeps the files of the member `raft_id`, laid out as a data directory.
+    pub(crate) fn old_files(&self, raft_id: u64) -> PathBuf {
+        self.path.join(format!("before-promotion-{raft_id}"))
+    }
+
+    /// Moves the domain of the member `raft_id` to [`Self::old_files`].
+    pub(crate) fn move_aside(&self, raft_id: u64) -> Result<(), DataDirError> {
+        let aside = self.old_files(raft_id);
+        create_private_dir(&aside)?;
+        sync_dir(&self.path)?;
+        fs::rename(self.path.join(DOMAINS), aside.join(DOMAINS)).map_err(io_at(&aside))?;
+        sync_dir(&aside)?;
+        sync_dir(&self.path)
+    }
+
+    /// Moves the completed domain from the staging directory into place.
+    pub(crate) fn install_unfinished(&self) -> Result<(), DataDirError> {
+        let (top, to) = (self.path.join(UNFINISHED), self.path.join(DOMAINS));
+        fs::rename(top.join(DOMAINS), &to).map_err(io_at(&to))?;
+        sync_dir(&self.path)?;
+        sync_dir(&top)?;
+        fs::remove_dir(&top).map_err(io_at(&top))
+    }
+
+    /// Returns false if the directory has data. Otherwise removes the leftovers of an earlier
+    /// recovery, and the enrolment key of a node that was started before the recovery.
     pub(crate) fn reset_if_unused(&self) -> Result<bool, DataDirError> {
         for entry in fs::read_dir(&self.path).map_err(io_at(&self.path))? {
             let name = entry.map_err(io_at(&self.path))?.file_name();
-            if ![LOCK, LOST_AND_FOUND, ENROLMENT].iter().any(|allowed| name == *allowed) {
+            if ![LOCK, LOST_AND_FOUND, ENROLMENT, UNFINISHED].iter().any(|allowed| name == *allowed)
+            {
                 return Ok(false);
             }
         }
+        self.clear_unfinished()?;
         let path = self.path.join(ENROLMENT);
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_at(&path)(error)),
@@ -73,8 +115,8 @@ impl UnfinishedRecovery<'_> {
         &self.path
     }
 
-    /// Writes the identity file, and moves the directory into place.
-    pub(crate) fn finish(self, raft_id: u64, recovered: &Recovered) -> Result<(), DataDirError> {
+    /// Writes the last files, and makes the staging directory durable.
+    pub(crate) fn complete(self, raft_id: u64, recovered: &Recovered) -> Result<(), DataDirError> {
         write_atomically(&self.path.join("recovered"), &recovered.encode_to_vec())?;
         let identity = NodeIdentity {
             format: FORMAT,
@@ -84,11 +126,42 @@ impl UnfinishedRecovery<'_> {
         };
         write_atomically(&self.path.join("identity"), &identity.encode_to_vec())?;
         let top = self.data_dir.path.join(UNFINISHED);
-        let (from, to) = (top.join(DOMAINS), self.data_dir.path.join(DOMAINS));
-        sync_dir(&from)?;
-        fs::rename(&from, &to).map_err(io_at(&to))?;
-        sync_dir(&self.data_dir.path)?;
+        sync_dir(&top.join(DOMAINS))?;
         sync_dir(&top)?;
-        fs::remove_dir(&top).map_err(io_at(&top))
+        sync_dir(&self.data_dir.path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_dir::open_read_only;
+
+    #[test]
+    fn a_promotion_that_stops_at_any_step_keeps_the_old_files_and_starts_no_empty_node() {
+        for steps in 1..=4 {
+            let temp = tempfile::tempdir().unwrap();
+            let dir = DataDir::open(temp.path()).unwrap();
+            dir.create_domain([7; 16], 3, "n3").unwrap().put_share(1, b"wrapped").unwrap();
+            let staged = dir.begin_unfinished([7; 16]).unwrap();
+            if steps >= 2 {
+                staged.complete(9, &Recovered { format: FORMAT, ..Default::default() }).unwrap();
+            }
+            if steps >= 3 {
+                dir.move_aside(3).unwrap();
+            }
+            match steps {
+                4 => dir.install_unfinished().unwrap(),
+                _ => assert!(matches!(dir.find_domain(), Err(DataDirError::Unfinished { .. }))),
+            }
+
+            let mut old = dir.settle_promotion().unwrap().unwrap();
+            assert_eq!(dir.find_domain().unwrap().unwrap().raft_id, old.raft_id);
+            if steps >= 3 {
+                assert_eq!(old.raft_id, 9);
+                old = open_read_only(&dir.old_files(3)).unwrap().1.unwrap();
+            }
+            assert_eq!((old.raft_id, old.shares().unwrap()), (3, vec![(1, b"wrapped".to_vec())]));
+        }
     }
 }

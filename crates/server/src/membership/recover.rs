@@ -9,21 +9,26 @@
 //! under a new *epoch* number), removes the lost members, and audits the source of the recovery.
 //! Until then, no record has the node's Raft id, and the node holds no share. The operator shares
 //! authorize the step, because the record of an authorized principal may be lost.
+//!
+//! The same txn begins a client hold and adds the node's region, if the operators have asked for
+//! either. The node serves no request before this txn.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_crypto::SystemEntropy;
-use conclave_proto::record::Admissions;
+use conclave_kms::residency::check_new_regions;
+use conclave_proto::record::{Admissions, ClientHold, RecoveryPoint};
 use conclave_proto::seal::{RecoverDomain, SignedApproval};
 use conclave_proto::v1::RecoveredNode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::members::recipients;
+use conclave_seal::membership::{Placement, REGIONS_LEVEL};
 use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
 use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
 use conclave_seal::{EpochNumber, OperatorKey, OperatorKeyRecord, dealing};
-use conclave_store::{Kind, RecordId, Write};
+use conclave_store::{Kind, RecordId, View, Write, feature_level};
 use prost::Message;
 use tracing::{info, warn};
 
@@ -35,7 +40,8 @@ use crate::execute::system_events::{
 };
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
-use crate::hosted::records::read_with_guard;
+use crate::hosted::records::{Guards, read_with_guard};
+use crate::recovery::admit_region;
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
 
@@ -54,6 +60,7 @@ pub(crate) async fn recover_with_shares(
     procedure.add_shares(submitted.genuine_numbers(hosted));
     // A rate limit bounds the refusals. Each refusal gets an entry, also on a retry.
     procedure.reach(Phase::Audited);
+    check_region(hosted)?;
     let (operator, shares) = combine_operator_shares(hosted, submitted)?;
     record_or_defer_event(hosted, procedure.event(vec![("step", "begin".to_owned())])).await;
     let record = hosted.seal().operator_record().cloned();
@@ -105,7 +112,24 @@ pub(crate) async fn recover_with_shares(
         }
     };
     let state = hosted.state().as_str().to_owned();
-    Ok(RecoveredNode { state, share_epoch: share_epoch.0, alone })
+    let clients_held = hosted.clients_held_since_ms().is_some();
+    Ok(RecoveredNode { state, share_epoch: share_epoch.0, alone, clients_held })
+}
+
+/// Checks that this node may have the root key. Returns the next placement, if the operators have
+/// added the node's region when they began the recovery.
+fn check_region(hosted: &HostedDomain) -> Result<Option<Placement>, RequestError> {
+    let (placement, node) = (hosted.placement(), (hosted.name.as_str(), hosted.region.as_str()));
+    match hosted.dir.recovered.as_ref().filter(|_| hosted.awaits_recovery_txn()) {
+        Some(recovered) => admit_region(placement.as_ref(), node, recovered.add_region.as_deref())
+            .map_err(|error| precondition(error.to_string())),
+        None => match placement.map(|placement| placement.check(node.0, node.1)) {
+            Some(Err(foreign)) => Err(precondition(format!(
+                "{foreign}; restart the node with a certificate of an allowed region"
+            ))),
+            _ => Ok(None),
+        },
+    }
 }
 
 /// Combines operator shares. Returns the operator key and the shares that were needed.
@@ -159,6 +183,8 @@ async fn become_sole_member(
     inputs.operator = OperatorKeyRecord { previous: None, signing_keys, ..theirs };
     guards.insert(RecordId::singleton(Kind::Members), members_guard);
 
+    let extras = recovery_extras(hosted, &mut guards)?;
+
     let (counter, counter_guard) = read_with_guard(&hosted.replica.view(), Kind::ShareCounter)?;
     let (number, reserve) = dealing::reserve_epoch(&counter, &inputs.epochs)
         .map_err(|error| unavailable(error.to_string()))?;
@@ -193,12 +219,15 @@ async fn become_sole_member(
     let theft_ms = hosted.replica.own_clock_ms();
     let mut roster = before.recovered(member, recovery);
     roster.set_theft_ms(theft_ms);
+    roster.set_recovery_point(extras.point);
     writes.push(roster.to_write());
+    writes.extend(extras.writes);
     writes.push(Write::put(
         RecordId::singleton(Kind::Admissions),
         Admissions::default().encode_to_vec(),
     ));
-    let event = recovery_event(procedure, source_parameters(hosted, number));
+    let event =
+        recovery_event(procedure, [source_parameters(hosted, number), extras.parameters].concat());
     let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
     warn!(epoch = %number, "this node is the only member now, under a new root key");
     procedure.adopt_root(&dealt, revision.log_index.0).await?;
@@ -206,16 +235,69 @@ async fn become_sole_member(
     Ok(number)
 }
 
+/// The parts of the recovery's txn that need [`REGIONS_LEVEL`].
+#[derive(Default)]
+struct RecoveryExtras {
+    writes: Vec<Write>,
+    parameters: Vec<(&'static str, String)>,
+    point: Option<RecoveryPoint>,
+}
+
+/// Turns the operators' options from `conclave recover begin` into writes, and adds their guards.
+/// The disk key has authenticated the options.
+fn recovery_extras(
+    hosted: &HostedDomain,
+    guards: &mut Guards,
+) -> Result<RecoveryExtras, RequestError> {
+    let (mut extras, level) = (RecoveryExtras::default(), hosted.feature_level());
+    let recovered = hosted.dir.recovered.as_ref();
+    let Some(from) = recovered.filter(|from| from.hold_clients || level >= REGIONS_LEVEL) else {
+        return Ok(extras);
+    };
+    extras.point = Some(RecoveryPoint {
+        domain_id: hosted.domain_id().0.to_vec(),
+        committed_index: from.committed_index,
+        audit_size: from.audit_size,
+        audit_head: from.audit_head.clone(),
+    });
+    if level < REGIONS_LEVEL {
+        // An older node would serve the held clients.
+        extras.writes.push(feature_level::raise_to(REGIONS_LEVEL));
+        extras.parameters.push(("featureLevel", REGIONS_LEVEL.to_string()));
+    }
+    if from.hold_clients {
+        let hold = ClientHold { since_ms: hosted.replica.own_clock_ms() };
+        extras.writes.push(Write::put(RecordId::singleton(Kind::ClientHold), hold.encode_to_vec()));
+        extras.parameters.push(("holdClients", true.to_string()));
+    }
+    let placement_guard = hosted.replica.view().guard(&Placement::RECORD);
+    if let Some(next) = check_region(hosted)? {
+        let regions = next.to_record().regions;
+        let (rules, rules_guard) = hosted.with_keyring(|keyring| {
+            let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+            check_new_regions(&hosted.replica.view(), keyring, &regions)
+                .map_err(|error| precondition(error.to_string()))
+        })?;
+        guards.extend([(Placement::RECORD, placement_guard), (rules, rules_guard)]);
+        extras.writes.push(next.to_write());
+        extras.parameters.push(("addRegion", hosted.region.clone()));
+        extras.parameters.push(("regions", regions.join(",")));
+    }
+    Ok(extras)
+}
+
 /// Signs the approvals of the recovery, as evidence for the nodes of the old group.
 fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedApproval> {
     let action = Action::RecoverDomain(RecoverDomain { raft_id: hosted.raft_id().0 });
-    let now_ms = hosted.replica.own_clock_ms();
+    // Clients refuse a group with an earlier recovery time, so the time grows despite a slow clock.
+    let now_ms = hosted.replica.own_clock_ms().max(hosted.recovery_ms() + 1);
     shares.iter().map(|share| approval::sign(&action, share, now_ms, VALID_MS_DEFAULT)).collect()
 }
 
 /// Describes the source of the recovery for the audit log.
 fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'static str, String)> {
     let mut parameters = vec![("step", "commit".to_owned()), ("epoch", number.to_string())];
+    parameters.push(("members", format!("{}={}", hosted.name, hosted.region)));
     if let Some(from) = &hosted.dir.recovered {
         let shares: Vec<String> = from.shares.iter().map(ToString::to_string).collect();
         parameters.extend([

@@ -5,13 +5,14 @@ use conclave_seal::{Keyring, OperatorKeyRecord};
 use conclave_store::{Kind, RecordId, View};
 use zeroize::Zeroizing;
 
-use crate::recovery::begin::decrypt_roots;
 use crate::recovery::error::RecoverError;
+use crate::recovery::source::decrypt_roots;
 
 /// Checks the signature of a backup with k operator shares, and decrypts the keyring.
 ///
 /// The shares determine the identity key of their generation. So a node that was stolen before the
-/// operators got these shares cannot forge a backup.
+/// operators got these shares cannot forge a backup. The function checks no region: k shares open a
+/// backup anywhere.
 ///
 /// # Errors
 /// If the shares are too few or of another generation, or if the signature is invalid.

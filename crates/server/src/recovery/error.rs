@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use conclave_replica::recovery::RecoveryError;
+use conclave_seal::membership::{ForeignRegion, PlacementError, REGIONS_LEVEL};
 use conclave_seal::pool::PoolError;
 
 use crate::config::ConfigError;
@@ -67,4 +68,84 @@ pub enum RecoverError {
         path = .0.display()
     )]
     NotEmpty(PathBuf),
+    /// The node's certificate names a region outside the allowed regions.
+    #[error(
+        "{foreign}. Recover on a node in an allowed region. If the keys may be in {region} from now on, give --add-region {region} when you begin the recovery"
+    )]
+    ForeignRegion {
+        /// The node and the allowed regions.
+        foreign: ForeignRegion,
+        /// The region in the certificate.
+        region: String,
+    },
+    /// The domain has allowed regions, and the node's certificate has no region.
+    #[error("{0}. Issue the certificate again, with --region")]
+    NoRegion(ForeignRegion),
+    /// The region to add is not the node's region.
+    #[error(
+        "the certificate of {name} does not have the region {added}; --add-region must name the region of the certificate"
+    )]
+    OtherAddedRegion {
+        /// The name in the certificate.
+        name: String,
+        /// The value of the option.
+        added: String,
+    },
+    /// A region was to be added to a domain that allows every region.
+    #[error("this domain has no allowed regions, so every region may recover; omit --add-region")]
+    NoPlacement,
+    /// The allowed regions cannot be extended.
+    #[error(transparent)]
+    Placement(#[from] PlacementError),
+    /// A residency rule forbids the added region.
+    #[error(transparent)]
+    Rules(#[from] conclave_kms::residency::RegionsError),
+    /// A version without client holds could still join the domain.
+    #[error(
+        "--hold-clients needs feature level {REGIONS_LEVEL}, and this domain has level {level}. With --finalize-upgrade, the recovery raises the level like `conclave upgrade finalize`: older versions can never run again{}. Otherwise omit --hold-clients, and keep clients out with a firewall",
+        if *level < 2 { ", and a Deny gets AWS's meaning" } else { "" }
+    )]
+    HoldNeedsLevel {
+        /// The level of the source.
+        level: u32,
+    },
+    /// The nodes of the domain do not fence themselves.
+    #[error(
+        "this domain does not have the goal standby, so its old nodes do not fence themselves; after a lost quorum, use `conclave recover begin`"
+    )]
+    NoStandbyGoal,
+    /// The disk is not of a voter with the name in the certificate.
+    #[error("this disk is not of a voter named {0}; promote another standby")]
+    NotAVoter(String),
+    /// The node needs no promotion.
+    #[error("{0} is the only member already; start and unseal the node")]
+    OnlyMember(String),
+    /// The directory comes from `recover begin` or `backup restore`.
+    #[error("this node is recovered already; start the node, and run `conclave recover finish`")]
+    RecoveryPending,
+    /// The node could not read the new files.
+    #[error("{path} belongs to the user {uid}; run this command as that user", path = path.display())]
+    OtherOwner {
+        /// The data directory.
+        path: PathBuf,
+        /// The id of the node's user.
+        uid: u32,
+    },
+    /// The standby cannot call its peers.
+    #[error("{0}")]
+    Tls(String),
+    /// The old disk and the cluster belong to different domains.
+    #[error("this disk is of another domain than the cluster; check --data-dir and the endpoints")]
+    OtherDomain,
+    /// The disk has the history after the recovery.
+    #[error("this disk is of the promoted group; give a disk of the lost region")]
+    DiskAfterRecovery,
+    /// The cluster knows only the source of its last recovery.
+    #[error(
+        "this disk is from before an earlier recovery; give --after-index with the sourceCommittedIndex of that recovery's audit entry RecoverDomain"
+    )]
+    DiskBeforeEarlierRecovery,
+    /// The disk lacks the key of an audit entry.
+    #[error("audit entry {0} of this disk cannot be decrypted; try another old disk")]
+    UnreadableEntry(u64),
 }

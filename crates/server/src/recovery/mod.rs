@@ -5,14 +5,27 @@
 //! recovery has no effect. The directory contains no share of the root key. Later, k operators send
 //! their own Shamir shares to the started node, which then decrypts the root key and replaces it
 //! with a new root key (see `membership::recover`).
+//!
+//! A [`Promotion`] is a recovery of a standby from its own disk, after the other members were asked.
+//! [`OldDisk`] lists the changes that a recovery has undone.
 
 mod backup;
 mod begin;
 mod error;
+mod old_disk;
+mod promotion;
 mod source;
+mod survey;
+mod target;
+mod verdict;
 
 pub use backup::open_backup;
 pub use begin::{RecoveredDataDir, begin};
 pub use conclave_replica::recovery::RecoveryError;
 pub use error::RecoverError;
-pub use source::{RecoveryInput, SourceSummary, default_audit_dir, inspect};
+pub use old_disk::{Coverage, OldDisk};
+pub use promotion::{Promotion, Survey};
+pub use source::{DomainTerms, RecoveryInput, SourceSummary, default_audit_dir, inspect};
+pub(crate) use target::admit_region;
+pub use target::{RecoveryOptions, check_target};
+pub use verdict::{Answer, LogPosition, MemberAnswer, Obstacle, QUIET_PERIOD, Verdict};

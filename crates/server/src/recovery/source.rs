@@ -3,16 +3,21 @@
 //! `inspect` reads only unencrypted records, and so needs no key. Operators compare the summaries
 //! of the surviving disks, and pass the chosen summary to `begin`.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use conclave_audit::VerifierKey;
+use conclave_crypto::Key;
 use conclave_proto::record::{Domain, PublicKeys};
 use conclave_replica::recovery::{self, Source, SourceContents};
-use conclave_seal::Roster;
-use conclave_seal::{OperatorKeyRecord, ShareEpochs};
-use conclave_store::{Kind, RecordId};
+use conclave_seal::membership::{Placement, Roster};
+use conclave_seal::pool::{OperatorSharePool, PoolProgress, genuine_numbers};
+use conclave_seal::{DomainId, EpochNumber, Keyring, OperatorKey, OperatorKeyRecord, ShareEpochs};
+use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
+use zeroize::Zeroizing;
 
 use crate::data_dir::domain::DomainDir;
 use crate::data_dir::open_read_only;
@@ -69,6 +74,30 @@ pub struct SourceSummary {
     pub operator_threshold: u8,
     /// The total number of operator shares (n).
     pub operator_shares: u8,
+    /// The limits on a recovery.
+    pub terms: DomainTerms,
+}
+
+/// The public records that limit a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DomainTerms {
+    /// `None`: every region is allowed.
+    pub placement: Option<Placement>,
+    /// The feature level of the domain.
+    pub feature_level: u32,
+    /// Whether the client hold of an earlier recovery has not ended.
+    pub holds_clients: bool,
+}
+
+impl DomainTerms {
+    /// Reads the terms from the records of a disk or a backup.
+    pub fn read(records: &MemoryStore) -> Self {
+        Self {
+            placement: Placement::read(records),
+            feature_level: records.state().feature_level(),
+            holds_clients: records.digest(&RecordId::singleton(Kind::ClientHold)).is_some(),
+        }
+    }
 }
 
 impl SourceSummary {
@@ -84,14 +113,14 @@ impl SourceSummary {
 /// If the source is in use, unreadable or incomplete.
 pub async fn inspect(from: &RecoveryInput) -> Result<SourceSummary, RecoverError> {
     let locked = LockedSource::open(from)?;
-    let contents = recovery::read(&locked.source).await?;
+    let contents = locked.read(false).await?;
     locked.summarize(&contents)
 }
 
 /// A source, locked against other processes until the drop.
 pub(super) struct LockedSource {
     pub(super) source: Source,
-    raft_id: u64,
+    pub(super) raft_id: u64,
     /// `None` for a snapshot.
     pub(super) dir: Option<DomainDir>,
     _lock: Option<File>,
@@ -103,9 +132,7 @@ impl LockedSource {
             RecoveryInput::DataDir(path) => {
                 let (lock, domain) = open_read_only(path)?;
                 let domain = domain.ok_or_else(|| RecoverError::NoDomain(path.clone()))?;
-                let (domain_id, raft_id) = (domain.domain_id, domain.raft_id);
-                let source = Source::Disk { dir: domain.path.clone(), domain_id, raft_id };
-                Ok(Self { source, raft_id, dir: Some(domain), _lock: lock })
+                Ok(Self { _lock: lock, ..Self::of_locked(domain) })
             }
             RecoveryInput::Snapshot { file, audit } => {
                 let source = Source::Snapshot { file: file.clone(), audit: audit.clone() };
@@ -114,20 +141,62 @@ impl LockedSource {
         }
     }
 
+    /// The domain in a data directory whose lock the caller holds.
+    pub(super) fn of_locked(domain: DomainDir) -> Self {
+        let (domain_id, raft_id) = (domain.domain_id, domain.raft_id);
+        let source = Source::Disk { dir: domain.path.clone(), domain_id, raft_id };
+        Self { source, raft_id, dir: Some(domain), _lock: None }
+    }
+
+    /// Replays the source. `with_rules` also keeps the records for a check of the residency rules.
+    pub(super) async fn read(&self, with_rules: bool) -> Result<SourceContents, RecoverError> {
+        let is_for_rules = |kind| matches!(kind, Kind::Key | Kind::Residency);
+        let is_kept = |kind| kind < Kind::Key || with_rules && is_for_rules(kind);
+        Ok(recovery::read_keeping(&self.source, is_kept).await?)
+    }
+
+    /// Decrypts the root keys with k operator shares. For a disk, also verifies the MACs of the log
+    /// and the snapshot.
+    pub(super) fn authenticate(
+        self,
+        contents: SourceContents,
+        operator_shares: &[Zeroizing<String>],
+    ) -> Result<OpenedSource, RecoverError> {
+        let summary = self.summarize(&contents)?;
+        let (domain, record) = (DomainId(contents.domain_id), operator_record(&contents)?);
+        let (operator, mut roots) = decrypt_roots(domain, &record, operator_shares)?;
+        let shares = genuine_numbers(operator_shares.iter().map(|it| it.as_str()), domain, &record);
+        if let Some(dir) = &self.dir {
+            // Any attacker can encrypt a root key to the operators. Only a share proves a root key
+            // to be genuine.
+            let (mut genuine, mut is_authentic) = (Vec::new(), false);
+            for (epoch, root) in roots {
+                if let Some(disk_keys) = dir.disk_keys(&operator, (epoch, &root))? {
+                    is_authentic = is_authentic || contents.is_authentic(&disk_keys);
+                    genuine.push((epoch, root));
+                }
+            }
+            if !is_authentic {
+                return Err(RecoverError::Changed);
+            }
+            roots = genuine;
+        }
+        Ok(OpenedSource { locked: self, contents, summary, roots, shares })
+    }
+
     pub(super) fn summarize(
         &self,
         contents: &SourceContents,
     ) -> Result<SourceSummary, RecoverError> {
         let record = |kind, label| public_record(contents, kind, label);
         let unreadable = RecoverError::NotInitialized;
-        let domain = Domain::decode(record(Kind::Domain, "the domain record")?)
+        let domain = Domain::decode(&*record(Kind::Domain, "the domain record")?)
             .map_err(|_| unreadable("a readable domain record"))?;
-        let roster = Roster::parse(record(Kind::Members, "the members")?)
-            .ok_or_else(|| unreadable("readable members"))?;
-        let epochs = ShareEpochs::parse(record(Kind::ShareEpoch, "the share epochs")?)
+        let roster = roster(contents)?;
+        let epochs = ShareEpochs::parse(&record(Kind::ShareEpoch, "the share epochs")?)
             .map_err(|_| unreadable("readable share epochs"))?;
         let operator = operator_record(contents)?;
-        let keys = PublicKeys::decode(record(Kind::PublicKeys, "the audit key")?)
+        let keys = PublicKeys::decode(&*record(Kind::PublicKeys, "the audit key")?)
             .map_err(|_| unreadable("a readable audit key"))?;
         let key: VerifierKey =
             keys.audit_verifier.parse().map_err(|_| unreadable("a readable audit key"))?;
@@ -149,24 +218,68 @@ impl LockedSource {
             operator_generation: operator.generation.0,
             operator_threshold: operator.split.threshold(),
             operator_shares: operator.split.shares(),
+            terms: DomainTerms::read(&contents.keys),
         })
     }
 }
 
-fn public_record<'a>(
-    contents: &'a SourceContents,
+/// A source that k operator shares have opened. A disk is also authenticated.
+pub(super) struct OpenedSource {
+    pub(super) locked: LockedSource,
+    pub(super) contents: SourceContents,
+    pub(super) summary: SourceSummary,
+    /// The valid root keys, oldest first.
+    pub(super) roots: Vec<(EpochNumber, Key)>,
+    /// The numbers of the operator shares.
+    pub(super) shares: BTreeSet<u8>,
+}
+
+impl OpenedSource {
+    pub(super) fn keyring(&self) -> Result<Keyring, RecoverError> {
+        let roots = self.roots.iter().rev();
+        let mut keyrings = roots.map(|(_, root)| Keyring::open(root, &self.contents.keys));
+        keyrings.find_map(Result::ok).ok_or(RecoverError::NoRoot)
+    }
+}
+
+/// Combines the operator shares, and decrypts the root keys with the operator key.
+pub(super) fn decrypt_roots(
+    domain: DomainId,
+    record: &OperatorKeyRecord,
+    shares: &[Zeroizing<String>],
+) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
+    let mut pool = OperatorSharePool::default();
+    for share in shares {
+        if let PoolProgress::Complete(operator) = pool.add(share, domain, record, 0)? {
+            let roots = operator.unwrap_roots(domain, record);
+            return if roots.is_empty() {
+                Err(RecoverError::NoRoot)
+            } else {
+                Ok((operator, roots))
+            };
+        }
+    }
+    Err(RecoverError::TooFewShares { given: pool.len(), threshold: record.split.threshold() })
+}
+
+fn public_record(
+    contents: &SourceContents,
     kind: Kind,
     label: &'static str,
-) -> Result<&'a [u8], RecoverError> {
-    let blob = contents.public.get(&RecordId::singleton(kind));
-    blob.map(AsRef::as_ref).ok_or(RecoverError::NotInitialized(label))
+) -> Result<Arc<[u8]>, RecoverError> {
+    let blob = contents.keys.blob(&RecordId::singleton(kind)).ok().flatten();
+    blob.ok_or(RecoverError::NotInitialized(label))
+}
+
+pub(super) fn roster(contents: &SourceContents) -> Result<Roster, RecoverError> {
+    Roster::read(&contents.keys).ok_or(RecoverError::NotInitialized("readable members"))
 }
 
 pub(super) fn operator_record(
     contents: &SourceContents,
 ) -> Result<OperatorKeyRecord, RecoverError> {
     let record = public_record(contents, Kind::OperatorKey, "the operator key")?;
-    OperatorKeyRecord::parse(record)
+    OperatorKeyRecord::parse(&record)
         .map_err(|_| RecoverError::NotInitialized("a readable operator key"))
 }
 

@@ -13,19 +13,12 @@ use conclave_audit::{
     export::{DecryptedEntry, Line},
 };
 use conclave_backup::{BackupError, Manifest, Repository, SignedManifest, read_segment};
-use conclave_proto::audit::{Entry, Outcome};
+use conclave_proto::audit::Entry;
 use conclave_seal::Keyring;
 use serde_json::{Value, json};
 
-use crate::{
-    commands::audit::history::HistoryReader,
-    error::CliError,
-    output::{or_dash, printable},
-    time::utc,
-};
-
-/// The maximum number of changes per action in the text. The JSON has all changes.
-const SHOWN_PER_ACTION: usize = 20;
+use super::change_list::{ChangeList, is_change};
+use crate::{commands::audit::history::HistoryReader, error::CliError, time::utc};
 
 /// The successful changes after a backup.
 ///
@@ -40,14 +33,7 @@ pub(super) struct LostChanges {
     pub(super) uncovered: BTreeSet<Hash>,
     /// The chain hashes of the listed changes.
     listed: BTreeSet<Hash>,
-    by_action: BTreeMap<String, Vec<LostChange>>,
-}
-
-struct LostChange {
-    time_ms: u64,
-    principal: String,
-    /// The resources and the parameters.
-    details: String,
+    changes: ChangeList,
 }
 
 impl LostChanges {
@@ -58,7 +44,7 @@ impl LostChanges {
             tips: BTreeMap::from([(checkpoint.head, checkpoint.time_ms)]),
             uncovered: newer.iter().map(|it| it.unauthenticated().checkpoint.head).collect(),
             listed: BTreeSet::new(),
-            by_action: BTreeMap::new(),
+            changes: ChangeList::default(),
         }
     }
 
@@ -85,12 +71,8 @@ impl LostChanges {
         self.tips.remove(&before);
         self.tips.insert(hash, entry.time_ms);
         self.uncovered.remove(&hash);
-        if entry.outcome() == Outcome::Success && is_change(entry) && self.listed.insert(hash) {
-            let parameters = entry.parameters.iter().map(|it| format!("{}={}", it.name, it.value));
-            let details: Vec<_> = entry.resources.iter().cloned().chain(parameters).collect();
-            let (time_ms, principal) = (entry.time_ms, entry.principal.clone());
-            let change = LostChange { time_ms, principal, details: details.join(" ") };
-            self.by_action.entry(entry.action.clone()).or_default().push(change);
+        if is_change(entry) && self.listed.insert(hash) {
+            self.changes.add(entry);
         }
     }
 
@@ -138,23 +120,7 @@ impl LostChanges {
 
     pub(super) fn to_text(&self) -> String {
         let until = self.known_until();
-        let mut text = String::new();
-        for (action, changes) in &self.by_action {
-            text += &format!(
-                "\n{}, {} in total{}:\n",
-                printable(action),
-                changes.len(),
-                effect(action)
-            );
-            for LostChange { time_ms, principal, details } in changes.iter().take(SHOWN_PER_ACTION)
-            {
-                let line = format!("  {}  {principal}  {}", utc(*time_ms), or_dash(details));
-                text += &(printable(&line) + "\n");
-            }
-            if changes.len() > SHOWN_PER_ACTION {
-                text += "  … (--output json lists all)\n";
-            }
-        }
+        let mut text = self.changes.to_text();
         if text.is_empty() {
             text += &format!("\nUntil {until}, no change is known that the restore would undo.\n");
         } else {
@@ -170,12 +136,7 @@ impl LostChanges {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let mut changes = Vec::new();
-        for (action, of_action) in &self.by_action {
-            changes.extend(of_action.iter().map(|LostChange { time_ms, principal, details }| {
-                json!({ "action": action, "time": utc(*time_ms), "principal": principal, "details": details })
-            }));
-        }
+        let changes = self.changes.to_json();
         json!({ "known_until": self.known_until(), "histories": self.tips.len(), "changes": changes })
     }
 }
@@ -197,55 +158,4 @@ pub(super) fn read_history(
     })?;
     history.verifier.finish()?;
     Ok(())
-}
-
-/// Whether the entry changed a key, an access right or the cluster. An unknown action counts as a
-/// change.
-fn is_change(entry: &Entry) -> bool {
-    const READS_AND_USES: [&str; 17] = [
-        "Get",
-        "List",
-        "Describe",
-        "Export",
-        "Generate",
-        "Encrypt",
-        "Decrypt",
-        "ReEncrypt",
-        "Sign",
-        "Verify",
-        "Derive",
-        "Encapsulate",
-        "Decapsulate",
-        "CreateBackup",
-        "ProveShare",
-        "RunDrill",
-        "Unseal",
-    ];
-    let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
-    let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;
-    // Only the steps between the first entry and the closing entry of a procedure change records.
-    let mut steps = entry.parameters.iter().filter(|it| it.name == "step");
-    let is_frame = steps.any(|step| step.value == "begin" || step.value == "end");
-    !is_routine_of_a_node
-        && !is_frame
-        && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
-}
-
-/// The consequence of undoing an action, for the actions that need care after a restore.
-fn effect(action: &str) -> &'static str {
-    match action {
-        "CreateKey" | "ImportKeyMaterial" | "RotateKey" | "RotateKeyOnDemand" => {
-            " (data under the new key material can never be decrypted)"
-        }
-        "DisableKey" | "ScheduleKeyDeletion" | "DestroyKey" | "DeleteImportedKeyMaterial" => {
-            " (the keys come back)"
-        }
-        "DealOperatorShares" => " (the old operator shares work again)",
-        "CancelKeyDeletion" => " (cancel again within 7 days, or the keys are destroyed)",
-        "DeletePrincipal" | "SetPrincipalRoles" | "DeleteAccessKey" | "RevokeGrant"
-        | "RetireGrant" | "PutKeyPolicy" | "UpdateRole" | "DeleteRole" => {
-            " (the old rights come back)"
-        }
-        _ => "",
-    }
 }

@@ -10,8 +10,8 @@ use conclave_backup::{
 };
 use conclave_pki::domain::DomainId;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_server::recovery::{self, RecoveryInput};
-use serde_json::json;
+use conclave_server::recovery::{self, DomainTerms, RecoveryInput};
+use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::{
@@ -20,7 +20,10 @@ use super::{
 };
 use crate::{
     app::App,
-    commands::{operator::shares::read_shares, recover},
+    commands::{
+        operator::shares::read_shares,
+        recover::{self, RecoveryFlags},
+    },
     error::CliError,
     output::printable,
 };
@@ -48,6 +51,8 @@ pub(crate) struct RestoreArgs {
     /// Confirm without a prompt that the old cluster is permanently gone, and accept the losses.
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    flags: RecoveryFlags,
 }
 
 const OTHER_BACKUP_HINT: &str =
@@ -67,6 +72,10 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
                 error => error,
             }
         })?;
+    let options = args.flags.options();
+    if let Some(config) = &args.config {
+        recovery::check_target(config, &DomainTerms::read(&backup.keys), &options)?;
+    }
     recovery::open_backup(&signed, &backup, &shares)?;
     let manifest = signed.unauthenticated();
 
@@ -99,9 +108,12 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         }
     }
     report += &lost.to_text();
-    let mut json = json!({ "backup": to_json(manifest), "undone": lost.to_json() });
+    let describe = |mut json: Value| {
+        (json["backup"], json["undone"]) = (to_json(manifest), lost.to_json());
+        json
+    };
     let (Some(config), false) = (&args.config, args.dry_run) else {
-        return app.show(&json, |out| write!(out, "{report}"));
+        return app.show(&describe(json!({})), |out| write!(out, "{report}"));
     };
 
     let source =
@@ -111,11 +123,9 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     if !args.yes {
         recover::confirm(&summary.domain)?;
     }
-    let created = recovery::begin(&source, &summary, config, &shares);
+    let created = recovery::begin(&source, &summary, config, &shares, &options);
     let created = app.wait("creating the data directory", created).await?;
-    json["node"] = json!(created.node);
-    json["data_dir"] = json!(created.data_dir);
-    json["raft_id"] = json!(created.raft_id);
+    let json = describe(recover::created_json(&created));
     app.show(&json, |out| recover::write_next_steps(out, &created, config, &summary))
 }
 

@@ -27,6 +27,8 @@ use self::subject::Subject;
 use super::audit_fields::AccessTargets;
 use super::request::Request;
 use super::txn_builder::{Abort, TxnBuilder};
+use crate::model::access::BuiltInRole;
+use crate::model::refusal::Refusal;
 
 /// Authorizes a request, and records the decision in the audit entry.
 pub(crate) fn authorize(
@@ -34,7 +36,13 @@ pub(crate) fn authorize(
     request: &Request,
     targets: AccessTargets,
 ) -> Result<(), Abort> {
-    let Some(subject) = Subject::read(txn)? else {
+    let subject = Subject::read(txn)?;
+    // An unknown principal is held too, because the recovery may have lost its record.
+    if txn.reads.are_clients_held() && !subject.as_ref().is_some_and(is_operator) {
+        txn.entry.decided_by = vec!["clients:held".to_owned()];
+        return Err(Refusal::ClientsHeld.into());
+    }
+    let Some(subject) = subject else {
         return Err(denial::unknown_principal(txn, request.action()).into());
     };
     subject.describe(&mut txn.entry);
@@ -67,4 +75,8 @@ pub(crate) fn authorize(
     }
     txn.authorized_keys = checks.iter().filter_map(Check::key_id).collect();
     refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+fn is_operator(subject: &Subject) -> bool {
+    subject.role_names.iter().any(|role| role == BuiltInRole::Operator.name())
 }

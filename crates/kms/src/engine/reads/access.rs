@@ -28,6 +28,13 @@ impl Reads<'_> {
         Ok(feature_level::read(self.view)?)
     }
 
+    /// Whether a client hold is in force. An absent hold needs no guard: a hold begins only with
+    /// the txn of a recovery, before which the recovered domain decides no request.
+    pub(crate) fn are_clients_held(&mut self) -> bool {
+        let record = RecordId::singleton(Kind::ClientHold);
+        self.view.digest(&record).is_some() && self.guard(record).is_some()
+    }
+
     /// Never adds the policy to the cache, since a scan would evict all other records.
     pub(crate) fn unguarded_key_policy(
         &self,

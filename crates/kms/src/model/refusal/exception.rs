@@ -35,6 +35,7 @@ pub enum Exception {
     /// A concurrent change is in progress or committed first.
     Conflict = 25,
     CustomKeyStoreNotFound = 26,
+    KeyUnavailable = 27,
 }
 
 impl Exception {
@@ -68,6 +69,7 @@ impl Exception {
             Self::IncorrectKeyMaterial => "IncorrectKeyMaterialException",
             Self::Conflict => "ConflictException",
             Self::CustomKeyStoreNotFound => "CustomKeyStoreNotFoundException",
+            Self::KeyUnavailable => "KeyUnavailableException",
         }
     }
 
@@ -99,6 +101,7 @@ impl Exception {
                 RefusalClass::State
             }
             Self::LimitExceeded => RefusalClass::Limit,
+            Self::KeyUnavailable => RefusalClass::Unavailable,
         }
     }
 }
@@ -118,6 +121,8 @@ pub enum RefusalClass {
     State,
     /// A quota is exhausted.
     Limit,
+    /// The same request may succeed later, so clients retry.
+    Unavailable,
     /// The caller is not at fault.
     Internal,
 }
@@ -132,6 +137,7 @@ impl RefusalClass {
             Self::Denied => GrpcCode::PermissionDenied,
             Self::Limit => GrpcCode::ResourceExhausted,
             Self::State => GrpcCode::FailedPrecondition,
+            Self::Unavailable => GrpcCode::Unavailable,
             Self::Internal => GrpcCode::Internal,
         }
     }
@@ -149,4 +155,5 @@ pub enum GrpcCode {
     ResourceExhausted = 8,
     FailedPrecondition = 9,
     Internal = 13,
+    Unavailable = 14,
 }

@@ -76,6 +76,11 @@ pub enum Refusal {
         /// The cause and the next step.
         hint: String,
     },
+    #[error(
+        "Clients are held after a recovery, while operators repair the undone changes. Retry \
+         later; an operator ends the hold with `conclave recover admit-clients`"
+    )]
+    ClientsHeld,
     /// Nobody can extend their own rights.
     #[error("Principal '{principal}' is not authorized to change {what}; another operator can")]
     OwnRights { principal: String, what: &'static str },
@@ -313,6 +318,7 @@ impl Refusal {
             | Self::OtherMaterialPending { .. }
             | Self::ShareEpochPending => Exception::InvalidState,
             Self::Conflict => Exception::Conflict,
+            Self::ClientsHeld => Exception::KeyUnavailable,
             Self::RotationLimit { .. }
             | Self::TooManyDomainKeys { .. }
             | Self::KeyLimit { .. }

@@ -3,6 +3,7 @@
 
 mod access_keys;
 mod approvals;
+mod client_hold;
 mod feature_level;
 mod grants;
 mod guards;

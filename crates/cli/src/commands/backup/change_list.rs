@@ -1,0 +1,123 @@
+//! The changes among audit entries that a restore or a promotion undoes, with their consequences.
+
+use std::collections::BTreeMap;
+
+use conclave_proto::audit::{Entry, Outcome};
+use serde_json::{Value, json};
+
+use crate::output::{or_dash, printable};
+use crate::time::utc;
+
+/// The maximum number of changes per action in the text. The JSON has all changes.
+const SHOWN_PER_ACTION: usize = 20;
+
+/// Successful changes, by action.
+#[derive(Default)]
+pub(crate) struct ChangeList {
+    by_action: BTreeMap<String, Vec<LostChange>>,
+}
+
+struct LostChange {
+    time_ms: u64,
+    principal: String,
+    /// The resources and the parameters.
+    details: String,
+}
+
+impl ChangeList {
+    /// Adds the entry, if the entry is a change.
+    pub(crate) fn add(&mut self, entry: &Entry) {
+        if !is_change(entry) {
+            return;
+        }
+        let parameters = entry.parameters.iter().map(|it| format!("{}={}", it.name, it.value));
+        let details: Vec<_> = entry.resources.iter().cloned().chain(parameters).collect();
+        let (time_ms, principal) = (entry.time_ms, entry.principal.clone());
+        let change = LostChange { time_ms, principal, details: details.join(" ") };
+        self.by_action.entry(entry.action.clone()).or_default().push(change);
+    }
+
+    /// A paragraph for each action. Empty without changes.
+    pub(crate) fn to_text(&self) -> String {
+        let mut text = String::new();
+        for (action, changes) in &self.by_action {
+            text += &format!(
+                "\n{}, {} in total{}:\n",
+                printable(action),
+                changes.len(),
+                effect(action)
+            );
+            for LostChange { time_ms, principal, details } in changes.iter().take(SHOWN_PER_ACTION)
+            {
+                let line = format!("  {}  {principal}  {}", utc(*time_ms), or_dash(details));
+                text += &(printable(&line) + "\n");
+            }
+            if changes.len() > SHOWN_PER_ACTION {
+                text += "  … (--output json lists all)\n";
+            }
+        }
+        text
+    }
+
+    pub(crate) fn to_json(&self) -> Vec<Value> {
+        let mut changes = Vec::new();
+        for (action, of_action) in &self.by_action {
+            changes.extend(of_action.iter().map(|LostChange { time_ms, principal, details }| {
+                json!({ "action": action, "time": utc(*time_ms), "principal": principal, "details": details })
+            }));
+        }
+        changes
+    }
+}
+
+/// Whether the entry changed a key, an access right or the cluster. An unknown action counts as a
+/// change.
+pub(super) fn is_change(entry: &Entry) -> bool {
+    const READS_AND_USES: [&str; 17] = [
+        "Get",
+        "List",
+        "Describe",
+        "Export",
+        "Generate",
+        "Encrypt",
+        "Decrypt",
+        "ReEncrypt",
+        "Sign",
+        "Verify",
+        "Derive",
+        "Encapsulate",
+        "Decapsulate",
+        "CreateBackup",
+        "ProveShare",
+        "RunDrill",
+        "Unseal",
+    ];
+    let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
+    let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;
+    // Only the steps between the first entry and the closing entry of a procedure change records.
+    let mut steps = entry.parameters.iter().filter(|it| it.name == "step");
+    let is_frame = steps.any(|step| step.value == "begin" || step.value == "end");
+    entry.outcome() == Outcome::Success
+        && !is_routine_of_a_node
+        && !is_frame
+        && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
+}
+
+/// The consequence of undoing an action, for the actions that need care after a restore.
+fn effect(action: &str) -> &'static str {
+    match action {
+        "CreateKey" | "ImportKeyMaterial" | "RotateKey" | "RotateKeyOnDemand" => {
+            " (data under the new key material can never be decrypted)"
+        }
+        "DisableKey" | "ScheduleKeyDeletion" | "DestroyKey" | "DeleteImportedKeyMaterial" => {
+            " (the keys come back)"
+        }
+        "DealOperatorShares" => " (the old operator shares work again)",
+        "CancelKeyDeletion" => " (cancel again within 7 days, or the keys are destroyed)",
+        "DeletePrincipal" | "SetPrincipalRoles" | "DeleteAccessKey" | "RevokeGrant"
+        | "RetireGrant" | "PutKeyPolicy" | "UpdateRole" | "DeleteRole" => {
+            " (the old rights come back)"
+        }
+        _ => "",
+    }
+}

@@ -1,0 +1,85 @@
+//! `conclave standby lost-changes`: the changes that only a disk of the old group has.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use conclave_proto::record::RecoveryPoint;
+use conclave_proto::v1::StatusRequest;
+use conclave_server::recovery::{Coverage, OldDisk};
+use serde_json::json;
+
+use crate::app::App;
+use crate::commands::backup::change_list::ChangeList;
+use crate::commands::operator::shares::read_shares;
+use crate::error::CliError;
+use crate::time::utc;
+
+#[derive(Debug, Args)]
+pub(crate) struct LostChangesArgs {
+    /// The data directory of a stopped node of the old group, or a copy. It is only read.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// A file with an operator share from the time of the disk; repeat for k shares. The shares
+    /// stay on this machine.
+    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    share_files: Vec<PathBuf>,
+    /// Work without the cluster: list the changes after this log entry, which `standby promote`
+    /// has printed as committed.
+    #[arg(long, value_name = "INDEX")]
+    after_index: Option<u64>,
+}
+
+pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliError> {
+    let shares = read_shares(&args.share_files)?;
+    let disk = app.wait("reading", OldDisk::open(&args.data_dir, &shares)).await?;
+    let (mut changes, mut entries) = (ChangeList::default(), 0_u64);
+    let take = |entry: &_| {
+        entries += 1;
+        changes.add(entry);
+    };
+    let coverage = match args.after_index {
+        Some(index) => app.wait("reading", disk.read_after(index, take)).await?,
+        None => app.wait("reading", disk.read_lost(&fetch_point(app).await?, take)).await?,
+    };
+    let last_write = utc(disk.summary().time_ms);
+    let json = json!({
+        "changes": changes.to_json(),
+        "lost_audit_entries": entries,
+        "exact": coverage == Coverage::Exact,
+        "complete": !matches!(coverage, Coverage::Archived(_)),
+        "last_write": last_write,
+        "last_index": disk.summary().last_index,
+        "last_term": disk.summary().last_term,
+    });
+    app.show(&json, |out| {
+        match changes.to_text() {
+            text if text.is_empty() => writeln!(out, "This disk has no lost change.")?,
+            text => writeln!(out, "Only this disk has these changes:\n{text}")?,
+        }
+        writeln!(out, "Lost audit entries, with reads and uses of keys: {entries}")?;
+        if let Coverage::AfterIndex(index) | Coverage::Archived(index) = coverage {
+            writeln!(
+                out,
+                "The list begins after log entry {index}, so the domain may have its first changes."
+            )?;
+        }
+        if let Coverage::Archived(_) = coverage {
+            writeln!(out, "The list may be incomplete: older entries are only in your archive.")?;
+        }
+        writeln!(out, "The disk ends at {last_write}. Other old disks may have later changes.")
+    })
+}
+
+/// Asks an open node where the history of the domain has left the history of the old group.
+async fn fetch_point(app: &App) -> Result<RecoveryPoint, CliError> {
+    const OFFLINE: &str = "To work without the cluster, give --after-index";
+    let client = app.client().map_err(|error| CliError::Usage(format!("{error}. {OFFLINE}")))?;
+    let client = client.only_open();
+    let status = client.status(StatusRequest { local_only: true });
+    let status = app.wait("waiting for the cluster", status).await?.value;
+    status.recovery_point.ok_or_else(|| {
+        CliError::NotDone(format!(
+            "the answering node knows of no promotion; give the endpoint of the promoted node, after `conclave recover finish`. {OFFLINE}"
+        ))
+    })
+}

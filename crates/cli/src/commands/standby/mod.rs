@@ -1,0 +1,27 @@
+//! `conclave standby`: the manual failover between two sites.
+
+mod lost_changes;
+mod promote;
+
+use clap::Subcommand;
+
+use crate::app::App;
+use crate::error::CliError;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum StandbyCommand {
+    /// Make this stopped standby the only member, after the loss of the other region.
+    ///
+    /// Run the command on the standby, as the node's user. The command asks all members, and says
+    /// whether writes may be lost. The old files are kept, and an interrupted run can be repeated.
+    Promote(promote::PromoteArgs),
+    /// List the changes that a promotion has undone, from a disk of the lost region.
+    LostChanges(lost_changes::LostChangesArgs),
+}
+
+pub(crate) async fn run(app: &App, command: StandbyCommand) -> Result<(), CliError> {
+    match command {
+        StandbyCommand::Promote(args) => promote::run(app, &args).await,
+        StandbyCommand::LostChanges(args) => lost_changes::run(app, &args).await,
+    }
+}

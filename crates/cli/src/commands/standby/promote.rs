@@ -1,0 +1,143 @@
+//! `conclave standby promote`: turns a stopped standby into the only member of its domain.
+
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+
+use clap::Args;
+use conclave_pki::NodeName;
+use conclave_server::recovery::{
+    Answer, LogPosition, MemberAnswer, Promotion, SourceSummary, Survey, Verdict,
+};
+use serde_json::{Value, json};
+
+use crate::app::App;
+use crate::commands::operator::shares::read_shares;
+use crate::commands::recover::{self, RecoveryFlags};
+use crate::error::CliError;
+use crate::output::printable;
+use crate::time::utc;
+
+#[derive(Debug, Args)]
+pub(crate) struct PromoteArgs {
+    /// The configuration of this standby. The node must be stopped.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// A file with an operator share; repeat for k shares. The shares stay on this machine.
+    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    share_files: Vec<PathBuf>,
+    /// Confirm without a prompt that these silent members are switched off, and accept the loss of
+    /// their last writes.
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    switched_off: Vec<NodeName>,
+    #[command(flatten)]
+    flags: RecoveryFlags,
+}
+
+pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
+    let (shares, options) = (read_shares(&args.share_files)?, args.flags.options());
+    let promotion = Promotion::prepare(&args.config, &shares, &options);
+    let promotion = app.wait("reading", promotion).await?;
+    let summary = promotion.summary().clone();
+    let mut switched_off: Vec<String> = args.switched_off.iter().map(|it| it.to_string()).collect();
+    if let Some(name) = switched_off.iter().find(|name| !summary.members.contains(name)) {
+        let members = printable(&summary.members.join(", "));
+        return Err(CliError::Usage(format!("{name} is no member; the members are {members}")));
+    }
+    // A person may take minutes to confirm, so the members are asked again afterwards.
+    let (survey, verdict) = loop {
+        let survey = app.wait("asking the members", promotion.survey()).await?;
+        app.show_for_review(&describe(&survey, &summary), switched_off.is_empty())?;
+        let verdict = survey.verdict.clone();
+        match verdict.map_err(|obstacle| CliError::NotDone(printable(&obstacle.to_string())))? {
+            Verdict::MayLoseWrites { silent }
+                if silent.iter().any(|name| !switched_off.contains(name)) =>
+            {
+                if !args.switched_off.is_empty() || !io::stdin().is_terminal() {
+                    return Err(unconfirmed(&silent, &summary));
+                }
+                recover::confirm(&summary.domain)?;
+                switched_off = silent;
+            }
+            verdict => break (survey, verdict),
+        }
+    };
+    let old_files = promotion.old_files();
+    let created = app.wait("promoting", promotion.commit()).await?;
+    let mut json = recover::created_json(&created);
+    json["old_files"] = json!(old_files);
+    json["may_lose_writes"] = json!(verdict != Verdict::Lossless);
+    json["members"] = survey.members.iter().map(member_json).collect();
+    json["recovered_from"] = recover::to_json(&summary);
+    app.show(&json, |out| {
+        writeln!(out, "The old files are in {}.", old_files.display())?;
+        recover::write_next_steps(out, &created, &args.config, &summary)
+    })
+}
+
+fn unconfirmed(silent: &[String], summary: &SourceSummary) -> CliError {
+    CliError::Usage(format!(
+        "the silent members are a quorum, so all writes after {} may be lost. Make sure that these members are switched off, and then give --switched-off {}",
+        utc(summary.time_ms),
+        printable(&silent.join(",")),
+    ))
+}
+
+/// The answers, and the consequences of a promotion.
+fn describe(survey: &Survey, summary: &SourceSummary) -> String {
+    let width = survey.members.iter().map(|member| member.name.len()).max().unwrap_or_default();
+    let mut text = String::new();
+    for MemberAnswer { name, answer, .. } in &survey.members {
+        let answer = describe_answer(*answer, survey.own_log);
+        text += &format!("{:width$}  {answer}\n", printable(name));
+    }
+    match &survey.verdict {
+        Ok(Verdict::Lossless) => {
+            text + "The silent members are no quorum: no acknowledged write is lost, and the old \
+                    group stays fenced.\n"
+        }
+        Ok(Verdict::MayLoseWrites { silent }) => format!(
+            "{text}The silent members are a quorum. They may have later writes, and may still be serving.\n\
+             The last write on this node is from {}, and log entry {} is known as committed.\n\
+             Go on only if these members are switched off: {}. Keep their disks.\n",
+            utc(summary.time_ms),
+            summary.committed_index,
+            printable(&silent.join(", ")),
+        ),
+        Err(_) => text,
+    }
+}
+
+fn describe_answer(answer: Answer, own_log: LogPosition) -> String {
+    let compare = |log| if log > own_log { "log newer" } else { "log not newer" };
+    match answer {
+        Answer::Silent => "silent".to_owned(),
+        Answer::Serving => "serving, with a quorum".to_owned(),
+        Answer::Promoted => "promoted".to_owned(),
+        Answer::Unproven { log } => {
+            let claim = log.map(|log| format!("; it claims: {}", compare(log))).unwrap_or_default();
+            format!("answers without a proof of the root key, and counts as silent{claim}")
+        }
+        Answer::Proven { fenced: None, log } => format!("not fenced, {}", compare(log)),
+        Answer::Proven { fenced: Some(age), log } => {
+            format!("fenced for {} s, {}", age.as_secs(), compare(log))
+        }
+    }
+}
+
+fn member_json(MemberAnswer { name, answer, .. }: &MemberAnswer) -> Value {
+    let (state, fenced, log) = match *answer {
+        Answer::Silent => ("silent", None, None),
+        Answer::Serving => ("serving", None, None),
+        Answer::Promoted => ("promoted", None, None),
+        Answer::Unproven { log } => ("unproven", None, log),
+        Answer::Proven { fenced: None, log } => ("not-fenced", None, Some(log)),
+        Answer::Proven { fenced, log } => ("fenced", fenced, Some(log)),
+    };
+    json!({
+        "name": name,
+        "state": state,
+        "fenced_ms": fenced.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+        "last_log_term": log.map(|log| log.term),
+        "last_log_index": log.map(|log| log.index),
+    })
+}

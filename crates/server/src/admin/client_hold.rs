@@ -1,0 +1,48 @@
+//! The end of a *client hold*, and its report.
+//!
+//! A recovery can undo revocations. With `--hold-clients`, the txn of the recovery writes the record
+//! `ClientHold`, and the KMS engine then refuses everybody but operators.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_proto::v1::AdmitClientsResponse;
+use conclave_store::{Kind, RecordId, View, Write};
+use tracing::info;
+
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::error::{RequestError, unfinished};
+use crate::execute::commit::wait_applied;
+use crate::findings::FindingKind;
+use crate::hosted::HostedDomain;
+use crate::hosted::records::Guards;
+use crate::node::Node;
+
+/// How often a node compares its finding with the record.
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+const RECORD: RecordId = RecordId::singleton(Kind::ClientHold);
+
+/// `conclave recover admit-clients`. Without a hold, the txn does not name the record, whose kind
+/// an older node may not know.
+pub(crate) async fn admit_clients(
+    procedure: &AdminProcedure<'_>,
+) -> Result<AdmitClientsResponse, RequestError> {
+    let hosted = procedure.hosted;
+    procedure.refresh().await?;
+    let was_held = hosted.replica.view().digest(&RECORD).is_some();
+    let writes = Vec::from_iter(was_held.then(|| Write::delete(RECORD)));
+    let parameters = [("wasHeld", was_held.to_string())];
+    let revision = procedure.commit_as_audited(Guards::new(), writes, &parameters).await?;
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    wait_applied(hosted, revision.log_index.0, deadline).await.map_err(unfinished)?;
+    report_hold((Arc::clone(procedure.node), Arc::clone(hosted))).await;
+    info!(was_held, "clients are admitted");
+    Ok(AdmitClientsResponse { was_held })
+}
+
+/// Keeps the finding `ClientsHeld` in step with the record.
+pub(crate) async fn report_hold((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+    let problem = hosted.clients_held_since_ms().map(|_| "");
+    node.findings.set(FindingKind::ClientsHeld, "", problem);
+}

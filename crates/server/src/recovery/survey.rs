@@ -1,0 +1,73 @@
+//! Asks the other members of a stopped standby, with the standby's certificate and root keys.
+
+use std::time::Duration;
+
+use conclave_proto::peer::{GetNodeInfoRequest, NodeStatusRequest, NodeStatusResponse};
+use conclave_proto::record::Member;
+use conclave_seal::{DomainId, OperatorKeyRecord, RaftId, approval};
+use conclave_transport::call;
+
+use crate::peer::client::STATUS_TIMEOUT;
+use crate::peer::dialer::{Dialer, RequiredProof};
+use crate::recovery::verdict::{Answer, LogPosition, MemberAnswer};
+
+/// The standby as a caller of its peers.
+pub(super) struct Surveyor {
+    pub(super) dialer: Dialer,
+    pub(super) domain: DomainId,
+    pub(super) raft_id: RaftId,
+    pub(super) operators: OperatorKeyRecord,
+}
+
+impl Surveyor {
+    pub(super) async fn ask(&self, member: &Member) -> MemberAnswer {
+        let (proven, claimed, is_promoted) = tokio::join!(
+            self.fetch_status(member, RequiredProof::Open),
+            self.fetch_status(member, RequiredProof::None),
+            self.shows_later_recovery(member),
+        );
+        let answer = match (is_promoted, proven, claimed) {
+            (Some(true), ..) => Answer::Promoted,
+            (_, Some(status), _) if status.has_quorum => Answer::Serving,
+            (_, Some(status), _) => Answer::Proven {
+                fenced: status.fenced_ms.map(Duration::from_millis),
+                log: log_end(&status),
+            },
+            (None, None, None) => Answer::Silent,
+            (_, None, claimed) => Answer::Unproven { log: claimed.as_ref().map(log_end) },
+        };
+        MemberAnswer { name: member.name.clone(), raft_id: member.raft_id, answer }
+    }
+
+    async fn fetch_status(
+        &self,
+        member: &Member,
+        required: RequiredProof,
+    ) -> Option<NodeStatusResponse> {
+        let to = Some((self.domain, RaftId(member.raft_id)));
+        let mut client = self.dialer.client(&member.name, &member.peer, to, required).ok()?;
+        let request = NodeStatusRequest { requester: self.raft_id.0 };
+        call(STATUS_TIMEOUT, client.node_status(request)).await.ok()
+    }
+
+    /// `None` without an answer. A promoted node has another root key, so the operators' signatures
+    /// are the only proof.
+    async fn shows_later_recovery(&self, member: &Member) -> Option<bool> {
+        let client = self.dialer.client(&member.name, &member.peer, None, RequiredProof::None);
+        let info = call(STATUS_TIMEOUT, client.ok()?.get_node_info(GetNodeInfoRequest {})).await;
+        let recovery = info.ok()?.recovery;
+        Some(approval::recovered_raft_id(&recovery, self.domain, &self.operators) > self.raft_id)
+    }
+}
+
+fn log_end(status: &NodeStatusResponse) -> LogPosition {
+<<<<<<< HEAD
+    LogPosition { term: status.last_log_term, leader: 0, index: status.last_log_index }
+=======
+    LogPosition {
+        term: status.last_log_term,
+        leader: status.last_log_leader,
+        index: status.last_log_index,
+    }
+>>>>>>> parent of 545bebcb (tmp)
+}
