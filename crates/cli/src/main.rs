@@ -102,6 +102,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Upgrade(command) => commands::upgrade::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
+        Command::Standby(command) => commands::standby::run(app, command).await,
         Command::Status => commands::status::run(app).await,
         Command::Doctor(args) => commands::doctor::run(app, &args).await,
         Command::Drill(command) => commands::drill::run(app, command).await,

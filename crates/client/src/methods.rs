@@ -230,6 +230,8 @@ unary! { cluster_server::SERVICE_NAME:
     Procedure CommitOperatorShares commit_operator_shares(CommitOperatorSharesRequest) -> CommitOperatorSharesResponse;
     /// Opens the called node with operator shares alone.
     Procedure Recover recover(RecoverRequest) -> RecoverResponse;
+    /// Ends the client hold of a recovery.
+    Write AdmitClients admit_clients(AdmitClientsRequest) -> AdmitClientsResponse;
     /// Excludes a node from a pending dealing.
     Procedure ExcludeNode exclude_node(ExcludeNodeRequest) -> ExcludeNodeResponse;
     /// Changes the region of the called node.

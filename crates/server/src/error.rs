@@ -61,6 +61,7 @@ impl From<Refusal> for RequestError {
             GrpcCode::PermissionDenied => ErrorKind::PermissionDenied,
             GrpcCode::ResourceExhausted => ErrorKind::ResourceExhausted,
             GrpcCode::FailedPrecondition => ErrorKind::FailedPrecondition,
+            GrpcCode::Unavailable => ErrorKind::Unavailable,
             GrpcCode::Internal => ErrorKind::Internal,
         };
         Self::named(kind, refusal.name(), refusal.to_string())

@@ -159,6 +159,8 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     response.drill = hosted.running_drill();
     response.initialized = hosted.is_initialized();
     response.feature_level = hosted.feature_level();
+    response.clients_held_since_ms = hosted.clients_held_since_ms();
+    response.recovery_point = hosted.roster().recovery_point().cloned();
     let roster = hosted.roster();
     if let Some(epochs) = hosted.share_epochs() {
         response.share_epoch = epochs.complete.number.0;

@@ -47,6 +47,8 @@ pub enum Kind {
     FeatureLevel = 13,
     /// The allowed regions and the survival goal.
     Placement = 14,
+    /// Keeps all clients but operators out, after a recovery.
+    ClientHold = 15,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -77,7 +79,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 27] = [
+    pub const ALL: [Kind; 28] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -92,6 +94,7 @@ impl Kind {
         Kind::Drills,
         Kind::FeatureLevel,
         Kind::Placement,
+        Kind::ClientHold,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,

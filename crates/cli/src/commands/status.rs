@@ -163,6 +163,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
     let mut json = to_json(status);
     json["drill"] = json!(status.drill.as_ref().map(|drill| &drill.id));
     json["placement"] = json!(status.placement.as_ref().map(domain::placement_json));
+    json["clients_held_since"] = json!(status.clients_held_since_ms.map(utc));
     json["proven"] = json!(is_proven);
     app.show(&json, |out| {
         if app.domain().is_some() && !is_proven {
@@ -194,6 +195,9 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             ]);
             writeln!(out, "{text}")?;
         }
+        if let Some(since_ms) = status.clients_held_since_ms {
+            writeln!(out, "Clients are held since {}. {HOLD_ADVICE}\n", utc(since_ms))?;
+        }
         // An impostor must not pass an outage off as a drill.
         if let Some(drill) = status.drill.as_ref().filter(|_| is_proven || app.domain().is_none()) {
             let targets: Vec<_> = drill.targets.iter().map(|it| printable(&it.name)).collect();
@@ -205,6 +209,10 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
         sealed.into_iter().try_for_each(|hint| writeln!(out, "{hint}"))
     })
 }
+
+/// The next step during a client hold.
+pub(crate) const HOLD_ADVICE: &str = "Only operators get through: repair the undone changes, and \
+    then run `conclave recover admit-clients`.";
 
 /// An empty node cannot know whether it is new or has lost its disk.
 pub(crate) const EMPTY_NODE_ADVICE: &str = "check the endpoints, and that the node's disk is \

@@ -1,7 +1,7 @@
 //! The members of a domain, and the memory of its former members.
 
 use conclave_proto::MemberRole;
-use conclave_proto::record::{Admissions, FormerMember, Member, Members};
+use conclave_proto::record::{Admissions, FormerMember, Member, Members, RecoveryPoint};
 use conclave_proto::seal::SignedApproval;
 use conclave_store::{Kind, RecordId, View, Write};
 use prost::Message;
@@ -94,6 +94,16 @@ impl Roster {
     /// The operators' signatures of the last recovery.
     pub fn recovery(&self) -> &[SignedApproval] {
         &self.0.recovery
+    }
+
+    /// The end of the source of the last recovery.
+    pub fn recovery_point(&self) -> Option<&RecoveryPoint> {
+        self.0.recovery_point.as_ref()
+    }
+
+    /// Replaces [`Self::recovery_point`].
+    pub fn set_recovery_point(&mut self, point: Option<RecoveryPoint>) {
+        self.0.recovery_point = point;
     }
 
     /// The Unix time in milliseconds of the last theft or recovery. Older approvals do not count.

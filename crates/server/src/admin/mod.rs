@@ -2,6 +2,7 @@
 //! `membership` builds on these steps.
 
 pub(crate) mod change_seal;
+pub(crate) mod client_hold;
 pub(crate) mod dealing;
 pub(crate) mod domain_key;
 pub(crate) mod drain;

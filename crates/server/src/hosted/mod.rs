@@ -15,11 +15,13 @@ pub(crate) mod hsm_token;
 mod keys;
 mod progress;
 pub(crate) mod records;
+mod recovery;
 pub(crate) mod region;
 pub(crate) mod restart_readiness;
 pub(crate) mod share_check;
 pub(crate) mod status_texts;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use conclave_crypto::{Key, SystemEntropy};
@@ -48,6 +50,8 @@ pub(crate) struct HostedDomain {
     pub(crate) region: String,
     /// The last result of [`Self::other_region`], after the digest of its members record.
     other_region: RwLock<(Option<BlobDigest>, Option<Arc<str>>)>,
+    /// Whether this node has seen itself as a member since its recovery.
+    has_recovered: AtomicBool,
     /// The quota of keys in the domain, enforced when this node creates a key.
     pub(crate) keys_max: u32,
     pub(crate) replica: Replica,
@@ -96,6 +100,7 @@ impl HostedDomain {
             name: credentials.name().to_owned(),
             region: region.to_owned(),
             other_region: RwLock::default(),
+            has_recovered: AtomicBool::new(false),
             keys_max: config.limits.keys,
             replica,
             token,

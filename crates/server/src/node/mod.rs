@@ -57,7 +57,7 @@ use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 use crate::hosted::hsm_token::HsmToken;
 use crate::hosted::region::check_region;
-use crate::hosted::status_texts::NO_QUORUM;
+use crate::hosted::status_texts::{NO_QUORUM, RECOVERY_PENDING};
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::tasks::Tasks;
@@ -222,6 +222,9 @@ impl Node {
     /// so the client tries another node. A sealed node gives its own reason later.
     pub(crate) fn require_quorum(&self) -> Result<Arc<HostedDomain>, RequestError> {
         let hosted = self.require_hosted()?;
+        if hosted.awaits_recovery_txn() {
+            return Err(unavailable(format!("this node is {RECOVERY_PENDING}")));
+        }
         if !hosted.replica.has_quorum() && hosted.is_open() {
             self.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
             return Err(unavailable(format!("{NO_QUORUM}; retry on another node")));

@@ -17,6 +17,7 @@ use self::reencrypt::run_reencryption;
 use self::scheduler::run_due_actions;
 use self::share_check::run_share_checks;
 use self::shares::{reconcile_hsm, reconcile_shares};
+use crate::admin::client_hold::{REPORT_INTERVAL, report_hold};
 use crate::audit::shipping::start_shipping;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
@@ -40,6 +41,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("share check", both(), run_share_checks);
     tasks.keep_running("re-encryption", both(), run_reencryption);
     tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
+    tasks.every("client hold", REPORT_INTERVAL, both(), report_hold);
     compare_own_record(node, hosted);
     tasks.every("member record", COMPARE_INTERVAL, both(), |(node, hosted)| async move {
         compare_own_record(&node, &hosted);

@@ -18,8 +18,8 @@ use conclave_proto::v1::{
     StatusRequest, StatusResponse, UnsealRequest, UnsealResponse,
 };
 use conclave_proto::v1::{
-    ProveShareRequest, ProveShareResponse, SetNodeLocationRequest, SetNodeLocationResponse,
-    SetPlacementRequest, SetPlacementResponse,
+    AdmitClientsRequest, AdmitClientsResponse, ProveShareRequest, ProveShareResponse,
+    SetNodeLocationRequest, SetNodeLocationResponse, SetPlacementRequest, SetPlacementResponse,
 };
 use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
@@ -27,6 +27,7 @@ use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use crate::admin::change_seal::approve_seal;
+use crate::admin::client_hold::admit_clients;
 use crate::admin::drain_command::set_drained;
 use crate::admin::feature_level::raise_feature_level;
 use crate::admin::give_role::give_role;
@@ -354,6 +355,16 @@ impl Cluster for ClusterApi {
         let encrypted =
             self.serve_shares(Method::Recover, caller, &request.get_ref().encrypted).await?;
         Ok(Response::new(RecoverResponse { encrypted }))
+    }
+
+    async fn admit_clients(
+        &self,
+        request: Request<AdmitClientsRequest>,
+    ) -> Result<Response<AdmitClientsResponse>, Status> {
+        let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
+        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::UndrainNode)
+            .audited_as("AdmitClients");
+        Ok(Response::new(procedure.run(admit_clients(&procedure)).await?))
     }
 
     async fn exclude_node(

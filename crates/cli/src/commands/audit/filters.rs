@@ -24,6 +24,7 @@ const DAY_MS: u64 = 86_400_000;
 const NODE_ACTIONS: &[&str] = &[
     "AcknowledgeShare",
     "AddAuditKey",
+    "AdmitClients",
     "CheckShare",
     "CompleteShareEpoch",
     "Init",

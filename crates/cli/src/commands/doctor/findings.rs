@@ -107,7 +107,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::ClientsHeld => failure(
             "nodes",
             "keeps clients out",
-            "repair the changes that the recovery has undone, and then admit the clients",
+            "repair the changes that the recovery has undone, and then run `conclave recover admit-clients`",
         ),
         FindingKind::Unspecified => warning(
             "nodes",

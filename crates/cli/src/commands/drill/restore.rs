@@ -97,7 +97,14 @@ impl RestoreDrill<'_> {
         let (file, audit) = (backup.snapshot(), backup.audit_dir().to_owned());
         let source = RecoveryInput::Snapshot { file, audit };
         let summary = recovery::inspect(&source).await?;
-        recovery::begin(&source, &summary, &self.sandbox.config(), &self.shares).await?;
+        recovery::begin(
+            &source,
+            &summary,
+            &self.sandbox.config(),
+            &self.shares,
+            &Default::default(),
+        )
+        .await?;
         self.end_step("build the data directory");
         self.sandbox.start_node().await?;
         self.end_step("start the node");

@@ -145,8 +145,8 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             let shares = read_shares(&share_files)?;
             let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
-            let RecoveredNode { state, share_epoch, alone } = &reply.value;
-            let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone });
+            let RecoveredNode { state, share_epoch, alone, clients_held } = &reply.value;
+            let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone, "clients_held": clients_held });
             let next = match alone {
                 true => {
                     "The node serves all keys, and is the only member. The operator shares stay valid.\n\
@@ -163,7 +163,11 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                 }
             };
             app.show(&with_meta(json, &reply), |out| {
-                writeln!(out, "{}: {}\n{next}", reply.endpoint, printable(state))
+                writeln!(out, "{}: {}\n{next}", reply.endpoint, printable(state))?;
+                if *clients_held {
+                    writeln!(out, "{}", status::HOLD_ADVICE)?;
+                }
+                Ok(())
             })
         }
         OperatorCommand::RotateRoot => {
