@@ -7,6 +7,7 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 
 use crate::clock::{SystemClock, WallClock};
+use crate::fence::FENCE_TIMEOUT;
 use crate::types::RaftId;
 
 /// The default number of log entries between two snapshots.
@@ -66,6 +67,8 @@ pub struct ReplicaConfig {
     /// How long a starting node waits for silent voters, when the node asks the voters whether its
     /// disk was rolled back.
     pub disk_check_timeout: Duration,
+    /// How long a replica that needs a fence may run without a quorum.
+    pub fence_timeout: Duration,
     /// Whether the replica stays out of Raft until
     /// [`Replica::set_participating`](crate::Replica::set_participating) is called.
     pub starts_sealed: bool,
@@ -96,6 +99,7 @@ impl ReplicaConfig {
             election_max_ms: ELECTION_MAX_MS,
             segment_bytes: conclave_store::limits::SEGMENT_BYTES,
             disk_check_timeout: DISK_CHECK_TIMEOUT,
+            fence_timeout: FENCE_TIMEOUT,
             starts_sealed: false,
             wall_clock: Arc::new(SystemClock),
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
+use conclave_proto::seal::SignedApproval;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{Mutex, RwLock, watch};
@@ -16,7 +17,7 @@ use crate::config::ReplicaConfig;
 use crate::counters::Counters;
 use crate::disk::DiskMac;
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
-use crate::log::{Backlog, DiskSpace, LogEnd, MacWriter};
+use crate::log::{Backlog, DiskSpace, LogEnd, LogTail, MacWriter};
 use crate::network::{DomainIdentity, Peers};
 use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
@@ -44,6 +45,7 @@ pub(crate) struct Core {
     pub(crate) mac: Arc<DiskMac>,
     /// The end of the Raft log at the start of the process.
     pub(crate) log_end: LogEnd,
+    pub(crate) log_tail: Arc<LogTail>,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) leader_monitor: LeaderMonitor,
     pub(crate) quorum: QuorumMonitor,
@@ -58,6 +60,8 @@ pub(crate) struct Core {
     pub(crate) rollback: Arc<RollbackDetector>,
     /// Whether this replica may already vote and serve.
     pub(crate) readiness: Arc<ReadinessTracker>,
+    /// The last statement of an operator that lifts fences, for the members that poll this node.
+    pub(crate) resume: std::sync::Mutex<Option<SignedApproval>>,
     /// Keeps other commands out of the log during a change of voters. Each command holds a read
     /// lock on its way through Raft. The change holds the write lock, because its checks must stay
     /// true until its entry is in the log.

@@ -10,19 +10,27 @@
 //!
 //! [`crate::startup_check`] runs both checks. The server can seal the node in any phase. A ready
 //! replica returns to `CheckingState` if states differ and no majority agrees.
+//!
+//! A [fence](crate::fence) suspends every phase after `Sealed`. The phase goes on once the fence is
+//! lifted.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 
+use conclave_crypto::{Entropy, SystemEntropy};
 use tokio::sync::watch;
 use tonic::Status;
+
+use crate::fence::{BootTime, Challenge, Fence, FenceStatus, boot_time};
 
 /// The phase of a replica's startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// The node is sealed, and the replica does not participate in Raft.
     Sealed,
+    /// The node has the root key, but stays out of Raft, because a standby may have been promoted.
+    Fenced,
     /// The replica asks the other voters whether its disk was rolled back.
     CheckingDisk,
     /// The replica participates in Raft, and waits for a majority with the same state.
@@ -40,6 +48,7 @@ impl std::fmt::Display for Readiness {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Sealed => f.write_str("not participating in Raft, because the node is sealed"),
+            Self::Fenced => f.write_str("fenced until a member has a quorum or all voters answer"),
             Self::CheckingDisk => {
                 f.write_str("asking the other voters whether its disk was rolled back")
             }
@@ -60,16 +69,21 @@ impl std::fmt::Display for Readiness {
 
 /// The shared [`Readiness`] of one replica, and the reason if the replica has stopped itself.
 pub(crate) struct ReadinessTracker {
+    /// Never [`Readiness::Fenced`], because a fence begins by the clock alone.
     current: watch::Sender<Readiness>,
+    fence: Mutex<Fence>,
     disk_checked: AtomicBool,
     stop_reason: OnceLock<String>,
 }
 
 impl ReadinessTracker {
-    pub(crate) fn new(is_sealed: bool) -> Self {
+    pub(crate) fn new(is_sealed: bool, fence_timeout: Duration) -> Self {
+        let mut secret = [0; 32];
+        SystemEntropy.fill(&mut secret);
         let readiness = if is_sealed { Readiness::Sealed } else { Readiness::CheckingDisk };
         Self {
             current: watch::Sender::new(readiness),
+            fence: Mutex::new(Fence::new(fence_timeout, secret)),
             disk_checked: AtomicBool::new(false),
             stop_reason: OnceLock::new(),
         }
@@ -104,17 +118,54 @@ impl ReadinessTracker {
         });
     }
 
+    /// Changes the fence, and wakes the tasks that wait for its end.
+    pub(crate) fn change_fence<T>(&self, change: impl FnOnce(&mut Fence, BootTime) -> T) -> T {
+        let (result, is_lifted) = self.with_fence(|fence, now| {
+            let was_fenced = fence.status(now).is_some();
+            let result = change(fence, now);
+            (result, was_fenced && fence.status(now).is_none())
+        });
+        if is_lifted {
+            self.current.send_modify(|_| {});
+        }
+        result
+    }
+
+    pub(crate) fn fence(&self) -> Option<FenceStatus> {
+        self.with_fence(|fence, now| fence.status(now))
+    }
+
+    pub(crate) fn fence_challenge(&self) -> Option<Challenge> {
+        self.with_fence(|fence, now| fence.challenge(now))
+    }
+
+    /// Reads the clock under the lock, so no lease is renewed after somebody has seen its end.
+    fn with_fence<T>(&self, work: impl FnOnce(&mut Fence, BootTime) -> T) -> T {
+        let mut fence = self.fence.lock().unwrap_or_else(PoisonError::into_inner);
+        work(&mut fence, boot_time())
+    }
+
+    /// Refuses a Raft message from or to a fenced node.
+    pub(crate) fn check_unfenced(&self) -> Result<(), Status> {
+        match self.fence() {
+            None => Ok(()),
+            Some(_) => Err(Status::unavailable("this node is fenced")),
+        }
+    }
+
     /// Whether the replica may send and handle Raft messages.
     pub(crate) fn is_participating(&self) -> bool {
-        *self.current.borrow() != Readiness::Sealed
+        self.fence().is_none() && *self.current.borrow() != Readiness::Sealed
     }
 
     pub(crate) async fn wait_until_participating(&self) {
+        let participates =
+            |phase: &Readiness| *phase != Readiness::Sealed && self.fence().is_none();
         // The sender lives as long as `self`.
-        let _ = self.current.subscribe().wait_for(|current| *current != Readiness::Sealed).await;
+        let _ = self.current.subscribe().wait_for(participates).await;
     }
 
-    /// Records a successful disk check. Returns false if the node was sealed meanwhile.
+    /// Records a successful disk check. Returns false if the node was sealed or fenced meanwhile.
     pub(crate) fn finish_disk_check(&self) -> bool {
         if !self.is_participating() {
             return false;
@@ -125,11 +176,12 @@ impl ReadinessTracker {
     }
 
     pub(crate) fn get(&self) -> Readiness {
-        self.current.borrow().clone()
+        let phase = self.current.borrow().clone();
+        if phase != Readiness::Sealed && self.fence().is_some() { Readiness::Fenced } else { phase }
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        *self.current.borrow() == Readiness::Ready
+        self.fence().is_none() && *self.current.borrow() == Readiness::Ready
     }
 
     /// Returns false if the replica is not ready by `deadline`.
@@ -138,17 +190,19 @@ impl ReadinessTracker {
             return true;
         }
         let mut current = self.current.subscribe();
-        let ready = current.wait_for(|readiness| *readiness == Readiness::Ready);
+        let ready = current.wait_for(|phase| *phase == Readiness::Ready && self.fence().is_none());
         matches!(tokio::time::timeout_at(deadline.into(), ready).await, Ok(Ok(_)))
     }
 
-    /// Whether the node is open and has passed the disk check.
+    /// Whether the node is open and unfenced, and has passed the disk check.
     pub(crate) fn may_vote(&self) -> bool {
-        !matches!(*self.current.borrow(), Readiness::Sealed | Readiness::CheckingDisk)
+        self.fence().is_none()
+            && !matches!(*self.current.borrow(), Readiness::Sealed | Readiness::CheckingDisk)
     }
 
     /// Refuses a request for a vote or an acknowledgement before the end of the disk check.
     pub(crate) fn check_may_vote(&self) -> Result<(), Status> {
+        self.check_unfenced()?;
         match self.may_vote() {
             true => Ok(()),
             false => Err(Status::unavailable(

@@ -80,7 +80,8 @@ pub(crate) async fn send_heartbeats(core: Arc<Core>) {
     while !core.is_stopped() {
         core.quorum.update(core.quorum_acked(), Instant::now());
         let leads = core.raft.server_metrics().borrow_watched().state.is_leader();
-        if leads && core.raft.trigger().heartbeat().await.is_err() {
+        let is_fenced = core.readiness.fence().is_some();
+        if leads && !is_fenced && core.raft.trigger().heartbeat().await.is_err() {
             return;
         }
         tokio::time::sleep(every).await;

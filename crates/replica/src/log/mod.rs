@@ -12,6 +12,7 @@
 //! - `writer` and `journal`: the thread that commits, and its segment files.
 //! - `allocator`: creates segments in advance.
 //! - `memory` and `read`: recent entries from memory, older entries from the disk.
+//! - `tail`: the end of the log and the age of its entries.
 //! - `replay`: checks the files at a start.
 //! - `format`: the bytes on the disk.
 //!
@@ -29,6 +30,7 @@ mod overlay;
 mod read;
 mod replay;
 mod store;
+mod tail;
 mod writer;
 
 pub use self::allocator::DiskSpace;
@@ -39,4 +41,5 @@ pub use self::format::ids::LogOwner;
 pub use self::store::{LogStore, READ_BYTES_MAX};
 
 pub(crate) use self::store::MacWriter;
+pub(crate) use self::tail::LogTail;
 pub(crate) use self::writer::Backlog;

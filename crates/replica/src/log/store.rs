@@ -31,6 +31,7 @@ use super::journal::{Journal, create_first_segment, record_bytes_max};
 use super::memory::MemoryLog;
 use super::read::OpenFiles;
 use super::replay::{ReplayError, segment_numbers};
+use super::tail::LogTail;
 use super::writer::{Backlog, DoneSender, WRITER, WriteRequest, Writer};
 use crate::codec::ENTRY_BYTES_MAX;
 use crate::disk::{DiskMac, sync_dir};
@@ -61,6 +62,7 @@ struct Inner {
     memory: Arc<Mutex<MemoryLog>>,
     durable: Arc<DurablePosition>,
     backlog: Arc<Backlog>,
+    tail: Arc<LogTail>,
     entry_bytes_max: usize,
     /// Taken when the log closes.
     requests: Option<Sender<WriteRequest>>,
@@ -179,6 +181,7 @@ impl LogStore {
             mac,
             files,
             allocator,
+            tail: Arc::new(LogTail::new(memory.clone())),
             memory,
             durable,
             backlog,
@@ -225,6 +228,10 @@ impl LogStore {
 
     pub(crate) fn backlog(&self) -> Arc<Backlog> {
         self.inner.backlog.clone()
+    }
+
+    pub(crate) fn tail(&self) -> Arc<LogTail> {
+        self.inner.tail.clone()
     }
 
     /// The returned handle does not keep the log open.
@@ -358,6 +365,7 @@ impl RaftLogStorage<Types> for LogStore {
             }
             bounds.append(entry.log_id);
         }
+        self.inner.tail.record_append(sized[0].0.log_id);
         let entries = sized.iter().map(|(entry, _)| entry.clone()).collect();
         let number = memory.append(sized);
         self.inner.backlog.add(total);

@@ -18,9 +18,9 @@ use tonic::Status;
 
 use super::caller::is_possible;
 use super::peers::{PeerClient, Peers};
+use super::round_trips::RoundTrips;
 use crate::clock::{ClusterClock, SAMPLE_AGE_MAX};
 use crate::codec;
-use crate::histogram::Histogram;
 use crate::readiness::ReadinessTracker;
 use crate::rollback::RollbackDetector;
 use crate::types::{LogId, PeerNode, RaftId, Types, Vote};
@@ -39,14 +39,20 @@ pub(crate) struct PeerNetwork {
     pub(super) clock: Arc<ClusterClock>,
     pub(super) rollback: Arc<RollbackDetector>,
     pub(super) readiness: Arc<ReadinessTracker>,
-    pub(super) round_trips: Arc<Histogram>,
+    pub(super) round_trips: Arc<RoundTrips>,
     pub(super) target: RaftId,
     pub(super) node: PeerNode,
 }
 
 impl PeerNetwork {
     pub(crate) fn client(&self) -> Result<PeerClient, Unreachable<Types>> {
+        self.check_unfenced()?;
         self.peers.client(self.target, &self.node).map_err(|status| Unreachable::new(&status))
+    }
+
+    /// A fenced node sends no Raft message, and counts no response to an earlier message.
+    pub(super) fn check_unfenced(&self) -> Result<(), Unreachable<Types>> {
+        self.readiness.check_unfenced().map_err(|status| Unreachable::new(&status))
     }
 
     /// Records the target's disk position. A rolled-back node is treated as unreachable, because
@@ -81,6 +87,7 @@ impl PeerNetwork {
         &self,
         response: proto::AppendEntriesResponse,
     ) -> Result<AppendEntriesResponse<Types>, Unreachable<Types>> {
+        self.check_unfenced()?;
         self.record_disk_position(response.position.as_ref())?;
         if response.clock_ms != 0 {
             self.clock.record_sample(self.target, response.clock_ms, Instant::now());
@@ -129,7 +136,10 @@ impl PeerNetwork {
         let call = async move {
             let sent = Instant::now();
             let result = client.append_entries(request).await;
-            let result = result.inspect(|_| round_trips.observe(sent.elapsed()));
+            let result = result.inspect(|_| match heartbeat {
+                true => round_trips.observe_heartbeat(sent.elapsed(), Instant::now()),
+                false => round_trips.observe(sent.elapsed()),
+            });
             if let Ok(response) = &result
                 && response.get_ref().clock_ms != 0
             {
@@ -175,6 +185,7 @@ impl PeerNetwork {
         let timeout = option.hard_ttl().max(VOTE_TIMEOUT);
         let response =
             self.log_reachability(call_with_timeout(timeout, client.vote(request)).await)?;
+        self.check_unfenced()?;
         self.record_disk_position(response.position.as_ref())?;
         let vote = codec::require_vote(response.vote.as_ref(), "VoteResponse.vote");
         let vote = vote.map_err(|error| Unreachable::new(&error))?;

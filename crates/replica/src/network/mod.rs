@@ -6,6 +6,7 @@ mod client;
 mod peers;
 mod raft_network;
 mod replication_stream;
+mod round_trips;
 
 pub use self::caller::PeerCaller;
 pub use self::peers::{DomainIdentity, MESSAGE_BYTES_MAX, PeerDialer, TargetInterceptor};

@@ -16,6 +16,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
+use super::round_trips::RoundTrips;
 use crate::config::ReplicaConfig;
 use crate::histogram::Histogram;
 use crate::types::{PeerNode, RaftId};
@@ -48,7 +49,7 @@ pub(crate) struct Peers {
     /// The nodes that did not answer the last call.
     silent: Mutex<HashSet<RaftId>>,
     /// The round trips of AppendEntries, by the name of the peer.
-    round_trips: Mutex<BTreeMap<String, Arc<Histogram>>>,
+    round_trips: Mutex<BTreeMap<String, Arc<RoundTrips>>>,
 }
 
 impl Peers {
@@ -89,17 +90,17 @@ impl Peers {
         }
     }
 
-    /// The histogram for the round trips to `node`.
-    pub(crate) fn round_trips_to(&self, node: &PeerNode) -> Arc<Histogram> {
+    pub(crate) fn round_trips_to(&self, node: &PeerNode) -> Arc<RoundTrips> {
         let mut all = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= CHANNELS_MAX {
-            all.retain(|_, histogram| Arc::strong_count(histogram) > 1);
+            all.retain(|_, round_trips| Arc::strong_count(round_trips) > 1);
         }
         all.entry(node.name.clone()).or_default().clone()
     }
 
     pub(crate) fn round_trips(&self) -> BTreeMap<String, Arc<Histogram>> {
-        self.round_trips.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        let all = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().map(|(name, times)| (name.clone(), times.histogram.clone())).collect()
     }
 
     pub(crate) fn reconnect(&self) {

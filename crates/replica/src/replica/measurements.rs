@@ -2,11 +2,50 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::Replica;
 use crate::histogram::Histogram;
+use crate::types::{LogId, RaftId};
+
+/// The leader's view of another member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowerProgress {
+    /// The member's Raft id.
+    pub raft_id: RaftId,
+    /// The member's name.
+    pub name: String,
+    /// The age of the oldest entry that the member has not acknowledged.
+    pub lag: Duration,
+    /// The fastest recent heartbeat. `None` if the member does not answer.
+    pub round_trip: Option<Duration>,
+}
 
 impl Replica {
+    /// The progress of all other members. Empty unless this node leads.
+    pub fn followers(&self) -> Vec<FollowerProgress> {
+        let (core, metrics) = (&self.core, self.core.metrics());
+        let replication =
+            metrics.replication.as_ref().filter(|_| core.readiness.is_participating());
+        let mut followers = Vec::new();
+        for (id, matched) in replication.into_iter().flatten() {
+            let node = metrics.membership_config.membership().get_node(id);
+            let Some(node) = node.filter(|_| *id != core.own_id()) else { continue };
+            followers.push(FollowerProgress {
+                raft_id: *id,
+                name: node.name.clone(),
+                lag: core.log_tail.lag_behind(*matched),
+                round_trip: core.peers.round_trips_to(node).shortest(Instant::now()),
+            });
+        }
+        followers
+    }
+
+    /// The last entry in the log, which may be uncommitted.
+    pub fn last_log_id(&self) -> Option<LogId> {
+        self.core.log_tail.last_log_id()
+    }
+
     /// The time from proposing a txn on this node to the outcome.
     pub fn commit_times(&self) -> &Histogram {
         &self.proposer.commit_times

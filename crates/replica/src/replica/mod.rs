@@ -15,12 +15,14 @@
 //! `async fn` would compile the body again, and with the body most of openraft.
 
 mod backup;
+mod fence;
 mod measurements;
 mod membership;
 mod start;
 mod status;
 #[cfg(test)]
 mod tests;
+mod unapplied;
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -49,8 +51,11 @@ use crate::startup_check::{propose_checkpoint, stop_if_damaged};
 use crate::state_machine::AppliedView;
 
 pub use self::backup::SnapshotFile;
+pub use self::fence::PollOutcome;
+pub use self::measurements::FollowerProgress;
 pub use self::start::StartError;
 pub use self::status::ReplicaStatus;
+pub use self::unapplied::UnappliedPlacement;
 
 /// The pause between two attempts to reach a leader. A leader change ends the pause early.
 const RETRY_AFTER: Duration = Duration::from_millis(25);
@@ -63,6 +68,7 @@ pub struct Replica {
     core: Arc<Core>,
     proposer: Proposer,
     tasks: Arc<StdMutex<Option<Tasks>>>,
+    unapplied_placements: Arc<[UnappliedPlacement]>,
 }
 
 struct Tasks {

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
 use tokio::sync::{Mutex, RwLock, mpsc, watch};
 
+use super::unapplied::find_placements;
 use super::{Replica, Tasks};
 use crate::clock::ClusterClock;
 use crate::config::{ConfigError, ReplicaConfig};
@@ -88,7 +89,7 @@ impl Replica {
             log.log_state().on(&config.data_dir)?.last_log_id.map_or(0, |last| last.index);
         let rollback =
             Arc::new(RollbackDetector::open(&config.data_dir, boot_id, disk_position, mac.clone()));
-        let readiness = Arc::new(ReadinessTracker::new(config.starts_sealed));
+        let readiness = Arc::new(ReadinessTracker::new(config.starts_sealed, config.fence_timeout));
         let network = NetworkFactory {
             peers: peers.clone(),
             clock: clock.clone(),
@@ -105,8 +106,11 @@ impl Replica {
         let (disk_space, mac_writer) = (log.disk_space(), log.mac_writer());
         let log_backlog = log.backlog();
         let log_panic = log.thread_panic();
+        let (log_tail, log_reader) = (log.tail(), log.clone());
         let raft = openraft::Raft::new(config.raft_id, raft_config, network, log, machine).await;
         let raft = raft.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
+        let next = applied.read(|content| content.last_applied).map_or(0, |last| last.index + 1);
+        let placements = find_placements(log_reader, next).await.on(&config.data_dir)?;
         let shortest = Duration::from_millis(config.election_min_ms);
         let longest = Duration::from_millis(config.election_max_ms);
         let leader_monitor = LeaderMonitor::new(shortest, longest, Instant::now());
@@ -121,6 +125,7 @@ impl Replica {
             mac_writer,
             mac,
             log_end,
+            log_tail,
             clock,
             leader_monitor,
             quorum: QuorumMonitor::new(2 * longest),
@@ -130,38 +135,40 @@ impl Replica {
             counters,
             rollback,
             readiness,
+            resume: StdMutex::default(),
             gate: Arc::new(RwLock::new(())),
             membership_lock: Arc::new(Mutex::new(())),
             snapshot_lock: Arc::new(Mutex::new(())),
         });
         spawn_job(&core, "the watch of the log", stop_after_panic(core.clone(), log_panic));
-        Ok(Self::spawn_tasks(core, event_receiver, position, last_log_index))
+        let (proposer, tasks) = Self::spawn_tasks(&core, event_receiver, position, last_log_index);
+        let tasks = Arc::new(StdMutex::new(Some(tasks)));
+        Ok(Self { core, proposer, tasks, unapplied_placements: placements.into() })
     }
 
     fn spawn_tasks(
-        core: Arc<Core>,
+        core: &Arc<Core>,
         event_receiver: mpsc::UnboundedReceiver<ProposerEvent>,
         position: DiskPosition,
         last_log_index: u64,
-    ) -> Self {
+    ) -> (Proposer, Tasks) {
         // The proposer recognizes the registration of its own client session by this nonce.
         let mut nonce = [0; 16];
         SystemEntropy.fill(&mut nonce);
         let (proposer, proposing) = Proposer::start(core.clone(), event_receiver, nonce);
         let scrubbed = core.clone();
         let scrub = run_blocking(move || verify_audit_files(&scrubbed));
-        spawn_job(&core, "the scrub of the audit log", scrub.map(drop));
+        spawn_job(core, "the scrub of the audit log", scrub.map(drop));
         let raft_tasks = vec![
             proposing,
-            spawn_loop(&core, "the periodic task", run_periodic_tasks(core.clone())),
-            spawn_loop(&core, "the heartbeat task", send_heartbeats(core.clone())),
-            spawn_loop(&core, "the election timer", run_election_timer(core.clone())),
-            spawn_loop(&core, "the watch of the leader", watch_leaders(core.clone())),
+            spawn_loop(core, "the periodic task", run_periodic_tasks(core.clone())),
+            spawn_loop(core, "the heartbeat task", send_heartbeats(core.clone())),
+            spawn_loop(core, "the election timer", run_election_timer(core.clone())),
+            spawn_loop(core, "the watch of the leader", watch_leaders(core.clone())),
         ];
         let checks = run_startup_checks(core.clone(), position, last_log_index);
-        let startup_check = spawn_loop(&core, "the check of disk and state", checks);
-        let tasks = Tasks { raft_tasks, startup_check };
-        Self { core, proposer, tasks: Arc::new(StdMutex::new(Some(tasks))) }
+        let startup_check = spawn_loop(core, "the check of disk and state", checks);
+        (proposer, Tasks { raft_tasks, startup_check })
     }
 }
 

@@ -11,10 +11,12 @@
 //!   starting node asks in order to detect a rollback of its disk.
 //! - `get_checkpoint`: this replica's state digests at a checkpoint entry of the log, for
 //!   comparison.
+//! - `poll_fence`: the facts from which a fenced node concludes that nobody has promoted a standby.
 //! - `fetch_chain_entries`: entries of the audit log, for a node that receives a snapshot.
 
 mod append;
 mod chain_entries;
+mod poll_fence;
 mod sender;
 mod snapshot;
 
@@ -26,9 +28,9 @@ use conclave_proto::peer::replication_server::{Replication, ReplicationServer};
 use conclave_proto::peer::{
     AddLearnerRequest, AddLearnerResponse, ChangeMembersRequest, ChangeMembersResponse,
     FetchChainEntriesRequest, FetchChainEntriesResponse, GetCheckpointRequest,
-    GetCheckpointResponse, GetPeerPositionRequest, GetPeerPositionResponse, ProposeRequest,
-    ProposeResponse, ReadIndexRequest, ReadIndexResponse, TransferLeaderResponse,
-    WatchLeaderRequest, WatchLeaderResponse,
+    GetCheckpointResponse, GetPeerPositionRequest, GetPeerPositionResponse, PollFenceRequest,
+    PollFenceResponse, ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
+    TransferLeaderResponse, WatchLeaderRequest, WatchLeaderResponse,
 };
 use conclave_proto::raft as proto;
 use futures::StreamExt;
@@ -41,6 +43,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::append::{append_from_proto, append_to_proto, serve_stream};
 use self::chain_entries::send_chain_entries;
+use self::poll_fence::answer_poll;
 use self::sender::{check_sender, malformed};
 use self::snapshot::receive_snapshot;
 use crate::codec;
@@ -252,6 +255,13 @@ impl Replication for ReplicationService {
         })))
     }
 
+    async fn poll_fence(
+        &self,
+        request: Request<PollFenceRequest>,
+    ) -> Result<Response<PollFenceResponse>, Status> {
+        answer_poll(&self.core, self.accept(request)?).await.map(Response::new)
+    }
+
     type FetchChainEntriesStream =
         Pin<Box<dyn futures::Stream<Item = Result<FetchChainEntriesResponse, Status>> + Send>>;
 
@@ -271,7 +281,7 @@ fn leader_report(core: &Core) -> WatchLeaderResponse {
     let metrics = core.metrics();
     let age_ms = |at: Instant| u32::try_from(at.elapsed().as_millis()).ok();
     WatchLeaderResponse {
-        is_leader: metrics.state.is_leader(),
+        is_leader: metrics.state.is_leader() && core.readiness.fence().is_none(),
         term: metrics.current_term,
         quorum_age_ms: core.quorum_acked().and_then(age_ms),
     }

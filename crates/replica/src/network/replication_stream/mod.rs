@@ -199,6 +199,7 @@ impl RequestSender {
             () = self.sent.closed() => return None,
             next = Self::next_in_window(&self.window, &mut self.rest, &mut self.input) => next?,
         };
+        self.network.check_unfenced().ok()?;
         let prev = request.prev_log_id;
         let (request, entries, rest) = split_request(request, APPEND_BYTES);
         let last = last_log_id(&request);

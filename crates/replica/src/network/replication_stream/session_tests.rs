@@ -74,7 +74,7 @@ async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
             Arc::default(),
             Arc::new(DiskMac::disabled()),
         )),
-        readiness: Arc::new(ReadinessTracker::new(false)),
+        readiness: Arc::new(ReadinessTracker::new(false, config.fence_timeout)),
     };
     let node = PeerNode { name: "member".to_owned(), peer: address.to_string() };
     let network = network.new_client(1, &node).await;

@@ -5,6 +5,7 @@ mod commit;
 mod disk;
 mod distance;
 mod elections;
+mod fence;
 mod membership;
 mod replication_stream;
 mod restart;

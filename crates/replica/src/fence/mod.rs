@@ -1,0 +1,22 @@
+//! The *fence* keeps an old Raft group from serving beside a promoted standby. A fenced replica
+//! takes no part in Raft, but answers polls. See docs/design/standby.md.
+//!
+//! [`rules`] decides, and has no I/O. `readiness` applies the decision to every Raft message, and
+//! `replica::fence` polls the members. The server says whether the domain needs a fence.
+
+#[cfg(test)]
+mod model_tests;
+mod rules;
+
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+pub use self::rules::{Challenge, FENCE_TIMEOUT, FenceStatus};
+
+pub(crate) use self::rules::{Answer, BootTime, Fence, POLL_WINDOW, Poll};
+
+/// Reads `CLOCK_BOOTTIME`. The clock of `Instant` stands still while the machine is suspended.
+pub(crate) fn boot_time() -> BootTime {
+    Duration::try_from(clock_gettime(ClockId::Boottime)).expect("the boot time is not negative")
+}

@@ -1,0 +1,38 @@
+//! The measured round trips from this leader to one member.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::histogram::Histogram;
+
+/// A heartbeat counts for this long.
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(crate) struct RoundTrips {
+    /// Of all AppendEntries requests.
+    pub(crate) histogram: Arc<Histogram>,
+    /// The end and the duration of the recent heartbeats, which include no fsync.
+    heartbeats: Mutex<VecDeque<(Instant, Duration)>>,
+}
+
+impl RoundTrips {
+    pub(super) fn observe(&self, duration: Duration) {
+        self.histogram.observe(duration);
+    }
+
+    pub(super) fn observe_heartbeat(&self, duration: Duration, now: Instant) {
+        self.observe(duration);
+        let mut heartbeats = self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner);
+        heartbeats.retain(|(at, _)| now < *at + HEARTBEAT_AGE_MAX);
+        heartbeats.push_back((now, duration));
+    }
+
+    /// The fastest recent heartbeat. The slower heartbeats include handshakes and queues.
+    pub(crate) fn shortest(&self, now: Instant) -> Option<Duration> {
+        let heartbeats = self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = heartbeats.iter().filter(|(at, _)| now < *at + HEARTBEAT_AGE_MAX);
+        recent.map(|(_, duration)| *duration).min()
+    }
+}

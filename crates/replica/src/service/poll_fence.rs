@@ -1,0 +1,56 @@
+//! Answers the poll of a fenced member. A fenced node answers too.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use conclave_proto::peer::{
+    PollFenceRequest, PollFenceResponse, ReadIndexRequest, read_index_response,
+};
+use tonic::Status;
+
+use crate::codec;
+use crate::core::Core;
+use crate::types::{Membership, Types};
+
+/// Leaves time for the answer within the window of the poll.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) async fn answer_poll(
+    core: &Arc<Core>,
+    request: PollFenceRequest,
+) -> Result<PollFenceResponse, Status> {
+    let has_quorum = request.confirm_quorum && confirm_quorum(core).await;
+    Ok(PollFenceResponse { has_quorum, ..core.describe_for_poll().await?.1 })
+}
+
+/// Commits an empty entry. The quorum monitor alone is no evidence: a node that wakes from a pause
+/// remembers a quorum from before the promotion.
+async fn confirm_quorum(core: &Arc<Core>) -> bool {
+    if !core.quorum.has_quorum() {
+        return false;
+    }
+    let response = core.call_leader(ReadIndexRequest {}, CONFIRM_TIMEOUT).await;
+    response.is_ok_and(|it| matches!(it.result, Some(read_index_response::Result::LogIndex(_))))
+}
+
+impl Core {
+    /// The newest configuration in the log, and this node's answer without a quorum.
+    pub(crate) async fn describe_for_poll(
+        &self,
+    ) -> Result<(Membership, PollFenceResponse), Status> {
+        // Raft's metrics are empty during the first moments.
+        let membership = |state: &openraft::RaftState<Types>| {
+            state.membership_state.effective().membership().clone()
+        };
+        let membership = self.raft.with_raft_state(membership).await;
+        let membership = membership.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        let response = PollFenceResponse {
+            has_quorum: false,
+            last_log_id: self.log_tail.last_log_id().as_ref().map(codec::log_id_to_proto),
+            voters: membership.voter_ids().collect(),
+            challenge: self.readiness.fence_challenge().map(Vec::from).unwrap_or_default(),
+            resume: self.resume.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+        };
+        Ok((membership, response))
+    }
+}
