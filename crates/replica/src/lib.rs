@@ -15,6 +15,7 @@
 //! | `audit_log` | the segment files of the audit log |
 //! | `state_machine`, `snapshot` | the applied state and its snapshots |
 //! | `raft_adapter` | connects the applied state and the snapshots to openraft |
+//! | `fence` | keeps an old group from serving beside a promoted standby |
 //! | [`clock`], `liveness`, `readiness` | cluster time, contact with other nodes, startup progress |
 //! | `network` | outgoing calls to other members |
 //! | `core` | the state shared by all following modules |
@@ -37,6 +38,7 @@ mod core;
 mod counters;
 mod disk;
 mod election;
+mod fence;
 #[doc(hidden)]
 pub mod fuzzing;
 mod histogram;
@@ -65,12 +67,16 @@ pub use config::{
 };
 pub use counters::{Counter, Counters};
 pub use disk::FileError;
+pub use fence::{Challenge, FENCE_TIMEOUT, FenceStatus};
 pub use histogram::Histogram;
 pub use leader::{MembershipError, Unavailable};
 pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
 pub use proposer::{ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome, batcher};
 pub use readiness::Readiness;
-pub use replica::{Replica, ReplicaStatus, SnapshotFile, StartError};
+pub use replica::{
+    FollowerProgress, PollOutcome, Replica, ReplicaStatus, SnapshotFile, StartError,
+    UnappliedPlacement,
+};
 pub use rollback::{DiskPosition, DurablePosition};
 pub use service::ReplicationService;
 pub use snapshot::{SnapshotError, SnapshotFileError};
