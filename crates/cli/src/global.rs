@@ -17,6 +17,9 @@ pub(crate) struct GlobalOptions {
     /// The domain id from `operator init`. Only open nodes of the domain get requests.
     #[arg(long, env = "CONCLAVE_DOMAIN", global = true, value_name = "ID")]
     pub(crate) domain_id: Option<DomainId>,
+    /// A file that remembers recoveries and promotions, so that no later run uses the old nodes.
+    #[arg(long, env = "CONCLAVE_RECOVERY_FILE", global = true, value_name = "FILE")]
+    pub(crate) recovery_file: Option<PathBuf>,
     /// The cluster's CA certificate.
     #[arg(long, env = "CONCLAVE_CA_CERT", global = true, value_name = "FILE")]
     pub(crate) ca_cert: Option<PathBuf>,

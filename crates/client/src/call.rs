@@ -31,6 +31,7 @@ use crate::{
     connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
     endpoint::Endpoint,
     error::{ClientError, EndpointFailure},
+    recovery_time::RecoveryTime,
     reply::Reply,
     request_id::RequestId,
     retry::{CallKind, RetryState},
@@ -48,7 +49,7 @@ pub struct ClientConfig {
     /// The API addresses of the nodes, at least one.
     pub endpoints: Vec<Endpoint>,
     /// The domain that the nodes must prove to belong to. With `None`, a thief with the TLS key of
-    /// any node can answer.
+    /// any node can answer, and the client may go back to an old group after a promotion.
     pub domain: Option<DomainId>,
     /// The cluster's CA and the client certificate.
     pub tls: TlsMaterial,
@@ -85,6 +86,7 @@ struct Node {
 struct Nodes {
     list: Vec<Node>,
     tls: Tls,
+    recovery_time: Arc<RecoveryTime>,
     /// The index of the node that responded last. The next call starts there.
     preferred: AtomicUsize,
     /// The number of calls by balanced clients.
@@ -101,6 +103,7 @@ impl Client {
             return Err(ClientError::NoEndpoints);
         }
         let tls = Tls::new(api_client_config(&config.tls)?);
+        let recovery_time = Arc::default();
         let list = config
             .endpoints
             .into_iter()
@@ -108,15 +111,21 @@ impl Client {
                 let open = NodeRequirements { domain: config.domain, allow_sealed: false };
                 let any = NodeRequirements { allow_sealed: true, ..open };
                 Ok(Node {
-                    link: link(&endpoint, &tls, open)?,
-                    link_allowing_sealed: link(&endpoint, &tls, any)?,
+                    link: link(&endpoint, &tls, open, &recovery_time)?,
+                    link_allowing_sealed: link(&endpoint, &tls, any, &recovery_time)?,
                     is_ready: AtomicBool::new(true),
                     endpoint,
                 })
             })
             .collect::<Result<_, ClientError>>()?;
         Ok(Self {
-            nodes: Arc::new(Nodes { list, tls, preferred: 0.into(), balanced_calls: 0.into() }),
+            nodes: Arc::new(Nodes {
+                list,
+                tls,
+                recovery_time,
+                preferred: 0.into(),
+                balanced_calls: 0.into(),
+            }),
             pinned: None,
             request_id: None,
             timeout: config.timeout,
@@ -135,6 +144,17 @@ impl Client {
     pub fn replace_tls(&self, tls: &TlsMaterial) -> Result<(), ClientError> {
         self.nodes.tls.replace(api_client_config(tls)?);
         Ok(())
+    }
+
+    /// Lets the *recovery time* outlive this client. No node of a group from before `seen_ms` will
+    /// serve the client, and `on_rise` gets each later time before the call returns. Needs
+    /// [`ClientConfig::domain`]. Only the first `on_rise` is kept.
+    pub fn remember_recovery_time(
+        &self,
+        seen_ms: u64,
+        on_rise: impl Fn(u64) + Send + Sync + 'static,
+    ) {
+        self.nodes.recovery_time.restore(seen_ms, Box::new(on_rise));
     }
 
     /// Returns the name in the certificate of the pinned node, or else of the first node. The node

@@ -16,14 +16,15 @@ use bytes::Bytes;
 use conclave_proto::codec::BytesCodec;
 use http::uri::PathAndQuery;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use tonic::{Request, Response, Status, body::Body, client::Grpc, transport::Channel};
+use tonic::{Request, Response, Status, body::Body, client::Grpc};
 use tower::Service;
 
 use crate::limits::MESSAGE_BYTES_MAX;
+use crate::recovery_time::NodeChannel;
 
 /// A channel whose requests must pass a [`SendGate`].
 #[derive(Clone)]
-pub(crate) struct AttemptChannel(pub(crate) Channel, pub(crate) SendGate);
+pub(crate) struct AttemptChannel(pub(crate) NodeChannel, pub(crate) SendGate);
 
 /// Decides once whether a request is sent (`true`) or withdrawn (`false`). A request that still
 /// waits for a connection can be withdrawn, and then certainly has no effect.
@@ -43,9 +44,9 @@ impl SendGate {
 }
 
 impl Service<http::Request<Body>> for AttemptChannel {
-    type Response = <Channel as Service<http::Request<Body>>>::Response;
-    type Error = <Channel as Service<http::Request<Body>>>::Error;
-    type Future = <Channel as Service<http::Request<Body>>>::Future;
+    type Response = <NodeChannel as Service<http::Request<Body>>>::Response;
+    type Error = <NodeChannel as Service<http::Request<Body>>>::Error;
+    type Future = <NodeChannel as Service<http::Request<Body>>>::Future;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.0.poll_ready(cx)

@@ -32,11 +32,7 @@ use tokio_rustls::{
     client::TlsStream,
     rustls::{self, ClientConfig, pki_types::ServerName},
 };
-use tonic::{
-    Request,
-    metadata::AsciiMetadataValue,
-    transport::{Channel, Endpoint as Target},
-};
+use tonic::{Request, metadata::AsciiMetadataValue, transport::Endpoint as Target};
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
@@ -46,6 +42,7 @@ use crate::{
     channel::{AttemptChannel, SendGate},
     endpoint::Endpoint,
     error::{ClientError, root_cause},
+    recovery_time::{NodeChannel, RecoveryTime},
 };
 
 /// Covers TCP, TLS and the domain proof together.
@@ -99,7 +96,7 @@ pub(crate) struct NodeRequirements {
 
 /// A channel to one node that connects on first use and reconnects after a failure.
 pub(crate) struct Link {
-    pub(crate) channel: Channel,
+    pub(crate) channel: NodeChannel,
     /// The clock of the newest connection.
     clock: Arc<RwLock<Option<ConnectionClock>>>,
 }
@@ -150,6 +147,7 @@ pub(crate) fn link(
     endpoint: &Endpoint,
     tls: &Tls,
     requirements: NodeRequirements,
+    recovery_time: &Arc<RecoveryTime>,
 ) -> Result<Link, ClientError> {
     let unusable = || ClientError::Endpoint(endpoint.clone());
     // The connector handles TLS, so tonic dials plain http. Requests still use the https scheme.
@@ -174,7 +172,9 @@ pub(crate) fn link(
             Ok::<_, ConnectError>(TokioIo::new(stream))
         }
     }));
-    Ok(Link { channel, clock })
+    let is_proven = requirements.domain.is_some() && !requirements.allow_sealed;
+    let recovery_time = is_proven.then(|| Arc::clone(recovery_time));
+    Ok(Link { channel: NodeChannel { channel, recovery_time }, clock })
 }
 
 /// A failure to connect to a node. No request was sent.

@@ -28,6 +28,7 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::rpc::api_listener::must_leave;
 use crate::rpc::aws::{execute_aws_request, respond};
+use crate::rpc::standby::recovery_time::{OldGroup, check_recovery_time, with_recovery_time};
 
 /// The shortest time between two read barriers for failed signatures. A barrier costs a Raft
 /// round, and strangers can cause barriers.
@@ -81,6 +82,10 @@ async fn handle_request(
         }
     };
     connection.mark_authenticated(&principal);
+    let recovery_ms = node.hosted().map_or(0, |hosted| hosted.recovery_ms());
+    if let Err(error) = check_recovery_time(&head.headers, recovery_ms) {
+        return with_recovery_time(respond(&exchange, Err(error)), Some(OldGroup), recovery_ms);
+    }
     let executed = async {
         check_rate(node, &node.throttle, &principal)?;
         let meta = CallMeta::of_sdk(&exchange, &request)?;
@@ -95,7 +100,7 @@ async fn handle_request(
         };
         execute_aws_request(node, &caller, &meta, request).await
     };
-    respond(&exchange, executed.await)
+    with_recovery_time(respond(&exchange, executed.await), None, recovery_ms)
 }
 
 struct Verifier {

@@ -1,0 +1,95 @@
+//! The file of `--recovery-file`, in which separate runs share the highest *recovery time*.
+//!
+//! Each line has a domain id and a time. Lines are only appended, so concurrent runs need no lock,
+//! and cannot lower the time. New operator shares change the id, but an old group cannot prove the
+//! new id anyway.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use conclave_client::Client;
+use conclave_pki::domain::DomainId;
+
+use crate::error::CliError;
+
+/// Each recovery adds about 50 bytes.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Gives `client` the time from the file, and appends each higher time. Creates a missing file.
+pub(crate) fn attach(
+    client: &Client,
+    path: &Path,
+    domain: Option<DomainId>,
+) -> Result<(), CliError> {
+    let domain = domain.ok_or_else(|| {
+        let message = "--recovery-file needs the domain id; set CONCLAVE_DOMAIN or --domain-id";
+        CliError::Usage(message.to_owned())
+    })?;
+    let failed = |source| CliError::File { verb: "open", path: path.to_owned(), source };
+    let file = OpenOptions::new().read(true).append(true).create(true).open(path);
+    let (file, mut bytes) = (file.map_err(failed)?, Vec::new());
+    (&file).take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
+    let shown = path.display().to_string();
+    let seen_ms = parse(&bytes, domain).map_err(|problem| {
+        CliError::Usage(format!(
+            "{shown} is no recovery file: {problem}; correct the file or the path"
+        ))
+    })?;
+    client.remember_recovery_time(seen_ms, move |ms| {
+        if let Err(error) = append(&file, domain, ms) {
+            // A failure of stderr cannot be reported anywhere.
+            let _ = writeln!(
+                io::stderr(),
+                "warning: cannot write {shown} ({error}), so a later run may use the old group"
+            );
+        }
+    });
+    Ok(())
+}
+
+/// The line break comes first too, because an editor may have dropped the last line break.
+fn append(mut file: &File, domain: DomainId, recovery_ms: u64) -> io::Result<()> {
+    file.write_all(format!("\n{domain} {recovery_ms}\n").as_bytes())?;
+    file.sync_data()
+}
+
+/// The highest time of `domain`, or 0.
+fn parse(bytes: &[u8], domain: DomainId) -> Result<u64, String> {
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(format!("it has more than {FILE_BYTES_MAX} bytes"));
+    }
+    let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text")?;
+    let mut highest_ms = 0;
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').split(['\n', '\r'])) {
+        let parsed = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [] => continue,
+            [id, ms] => id.parse::<DomainId>().ok().zip(ms.parse::<u64>().ok()),
+            _ => None,
+        };
+        match parsed.ok_or_else(|| format!("line {number} is not DOMAIN-ID MILLISECONDS"))? {
+            (id, ms) if id == domain => highest_ms = highest_ms.max(ms),
+            _ => {}
+        }
+    }
+    Ok(highest_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_highest_time_of_the_own_domain_counts_however_the_file_was_saved() {
+        let (own, other) = (DomainId([1; 16]), DomainId([2; 16]));
+        assert_eq!(parse(b"", own), Ok(0));
+        let text = format!("\u{feff}{own} 7\r\n\r\n{other} 99\n  {own}\t9 \n{own} 8");
+        assert_eq!(parse(text.as_bytes(), own), Ok(9));
+        for bad in ["hello".to_owned(), format!("{own} -1"), format!("{own} 1 2"), "x 1".into()] {
+            assert_eq!(
+                parse(bad.as_bytes(), own).unwrap_err(),
+                "line 1 is not DOMAIN-ID MILLISECONDS"
+            );
+        }
+    }
+}

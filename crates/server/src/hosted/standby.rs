@@ -1,0 +1,35 @@
+//! What the records say about fences and recoveries.
+
+use conclave_proto::seal::Approval;
+use conclave_seal::membership::{Placement, SurvivalGoal};
+use prost::Message;
+
+use crate::hosted::HostedDomain;
+
+impl HostedDomain {
+    /// Whether the goal is `standby`, or may turn out to be so once the log is applied. A node with
+    /// a pending recovery is the promoted standby itself.
+    pub(crate) fn needs_fence(&self) -> bool {
+        // The index is read first, so a placement that is applied in between counts twice.
+        let applied = *self.replica.applied_watch().borrow();
+        let unapplied = self.replica.unapplied_placements().iter();
+        let unapplied = unapplied.filter(|write| write.log_index > applied);
+        let mut placements =
+            unapplied.map(|write| Placement::from_blob(&write.blob)).chain(self.placement());
+        placements.any(|it| it.goal() == Some(SurvivalGoal::Standby)) && !self.is_recovery_pending()
+    }
+
+    /// The *recovery time*: when operators last recovered, restored or promoted the domain, as Unix
+    /// time. 0: never.
+    pub(crate) fn recovery_ms(&self) -> u64 {
+        if let Some(recovery_ms) = self.final_recovery_ms.get() {
+            return *recovery_ms;
+        }
+        // An open node has caught up, and only a node's own recovery changes the time.
+        let is_final = self.is_open() && !self.is_recovery_pending();
+        let roster = self.roster();
+        let first = roster.recovery().first().and_then(|it| Approval::decode(&*it.approval).ok());
+        let recovery_ms = first.map_or(0, |approval| approval.signed_ms);
+        if is_final { *self.final_recovery_ms.get_or_init(|| recovery_ms) } else { recovery_ms }
+    }
+}
