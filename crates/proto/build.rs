@@ -22,7 +22,7 @@ mod schema;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -34,6 +34,7 @@ const FILES: [&str; 12] = [
     "conclave/v1/aws.proto",
     "conclave/record/v1/drill.proto",
     "conclave/v1/drill.proto",
+    "conclave/v1/standby.proto",
     "conclave/seal/v1/seal.proto",
 ];
 

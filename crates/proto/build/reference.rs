@@ -14,6 +14,7 @@ use crate::names::{KMS, OWN_OPERATIONS, is_date, json_name, map_entry};
 const CLUSTER: &str = "conclave/v1/cluster.proto";
 const BACKUP: &str = "conclave/v1/backup.proto";
 const DRILL: &str = "conclave/v1/drill.proto";
+const STANDBY: &str = "conclave/v1/standby.proto";
 const AWS: &str = "conclave/v1/aws.proto";
 
 const HEAD: &str = "\
@@ -33,7 +34,7 @@ In gRPC, an absent field is empty, zero or false, unless the field is *optional*
 /// The whole page.
 pub(crate) fn page(set: &FileDescriptorSet) -> String {
     let types = Types::of(set);
-    let files = [KMS, CLUSTER, BACKUP, DRILL, AWS]
+    let files = [KMS, CLUSTER, BACKUP, DRILL, STANDBY, AWS]
         .map(|name| set.file.iter().find(|file| file.name() == name).expect("all are compiled"));
     let mut page = HEAD.to_owned();
     let mut used = NestedTypes::default();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use conclave_client::{Client, Endpoint};
 use conclave_pki::NodeName;
-use conclave_proto::v1::{NodeStatus, StatusRequest, StatusResponse};
+use conclave_proto::v1::{Finding, FindingKind, NodeStatus, StatusRequest, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -150,11 +150,15 @@ pub(super) fn explain_no_quorum(status: &StatusResponse) -> String {
         (NodeState::Open, "Check the peer connections of these nodes in both directions"),
     ] {
         // An impostor must not inject its own advice into the message.
-        let names = voters().filter(|node| node.is_in(state)).map(|node| node.id.as_str());
+        let nodes = voters().filter(|node| node.is_in(state) && fence(node).is_none());
+        let names = nodes.map(|node| node.id.as_str());
         let names: Vec<_> = names.filter(|name| name.parse::<NodeName>().is_ok()).collect();
         if !names.is_empty() {
             text += &format!(" {remedy}: {}.", names.join(", "));
         }
+    }
+    if voters().any(|node| fence(node).is_some()) {
+        text += " Fenced nodes wait for all voters. If nobody has promoted a standby, run `conclave standby resume`.";
     }
     text + " Nodes that are not among the endpoints may still serve."
 }
@@ -324,6 +328,8 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "disk_size_bytes": node.disk_size_bytes,
         "drained": node.drained,
         "has_quorum": node.has_quorum,
+        "lag_ms": node.lag_ms,
+        "round_trip_us": node.round_trip_us,
         "checkpoint_index": node.checkpoint_index,
         "state_digest": node.state_digest,
         "certificate_not_after": expiry(node.certificate_not_after),
@@ -370,12 +376,20 @@ pub(super) fn has_other_region(node: &NodeStatus) -> bool {
     node.detail.trim_start_matches("unverified: ").starts_with("its certificate has ")
 }
 
-/// The command that opens `node`. `None` unless the node is sealed.
+/// The finding of a fenced node.
+pub(super) fn fence(node: &NodeStatus) -> Option<&Finding> {
+    node.findings.iter().find(|finding| finding.kind() == FindingKind::Fenced)
+}
+
+/// The command that opens `node`. `None` unless the node is sealed or fenced.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, unseal_progress, .. } = node;
     // An impostor must not inject arguments into the suggested command.
     let (id, endpoint): (NodeName, Endpoint) =
         (id.parse().ok()?, format!("https://{api}").parse().ok()?);
+    if let Some(Finding { detail, .. }) = fence(node) {
+        return Some(format!("{id} is fenced: {}", printable(detail)));
+    }
     let recover = format!("`conclave operator recover --endpoints {endpoint}`");
     node.is_in(NodeState::Sealed).then(|| {
         if node.has_role(MemberRole::Recovered) {

@@ -46,6 +46,10 @@ async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
         info!(%epoch, "switched to a newer root key");
         return Ok(());
     }
+    // A fenced node cannot commit its audit entry, and reports the fence instead.
+    if hosted.replica.fence().is_some() {
+        return Ok(());
+    }
     let mut parameters = vec![("epoch", epoch.to_string())];
     let member_region = hosted.other_region(&hosted.replica.view());
     parameters.extend(member_region.map(|region| ("memberRegion", region.to_string())));

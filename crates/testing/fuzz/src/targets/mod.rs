@@ -34,6 +34,7 @@ pub const TARGETS: &[Target] = &[
     export::AUDIT_RECEIPT,
     export::AUDIT_EVENTS,
     share::OPERATOR_SHARE,
+    share::RESUME_STATEMENT,
     share::CIPHERTEXT,
     text::CONFIG_TOML,
     text::CERTIFICATE,

@@ -1,4 +1,4 @@
-//! Targets for data kept by users: operator shares and ciphertexts.
+//! Targets for data kept by users: operator shares, their statements, and ciphertexts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -6,10 +6,15 @@ use conclave_crypto::{Key, Secret, sha256};
 use conclave_kms::KeyId;
 use conclave_kms::ciphertext::{Envelope, Header, encrypt};
 use conclave_kms::params::EncryptionContext;
+use conclave_proto::seal::SignedApproval;
+use conclave_seal::OperatorKeyRecord;
+use conclave_seal::operator::resume;
 use conclave_seal::operator_share::OperatorShare;
+use conclave_store::{Kind, RecordId, View};
+use prost::Message;
 
 use crate::Target;
-use crate::fixture::{FIXTURE, entropy};
+use crate::fixture::{DOMAIN, FIXTURE, NOW_MS, entropy};
 use crate::input::{split_selector, with_selector};
 
 pub(super) const OPERATOR_SHARE: Target = Target {
@@ -17,6 +22,13 @@ pub(super) const OPERATOR_SHARE: Target = Target {
     run: operator_share,
     valid: operator_shares,
     smoke_cases: 18_000,
+};
+
+pub(super) const RESUME_STATEMENT: Target = Target {
+    name: "resume_statement",
+    run: resume_statement,
+    valid: resume_statements,
+    smoke_cases: 4_000,
 };
 
 pub(super) const CIPHERTEXT: Target =
@@ -57,6 +69,23 @@ fn operator_shares() -> Vec<Vec<u8>> {
     let body = text.strip_prefix(PREFIX).and_then(|rest| rest.split(':').next());
     let body = body.and_then(|body| URL_SAFE_NO_PAD.decode(body).ok()).unwrap_or_default();
     vec![with_selector(0, text.as_bytes()), with_selector(1, &body)]
+}
+
+/// Only the signed content may pass the check.
+fn resume_statement(input: &[u8]) -> bool {
+    let Ok(signed) = SignedApproval::decode(input) else { return false };
+    let blob = FIXTURE.store.blob(&RecordId::singleton(Kind::OperatorKey)).ok().flatten();
+    let record = OperatorKeyRecord::parse(&blob.expect("a record")).expect("a valid record");
+    let Ok(statement) = resume::check(&signed, DOMAIN, &record) else { return false };
+    assert_eq!((statement.principal.as_str(), statement.share), ("olga", 1));
+    assert_eq!(statement.challenges, [[1; 32], [2; 32]]);
+    true
+}
+
+fn resume_statements() -> Vec<Vec<u8>> {
+    let share = OperatorShare::from_text(FIXTURE.init.operator_shares[0].expose());
+    let challenges = vec![vec![1; 32], vec![2; 32]];
+    vec![resume::sign(&share.expect("a share"), "olga", challenges, NOW_MS).encode_to_vec()]
 }
 
 fn key() -> Key {

@@ -1,0 +1,42 @@
+//! The `Standby` service, and the header that keeps clients away from an old group.
+
+pub(super) mod recovery_time;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use conclave_proto::v1::standby_server::Standby;
+use conclave_proto::v1::{ListFencesRequest, ListFencesResponse, ResumeRequest, ResumeResponse};
+use tonic::{Request, Response, Status};
+
+use crate::execute::caller::{CallMeta, caller_of, check_rate};
+use crate::node::Node;
+use crate::rpc::metadata::client_of;
+use crate::standby::resume::{list_fences, resume_standby};
+
+pub(crate) struct StandbyApi(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl Standby for StandbyApi {
+    async fn list_fences(
+        &self,
+        request: Request<ListFencesRequest>,
+    ) -> Result<Response<ListFencesResponse>, Status> {
+        client_of(&request)?;
+        let hosted = self.0.require_hosted()?;
+        Ok(Response::new(list_fences(&hosted).await?))
+    }
+
+    /// Only a failed attempt counts towards the caller's rate limit.
+    async fn resume(
+        &self,
+        request: Request<ResumeRequest>,
+    ) -> Result<Response<ResumeResponse>, Status> {
+        let caller = caller_of(&client_of(&request)?, &CallMeta::of_any_age(request.metadata())?);
+        let (node, hosted) = (&self.0, self.0.require_hosted()?);
+        check_rate(node, &node.unseal_throttle, &caller.principal)?;
+        resume_standby(&hosted, &caller, request.into_inner().statement.unwrap_or_default())?;
+        node.unseal_throttle.put_back(&caller.principal, Instant::now());
+        Ok(Response::new(ResumeResponse {}))
+    }
+}

@@ -1,0 +1,7 @@
+//! The fence of a domain with the goal `standby`. See docs/design/standby.md.
+//!
+//! The replica keeps the fence, and polls the members. This module tells the replica whether the
+//! records ask for a fence, and verifies the operators' statements that lift a fence.
+
+pub(crate) mod fence;
+pub(crate) mod resume;
