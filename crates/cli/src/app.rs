@@ -14,7 +14,7 @@ use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, domain::DomainId};
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
-use crate::{error::CliError, global::GlobalOptions, output::Format};
+use crate::{error::CliError, global::GlobalOptions, output::Format, recovery_file};
 
 /// Shorter waits show no spinner.
 const SPINNER_AFTER: Duration = Duration::from_millis(400);
@@ -68,6 +68,9 @@ impl App {
         let domain = self.global.domain_id;
         let timeout = Duration::from_secs(self.global.timeout);
         let client = Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?;
+        if let Some(path) = &self.global.recovery_file {
+            recovery_file::attach(&client, path, domain)?;
+        }
         if self.output() == Format::Json {
             // Scripts expect a single JSON object on stderr.
             return Ok(client);

@@ -92,6 +92,9 @@ pub(crate) enum Command {
     /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
     Recover(commands::recover::RecoverCommand),
+    /// Promote a standby after the loss of a site, or resume fenced nodes.
+    #[command(subcommand)]
+    Standby(commands::standby::StandbyCommand),
     /// Show the health of the cluster and its nodes.
     Status,
     /// Find problems and name the next steps; compare the cluster before and after a change.

@@ -17,6 +17,7 @@ mod flag_warnings;
 mod global;
 mod key_arg;
 mod output;
+mod recovery_file;
 mod server;
 mod start_codes;
 mod time;
@@ -85,6 +86,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     | Command::Access(_)
     | Command::Backup(_)
     | Command::Recover(_)
+    | Command::Standby(_)
     | Command::Pki(_)
     | Command::Drill(_)
     | Command::Agent(_) = command
@@ -102,6 +104,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Upgrade(command) => commands::upgrade::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
+        Command::Standby(command) => commands::standby::run(app, command).await,
         Command::Status => commands::status::run(app).await,
         Command::Doctor(args) => commands::doctor::run(app, &args).await,
         Command::Drill(command) => commands::drill::run(app, command).await,

@@ -4,6 +4,8 @@
 //! tries every endpoint with the *same* request id, so that the cluster applies a request only
 //! once. If the outcome cannot be determined, the call returns [`ClientError::OutcomeUnknown`].
 //!
+//! A client that has met a recovered or promoted node never goes back to the old group.
+//!
 //! The client has no cache, holds no keys, and follows no redirects between domains.
 
 mod attempt;
@@ -14,6 +16,7 @@ mod endpoint;
 mod error;
 mod limits;
 mod methods;
+mod recovery_time;
 mod reply;
 mod request_id;
 mod retry;
@@ -25,6 +28,7 @@ pub use connect::ConnectError;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{ClientError, EndpointFailure, ServiceError};
 pub use limits::PLAINTEXT_BYTES_MAX;
+pub use recovery_time::RECOVERY_HEADER;
 pub use reply::Reply;
 pub use request_id::{RequestId, RequestIdError};
 pub use revision::{Revision, RevisionError};

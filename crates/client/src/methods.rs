@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use conclave_proto::v1::{
     self, audit_client::AuditClient, audit_server, aws_server, backup_client::BackupClient,
-    backup_server, cluster_server, drills_server, kms_server,
+    backup_server, cluster_server, drills_server, kms_server, standby_server,
 };
 use futures::{FutureExt, future::BoxFuture};
 use http::uri::PathAndQuery;
@@ -33,8 +33,16 @@ use crate::{
 /// cluster's domain, so these methods accept a node without a proof. Operator shares are protected
 /// separately: the caller authenticates the node by its *start code*, which a person reads on the
 /// node's machine.
-const FOR_SEALED_NODES: [&str; 6] =
-    ["PrepareInit", "CommitInit", "GetStartKeys", "Unseal", "Recover", "Status"];
+const FOR_SEALED_NODES: [&str; 8] = [
+    "PrepareInit",
+    "CommitInit",
+    "GetStartKeys",
+    "Unseal",
+    "Recover",
+    "Status",
+    "ListFences",
+    "Resume",
+];
 
 macro_rules! unary {
     ($service:path: $($(#[$doc:meta])* $kind:ident $name:ident $method:ident($request:ident) -> $response:ident;)*) => {
@@ -255,6 +263,13 @@ unary! { drills_server::SERVICE_NAME:
     Write FinishDrill finish_drill(FinishDrillRequest) -> FinishDrillResponse;
     /// Returns the running drill and the latest results.
     Read ListDrills list_drills(ListDrillsRequest) -> ListDrillsResponse;
+}
+
+unary! { standby_server::SERVICE_NAME:
+    /// Returns the fences of the called node, and of the members that it reaches.
+    Read ListFences list_fences(ListFencesRequest) -> ListFencesResponse;
+    /// Lifts fences with the signature of one operator share.
+    Procedure Resume resume(ResumeRequest) -> ResumeResponse;
 }
 
 unary! { audit_server::SERVICE_NAME:

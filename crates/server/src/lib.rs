@@ -15,6 +15,7 @@
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
 //! | `reconcile`, `next_start`, `settings_watch`, `config_check` | background loops; `conclave server --check` |
 //! | `backup` | the data of backups, and the backup job |
+//! | `standby` | the fence that keeps an old group from serving after a promotion |
 //! | `drill` | rehearsed faults |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
 //! | `audit` | reading, shipping and archiving the audit log |
@@ -53,6 +54,7 @@ mod reconcile;
 pub mod recovery;
 mod rpc;
 mod settings_watch;
+mod standby;
 mod status;
 mod tasks;
 mod unseal;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use conclave_proto::peer::{NodeStatusRequest, NodeStatusResponse};
+use conclave_proto::peer::{FollowerProgress, NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::{Member, PublicKeys};
 use conclave_proto::v1::{NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
@@ -20,6 +20,7 @@ use futures::future::join_all;
 
 use crate::hosted::HostedDomain;
 use crate::hosted::hsm_token::HsmToken;
+use crate::hosted::restart_readiness::millis;
 use crate::hosted::status_texts::{LOWER_THRESHOLD, NO_QUORUM, RECOVERY_PENDING};
 use crate::node::Node;
 use crate::peer::client::STATUS_TIMEOUT;
@@ -45,6 +46,14 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     let configured_seal = node.config.seal.kind;
     let seal = hosted.seal().stored_epochs().pop().map_or(configured_seal, |(_, kind)| kind);
     let (disk_free_bytes, disk_size_bytes) = hosted.dir.disk_usage().unwrap_or_default();
+    // The fence is read first: the log of a node that is fenced for a while has stopped growing.
+    let fenced_ms = hosted.replica.fence().map(|fence| millis(fence.age));
+    let last_log_id = hosted.replica.last_log_id();
+    let followers = hosted.replica.followers().into_iter().map(|follower| FollowerProgress {
+        raft_id: follower.raft_id,
+        lag_ms: millis(follower.lag),
+        round_trip_us: follower.round_trip.and_then(|time| time.as_micros().try_into().ok()),
+    });
     NodeStatusResponse {
         name: hosted.name.clone(),
         clock_ms: hosted.replica.own_clock_ms(),
@@ -86,6 +95,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
             ),
             Readiness::Ready if hosted.is_open() => String::new(),
             Readiness::Sealed | Readiness::Ready => detail,
+            Readiness::Fenced => Readiness::Fenced.to_string(),
             readiness if detail.is_empty() || hosted.is_open() => readiness.to_string(),
             readiness => format!("{readiness}; {detail}"),
         },
@@ -103,7 +113,12 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         drill_id: hosted.leased_drill().map(|drill| drill.id).unwrap_or_default(),
         region: node.region.clone(),
         zone: node.config.zone.clone(),
-        ..NodeStatusResponse::default()
+        fenced_ms,
+        last_log_term: last_log_id.map_or(0, |id| id.leader_id.term),
+        last_log_leader: last_log_id.map_or(0, |id| id.leader_id.node_id),
+        last_log_index: last_log_id.map_or(0, |id| id.index),
+        recovery_ms: hosted.recovery_ms(),
+        followers: followers.collect(),
     }
 }
 
@@ -221,7 +236,11 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let received = received.filter(|report| report.leader != 0).max_by_key(|report| report.term);
     // Among the reports that name a leader, the report with the highest term counts.
     let leader = received.map(|report| report.leader);
+    let of_leader = reports.iter().find(|(member, ..)| leader == Some(member.raft_id));
+    let of_leader = of_leader.and_then(|(.., report)| report.as_ref());
+    let followers = of_leader.map(|report| report.followers.clone()).unwrap_or_default();
     for (member, role, report) in reports {
+        let progress = followers.iter().find(|follower| follower.raft_id == member.raft_id);
         if leader == Some(member.raft_id) {
             response.leader = member.name.clone();
             let left = report.as_ref().and_then(|report| report.records_to_reencrypt);
@@ -229,6 +248,8 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             response.spare_voters = report.as_ref().and_then(|report| report.spare_voters);
         }
         let mut node = node_status(member, role, report);
+        node.lag_ms = progress.map(|progress| progress.lag_ms);
+        node.round_trip_us = progress.and_then(|progress| progress.round_trip_us);
         if (1..response.feature_level).contains(&node.feature_level) {
             node.detail = "too old for the feature level of the domain: upgrade it".to_owned();
         }
@@ -272,6 +293,7 @@ pub(crate) async fn fetch_member_status(
         (report.raft_id, report.records_to_reencrypt) = (member.raft_id, None);
         // A thief of the member's TLS key can write these texts.
         report.findings.clear();
+        report.followers.clear();
         report.detail.insert_str(0, "unverified: ");
         if !report.hsm_status.is_empty() {
             report.hsm_status.insert_str(0, "unverified: ");

@@ -18,5 +18,6 @@ pub(crate) mod pki;
 pub(crate) mod principal;
 pub(crate) mod recover;
 mod restart_readiness;
+pub(crate) mod standby;
 pub(crate) mod status;
 pub(crate) mod upgrade;

@@ -9,6 +9,7 @@
 pub mod approval;
 mod key;
 pub mod pool;
+pub mod resume;
 pub mod share;
 pub mod share_proof;
 mod split;

@@ -18,9 +18,10 @@ pub(crate) mod records;
 pub(crate) mod region;
 pub(crate) mod restart_readiness;
 pub(crate) mod share_check;
+mod standby;
 pub(crate) mod status_texts;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_kms::{Cache, DomainInfo};
@@ -77,6 +78,8 @@ pub(crate) struct HostedDomain {
     pub(crate) credentials: Arc<Credentials>,
     unseal_disabled: Option<String>,
     known_id: DomainId,
+    /// The result of [`Self::recovery_ms`], once the result cannot change any more.
+    final_recovery_ms: OnceLock<u64>,
 }
 
 impl HostedDomain {
@@ -115,6 +118,7 @@ impl HostedDomain {
             credentials,
             unseal_disabled,
             known_id: config.domain.unwrap_or(domain),
+            final_recovery_ms: OnceLock::new(),
         }
     }
 

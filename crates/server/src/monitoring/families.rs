@@ -3,6 +3,7 @@
 //! A family without series still has its `# TYPE` line, so a scrape always lists all names.
 
 use std::fmt;
+use std::time::Duration;
 
 use conclave_replica::Histogram;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
@@ -43,6 +44,17 @@ pub(super) fn optional_gauge(
     gauges(registry, name, help, value.map(|value| (Labels::new(), value)));
 }
 
+/// Registers a gauge of durations with any number of series. `name` ends with `_seconds`.
+pub(super) fn durations(
+    registry: &mut Registry,
+    name: &str,
+    help: &str,
+    series: impl IntoIterator<Item = (Labels, Duration)>,
+) {
+    let series = series.into_iter().map(|(labels, time)| (labels, Value::Duration(time)));
+    registry.register(name, help, MetricFamily(MetricType::Gauge, series.collect()));
+}
+
 /// Registers a histogram with any number of series. `name` ends with `_seconds`.
 pub(super) fn histograms<'a>(
     registry: &mut Registry,
@@ -64,6 +76,7 @@ struct MetricFamily(MetricType, Vec<(Labels, Value)>);
 #[derive(Debug)]
 enum Value {
     Gauge(i64),
+    Duration(Duration),
     Histogram { sum: f64, buckets: Vec<(f64, u64)> },
 }
 
@@ -87,6 +100,7 @@ impl Value {
     fn encode(&self, encoder: &mut MetricEncoder<'_>) -> fmt::Result {
         match self {
             Self::Gauge(value) => encoder.encode_gauge(value),
+            Self::Duration(time) => encoder.encode_gauge(&time.as_secs_f64()),
             Self::Histogram { sum, buckets } => {
                 let count = buckets.iter().map(|(_, count)| count).sum();
                 encoder.encode_histogram::<NoLabelSet>(*sum, count, buckets, None)

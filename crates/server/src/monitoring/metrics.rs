@@ -17,6 +17,7 @@ use crate::monitoring::audit_metrics::register_audit;
 use crate::monitoring::families::{gauges, label, optional_gauge};
 use crate::monitoring::load::{register_load, register_process};
 use crate::monitoring::restart_readiness::register_restart_readiness;
+use crate::monitoring::standby::register_standby;
 use crate::node::Node;
 use crate::tasks::PANICS;
 
@@ -77,6 +78,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
         register_load(&mut registry, &hosted);
         register_restart_readiness(&mut registry, &hosted, &node.config);
         register_replica(&mut registry, &hosted, has_quorum);
+        register_standby(&mut registry, &hosted);
         register_domain_keys(&mut registry, &hosted);
         register_audit(&mut registry, node, &hosted);
     }

@@ -7,3 +7,4 @@ mod metrics;
 pub(crate) mod probe;
 mod restart_readiness;
 pub(crate) mod routes;
+mod standby;

@@ -366,10 +366,10 @@ impl Node {
         if let Some(reason) = self.gate.closed_reason() {
             return Some(reason.to_owned());
         }
-        if !hosted.is_open() {
+        let readiness = hosted.replica.readiness();
+        if !hosted.is_open() && readiness != Readiness::Fenced {
             return Some(format!("{}: {}", hosted.state().as_str(), hosted.detail()));
         }
-        let readiness = hosted.replica.readiness();
         if readiness != Readiness::Ready {
             return Some(readiness.to_string());
         }

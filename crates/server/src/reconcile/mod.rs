@@ -22,12 +22,14 @@ use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
 use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
+use crate::standby::fence::start_fence;
 use crate::tasks::Tasks;
 use crate::unseal::open::run_opener;
 
 /// Starts all loops of a domain in the group `tasks`.
 pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
     let both = || (Arc::clone(node), Arc::clone(hosted));
+    start_fence(node, hosted, tasks);
     // The seal must know the records before the first request of an operator.
     let mut observed = ObservedRecords::default();
     follow_records_or_wipe(hosted, &mut observed);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::extract::Request as HttpRequest;
 use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::{Extension, Router};
 use conclave_aws::REQUEST_BYTES_MAX;
@@ -16,6 +16,7 @@ use conclave_proto::v1::aws_server::AwsServer;
 use conclave_proto::v1::backup_server::BackupServer;
 use conclave_proto::v1::cluster_server::ClusterServer;
 use conclave_proto::v1::drills_server::DrillsServer;
+use conclave_proto::v1::standby_server::StandbyServer;
 use conclave_proto::v1::{aws_server, kms_server};
 use conclave_transport::{App, Connection};
 use tonic::service::{InterceptorLayer, Routes};
@@ -34,6 +35,8 @@ use crate::rpc::cluster::ClusterApi;
 use crate::rpc::drill::DrillsApi;
 use crate::rpc::kms::KmsService;
 use crate::rpc::metadata::connection_of;
+use crate::rpc::standby::StandbyApi;
+use crate::rpc::standby::recovery_time::{OldGroup, compare_recovery_times};
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -80,7 +83,8 @@ impl App for ApiApp {
 /// Whether the client must reconnect, so that a TCP load balancer can choose another node for the
 /// retry. An overloaded but ready node keeps its connections, because handshakes would add load.
 pub(super) fn must_leave(node: &Node, response: &HttpResponse) -> bool {
-    asks_for_retry(response) && node.not_ready_reason().is_some()
+    let is_old = response.extensions().get::<OldGroup>().is_some();
+    asks_for_retry(response) && (is_old || node.not_ready_reason().is_some())
 }
 
 /// Whether the response is *unavailable* or *outcome unknown*. A unary gRPC method that fails has
@@ -110,6 +114,7 @@ fn api_router(node: &Arc<Node>) -> Router {
     let audit = AuditServer::new(AuditApi(Arc::clone(node)));
     let backup = BackupServer::new(BackupApi(Arc::clone(node)));
     let drills = DrillsServer::new(DrillsApi(Arc::clone(node)));
+    let standby = StandbyServer::new(StandbyApi(Arc::clone(node)));
     // The agent adds some headers of the request to the body.
     let agent = AwsServer::new(AgentApi(Arc::clone(node)));
     Routes::new(gate.layer(kms))
@@ -118,10 +123,12 @@ fn api_router(node: &Arc<Node>) -> Router {
         .add_service(gate.layer(audit.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(backup.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(drills.max_decoding_message_size(REQUEST_BYTES_MAX)))
+        .add_service(gate.layer(standby.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(health.max_decoding_message_size(REQUEST_BYTES_MAX))
         .into_axum_router()
         .merge(aws_router(Arc::clone(node)))
         .merge(monitoring_router(Arc::clone(node)))
+        .layer(from_fn_with_state(Arc::clone(node), compare_recovery_times))
         .layer(from_fn(wait_for_turn))
 }
 

@@ -17,3 +17,4 @@ mod members;
 pub(crate) mod metadata;
 pub(crate) mod peer_listener;
 pub(crate) mod sigv4_listener;
+mod standby;

@@ -33,6 +33,7 @@ const NODE_ACTIONS: &[&str] = &[
     "RecoverDomain",
     "RejectSignature",
     "ReleaseShare",
+    "ResumeStandby",
     "RetireDomainKey",
     "SetNodeLocation",
     "SetPlacement",

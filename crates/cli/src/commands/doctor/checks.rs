@@ -9,10 +9,13 @@ use std::ops::RangeInclusive;
 use conclave_pki::Expiry;
 use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
+use conclave_seal::membership::SurvivalGoal;
 
 use super::findings;
 use super::problem::Problem;
-use crate::commands::status::{EMPTY_NODE_ADVICE, explain_no_quorum, has_other_region, has_quorum};
+use crate::commands::status::{
+    EMPTY_NODE_ADVICE, explain_no_quorum, fence, has_other_region, has_quorum,
+};
 use crate::time::{utc, utc_secs};
 
 /// The notice of an expiry for a node of an older version, which names no date for the renewal.
@@ -21,6 +24,7 @@ const DISK_FREE_PERCENT_MIN: u64 = 10;
 const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
 /// A busy cluster appends thousands of entries while the status is collected.
 const LAG_ENTRIES_MAX: u64 = 10_000;
+const STANDBY_LAG_MS_MAX: u64 = 1_000;
 
 /// The code of the problem that has its own exit code.
 pub(super) const NO_QUORUM: &str = "no-quorum";
@@ -95,7 +99,11 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
     }
     let applied_max =
         status.nodes.iter().filter(|node| node.has_quorum).map(|node| node.applied_index).max();
-    for node in status.nodes.iter().filter(|it| !it.is_open()) {
+    // A fenced node reports its own finding, with another remedy.
+    let unfenced = || status.nodes.iter().filter(|node| fence(node).is_none());
+    let has_standby =
+        status.placement.as_ref().is_some_and(|it| it.survive == SurvivalGoal::Standby.as_str());
+    for node in unfenced().filter(|it| !it.is_open()) {
         let NodeStatus { id, state, detail, .. } = node;
         problems.push(match node.node_state() {
             Some(NodeState::Unreachable) => Problem::failure(
@@ -121,7 +129,7 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
             ),
         });
     }
-    for node in status.nodes.iter().filter(|node| node.is_open()) {
+    for node in unfenced().filter(|node| node.is_open()) {
         let NodeStatus { id, detail, .. } = node;
         let lag = applied_max.unwrap_or(0).saturating_sub(node.applied_index);
         if !node.has_quorum && has_quorum(status) {
@@ -133,6 +141,10 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
             let next =
                 "wait until the node has caught up; otherwise check its disk and its network";
             problems.push(Problem::failure("node-lagging", id, message, next));
+        } else if let Some(ms) = node.lag_ms.filter(|ms| has_standby && *ms > STANDBY_LAG_MS_MAX) {
+            let message = format!("{id} lacks the writes of the last {ms} ms");
+            let next = "check the node's disk and network. A promotion would lose these writes";
+            problems.push(Problem::warning("standby-lagging", id, message, next));
         } else if node.has_quorum && !detail.is_empty() {
             let message = format!("{id} reports: {detail}");
             problems.push(Problem::warning("node-notice", id, message, "read the node's log"));

@@ -107,7 +107,7 @@ pub(crate) fn read_shares(files: &[PathBuf]) -> Result<Vec<Zeroizing<String>>, C
 }
 
 /// Reads and decodes a share, to sign with the share on this machine.
-pub(super) fn parse_share(path: &Path) -> Result<OperatorShare, CliError> {
+pub(crate) fn parse_share(path: &Path) -> Result<OperatorShare, CliError> {
     OperatorShare::from_text(&read_share(path)?)
         .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
 }
