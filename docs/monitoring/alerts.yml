@@ -18,12 +18,19 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Start the node, or repair the network. If all nodes are named, check the scraper's certificate."
       - alert: ConclaveNodeSealed
-        expr: conclave_open_bool == 0
+        expr: conclave_open_bool == 0 unless on (job, instance) conclave_findings{kind="fenced"} > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is sealed"
           description: "Run `conclave operator unseal --all`, or repair the node's HSM."
+      - alert: ConclaveNodeFenced
+        expr: conclave_findings{kind="fenced"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is fenced, and takes no part in Raft"
+          description: "Start and unseal all voters. If nobody has promoted a standby, run `conclave standby resume`."
       - alert: ConclaveNodeNotReady
         expr: conclave_ready_bool == 0 unless conclave_open_bool == 0 unless on (job) max by (job) (conclave_quorum_bool) == 0
         for: 10m
@@ -45,6 +52,14 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} is {{ $value }} log entries behind"
           description: "Check the node's disk and network."
+      - alert: ConclaveStandbyLagging
+        # Only a domain with the goal standby has the second metric.
+        expr: max by (job, peer) (conclave_peer_lag_seconds) > 1 and on (job) conclave_fenced_seconds
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A promotion of {{ $labels.peer }} would lose the writes of {{ $value | humanizeDuration }}"
+          description: "Check that the node is open, and check its disk and network."
       - alert: ConclaveFrequentElections
         expr: max by (job) (increase(conclave_replica_term_changes_total[15m])) > 5
         for: 5m
