@@ -17,6 +17,7 @@ mod flag_warnings;
 mod global;
 mod key_arg;
 mod output;
+mod recovery_file;
 mod server;
 mod start_codes;
 mod time;
@@ -85,6 +86,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     | Command::Access(_)
     | Command::Backup(_)
     | Command::Recover(_)
+    | Command::Standby(_)
     | Command::Pki(_)
     | Command::Drill(_)
     | Command::Agent(_) = command

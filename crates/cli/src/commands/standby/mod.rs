@@ -2,6 +2,7 @@
 
 mod lost_changes;
 mod promote;
+mod resume;
 
 use clap::Subcommand;
 
@@ -17,11 +18,17 @@ pub(crate) enum StandbyCommand {
     Promote(promote::PromoteArgs),
     /// List the changes that a promotion has undone, from a disk of the lost region.
     LostChanges(lost_changes::LostChangesArgs),
+    /// Let fenced nodes serve again while a voter is missing.
+    ///
+    /// With this command, you state that nobody has promoted a standby. After a promotion, the
+    /// command would let two groups serve with different keys. One operator share is enough.
+    Resume(resume::ResumeArgs),
 }
 
 pub(crate) async fn run(app: &App, command: StandbyCommand) -> Result<(), CliError> {
     match command {
         StandbyCommand::Promote(args) => promote::run(app, &args).await,
         StandbyCommand::LostChanges(args) => lost_changes::run(app, &args).await,
+        StandbyCommand::Resume(args) => resume::run(app, &args).await,
     }
 }
