@@ -25,9 +25,9 @@
 //! | [`params`] | validated parameters of requests |
 //! | [`ciphertext`] | the ciphertext format |
 //! | `engine` | authorization, guarded reads, the transaction builder, retries |
-//! | `operations` | a file per operation, and the registry from message to operation |
+//! | `operations` | a file per operation, and the table of all operations |
 //!
-//! To follow a request, read `operations/registry.rs`, `engine/decide.rs`,
+//! To follow a request, read `operations/table.rs`, `engine/decide.rs`,
 //! `operations/encryption/encrypt.rs` and `engine/txn_builder.rs`.
 
 pub mod ciphertext;
@@ -48,7 +48,7 @@ pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};
 pub use model::access;
 pub use model::access_key::AccessKeyId;
-pub use model::action::Action;
+pub use model::action::{Action, AdminAction};
 pub use model::algorithm::{
     EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, MacAlgorithm,
     SigningAlgorithm,
@@ -61,7 +61,7 @@ pub use model::refusal::Refusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
 pub use model::spec::{KeySpec, KeyUsage, Origin};
-pub use operations::admin::{AdminAction, AdminStep, ReadAudit};
+pub use operations::admin::{AdminStep, ReadAudit};
 pub use operations::environment::any_environment;
 pub use operations::keys::ON_DEMAND_ROTATIONS_MAX;
 #[doc(hidden)]

@@ -156,18 +156,7 @@ impl Request {
     /// Whether the decision can take many times longer than an Encrypt: the decision reads many
     /// records, or computes with a key pair.
     pub fn is_costly(&self) -> bool {
-        self.needs_read_index()
-            || matches!(
-                self.action(),
-                Action::CreateKey
-                    | Action::GenerateDataKeyPair
-                    | Action::GenerateDataKeyPairWithoutPlaintext
-                    | Action::Sign
-                    | Action::Verify
-                    | Action::DeriveSharedSecret
-                    | Action::Encapsulate
-                    | Action::Decapsulate
-            )
+        self.needs_read_index() || self.action().is_costly()
     }
 
     /// Generates key material before the decision, to avoid blocking other requests. Without this

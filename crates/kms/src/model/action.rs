@@ -1,360 +1,116 @@
-//! The names of all operations, for authorization and audit entries.
+//! The names and properties of all operations, made from the rows of `operations/table.rs`.
+
+use super::built_in_role::BuiltInRole;
 
 /// The action in policies for the destination key of ReEncrypt.
 pub(crate) const RE_ENCRYPT_TO: &str = "kms:ReEncryptTo";
 
-/// An operation, named as in AWS KMS where AWS KMS has an equivalent. The variants before
-/// `CreateKey` have the prefix `conclave:` in policies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names are self-explanatory")]
-pub enum Action {
-    AddNodes,
-    RemoveNode,
-    SealNode,
-    ChangeSeal,
-    DrainNode,
-    UndrainNode,
-    /// Replaces the root key, which the nodes hold as Shamir shares.
-    RotateRoot,
-    ExcludeNode,
-    DealOperatorShares,
-    /// Replaces the key that encrypts the replicated records.
-    RotateDomainKey,
-    CreateBackup,
-    ProveShare,
-    RunDrill,
-    ArchiveAudit,
-    RaiseFeatureLevel,
-    CreatePrincipal,
-    SetPrincipalRoles,
-    DeletePrincipal,
-    ListPrincipals,
-    GetCallerIdentity,
-    CreateAccessKey,
-    DeleteAccessKey,
-    SetPrincipalTags,
-    CreateRole,
-    UpdateRole,
-    DeleteRole,
-    ListRoles,
-    GetAccessSettings,
-    PutAccessSettings,
-    ListApprovals,
-    Approve,
-    DeleteApproval,
-    RequestRole,
-    EndRole,
-    EnrollMfa,
-    VerifyMfa,
-    ResetMfa,
-    ListAudit,
-    ExportAudit,
-    CreateKey,
-    DescribeKey,
-    ListKeys,
-    EnableKey,
-    DisableKey,
-    ScheduleKeyDeletion,
-    CancelKeyDeletion,
-    RotateKeyOnDemand,
-    GetPublicKey,
-    GetKeyLastUsage,
-    GetParametersForImport,
-    ImportKeyMaterial,
-    DeleteImportedKeyMaterial,
-    EnableKeyRotation,
-    DisableKeyRotation,
-    GetKeyRotationStatus,
-    ListKeyRotations,
-    /// An automatic rotation. Only the scheduler performs this action and the next three.
-    RotateKey,
-    DeleteExpiredKeyMaterial,
-    DestroyKey,
-    DeleteGrantsOfDestroyedKey,
-    GetKeyTombstone,
-    GetKeyPolicy,
-    PutKeyPolicy,
-    ListKeyPolicies,
-    CreateGrant,
-    ListGrants,
-    ListRetirableGrants,
-    RetireGrant,
-    RevokeGrant,
-    Encrypt,
-    Decrypt,
-    ReEncrypt,
-    GenerateDataKey,
-    GenerateDataKeyWithoutPlaintext,
-    GenerateDataKeyPair,
-    GenerateDataKeyPairWithoutPlaintext,
-    GenerateRandom,
-    Sign,
-    Verify,
-    GenerateMac,
-    VerifyMac,
-    DeriveSharedSecret,
-    Encapsulate,
-    Decapsulate,
-    CreateAlias,
-    UpdateAlias,
-    DeleteAlias,
-    ListAliases,
-    TagResource,
-    UntagResource,
-    ListResourceTags,
-    UpdateKeyDescription,
-    ReplicateKey,
-    UpdatePrimaryRegion,
-    CreateCustomKeyStore,
-    DescribeCustomKeyStores,
-    ConnectCustomKeyStore,
-    DisconnectCustomKeyStore,
-    UpdateCustomKeyStore,
-    DeleteCustomKeyStore,
+macro_rules! define_actions {
+    (
+        procedures { $($(#[$step_doc:meta])* $step:ident: roles [$($step_role:ident),*];)* }
+        operations { $(
+            $(#[$doc:meta])* $prefix:ident $name:ident: $kind:ident $(($parser:path))?,
+            roles [$($role:ident),*] $(, $flag:ident $($value:literal)?)*;
+        )* }
+    ) => {
+        /// An operation, named as in AWS KMS where AWS KMS has an equivalent.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[expect(missing_docs, reason = "the names are self-explanatory")]
+        pub enum Action {
+            $($(#[$step_doc])* $step,)*
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Action {
+            /// Every action, in the order of the variants.
+            pub const ALL: &[Self] = &[$(Self::$step,)* $(Self::$name,)*];
+        }
+
+        /// The row of each action, in the order of the variants.
+        static ROWS: &[Row] = &[
+            $(Row::new("conclave", stringify!($step), &[$(BuiltInRole::$step_role),*]),)*
+            $(
+                Row::new(stringify!($prefix), stringify!($name), &[$(BuiltInRole::$role),*])
+                    $(.$flag($($value)?))*,
+            )*
+        ];
+
+        /// The administrative procedures open to operators.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[expect(missing_docs, reason = "the names are self-explanatory")]
+        pub enum AdminAction {
+            $($(#[$step_doc])* $step,)*
+        }
+
+        impl From<AdminAction> for Action {
+            fn from(action: AdminAction) -> Self {
+                match action {
+                    $(AdminAction::$step => Self::$step,)*
+                }
+            }
+        }
+    };
 }
 
-impl Action {
-    /// Every action. Add new variants here too.
-    pub const ALL: &[Self] = &[
-        Self::AddNodes,
-        Self::RemoveNode,
-        Self::SealNode,
-        Self::ChangeSeal,
-        Self::DrainNode,
-        Self::UndrainNode,
-        Self::RotateRoot,
-        Self::ExcludeNode,
-        Self::DealOperatorShares,
-        Self::RotateDomainKey,
-        Self::CreateBackup,
-        Self::ProveShare,
-        Self::RunDrill,
-        Self::ArchiveAudit,
-        Self::RaiseFeatureLevel,
-        Self::CreatePrincipal,
-        Self::SetPrincipalRoles,
-        Self::DeletePrincipal,
-        Self::ListPrincipals,
-        Self::GetCallerIdentity,
-        Self::CreateAccessKey,
-        Self::DeleteAccessKey,
-        Self::SetPrincipalTags,
-        Self::CreateRole,
-        Self::UpdateRole,
-        Self::DeleteRole,
-        Self::ListRoles,
-        Self::GetAccessSettings,
-        Self::PutAccessSettings,
-        Self::ListApprovals,
-        Self::Approve,
-        Self::DeleteApproval,
-        Self::RequestRole,
-        Self::EndRole,
-        Self::EnrollMfa,
-        Self::VerifyMfa,
-        Self::ResetMfa,
-        Self::ListAudit,
-        Self::ExportAudit,
-        Self::CreateKey,
-        Self::DescribeKey,
-        Self::ListKeys,
-        Self::EnableKey,
-        Self::DisableKey,
-        Self::ScheduleKeyDeletion,
-        Self::CancelKeyDeletion,
-        Self::RotateKeyOnDemand,
-        Self::GetPublicKey,
-        Self::GetKeyLastUsage,
-        Self::GetParametersForImport,
-        Self::ImportKeyMaterial,
-        Self::DeleteImportedKeyMaterial,
-        Self::EnableKeyRotation,
-        Self::DisableKeyRotation,
-        Self::GetKeyRotationStatus,
-        Self::ListKeyRotations,
-        Self::RotateKey,
-        Self::DeleteExpiredKeyMaterial,
-        Self::DestroyKey,
-        Self::DeleteGrantsOfDestroyedKey,
-        Self::GetKeyTombstone,
-        Self::GetKeyPolicy,
-        Self::PutKeyPolicy,
-        Self::ListKeyPolicies,
-        Self::CreateGrant,
-        Self::ListGrants,
-        Self::ListRetirableGrants,
-        Self::RetireGrant,
-        Self::RevokeGrant,
-        Self::Encrypt,
-        Self::Decrypt,
-        Self::ReEncrypt,
-        Self::GenerateDataKey,
-        Self::GenerateDataKeyWithoutPlaintext,
-        Self::GenerateDataKeyPair,
-        Self::GenerateDataKeyPairWithoutPlaintext,
-        Self::GenerateRandom,
-        Self::Sign,
-        Self::Verify,
-        Self::GenerateMac,
-        Self::VerifyMac,
-        Self::DeriveSharedSecret,
-        Self::Encapsulate,
-        Self::Decapsulate,
-        Self::CreateAlias,
-        Self::UpdateAlias,
-        Self::DeleteAlias,
-        Self::ListAliases,
-        Self::TagResource,
-        Self::UntagResource,
-        Self::ListResourceTags,
-        Self::UpdateKeyDescription,
-        Self::ReplicateKey,
-        Self::UpdatePrimaryRegion,
-        Self::CreateCustomKeyStore,
-        Self::DescribeCustomKeyStores,
-        Self::ConnectCustomKeyStore,
-        Self::DisconnectCustomKeyStore,
-        Self::UpdateCustomKeyStore,
-        Self::DeleteCustomKeyStore,
-    ];
+crate::operation_table!(define_actions);
 
+impl Action {
     /// The name in audit entries.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::AddNodes => "AddNodes",
-            Self::RemoveNode => "RemoveNode",
-            Self::SealNode => "SealNode",
-            Self::ChangeSeal => "ChangeSeal",
-            Self::DrainNode => "DrainNode",
-            Self::UndrainNode => "UndrainNode",
-            Self::RotateRoot => "RotateRoot",
-            Self::ExcludeNode => "ExcludeNode",
-            Self::DealOperatorShares => "DealOperatorShares",
-            Self::RotateDomainKey => "RotateDomainKey",
-            Self::CreateBackup => "CreateBackup",
-            Self::ProveShare => "ProveShare",
-            Self::RunDrill => "RunDrill",
-            Self::ArchiveAudit => "ArchiveAudit",
-            Self::RaiseFeatureLevel => "RaiseFeatureLevel",
-            Self::CreatePrincipal => "CreatePrincipal",
-            Self::SetPrincipalRoles => "SetPrincipalRoles",
-            Self::DeletePrincipal => "DeletePrincipal",
-            Self::ListPrincipals => "ListPrincipals",
-            Self::GetCallerIdentity => "GetCallerIdentity",
-            Self::CreateAccessKey => "CreateAccessKey",
-            Self::DeleteAccessKey => "DeleteAccessKey",
-            Self::SetPrincipalTags => "SetPrincipalTags",
-            Self::CreateRole => "CreateRole",
-            Self::UpdateRole => "UpdateRole",
-            Self::DeleteRole => "DeleteRole",
-            Self::ListRoles => "ListRoles",
-            Self::GetAccessSettings => "GetAccessSettings",
-            Self::PutAccessSettings => "PutAccessSettings",
-            Self::ListApprovals => "ListApprovals",
-            Self::Approve => "Approve",
-            Self::DeleteApproval => "DeleteApproval",
-            Self::RequestRole => "RequestRole",
-            Self::EndRole => "EndRole",
-            Self::EnrollMfa => "EnrollMfa",
-            Self::VerifyMfa => "VerifyMfa",
-            Self::ResetMfa => "ResetMfa",
-            Self::ListAudit => "ListAudit",
-            Self::ExportAudit => "ExportAudit",
-            Self::CreateKey => "CreateKey",
-            Self::DescribeKey => "DescribeKey",
-            Self::ListKeys => "ListKeys",
-            Self::EnableKey => "EnableKey",
-            Self::DisableKey => "DisableKey",
-            Self::ScheduleKeyDeletion => "ScheduleKeyDeletion",
-            Self::CancelKeyDeletion => "CancelKeyDeletion",
-            Self::RotateKeyOnDemand => "RotateKeyOnDemand",
-            Self::GetPublicKey => "GetPublicKey",
-            Self::GetKeyLastUsage => "GetKeyLastUsage",
-            Self::GetParametersForImport => "GetParametersForImport",
-            Self::ImportKeyMaterial => "ImportKeyMaterial",
-            Self::DeleteImportedKeyMaterial => "DeleteImportedKeyMaterial",
-            Self::EnableKeyRotation => "EnableKeyRotation",
-            Self::DisableKeyRotation => "DisableKeyRotation",
-            Self::GetKeyRotationStatus => "GetKeyRotationStatus",
-            Self::ListKeyRotations => "ListKeyRotations",
-            Self::RotateKey => "RotateKey",
-            Self::DeleteExpiredKeyMaterial => "DeleteExpiredKeyMaterial",
-            Self::DestroyKey => "DestroyKey",
-            Self::DeleteGrantsOfDestroyedKey => "DeleteGrantsOfDestroyedKey",
-            Self::GetKeyTombstone => "GetKeyTombstone",
-            Self::GetKeyPolicy => "GetKeyPolicy",
-            Self::PutKeyPolicy => "PutKeyPolicy",
-            Self::ListKeyPolicies => "ListKeyPolicies",
-            Self::CreateGrant => "CreateGrant",
-            Self::ListGrants => "ListGrants",
-            Self::ListRetirableGrants => "ListRetirableGrants",
-            Self::RetireGrant => "RetireGrant",
-            Self::RevokeGrant => "RevokeGrant",
-            Self::Encrypt => "Encrypt",
-            Self::Decrypt => "Decrypt",
-            Self::ReEncrypt => "ReEncrypt",
-            Self::GenerateDataKey => "GenerateDataKey",
-            Self::GenerateDataKeyWithoutPlaintext => "GenerateDataKeyWithoutPlaintext",
-            Self::GenerateDataKeyPair => "GenerateDataKeyPair",
-            Self::GenerateDataKeyPairWithoutPlaintext => "GenerateDataKeyPairWithoutPlaintext",
-            Self::GenerateRandom => "GenerateRandom",
-            Self::Sign => "Sign",
-            Self::Verify => "Verify",
-            Self::GenerateMac => "GenerateMac",
-            Self::VerifyMac => "VerifyMac",
-            Self::DeriveSharedSecret => "DeriveSharedSecret",
-            Self::Encapsulate => "Encapsulate",
-            Self::Decapsulate => "Decapsulate",
-            Self::CreateAlias => "CreateAlias",
-            Self::UpdateAlias => "UpdateAlias",
-            Self::DeleteAlias => "DeleteAlias",
-            Self::ListAliases => "ListAliases",
-            Self::TagResource => "TagResource",
-            Self::UntagResource => "UntagResource",
-            Self::ListResourceTags => "ListResourceTags",
-            Self::UpdateKeyDescription => "UpdateKeyDescription",
-            Self::ReplicateKey => "ReplicateKey",
-            Self::UpdatePrimaryRegion => "UpdatePrimaryRegion",
-            Self::CreateCustomKeyStore => "CreateCustomKeyStore",
-            Self::DescribeCustomKeyStores => "DescribeCustomKeyStores",
-            Self::ConnectCustomKeyStore => "ConnectCustomKeyStore",
-            Self::DisconnectCustomKeyStore => "DisconnectCustomKeyStore",
-            Self::UpdateCustomKeyStore => "UpdateCustomKeyStore",
-            Self::DeleteCustomKeyStore => "DeleteCustomKeyStore",
-        }
+        self.row().name
     }
 
     /// The name in policies. ReEncrypt also needs [`RE_ENCRYPT_TO`] for its destination key.
     pub fn policy_name(self) -> String {
         let name = if self == Self::ReEncrypt { "ReEncryptFrom" } else { self.name() };
-        let is_own = (self as u8) < Self::CreateKey as u8;
-        [if is_own { "conclave:" } else { "kms:" }, name].concat()
+        [self.row().prefix, ":", name].concat()
+    }
+
+    /// The built-in roles that allow the action.
+    pub fn roles(self) -> &'static [BuiltInRole] {
+        self.row().roles
+    }
+
+    /// Whether the operation can compute with a key pair.
+    pub(crate) fn is_costly(self) -> bool {
+        self.row().is_costly
     }
 
     /// The number that stands for the action in a key's stored last use (see GetKeyLastUsage), or
-    /// `None` if the action does not use a key. The numbers are stored, so never reuse a number.
+    /// `None` if the action does not use a key.
     pub(crate) fn use_number(self) -> Option<u32> {
-        Some(match self {
-            Self::Encrypt => 1,
-            Self::Decrypt => 2,
-            Self::ReEncrypt => 3,
-            Self::GenerateDataKey => 4,
-            Self::GenerateDataKeyWithoutPlaintext => 5,
-            Self::GenerateDataKeyPair => 6,
-            Self::GenerateDataKeyPairWithoutPlaintext => 7,
-            Self::Sign => 8,
-            Self::Verify => 9,
-            Self::GenerateMac => 10,
-            Self::VerifyMac => 11,
-            Self::DeriveSharedSecret => 12,
-            Self::Encapsulate => 13,
-            Self::Decapsulate => 14,
-            _ => return None,
-        })
+        self.row().use_number
     }
 
     /// The inverse of [`Self::use_number`].
     pub(crate) fn from_use_number(number: u32) -> Option<Self> {
         Self::ALL.iter().copied().find(|action| action.use_number() == Some(number))
+    }
+
+    fn row(self) -> &'static Row {
+        &ROWS[self as usize]
+    }
+}
+
+/// The properties of an action. Each flag of the table is a method.
+struct Row {
+    prefix: &'static str,
+    name: &'static str,
+    roles: &'static [BuiltInRole],
+    is_costly: bool,
+    use_number: Option<u32>,
+}
+
+impl Row {
+    const fn new(prefix: &'static str, name: &'static str, roles: &'static [BuiltInRole]) -> Self {
+        Self { prefix, name, roles, is_costly: false, use_number: None }
+    }
+
+    const fn costly(self) -> Self {
+        Self { is_costly: true, ..self }
+    }
+
+    const fn key_use(self, number: u32) -> Self {
+        Self { use_number: Some(number), ..self }
     }
 }

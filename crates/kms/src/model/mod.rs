@@ -7,6 +7,7 @@ pub(crate) mod access_key;
 pub(crate) mod action;
 pub(crate) mod algorithm;
 pub(crate) mod aws_enum;
+pub(crate) mod built_in_role;
 pub(crate) mod grant;
 pub(crate) mod key_ref;
 pub(crate) mod key_state;

@@ -5,13 +5,8 @@
 //! transaction (`txn`), which the server commits afterwards. A mutation also has `response`, which
 //! builds the response for the first attempt and for retries.
 //!
-//! Beside its file and its messages in the protos, a new operation needs these entries:
-//!
-//! - in this crate: an `impl TryFrom` in a `registry.rs`, a variant in `Response` and in `Action`,
-//!   and a row in `Action::ALL`, `Action::name` and `Action::roles`;
-//! - the name of the action in `policy/src/action.rs`;
-//! - the codec in `server/src/rpc/codec.rs`, and the method in `client/src/methods.rs`;
-//! - if AWS KMS lacks the operation, the name in `OWN_OPERATIONS` of `proto/build/names.rs`.
+//! `table.rs` has a row for each operation. docs/CONTRIBUTING.md lists the files that a new
+//! operation touches.
 
 mod access;
 pub(crate) mod admin;
@@ -29,5 +24,6 @@ mod registry;
 mod rotation;
 mod scheduled;
 pub(crate) mod signing;
+mod table;
 mod tags;
 mod unsupported;

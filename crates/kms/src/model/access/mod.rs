@@ -10,8 +10,9 @@ mod meaning;
 mod role;
 mod settings;
 
+pub use super::built_in_role::BuiltInRole;
 pub use approval::{approval_message, verify_approval};
-pub use built_in::{BuiltInRole, built_in_role, default_key_policy};
+pub use built_in::{built_in_role, default_key_policy};
 pub use facts::{Facts, KeyFacts, MEMBER_REGION};
 pub use meaning::{AWS_MEANING_LEVEL, deny_meaning};
 pub use role::Role;

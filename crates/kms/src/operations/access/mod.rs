@@ -1,8 +1,7 @@
 //! The operations on access control: principals, roles, settings, approvals and second factors.
 
-mod approvals;
-mod mfa;
-mod principals;
-mod registry;
-mod roles;
-mod settings;
+pub(super) mod approvals;
+pub(super) mod mfa;
+pub(super) mod principals;
+pub(super) mod roles;
+pub(super) mod settings;

@@ -7,4 +7,4 @@ mod step;
 
 pub use read_audit::ReadAudit;
 pub(crate) use rotate_domain_key::RotateDomainKey;
-pub use step::{AdminAction, AdminStep};
+pub use step::AdminStep;

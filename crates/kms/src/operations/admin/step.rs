@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use conclave_store::{GuardDigest, RecordId, Write};
 
 use crate::engine::request::{Request, RequestKind, compute_fingerprint};
+use crate::model::action::AdminAction;
 use crate::operations::prelude::*;
 
 /// A step of an administrative procedure, prepared by the server. The step's writes and the audit
@@ -32,47 +33,6 @@ pub struct AdminStep {
     /// The writes of the step, stored as given. The server has already encrypted all records that
     /// need encryption.
     pub writes: Vec<Write>,
-}
-
-/// The administrative procedures open to operators.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names are self-explanatory")]
-pub enum AdminAction {
-    AddNodes,
-    RemoveNode,
-    SealNode,
-    ChangeSeal,
-    DrainNode,
-    UndrainNode,
-    RotateRoot,
-    ExcludeNode,
-    DealOperatorShares,
-    CreateBackup,
-    ProveShare,
-    RunDrill,
-    ArchiveAudit,
-    RaiseFeatureLevel,
-}
-
-impl From<AdminAction> for Action {
-    fn from(action: AdminAction) -> Self {
-        match action {
-            AdminAction::AddNodes => Self::AddNodes,
-            AdminAction::RemoveNode => Self::RemoveNode,
-            AdminAction::SealNode => Self::SealNode,
-            AdminAction::ChangeSeal => Self::ChangeSeal,
-            AdminAction::DrainNode => Self::DrainNode,
-            AdminAction::UndrainNode => Self::UndrainNode,
-            AdminAction::RotateRoot => Self::RotateRoot,
-            AdminAction::ExcludeNode => Self::ExcludeNode,
-            AdminAction::DealOperatorShares => Self::DealOperatorShares,
-            AdminAction::CreateBackup => Self::CreateBackup,
-            AdminAction::ProveShare => Self::ProveShare,
-            AdminAction::RunDrill => Self::RunDrill,
-            AdminAction::ArchiveAudit => Self::ArchiveAudit,
-            AdminAction::RaiseFeatureLevel => Self::RaiseFeatureLevel,
-        }
-    }
 }
 
 impl Request {

@@ -12,7 +12,27 @@ pub(crate) struct ManageCustomKeyStore {
 }
 
 impl ManageCustomKeyStore {
-    pub(crate) fn parse(action: Action, id: String) -> Result<Self, Refusal> {
+    pub(crate) fn parse_connect(
+        request: v1::ConnectCustomKeyStoreRequest,
+    ) -> Result<Self, Refusal> {
+        Self::parse(Action::ConnectCustomKeyStore, request.custom_key_store_id)
+    }
+
+    pub(crate) fn parse_disconnect(
+        request: v1::DisconnectCustomKeyStoreRequest,
+    ) -> Result<Self, Refusal> {
+        Self::parse(Action::DisconnectCustomKeyStore, request.custom_key_store_id)
+    }
+
+    pub(crate) fn parse_update(request: v1::UpdateCustomKeyStoreRequest) -> Result<Self, Refusal> {
+        Self::parse(Action::UpdateCustomKeyStore, request.custom_key_store_id)
+    }
+
+    pub(crate) fn parse_delete(request: v1::DeleteCustomKeyStoreRequest) -> Result<Self, Refusal> {
+        Self::parse(Action::DeleteCustomKeyStore, request.custom_key_store_id)
+    }
+
+    fn parse(action: Action, id: String) -> Result<Self, Refusal> {
         let id =
             KeyStoreName::parse_id(id)?.ok_or(Invalid::Missing { field: "customKeyStoreId" })?;
         Ok(Self { action, id })

@@ -5,6 +5,12 @@ use crate::operations::prelude::*;
 #[derive(Debug)]
 pub(crate) struct GetCallerIdentity;
 
+impl GetCallerIdentity {
+    pub(crate) fn parse(_: v1::GetCallerIdentityRequest) -> Result<Self, Refusal> {
+        Ok(Self)
+    }
+}
+
 impl Operation for GetCallerIdentity {
     fn action(&self) -> Action {
         Action::GetCallerIdentity
