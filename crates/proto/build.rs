@@ -10,10 +10,12 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use tonic_prost_build::Builder;
 
-use crate::names::{KMS, OWN_OPERATIONS, is_date, json_name, map_entry};
+use crate::names::{KMS, is_date, json_name, map_entry};
 
 #[path = "build/names.rs"]
 mod names;
+#[path = "build/operations.rs"]
+mod operations;
 #[path = "build/reference.rs"]
 mod reference;
 #[path = "build/schema.rs"]
@@ -50,35 +52,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         .skip_debug(SECRET_BEARING.iter().copied());
     let out = env::var("OUT_DIR")?;
     let out = Path::new(&out);
-    fs::write(out.join("operations.rs"), operations(&set))?;
+    fs::write(out.join("operations.rs"), operations::macros(&set))?;
     fs::write(out.join("peer_methods.rs"), peer_methods(&set))?;
     fs::write(out.join("api.md"), reference::page(&set))?;
     fs::write(out.join("schema.rs"), schema::table(&set))?;
     json(builder, &set).compile_fds(set)?;
     Ok(())
-}
-
-/// Generates macros that pass the list of operations to a second macro. The protos thus stay the
-/// only source of the list.
-fn operations(set: &FileDescriptorSet) -> String {
-    let services = set.file.iter().filter(|file| file.name() == KMS).flat_map(|f| &f.service);
-    let (mut all, mut aws) = (String::new(), String::new());
-    for method in services.flat_map(|service| &service.method) {
-        let name = method.name();
-        let entry = format!("{name} {} {name}Request {name}Response;\n", snake_case(name));
-        all += &entry;
-        if !OWN_OPERATIONS.contains(&name) {
-            aws += &entry;
-        }
-    }
-    format!(
-        "/// `Name name Request Response;` for each operation on keys and principals.
-        #[macro_export]
-        macro_rules! operations {{ ($with:ident) => {{ $with! {{ {all} }} }} }}
-        /// Like `operations`, but only the operations of AWS KMS.
-        #[macro_export]
-        macro_rules! aws_operations {{ ($with:ident) => {{ $with! {{ {aws} }} }} }}"
-    )
 }
 
 /// The path of each method that nodes offer to each other, as one constant.
@@ -96,17 +75,6 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
         "/// The gRPC path of each method that nodes offer to each other.\n\
          pub const PEER_METHODS: &[&str] = &[\n{paths}];\n"
     )
-}
-
-fn snake_case(name: &str) -> String {
-    let mut snake = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() && !snake.is_empty() {
-            snake.push('_');
-        }
-        snake.push(letter.to_ascii_lowercase());
-    }
-    snake
 }
 
 /// Adds serde attributes to the messages and fields of the key service.

@@ -6,32 +6,6 @@ use prost_types::{DescriptorProto, FieldDescriptorProto};
 pub(crate) const KMS: &str = "conclave/v1/kms.proto";
 /// Fields from this number on exist only in the gRPC API.
 const OWN_FIELDS: i32 = 100;
-/// Nor are these operations.
-pub(crate) const OWN_OPERATIONS: &[&str] = &[
-    "GetKeyTombstone",
-    "CreatePrincipal",
-    "SetPrincipalRoles",
-    "ListPrincipals",
-    "DeletePrincipal",
-    "GetCallerIdentity",
-    "CreateAccessKey",
-    "DeleteAccessKey",
-    "SetPrincipalTags",
-    "CreateRole",
-    "UpdateRole",
-    "DeleteRole",
-    "ListRoles",
-    "GetAccessSettings",
-    "PutAccessSettings",
-    "ListApprovals",
-    "Approve",
-    "DeleteApproval",
-    "RequestRole",
-    "EndRole",
-    "EnrollMfa",
-    "VerifyMfa",
-    "ResetMfa",
-];
 
 /// The upper camel case name, or `None` if the AWS API lacks the field.
 pub(crate) fn json_name(field: &FieldDescriptorProto) -> Option<String> {

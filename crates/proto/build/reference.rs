@@ -9,7 +9,8 @@ use prost_types::{
     FileDescriptorSet, MethodDescriptorProto, ServiceDescriptorProto,
 };
 
-use crate::names::{KMS, OWN_OPERATIONS, is_date, json_name, map_entry};
+use crate::names::{KMS, is_date, json_name, map_entry};
+use crate::operations::Marks;
 
 const CLUSTER: &str = "conclave/v1/cluster.proto";
 const BACKUP: &str = "conclave/v1/backup.proto";
@@ -56,7 +57,10 @@ impl Comments {
     fn of(file: &FileDescriptorProto) -> Self {
         let locations = file.source_code_info.iter().flat_map(|info| &info.location);
         let comments = locations.filter_map(|location| {
-            let text = format!("{}{}", location.leading_comments(), location.trailing_comments());
+            // In the key service, the comment after a method holds marks for the build.
+            let has_marks = file.name() == KMS && matches!(location.path[..], [6, _, 2, _]);
+            let trailing = if has_marks { "" } else { location.trailing_comments() };
+            let text = format!("{}{trailing}", location.leading_comments());
             (!text.trim().is_empty()).then(|| (location.path.clone(), text))
         });
         Self(comments.collect())
@@ -155,7 +159,7 @@ impl Service<'_> {
                 let _ = writeln!(page, "**{}**\n", comment.trim_end_matches('.'));
             }
             let own = if is_kms { String::new() } else { comment };
-            let json = is_kms && !OWN_OPERATIONS.contains(&method.name());
+            let json = is_kms && !Marks::of(self.file, at).is_grpc_only;
             self.method(method, &own, json, page, used);
         }
     }
