@@ -53,148 +53,21 @@ macro_rules! unary {
     };
 }
 
-unary! { kms_server::SERVICE_NAME:
-    /// Creates a key.
-    Write CreateKey create_key(CreateKeyRequest) -> CreateKeyResponse;
-    /// Describes a key.
-    Read DescribeKey describe_key(DescribeKeyRequest) -> DescribeKeyResponse;
-    /// Lists keys, a page at a time.
-    Read ListKeys list_keys(ListKeysRequest) -> ListKeysResponse;
-    /// Enables a disabled key.
-    Write EnableKey enable_key(EnableKeyRequest) -> EnableKeyResponse;
-    /// Disables a key on all nodes.
-    Write DisableKey disable_key(DisableKeyRequest) -> DisableKeyResponse;
-    /// Rotates a key now.
-    Write RotateKeyOnDemand rotate_key_on_demand(RotateKeyOnDemandRequest) -> RotateKeyOnDemandResponse;
-    /// Enables automatic rotation.
-    Write EnableKeyRotation enable_key_rotation(EnableKeyRotationRequest) -> EnableKeyRotationResponse;
-    /// Disables automatic rotation.
-    Write DisableKeyRotation disable_key_rotation(DisableKeyRotationRequest) -> DisableKeyRotationResponse;
-    /// Returns the rotation schedule of a key.
-    Read GetKeyRotationStatus get_key_rotation_status(GetKeyRotationStatusRequest) -> GetKeyRotationStatusResponse;
-    /// Lists the versions of a key, a page at a time.
-    Read ListKeyRotations list_key_rotations(ListKeyRotationsRequest) -> ListKeyRotationsResponse;
-    /// Returns the record of a destroyed key.
-    Read GetKeyTombstone get_key_tombstone(GetKeyTombstoneRequest) -> GetKeyTombstoneResponse;
-    /// Schedules the deletion of a key.
-    Write ScheduleKeyDeletion schedule_key_deletion(ScheduleKeyDeletionRequest) -> ScheduleKeyDeletionResponse;
-    /// Cancels a scheduled deletion.
-    Write CancelKeyDeletion cancel_key_deletion(CancelKeyDeletionRequest) -> CancelKeyDeletionResponse;
-    /// Returns a key's policy.
-    Read GetKeyPolicy get_key_policy(GetKeyPolicyRequest) -> GetKeyPolicyResponse;
-    /// Replaces a key's policy.
-    Write PutKeyPolicy put_key_policy(PutKeyPolicyRequest) -> PutKeyPolicyResponse;
-    /// Creates a grant for a key.
-    Write CreateGrant create_grant(CreateGrantRequest) -> CreateGrantResponse;
-    /// Lists the grants of a key, a page at a time.
-    Read ListGrants list_grants(ListGrantsRequest) -> ListGrantsResponse;
-    /// Lists the grants that a principal may retire, a page at a time.
-    Read ListRetirableGrants list_retirable_grants(ListRetirableGrantsRequest) -> ListRetirableGrantsResponse;
-    /// Retires a grant.
-    Write RetireGrant retire_grant(RetireGrantRequest) -> RetireGrantResponse;
-    /// Revokes a grant, as a key administrator.
-    Write RevokeGrant revoke_grant(RevokeGrantRequest) -> RevokeGrantResponse;
-    /// Returns a wrapping key and an import token.
-    Write GetParametersForImport get_parameters_for_import(GetParametersForImportRequest) -> GetParametersForImportResponse;
-    /// Imports wrapped key material.
-    Write ImportKeyMaterial import_key_material(ImportKeyMaterialRequest) -> ImportKeyMaterialResponse;
-    /// Deletes imported key material.
-    Write DeleteImportedKeyMaterial delete_imported_key_material(DeleteImportedKeyMaterialRequest) -> DeleteImportedKeyMaterialResponse;
-    /// Decrypts a ciphertext.
-    Write Decrypt decrypt(DecryptRequest) -> DecryptResponse;
-    /// Encrypts a ciphertext under another key or context, inside the cluster.
-    Write ReEncrypt re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
-    /// Generates a data key, and returns its plaintext and ciphertext.
-    Write GenerateDataKey generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;
-    /// Generates a data key, and returns only its ciphertext.
-    Write GenerateDataKeyWithoutPlaintext generate_data_key_without_plaintext(GenerateDataKeyWithoutPlaintextRequest)
-        -> GenerateDataKeyWithoutPlaintextResponse;
-    /// Generates a data key pair, with the private key as plaintext and ciphertext.
-    Write GenerateDataKeyPair generate_data_key_pair(GenerateDataKeyPairRequest) -> GenerateDataKeyPairResponse;
-    /// Generates a data key pair, with the private key as ciphertext only.
-    Write GenerateDataKeyPairWithoutPlaintext generate_data_key_pair_without_plaintext(GenerateDataKeyPairWithoutPlaintextRequest)
-        -> GenerateDataKeyPairWithoutPlaintextResponse;
-    /// Returns the public key of a key pair.
-    Read GetPublicKey get_public_key(GetPublicKeyRequest) -> GetPublicKeyResponse;
-    /// Returns the time and the operation of a key's last use.
-    Read GetKeyLastUsage get_key_last_usage(GetKeyLastUsageRequest) -> GetKeyLastUsageResponse;
-    /// Signs a message or a digest.
-    Write Sign sign(SignRequest) -> SignResponse;
-    /// Verifies a signature.
-    Write Verify verify(VerifyRequest) -> VerifyResponse;
-    /// Generates a MAC.
-    Write GenerateMac generate_mac(GenerateMacRequest) -> GenerateMacResponse;
-    /// Verifies a MAC.
-    Write VerifyMac verify_mac(VerifyMacRequest) -> VerifyMacResponse;
-    /// Derives a shared secret from a key and a peer's public key.
-    Write DeriveSharedSecret derive_shared_secret(DeriveSharedSecretRequest) -> DeriveSharedSecretResponse;
-    /// Generates a shared secret and its encapsulation.
-    Write Encapsulate encapsulate(EncapsulateRequest) -> EncapsulateResponse;
-    /// Recovers an encapsulated secret.
-    Write Decapsulate decapsulate(DecapsulateRequest) -> DecapsulateResponse;
-    /// Generates random bytes.
-    Write GenerateRandom generate_random(GenerateRandomRequest) -> GenerateRandomResponse;
-    /// Creates an alias for a key.
-    Write CreateAlias create_alias(CreateAliasRequest) -> CreateAliasResponse;
-    /// Points an alias to another key.
-    Write UpdateAlias update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
-    /// Deletes an alias.
-    Write DeleteAlias delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
-    /// Lists aliases, a page at a time.
-    Read ListAliases list_aliases(ListAliasesRequest) -> ListAliasesResponse;
-    /// Adds tags to a key.
-    Write TagResource tag_resource(TagResourceRequest) -> TagResourceResponse;
-    /// Removes tags from a key.
-    Write UntagResource untag_resource(UntagResourceRequest) -> UntagResourceResponse;
-    /// Lists a key's tags, a page at a time.
-    Read ListResourceTags list_resource_tags(ListResourceTagsRequest) -> ListResourceTagsResponse;
-    /// Replaces the description of a key.
-    Write UpdateKeyDescription update_key_description(UpdateKeyDescriptionRequest) -> UpdateKeyDescriptionResponse;
-    /// Creates a principal for the name in a client certificate.
-    Write CreatePrincipal create_principal(CreatePrincipalRequest) -> CreatePrincipalResponse;
-    /// Replaces the roles of an existing principal.
-    Write SetPrincipalRoles set_principal_roles(SetPrincipalRolesRequest) -> SetPrincipalRolesResponse;
-    /// Lists principals, a page at a time.
-    Read ListPrincipals list_principals(ListPrincipalsRequest) -> ListPrincipalsResponse;
-    /// Deletes a principal.
-    Write DeletePrincipal delete_principal(DeletePrincipalRequest) -> DeletePrincipalResponse;
-    /// Describes the caller.
-    Read GetCallerIdentity get_caller_identity(GetCallerIdentityRequest) -> GetCallerIdentityResponse;
-    /// Creates an access key for the caller.
-    Write CreateAccessKey create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
-    /// Deletes an access key.
-    Write DeleteAccessKey delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
-    /// Replaces the tags of a principal.
-    Write SetPrincipalTags set_principal_tags(SetPrincipalTagsRequest) -> SetPrincipalTagsResponse;
-    /// Creates a role.
-    Write CreateRole create_role(CreateRoleRequest) -> CreateRoleResponse;
-    /// Attaches and detaches the policies of a role.
-    Write UpdateRole update_role(UpdateRoleRequest) -> UpdateRoleResponse;
-    /// Deletes a role.
-    Write DeleteRole delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
-    /// Lists roles, a page at a time.
-    Read ListRoles list_roles(ListRolesRequest) -> ListRolesResponse;
-    /// Returns the access settings of the domain.
-    Read GetAccessSettings get_access_settings(GetAccessSettingsRequest) -> GetAccessSettingsResponse;
-    /// Replaces the access settings of the domain.
-    Write PutAccessSettings put_access_settings(PutAccessSettingsRequest) -> PutAccessSettingsResponse;
-    /// Lists open approval requests, a page at a time.
-    Read ListApprovals list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
-    /// Approves a request.
-    Write Approve approve(ApproveRequest) -> ApproveResponse;
-    /// Rejects or withdraws an approval request.
-    Write DeleteApproval delete_approval(DeleteApprovalRequest) -> DeleteApprovalResponse;
-    /// Gives the caller a role for a limited time.
-    Write RequestRole request_role(RequestRoleRequest) -> RequestRoleResponse;
-    /// Ends a temporary role.
-    Write EndRole end_role(EndRoleRequest) -> EndRoleResponse;
-    /// Creates the caller's TOTP secret.
-    Write EnrollMfa enroll_mfa(EnrollMfaRequest) -> EnrollMfaResponse;
-    /// Checks a TOTP code.
-    Write VerifyMfa verify_mfa(VerifyMfaRequest) -> VerifyMfaResponse;
-    /// Deletes the TOTP secret of a principal.
-    Write ResetMfa reset_mfa(ResetMfaRequest) -> ResetMfaResponse;
+/// Makes a method for each operation in `kms.proto`, except Encrypt, which has a check of its own.
+macro_rules! key_service {
+    ($($kind:ident $name:ident $method:ident $request:ident $response:ident;)*) => {
+        $(key_service!(@method $kind $name $method $request $response);)*
+    };
+    (@method $kind:ident Encrypt $($rest:ident)*) => {};
+    (@method $kind:ident $name:ident $method:ident $request:ident $response:ident) => {
+        unary! { kms_server::SERVICE_NAME:
+            #[doc = concat!("Calls the operation that [`v1::", stringify!($request), "`] describes.")]
+            $kind $name $method($request) -> $response;
+        }
+    };
 }
+
+conclave_proto::client_operations!(key_service);
 
 unary! { aws_server::SERVICE_NAME:
     /// Executes a request of the AWS API.
