@@ -54,6 +54,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = Path::new(&out);
     fs::write(out.join("operations.rs"), operations::macros(&set))?;
     fs::write(out.join("peer_methods.rs"), peer_methods(&set))?;
+    fs::write(out.join("redacted.rs"), redacted_debug())?;
     fs::write(out.join("api.md"), reference::page(&set))?;
     fs::write(out.join("schema.rs"), schema::table(&set))?;
     json(builder, &set).compile_fds(set)?;
@@ -135,7 +136,24 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
     format!("#[serde(rename = \"{name}\"{with}{object}{absent})]")
 }
 
-/// Messages that can hold a secret. `lib.rs` gives these messages a redacted `Debug`.
+/// The source code of a `Debug` without contents for each message in [`SECRET_BEARING`].
+fn redacted_debug() -> String {
+    let mut code = String::new();
+    for name in SECRET_BEARING {
+        // `lib.rs` exports `.conclave.record.v1.Key` as `record::Key`, and `.conclave.v1` as `v1`.
+        let path = name.trim_start_matches(".conclave.").replace(".v1.", ".").replace('.', "::");
+        code += &format!(
+            "impl std::fmt::Debug for {path} {{
+                fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {{
+                    f.write_str(\"{path} {{ .. }}\")
+                }}
+            }}\n"
+        );
+    }
+    code
+}
+
+/// Messages that can hold a secret, and therefore get a redacted `Debug`.
 const SECRET_BEARING: &[&str] = &[
     ".conclave.record.v1.Totp",
     ".conclave.v1.EnrollMfaResponse",
