@@ -73,11 +73,13 @@ pub enum Kind {
     AccessSettings = 72,
     /// An open approval request, a child of the requester's principal.
     Approval = 73,
+    /// The residency rules.
+    Residency = 74,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 27] = [
+    pub const ALL: [Kind; 28] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -105,6 +107,7 @@ impl Kind {
         Kind::Role,
         Kind::AccessSettings,
         Kind::Approval,
+        Kind::Residency,
     ];
 
     /// Whether records of this kind are stored unencrypted.
