@@ -80,9 +80,9 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
 
 /// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    // The AWS API has no operation on roles.
-    let has_json =
-        |name: &str| name.starts_with("conclave/v1/kms") && !name.ends_with("_roles.proto");
+    // The AWS API has no operation on roles or on residency.
+    let is_own = |name: &str| name.ends_with("_roles.proto") || name.ends_with("_residency.proto");
+    let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
     for message in files.flat_map(|file| &file.message_type) {
         let path = format!(".conclave.v1.{}", message.name());
@@ -169,6 +169,7 @@ const SECRET_BEARING: &[&str] = &[
     ".conclave.record.v1.Alias",
     ".conclave.record.v1.KeyPolicy",
     ".conclave.record.v1.Grant",
+    ".conclave.record.v1.ResidencyRule",
     ".conclave.seal.v1.OperatorShare",
     ".conclave.seal.v1.Enrolment",
     ".conclave.seal.v1.RootKey",

@@ -21,7 +21,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `model` | names, specs, key material, records, key states, refusals, and [`access`] |
+//! | `model` | names, specs, key material, records, key states, refusals, [`access`], and residency rules |
 //! | [`params`] | validated parameters of requests |
 //! | [`ciphertext`] | the ciphertext format |
 //! | `engine` | authorization, guarded reads, the transaction builder, retries |
@@ -35,6 +35,16 @@ mod engine;
 mod model;
 mod operations;
 pub mod params;
+
+/// Residency rules, which pin keys to regions whatever the policies allow.
+pub mod residency {
+    pub use crate::engine::new_regions::{RegionsError, check_new_regions};
+    pub use crate::model::refusal::residency::{ResidencyRefusal, RuleProblem};
+    pub use crate::model::residency::{
+        CHANGE_TEXT_BYTES_MAX, LISTED_KEYS_MAX, Loosening, RULES_MAX, Regions, Rule, RuleChange,
+        Rules,
+    };
+}
 
 pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};

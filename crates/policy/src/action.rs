@@ -104,6 +104,9 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:ResetMfa",
     "conclave:RequestRole",
     "conclave:EndRole",
+    "conclave:GetResidencyRules",
+    "conclave:PutResidencyRules",
+    "conclave:ListResidencyViolations",
 ];
 
 /// The actions that take an encryption context.

@@ -19,6 +19,7 @@ use crate::model::key_ref::DomainInfo;
 use crate::model::records::{
     AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
 };
+use crate::model::residency::Rules;
 
 /// The capacity of the cache. Ten thousand keys with a few versions take a few megabytes.
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
@@ -49,6 +50,7 @@ pub(crate) enum CachedRecord {
     Grant(Arc<GrantRecord>),
     Role(Arc<Role>),
     Settings(Arc<Settings>),
+    Residency(Arc<Rules>),
     /// The record of a deleted principal or role, which only keeps the name taken.
     Deleted,
 }
@@ -72,6 +74,11 @@ impl CachedRecord {
             Kind::AccessSettings => {
                 let stored = Message::decode(plaintext.expose())?;
                 Self::Settings(Settings::from_stored(stored).map_err(invalid)?.into())
+            }
+            Kind::Residency => {
+                let record::Residency { version, rules } = Message::decode(plaintext.expose())?;
+                let rules = Rules::parse(version, &rules).map_err(|error| invalid(error.into()))?;
+                Self::Residency(rules.into())
             }
             _ => return Err(RecordError::Misplaced),
         })

@@ -7,7 +7,7 @@ pub(crate) const RE_ENCRYPT_TO: &str = "kms:ReEncryptTo";
 
 macro_rules! define_actions {
     (
-        procedures { $($(#[$step_doc:meta])* $step:ident: roles [$($step_role:ident),*];)* }
+        procedures { $($(#[$step_doc:meta])* $step:ident: roles [$($step_role:ident),*] $(, level $level:literal)?;)* }
         operations { $(
             $(#[$doc:meta])* $prefix:ident $name:ident: $kind:ident $(($parser:path))?,
             roles [$($role:ident),*] $(, $flag:ident $($value:literal)?)*;
@@ -28,7 +28,7 @@ macro_rules! define_actions {
 
         /// The row of each action, in the order of the variants.
         static ROWS: &[Row] = &[
-            $(Row::new("conclave", stringify!($step), &[$(BuiltInRole::$step_role),*]),)*
+            $(Row::new("conclave", stringify!($step), &[$(BuiltInRole::$step_role),*])$(.level($level))?,)*
             $(
                 Row::new(stringify!($prefix), stringify!($name), &[$(BuiltInRole::$role),*])
                     $(.$flag($($value)?))*,
@@ -71,6 +71,11 @@ impl Action {
         self.row().roles
     }
 
+    /// The feature level from which all nodes can parse a policy that names the action.
+    pub(crate) fn feature_level(self) -> u32 {
+        self.row().feature_level
+    }
+
     /// Whether the operation can compute with a key pair.
     pub(crate) fn is_costly(self) -> bool {
         self.row().is_costly
@@ -99,15 +104,20 @@ struct Row {
     roles: &'static [BuiltInRole],
     is_costly: bool,
     use_number: Option<u32>,
+    feature_level: u32,
 }
 
 impl Row {
     const fn new(prefix: &'static str, name: &'static str, roles: &'static [BuiltInRole]) -> Self {
-        Self { prefix, name, roles, is_costly: false, use_number: None }
+        Self { prefix, name, roles, is_costly: false, use_number: None, feature_level: 1 }
     }
 
     const fn costly(self) -> Self {
         Self { is_costly: true, ..self }
+    }
+
+    const fn level(self, feature_level: u32) -> Self {
+        Self { feature_level, ..self }
     }
 
     const fn key_use(self, number: u32) -> Self {

@@ -16,4 +16,5 @@ pub(crate) mod period;
 pub(crate) mod principal;
 pub(crate) mod records;
 pub(crate) mod refusal;
+pub(crate) mod residency;
 pub(crate) mod spec;

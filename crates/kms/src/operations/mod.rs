@@ -21,6 +21,7 @@ mod metadata;
 mod policies;
 mod prelude;
 mod registry;
+mod residency;
 mod rotation;
 mod scheduled;
 pub(crate) mod signing;

@@ -14,6 +14,7 @@
 //! | `roles` | the built-in roles that allow the action |
 //! | `costly` | computes with a key pair, and so can take many times longer than an Encrypt |
 //! | `key_use N` | counts as the last use of a key. Records store the number, so never reuse one |
+//! | `level N` | stored policies may name the action from this feature level on. Every new row needs it |
 //!
 //! The `procedures` are the steps of administration that the server prepares (`AdminStep`). Their
 //! prefix is `conclave`.
@@ -71,6 +72,13 @@ macro_rules! operation_table {
             conclave EnrollMfa: write(mfa::EnrollMfa::parse), roles [];
             conclave VerifyMfa: write(mfa::VerifyMfa::parse), roles [];
             conclave ResetMfa: write(mfa::ResetMfa::parse), roles [Operator];
+
+            // Residency rules.
+            conclave GetResidencyRules: list(residency::GetResidencyRules::parse),
+                roles [Operator, KeyAdministrator, Auditor], level 3;
+            conclave PutResidencyRules: write(residency::PutResidencyRules::parse), roles [Operator], level 3;
+            conclave ListResidencyViolations: list(residency::ListResidencyViolations::parse),
+                roles [Operator, Auditor], level 3;
 
             // The audit log.
             conclave ListAudit: internal, roles [Auditor];

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use conclave_proto::v1;
 
 use crate::model::refusal::Refusal;
-use crate::model::refusal::bounds::check_len;
+use crate::model::refusal::bounds::{
+    TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX, check_len, is_reserved_tag_key,
+};
 use crate::model::refusal::invalid::{Invalid, InvalidTags};
 
 /// The maximum length of a description.
@@ -14,8 +16,6 @@ pub const DESCRIPTION_BYTES_MAX: usize = 8192;
 pub const TAGS_MAX: u32 = 50;
 /// The maximum total size of a key's tags. Tags, description and versions must fit into a record.
 pub const TAGS_BYTES_MAX: usize = 32 << 10;
-const TAG_KEY_CHARS_MAX: usize = 128;
-const TAG_VALUE_CHARS_MAX: usize = 256;
 
 /// The description of a key: at most 8192 bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -54,7 +54,7 @@ impl Tags {
             let field = |of: &str| format!("tags.{number}.member.{of}");
             check_tag_key(field("tagKey"), key)?;
             check_text(field("tagValue"), value, TAG_VALUE_CHARS_MAX)?;
-            if key.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("aws:")) {
+            if is_reserved_tag_key(key) {
                 return Err(InvalidTags::Reserved.into());
             }
         }

@@ -196,6 +196,9 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::EnrollMfaRequest { nonce: vec![1; 16] },
         v1::VerifyMfaRequest { code: "123456".to_owned() },
         v1::ResetMfaRequest { name: "aud".to_owned() },
+        v1::GetResidencyRulesRequest { keys: vec![key.clone(), alias_name.clone()] },
+        v1::PutResidencyRulesRequest { residency: Some(Default::default()), approvals: Vec::new() },
+        v1::ListResidencyViolationsRequest::default(),
     ];
     add_names(&mut requests, &key, &alias_name);
     for export in [false, true] {

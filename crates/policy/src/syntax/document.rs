@@ -100,6 +100,17 @@ impl Policy {
         selectors.flat_map(|selector| &selector.values)
     }
 
+    /// The first entry of an `Action` or `NotAction` element that matches no action except the
+    /// `new` ones. A version that lacks these actions refuses the policy.
+    pub fn find_action_needing(&self, new: &[String]) -> Option<&str> {
+        let is_old = |action: &&&str| new.iter().all(|name| name != **action);
+        let old: Vec<_> = KMS_ACTIONS.iter().chain(CONCLAVE_ACTIONS).filter(is_old).collect();
+        let mut patterns = self.statements.iter().flat_map(|statement| &statement.actions.values);
+        let found =
+            patterns.find(|pattern| !old.iter().any(|action| pattern.matches_action(action)));
+        found.map(Pattern::as_str)
+    }
+
     /// Checks that all principals in the policy belong to `account`.
     ///
     /// # Errors

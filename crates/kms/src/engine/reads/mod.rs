@@ -18,6 +18,7 @@
 //! The *keyring* holds the *domain keys*, which encrypt the records and are numbered by *epoch*.
 
 mod access;
+mod residency;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

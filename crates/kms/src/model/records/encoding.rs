@@ -43,7 +43,7 @@ pub enum RecordError {
     KeyPolicy(#[from] conclave_policy::PolicyError),
     #[error("grant operation {found} is unknown to this version")]
     GrantOperation { found: String },
-    /// A role or the access settings.
+    /// A role, the access settings or the residency rules.
     #[error("invalid contents: {0}")]
     Access(Box<Refusal>),
 }

@@ -9,6 +9,7 @@ mod encoding;
 mod grant;
 mod key;
 mod key_policy;
+mod key_tags;
 mod principal;
 
 pub(crate) use alias::AliasRecord;
@@ -19,5 +20,6 @@ pub(crate) use grant::GrantRecord;
 pub use key::VERSIONS_MAX;
 pub(crate) use key::{BackingKey, KeyRecord, Rotation, StoredKey, new_version};
 pub(crate) use key_policy::KeyPolicyRecord;
+pub(crate) use key_tags::KeyTags;
 pub use principal::encode_principal;
 pub(crate) use principal::{PrincipalRecord, stored_access_key};

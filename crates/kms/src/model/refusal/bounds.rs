@@ -4,6 +4,13 @@ use std::borrow::Cow;
 
 use super::invalid::Invalid;
 
+pub(crate) const TAG_KEY_CHARS_MAX: usize = 128;
+pub(crate) const TAG_VALUE_CHARS_MAX: usize = 256;
+
+pub(crate) fn is_reserved_tag_key(key: &str) -> bool {
+    key.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("aws:"))
+}
+
 /// Checks a length in the field's own unit: bytes, characters or elements.
 pub(crate) fn check_len(
     field: impl Into<Cow<'static, str>>,

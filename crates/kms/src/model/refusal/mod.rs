@@ -6,12 +6,14 @@
 pub(crate) mod bounds;
 pub(crate) mod exception;
 pub(crate) mod invalid;
+pub(crate) mod residency;
 
 use conclave_policy::PolicyError;
 use conclave_proto::audit;
 
 use self::exception::{Exception, GrpcCode, RefusalClass};
 use self::invalid::{Invalid, InvalidTags, MaterialError};
+use self::residency::ResidencyRefusal;
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKeyId};
 use crate::model::action::Action;
 
@@ -24,6 +26,8 @@ pub enum Refusal {
     Invalid(#[from] Invalid),
     #[error(transparent)]
     Tags(#[from] InvalidTags),
+    #[error(transparent)]
+    Residency(#[from] ResidencyRefusal),
     #[error("Alias names beginning with alias/aws/ are reserved")]
     AliasReserved,
     #[error("Invalid marker: pass the NextMarker of the previous page, or list from the start")]
@@ -203,6 +207,11 @@ pub enum Refusal {
          operator to run `conclave upgrade finalize`"
     )]
     RolePathTooEarly { given: String },
+    #[error(
+        "The action '{given}' needs a higher feature level. Ask an operator to run \
+         `conclave upgrade finalize`"
+    )]
+    ActionTooEarly { given: String },
     #[error("Invalid grant token: pass the token returned by CreateGrant")]
     InvalidGrantToken,
     #[error("Invalid grant id '{given}'")]
@@ -267,6 +276,7 @@ impl Refusal {
         match self {
             Self::Invalid(_) | Self::AliasTypeMismatch { .. } => Exception::Validation,
             Self::Tags(_) => Exception::Tag,
+            Self::Residency(refusal) => refusal.exception(),
             Self::AliasReserved => Exception::NotAuthorized,
             Self::InvalidMarker => Exception::InvalidMarker,
             Self::InvalidKeyRef { .. }
@@ -287,7 +297,9 @@ impl Refusal {
             Self::Policy(PolicyError::TooLong { .. }) | Self::GrantLimit { .. } => {
                 Exception::LimitExceeded
             }
-            Self::Policy(_) | Self::PolicyLockout => Exception::MalformedPolicyDocument,
+            Self::Policy(_) | Self::PolicyLockout | Self::ActionTooEarly { .. } => {
+                Exception::MalformedPolicyDocument
+            }
             Self::InvalidPrincipal { .. } | Self::RolePathTooEarly { .. } => Exception::InvalidArn,
             Self::InvalidGrantToken => Exception::InvalidGrantToken,
             Self::InvalidGrantId { .. } => Exception::InvalidGrantId,

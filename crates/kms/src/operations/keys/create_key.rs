@@ -122,6 +122,11 @@ impl WriteOperation for CreateKey {
         if !txn.reads.has_room_for_key(txn.keys_max) {
             return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
         }
+        // No rule lists a key before its creation, so only a tag can pin a new key.
+        if !self.tags.pairs().is_empty() {
+            let (rules, regions) = (txn.reads.residency()?, txn.reads.allowed_regions()?);
+            rules.check_new_key(id, self.tags.pairs(), &regions).map_err(Refusal::from)?;
+        }
         if let Some(alias) = &self.alias {
             create_alias(txn, alias, id)?;
         }

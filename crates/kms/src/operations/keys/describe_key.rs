@@ -1,4 +1,4 @@
-//! DescribeKey: returns the metadata and aliases of a key.
+//! DescribeKey: returns the metadata, the aliases and the pins of a key.
 
 use crate::operations::prelude::*;
 
@@ -28,7 +28,10 @@ impl ReadOperation for DescribeKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
         let aliases = txn.reads.aliases_of(key.id)?;
-        let metadata = v1::KeyMetadata { aliases, ..key.metadata(txn.domain) };
+        let rules = txn.reads.residency()?;
+        let pins = rules.iter().filter(|rule| rule.pins(key.id, &key.tags));
+        let residency_rules = pins.map(|rule| rule.name.clone()).collect();
+        let metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
         Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata: Some(metadata) }))
     }
 }

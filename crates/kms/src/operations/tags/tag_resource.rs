@@ -50,6 +50,8 @@ pub(super) fn change_tags(
     // Skip a write without changes. Encrypting the record anew changes its digest, so every
     // concurrent request that read the key would have to run again.
     if tags.pairs() != key.tags {
+        let (rules, regions) = (txn.reads.residency()?, txn.reads.allowed_regions()?);
+        rules.check_tags(key.id, &key.tags, tags.pairs(), &regions).map_err(Refusal::from)?;
         let mut stored = key.to_stored();
         stored.tags = stored_tags(tags.pairs());
         txn.put_key(&stored);

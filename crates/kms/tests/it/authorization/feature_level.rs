@@ -153,3 +153,30 @@ fn a_deny_for_the_region_of_the_member_applies_at_every_level() {
             .any(|it| it.key == MEMBER_REGION && it.values == ["virginia"])
     );
 }
+
+/// The previous release cannot parse a policy with an action that matches nothing it knows.
+#[test]
+fn a_role_names_a_new_action_only_from_the_level_of_the_action() {
+    let mut service = Service::new();
+    service.add_holder(
+        "old",
+        json!({ "Effect": "Allow", "Action": "conclave:Put*", "Resource": "*" }),
+    );
+    for (level, expected) in [(2, "MalformedPolicyDocumentException"), (3, "ok")] {
+        service.store.write(vec![conclave_store::feature_level::raise_to(level)]);
+        for (name, element, action) in [
+            ("a", "Action", "conclave:PutResidencyRules"),
+            ("b", "NotAction", "conclave:*residency*"),
+        ] {
+            let policy = document(json!({ "Effect": "Allow", element: action, "Resource": "*" }));
+            let policies = crate::common::pairs(&[("p", &policy)]);
+            let (name, attach) = (name.to_owned(), policies.clone());
+            let create = v1::CreateRoleRequest { name, policies, ..Default::default() };
+            let update = v1::UpdateRoleRequest { name: "old".into(), attach, ..Default::default() };
+            assert_eq!(
+                [service.outcome("olga", create), service.outcome("olga", update)],
+                [expected; 2]
+            );
+        }
+    }
+}

@@ -55,6 +55,9 @@ const TABLE: &[(&str, &str)] = &[
     ("EnrollMfa", "oaiux"),
     ("VerifyMfa", "oaiux"),
     ("ResetMfa", "o"),
+    ("GetResidencyRules", "oax"),
+    ("PutResidencyRules", "o"),
+    ("ListResidencyViolations", "ox"),
     ("CreateKey", "a"),
     ("DescribeKey", "aiux"),
     ("ListKeys", "aux"),
@@ -243,7 +246,11 @@ fn every_read_record_is_a_guard_that_holds() {
             for id in guarded {
                 let mut changed = store.clone();
                 let blob = b"another blob, or one where none was".to_vec();
-                changed.write(vec![Write::put(id, blob)]);
+                changed.write(vec![match id.kind() {
+                    // The store ignores a write that does not raise the level.
+                    Kind::FeatureLevel => conclave_store::feature_level::raise_to(2),
+                    _ => Write::put(id, blob),
+                }]);
                 let outcome = changed.commit(plan.body.clone(), service.now_ms);
                 assert!(
                     matches!(outcome, Outcome::Conflict { on, .. } if on == Some(FailedGuard::Record(id))),

@@ -10,7 +10,7 @@ use conclave_kms::{
     encode_principal, replay,
 };
 use conclave_proto::{audit, record, v1};
-use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, init_domain};
+use conclave_seal::{DomainInitInput, Keyring, OperatorShareText, OperatorSplit, init_domain};
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write};
 use prost::Message;
 
@@ -31,6 +31,7 @@ pub(crate) const PRINCIPALS: [(&str, &str); 5] = [
 pub(crate) struct Service {
     pub(crate) store: MemoryStore,
     pub(crate) keyring: Keyring,
+    pub(crate) operator_shares: Vec<OperatorShareText>,
     pub(crate) cache: Cache,
     pub(crate) entropy: SeededEntropy,
     pub(crate) domain: DomainInfo,
@@ -74,7 +75,7 @@ impl Service {
                 },
                 conclave_seal::SealKind::Operator,
             )],
-            split: OperatorSplit::new(1, 1).unwrap(),
+            split: OperatorSplit::new(2, 3).unwrap(),
             now_ms: NOW_MS,
             creator: "olga".to_owned(),
         };
@@ -84,6 +85,7 @@ impl Service {
         let mut service = Self {
             store,
             keyring: domain_init.keyring,
+            operator_shares: domain_init.operator_shares,
             cache: Cache::new(),
             entropy,
             domain: DomainInfo { name: "eu".to_owned(), account: ACCOUNT.to_owned() },

@@ -9,6 +9,7 @@ mod json;
 mod policy;
 mod raft;
 mod records;
+mod residency;
 mod share;
 mod text;
 mod wire;
@@ -35,6 +36,7 @@ pub const TARGETS: &[Target] = &[
     export::AUDIT_EVENTS,
     share::OPERATOR_SHARE,
     share::CIPHERTEXT,
+    residency::RESIDENCY_CHANGE,
     text::CONFIG_TOML,
     text::CERTIFICATE,
     text::NAMES_AND_ADDRESSES,

@@ -71,6 +71,7 @@ each![
     audit_events,
     operator_share,
     ciphertext,
+    residency_change,
     config_toml,
     certificate,
     names_and_addresses,

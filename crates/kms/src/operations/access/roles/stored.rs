@@ -7,7 +7,7 @@ use conclave_store::{Kind, RecordId};
 
 use crate::model::access::{BuiltInRole, Role, built_in_role};
 use crate::model::principal::check_name;
-use crate::model::refusal::bounds::check_len;
+use crate::model::refusal::bounds::{check_len, truncated};
 use crate::operations::prelude::*;
 use crate::params::{parse_record_marker, record_marker};
 
@@ -46,6 +46,7 @@ impl WriteOperation for CreateRole {
         if txn.reads.guard(record).is_some() {
             return Err(Refusal::NameTaken { name }.into());
         }
+        check_actions_known(txn, &self.role)?;
         txn.put_message(record, &self.role.to_stored());
         Ok(WriteOutcome::empty(txn.now_ms))
     }
@@ -99,6 +100,7 @@ impl WriteOperation for UpdateRole {
         if self.has_description {
             info.description.clone_from(&change.description);
         }
+        check_actions_known(txn, &self.change)?;
         txn.put_message(txn.reads.role_record_id(&change.name), &Role::parse(info)?.to_stored());
         Ok(WriteOutcome::empty(txn.now_ms))
     }
@@ -204,5 +206,18 @@ fn find_changeable_role(txn: &mut TxnBuilder<'_>, name: &str) -> Result<Arc<Role
             Err(Refusal::OwnRights { principal, what: "a role that it holds" }.into())
         }
         Some(role) => Ok(role),
+    }
+}
+
+/// Refuses an action from above the domain's feature level. An older node could not parse the role,
+/// and would fail each request of the role's holders.
+fn check_actions_known(txn: &mut TxnBuilder<'_>, role: &Role) -> Result<(), Abort> {
+    let level = txn.reads.feature_level()?;
+    let is_new = |action: &&Action| action.feature_level() > level;
+    let new: Vec<_> =
+        Action::ALL.iter().filter(is_new).map(|action| action.policy_name()).collect();
+    match role.identity_policies().find_map(|owner| owner.policy.find_action_needing(&new)) {
+        Some(action) => Err(Refusal::ActionTooEarly { given: truncated(action) }.into()),
+        None => Ok(()),
     }
 }

@@ -1,0 +1,55 @@
+//! ListResidencyViolations: finds the keys that a rule pins, although the rule does not cover the
+//! domain. A new rule cannot recall key material, so these keys keep working.
+
+use conclave_store::{Kind, RecordId};
+
+use crate::model::residency::{Rule, Rules};
+use crate::operations::prelude::*;
+use crate::params::{parse_record_marker, record_marker};
+
+const KEYS_PER_PAGE: usize = 1000;
+
+#[derive(Debug)]
+pub(crate) struct ListResidencyViolations {
+    rules: Rules,
+    after: Option<RecordId>,
+}
+
+impl ListResidencyViolations {
+    pub(crate) fn parse(request: v1::ListResidencyViolationsRequest) -> Result<Self, Refusal> {
+        let after = parse_record_marker(Kind::Key, &request.marker)?;
+        Ok(Self { rules: Rules::parse(0, &request.rules)?, after })
+    }
+}
+
+impl Operation for ListResidencyViolations {
+    fn action(&self) -> Action {
+        Action::ListResidencyViolations
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("Rules", &self.rules.iter().map(Rule::name).collect::<Vec<_>>().join(","));
+        audit.put_non_empty("Marker", &self.after.as_ref().map(record_marker).unwrap_or_default());
+    }
+}
+
+impl ReadOperation for ListResidencyViolations {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let allowed = txn.reads.allowed_regions()?;
+        let (page, truncated) =
+            txn.reads.unguarded_page(Kind::Key, self.after.as_ref(), KEYS_PER_PAGE);
+        let mut violations = Vec::new();
+        for record in &page {
+            let key = txn.reads.unguarded_key_tags(*record)?;
+            let is_violated = |rule: &&Rule| rule.pins(key.id, &key.tags) && !rule.covers(&allowed);
+            let violated = self.rules.iter().filter(is_violated);
+            let rules: Vec<_> = violated.map(|rule| rule.name.clone()).collect();
+            if !rules.is_empty() {
+                violations.push(v1::ResidencyViolation { key_id: key.id.to_string(), rules });
+            }
+        }
+        let next_marker = page.last().filter(|_| truncated).map(record_marker);
+        let response = v1::ListResidencyViolationsResponse { violations, next_marker, truncated };
+        Ok(Response::ListResidencyViolations(response))
+    }
+}
