@@ -4,18 +4,26 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
 use conclave_client::Client;
+use conclave_kms::residency::{Loosening, RuleChange};
+use conclave_proto::v1::ResidencyViolation;
 use serde_json::{Value, json};
 
 use super::{
-    load::{ACCESS_DENIED, except, load},
+    load::{ACCESS_DENIED, except, load, load_rules},
     manifest::Manifest,
     model::{DAY_MS, Kinds, Model},
     plan::Plan,
     replay::{Report, replay},
-    step::Step,
+    residency::list_violations,
+    step::{Call, Step},
 };
-use crate::{app::App, calls::retry_throttled, error::CliError, output::indented, time::now_ms};
+use crate::{
+    app::App, calls::retry_throttled, commands::operator::approvals::ApprovalArgs, error::CliError,
+    files, output::indented, time::now_ms,
+};
 
+/// The text lists this many violations of residency rules, and JSON lists all.
+const VIOLATIONS_SHOWN_MAX: usize = 20;
 const REPLAY_DAYS: u64 = 90;
 
 #[derive(Debug, Args)]
@@ -29,41 +37,114 @@ pub(crate) struct ApplyArgs {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
-    /// Delete the roles, the principals and the aliases of listed keys that the files lack.
+    /// Delete the roles, the principals, the residency rules and the aliases of listed keys that
+    /// the files lack.
     ///
-    /// Deletes roles only if a file has roles, and principals only if a file has principals. The
+    /// Deletes roles only if a file has roles, and likewise principals and residency rules. The
     /// names of deleted roles and principals stay taken.
     #[arg(long)]
     prune: bool,
     /// Apply a plan that would deny requests that succeeded in the last 90 days.
     #[arg(long)]
     allow_breaking: bool,
+    /// With --plan: write a change of residency rules that needs approvals to this file, for
+    /// `conclave operator approve --residency-change`.
+    #[arg(long, value_name = "FILE", requires = "plan", conflicts_with = "yes")]
+    save_change: Option<PathBuf>,
+    #[command(flatten)]
+    operators: ApprovalArgs,
+}
+
+/// The facts about residency rules that a plan's steps do not show.
+#[derive(Default)]
+struct RulesReview {
+    to_approve: Option<(RuleChange, Loosening)>,
+    violations: Vec<ResidencyViolation>,
+    /// Shown even if the plan has no step.
+    warnings: Vec<String>,
 }
 
 pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
     let manifest = Manifest::read(&args.dir)?;
     let client = app.client_without_request_id()?;
     let current = app.wait("reading the cluster", load(&client, manifest.kinds, &manifest)).await?;
-    let plan = Plan::new(&current, &manifest, args.prune)?;
+    let mut plan = Plan::new(&current, &manifest, args.prune)?;
+    let planning = plan_rules(&client, &current, &manifest, args.prune, &mut plan);
+    let RulesReview { to_approve, violations, warnings } =
+        app.wait("reading the residency rules", planning).await?;
+    prepare_approvals(&mut plan, to_approve, args)?;
     if plan.steps.is_empty() {
-        return app.show(&to_json(&plan, None, false), |out| writeln!(out, "no changes"));
+        let text = warnings_text(&warnings) + &violations_text(&violations);
+        let json = to_json(&plan, &violations, None, false);
+        return app.show(&json, |out| writeln!(out, "{text}no changes"));
     }
     let report = app.wait("replaying", try_replay(&client, current, &plan)).await?;
     let refusal = refusal(&plan, report.as_ref(), args);
     let will_apply = !args.plan && refusal.is_none();
-    app.show_for_review(&to_text(&plan, report.as_ref()), will_apply && !args.yes)?;
+    app.show_for_review(&to_text(&plan, &violations, report.as_ref()), will_apply && !args.yes)?;
     if will_apply {
         if !args.yes {
             app.confirm("Apply this plan?")?;
         }
         app.wait("applying", send_all(app, &client, &plan)).await?;
     }
-    app.show(&to_json(&plan, report.as_ref(), will_apply), |out| {
+    app.show(&to_json(&plan, &violations, report.as_ref(), will_apply), |out| {
         let verb = if will_apply { "applied" } else { "planned" };
         writeln!(out, "changes {verb}: {}", plan.steps.len())
     })?;
     refusal
         .map_or(Ok(()), |reason| Err(CliError::NotDone(format!("nothing was changed: {reason}"))))
+}
+
+async fn plan_rules(
+    client: &Client,
+    current: &Model,
+    manifest: &Manifest,
+    prune: bool,
+    plan: &mut Plan,
+) -> Result<RulesReview, CliError> {
+    let Some(stored) = load_rules(client, current, manifest).await? else {
+        return Ok(RulesReview::default());
+    };
+    let earlier_warnings = plan.warnings.len();
+    let planned = plan.put_rules(current, &stored, manifest, prune)?;
+    let mut violations = Vec::new();
+    // A key administrator may apply a folder whose rules are stored already.
+    let may_list = current.denial_of_caller("conclave:ListResidencyViolations", "*").is_none();
+    if manifest.residency.is_some() && may_list {
+        violations = list_violations(client, &planned.rules, &stored.allowed).await?;
+        plan.retain_violations(&planned.rules, &mut violations);
+    }
+    let warnings = plan.warnings[earlier_warnings..].to_vec();
+    Ok(RulesReview { to_approve: planned.to_approve, violations, warnings })
+}
+
+/// Saves the change for the operators, or adds their approvals to the plan's first step.
+fn prepare_approvals(
+    plan: &mut Plan,
+    to_approve: Option<(RuleChange, Loosening)>,
+    args: &ApplyArgs,
+) -> Result<(), CliError> {
+    let Some((change, loosening)) = to_approve else {
+        let problem = "--save-change: the plan needs no approvals of operators; apply it without";
+        return args.save_change.as_ref().map_or(Ok(()), |_| Err(CliError::Usage(problem.into())));
+    };
+    if let Some(path) = &args.save_change {
+        files::write_output(Some(path), (change.to_text() + "\n").as_bytes(), files::SECRET)?;
+    }
+    let approvals = args.operators.collect_for(&[change.to_action()])?;
+    let needs = format!("{loosening}, which needs the approvals of k operators");
+    if approvals.is_empty() && !args.plan {
+        plan.obstacles.push(format!(
+            "{needs}. Give --share-file or --approval; see docs/guides/pin-keys.md."
+        ));
+    } else {
+        plan.warnings.push(needs);
+    }
+    if let Some((_, Step { call: Call::PutResidencyRules(request), .. })) = plan.steps.first_mut() {
+        request.approvals = approvals;
+    }
+    Ok(())
 }
 
 /// Replays the recent requests, if the caller may read the audit log and the whole configuration.
@@ -95,6 +176,7 @@ async fn send_all(app: &App, client: &Client, plan: &Plan) -> Result<(), CliErro
     let mut new_arns = BTreeMap::new();
     for (done, (operation, Step { call, subject, resource, .. })) in plan.steps.iter().enumerate() {
         let arn = new_arns.get(resource).unwrap_or(resource);
+        let call = call.clone().with_real_keys(&new_arns);
         let sent = retry_throttled(client, || call.clone().send(client, arn)).await.inspect_err(|_| {
             app.print_warning(&format!(
                 "Stopped at {operation} for {subject}, after {done} of {} changes. Remove the cause below, \
@@ -109,14 +191,32 @@ async fn send_all(app: &App, client: &Client, plan: &Plan) -> Result<(), CliErro
     Ok(())
 }
 
-fn to_text(plan: &Plan, report: Option<&Report>) -> String {
+fn warnings_text(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| format!("warning: {warning}\n")).collect()
+}
+
+fn violations_text(violations: &[ResidencyViolation]) -> String {
+    let mut text = String::new();
+    for ResidencyViolation { key_id, rules } in violations.iter().take(VIOLATIONS_SHOWN_MAX) {
+        let rules = rules.join(", ");
+        text += &format!(
+            "warning: key {key_id} violates the residency rule {rules}, and keeps working\n"
+        );
+    }
+    if violations.len() > VIOLATIONS_SHOWN_MAX {
+        let more = violations.len() - VIOLATIONS_SHOWN_MAX;
+        text += &format!("warning: {more} more keys violate a rule; --output json lists all\n");
+    }
+    text
+}
+
+fn to_text(plan: &Plan, violations: &[ResidencyViolation], report: Option<&Report>) -> String {
     let mut text = String::new();
     for (operation, Step { subject, diff, .. }) in &plan.steps {
         text += &format!("{subject}: {operation}\n{}\n", indented(diff));
     }
-    for warning in &plan.warnings {
-        text += &format!("warning: {warning}\n");
-    }
+    text += &warnings_text(&plan.warnings);
+    text += &violations_text(violations);
     match report {
         Some(report) => text + &report.to_text(),
         None if plan.obstacles.is_empty() => {
@@ -126,14 +226,21 @@ fn to_text(plan: &Plan, report: Option<&Report>) -> String {
     }
 }
 
-fn to_json(plan: &Plan, report: Option<&Report>, is_applied: bool) -> Value {
+fn to_json(
+    plan: &Plan,
+    violations: &[ResidencyViolation],
+    report: Option<&Report>,
+    is_applied: bool,
+) -> Value {
     let changes = plan.steps.iter().map(|(operation, Step { subject, diff, .. })| {
         json!({ "operation": operation, "subject": subject, "diff": diff })
     });
+    let violations = violations.iter().map(|it| json!({ "key_id": it.key_id, "rules": it.rules }));
     json!({
         "changes": changes.collect::<Value>(),
         "obstacles": plan.obstacles,
         "warnings": plan.warnings,
+        "violations": violations.collect::<Value>(),
         "replay": report.map(Report::to_json),
         "applied": is_applied,
     })

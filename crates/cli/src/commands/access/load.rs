@@ -6,13 +6,16 @@ use conclave_client::Client;
 use conclave_kms::{
     DomainInfo,
     access::{Role, Settings},
+    residency::ResidencyRefusal,
 };
 use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::v1;
+use conclave_seal::membership::REGIONS_LEVEL;
 
 use super::{
     manifest::Manifest,
     model::{Key, Kinds, Model},
+    residency::{StoredRules, refused},
     settings,
 };
 use crate::{
@@ -77,6 +80,23 @@ pub(super) async fn load(
         }
     }
     Ok(model)
+}
+
+/// Reads the residency rules if the folder has rules, or has keys and the caller's roles allow.
+pub(super) async fn load_rules(
+    client: &Client,
+    model: &Model,
+    manifest: &Manifest,
+) -> Result<Option<StoredRules>, CliError> {
+    let declared = || manifest.residency.iter().flat_map(BTreeMap::values);
+    if model.feature_level < REGIONS_LEVEL {
+        return declared().next().map_or(Ok(None), |_| Err(refused(ResidencyRefusal::TooEarly)));
+    }
+    let is_required = manifest.residency.is_some();
+    if !is_required && manifest.keys.is_empty() {
+        return Ok(None);
+    }
+    read(model, is_required, "GetResidencyRules", StoredRules::read(client, declared())).await
 }
 
 /// Reads a key with its policy, and with its grants if the caller may list the grants.

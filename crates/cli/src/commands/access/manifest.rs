@@ -1,4 +1,5 @@
-//! Reads and validates a folder of TOML files that describe settings, roles, principals and keys.
+//! Reads and validates a folder of TOML files with settings, roles, principals, keys and
+//! residency rules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +14,11 @@ use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::v1;
 use serde::Deserialize;
 
-use super::{model::Kinds, schedule::ScheduleArgs};
+use super::{
+    model::Kinds,
+    residency::{DeclaredRule, RuleTable},
+    schedule::ScheduleArgs,
+};
 use crate::{error::CliError, files::read_text, key_arg::parse_alias, time::parse_seconds};
 
 /// The desired configuration: the merged content of all files in a folder.
@@ -26,6 +31,8 @@ pub(super) struct Manifest {
     pub(super) principals: BTreeMap<String, PrincipalTable>,
     /// By the identifying alias, with `alias/`.
     pub(super) keys: BTreeMap<String, KeyTable>,
+    /// `None` if no file has the table `residency`.
+    pub(super) residency: Option<BTreeMap<String, DeclaredRule>>,
 }
 
 #[derive(Deserialize)]
@@ -35,6 +42,7 @@ struct TomlFile {
     roles: Option<BTreeMap<String, RoleTable>>,
     principals: Option<BTreeMap<String, PrincipalTable>>,
     keys: Option<BTreeMap<String, KeyTable>>,
+    residency: Option<BTreeMap<String, RuleTable>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -150,6 +158,13 @@ impl Manifest {
                 key.policy_text = Some(read_policy(&dir.join(file), PolicyKind::Key)?);
             }
             once(self.keys.insert(name.clone(), key).is_none(), &name)?;
+        }
+        if let Some(tables) = file.residency {
+            let rules = self.residency.get_or_insert_default();
+            for (name, table) in tables {
+                let rule = table.parse(&name).map_err(|error| invalid(path, error))?;
+                once(rules.insert(name.clone(), rule).is_none(), &name)?;
+            }
         }
         Ok(())
     }

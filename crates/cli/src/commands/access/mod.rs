@@ -14,6 +14,7 @@ mod model;
 mod plan;
 pub(crate) mod policy;
 mod replay;
+mod residency;
 pub(crate) mod review;
 pub(crate) mod role;
 pub(crate) mod schedule;

@@ -1,5 +1,7 @@
 //! One step of a plan: a call, and the difference that the call makes.
 
+use std::collections::BTreeMap;
+
 use conclave_client::{Client, ClientError};
 use conclave_kms::{Refusal, Request};
 use conclave_proto::v1;
@@ -72,6 +74,25 @@ calls! {
     CreateAlias create_alias(CreateAliasRequest, target_key_id);
     UpdateAlias update_alias(UpdateAliasRequest, target_key_id);
     DeleteAlias delete_alias(DeleteAliasRequest);
+    PutResidencyRules put_residency_rules(PutResidencyRulesRequest);
+}
+
+impl Call {
+    /// Replaces the made-up ids in residency rules. `new_arns` has the real ARN for each made-up ARN.
+    pub(super) fn with_real_keys(mut self, new_arns: &BTreeMap<&String, String>) -> Self {
+        let id = |arn: &str| arn.rsplit('/').next().unwrap_or_default().to_owned();
+        if let Self::PutResidencyRules(request) = &mut self {
+            let rules = request.residency.iter_mut().flat_map(|residency| &mut residency.rules);
+            for key in rules.flat_map(|rule| &mut rule.keys) {
+                if let Some((_, real)) =
+                    new_arns.iter().find(|(made_up, _)| id(made_up) == key.key_id)
+                {
+                    key.key_id = id(real);
+                }
+            }
+        }
+        self
+    }
 }
 
 /// A policy in a canonical layout, so that a comparison ignores spaces and the order of fields.

@@ -25,7 +25,7 @@ use crate::{
     app::App,
     error::CliError,
     key_arg::{KeyArg, parse_alias},
-    output::{lines, or_dash, with_meta},
+    output::{lines, or_dash, printable, with_meta},
     time::utc,
     values::{Pair, tags},
 };
@@ -263,6 +263,7 @@ fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), Cl
         "tags": tag_values,
         "aliases": key.aliases,
         "versions": key.versions,
+        "residency_rules": key.residency_rules,
     });
     let tag_texts: Vec<String> =
         key.tags.iter().map(|tag| format!("{}={}", tag.tag_key, tag.tag_value)).collect();
@@ -283,7 +284,11 @@ fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), Cl
             ("material expires", utc(key.valid_to_ms.unwrap_or_default())),
             ("versions", key.versions.to_string()),
         ]);
-        write!(out, "{text}")
+        write!(out, "{text}")?;
+        match key.residency_rules.join(", ") {
+            rules if rules.is_empty() => Ok(()),
+            rules => writeln!(out, "{:<17} {}", "pinned by:", printable(&rules)),
+        }
     })
 }
 

@@ -1,9 +1,10 @@
 //! Operator approvals. An approval is signed with a key derived from an operator share, so the
 //! share never leaves the operator's machine.
 //!
-//! Each operator holds a Shamir share, the *operator share*. Five actions need the approvals of k
+//! Each operator holds a Shamir share, the *operator share*. These actions need the approvals of k
 //! operators: adding a node, replacing the operator shares (`deal`), changing a node's *seal* (the
-//! protection of the node's own share on disk) or its region, and giving a temporary role without
+//! protection of the node's own share on disk) or its region, loosening a residency rule, and
+//! giving a temporary role without
 //! approvers.
 //!
 //! Each operator runs `conclave operator approve`
@@ -17,6 +18,7 @@ use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
+use conclave_kms::residency::{CHANGE_TEXT_BYTES_MAX, RuleChange};
 use conclave_pki::{NodeName, RegionName};
 use conclave_proto::seal::{
     AddNode, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation, SignedApproval,
@@ -29,6 +31,7 @@ use super::shares::parse_share;
 use crate::app::App;
 use crate::error::CliError;
 use crate::files;
+use crate::output::indented;
 use crate::start_codes::StartCodes;
 use crate::time::FutureTime;
 use crate::values::ShareScheme;
@@ -139,6 +142,9 @@ pub(crate) struct ApproveArgs {
     set_region: Option<NodeName>,
     #[command(flatten)]
     region: RegionArgs,
+    /// Approve the change of residency rules in this file, from `conclave apply --save-change`.
+    #[arg(long, value_name = "FILE", group = "action")]
+    residency_change: Option<PathBuf>,
     #[command(flatten)]
     start_codes: StartCodes,
     /// The validity period of the approval, 1 to 168 hours.
@@ -172,8 +178,9 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
         ApproveArgs { set_region: Some(name), region, .. } => {
             Action::SetNodeLocation(region.location_of(name))
         }
+        ApproveArgs { residency_change: Some(file), .. } => change_residency(app, file)?,
         _ => {
-            let problem = "give --add-node, --deal, --change-seal, --set-region or --give-role";
+            let problem = "give --add-node, --residency-change, --deal, --change-seal, --set-region or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };
@@ -207,6 +214,20 @@ pub(crate) fn change_seal(name: &str, seal: &str) -> Action {
 /// The action of giving `principal` a temporary role until the Unix time.
 pub(crate) fn give_role(principal: &str, role: &str, until_ms: u64) -> Action {
     Action::GiveRole(GiveRole { principal: principal.to_owned(), role: role.to_owned(), until_ms })
+}
+
+/// The action of changing the residency rules. Shows the change that the operator is about to sign.
+fn change_residency(app: &App, file: &Path) -> Result<Action, CliError> {
+    let hint = "give a file that `conclave apply --plan --save-change` wrote";
+    let bytes = files::read_input(Some(file), CHANGE_TEXT_BYTES_MAX, hint)?;
+    let Some(change) = std::str::from_utf8(&bytes).ok().and_then(RuleChange::from_text) else {
+        return Err(CliError::Usage(format!("{} holds no change; {hint}", file.display())));
+    };
+    app.print_note(&format!(
+        "Hand on the approval only if you agree to this change of the residency rules:\n{}",
+        indented(&change.to_string()).trim_end()
+    ));
+    Ok(change.to_action())
 }
 
 /// Approves an action with the operator share in this file.

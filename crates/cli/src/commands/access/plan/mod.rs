@@ -5,6 +5,7 @@
 //! rights.
 
 mod keys;
+pub(super) mod residency;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
