@@ -21,13 +21,13 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `model` | names, specs, key material, records, key states, refusals, and [`access`] |
+//! | `model` | names, specs, key material, records, key states, refusals, [`access`], and residency rules |
 //! | [`params`] | validated parameters of requests |
 //! | [`ciphertext`] | the ciphertext format |
 //! | `engine` | authorization, guarded reads, the transaction builder, retries |
-//! | `operations` | a file per operation, and the registry from message to operation |
+//! | `operations` | a file per operation, and the table of all operations |
 //!
-//! To follow a request, read `operations/registry.rs`, `engine/decide.rs`,
+//! To follow a request, read `operations/table.rs`, `engine/decide.rs`,
 //! `operations/encryption/encrypt.rs` and `engine/txn_builder.rs`.
 
 pub mod ciphertext;
@@ -35,6 +35,16 @@ mod engine;
 mod model;
 mod operations;
 pub mod params;
+
+/// Residency rules, which pin keys to regions whatever the policies allow.
+pub mod residency {
+    pub use crate::engine::new_regions::{RegionsError, check_new_regions};
+    pub use crate::model::refusal::residency::{ResidencyRefusal, RuleProblem};
+    pub use crate::model::residency::{
+        CHANGE_TEXT_BYTES_MAX, LISTED_KEYS_MAX, Loosening, RULES_MAX, Regions, Rule, RuleChange,
+        Rules,
+    };
+}
 
 pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
@@ -48,7 +58,7 @@ pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};
 pub use model::access;
 pub use model::access_key::AccessKeyId;
-pub use model::action::Action;
+pub use model::action::{Action, AdminAction};
 pub use model::algorithm::{
     EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, MacAlgorithm,
     SigningAlgorithm,
@@ -61,7 +71,7 @@ pub use model::refusal::Refusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
 pub use model::spec::{KeySpec, KeyUsage, Origin};
-pub use operations::admin::{AdminAction, AdminStep, ReadAudit};
+pub use operations::admin::{AdminStep, ReadAudit};
 pub use operations::environment::any_environment;
 pub use operations::keys::ON_DEMAND_ROTATIONS_MAX;
 #[doc(hidden)]

@@ -61,13 +61,9 @@ impl Surveyor {
 }
 
 fn log_end(status: &NodeStatusResponse) -> LogPosition {
-<<<<<<< HEAD
-    LogPosition { term: status.last_log_term, leader: 0, index: status.last_log_index }
-=======
     LogPosition {
         term: status.last_log_term,
         leader: status.last_log_leader,
         index: status.last_log_index,
     }
->>>>>>> parent of 545bebcb (tmp)
 }

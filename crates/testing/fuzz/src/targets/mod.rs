@@ -9,6 +9,7 @@ mod json;
 mod policy;
 mod raft;
 mod records;
+mod residency;
 mod share;
 mod text;
 mod wire;
@@ -36,6 +37,7 @@ pub const TARGETS: &[Target] = &[
     share::OPERATOR_SHARE,
     share::RESUME_STATEMENT,
     share::CIPHERTEXT,
+    residency::RESIDENCY_CHANGE,
     text::CONFIG_TOML,
     text::CERTIFICATE,
     text::NAMES_AND_ADDRESSES,
