@@ -28,4 +28,4 @@ pub use promotion::{Promotion, Survey};
 pub use source::{DomainTerms, RecoveryInput, SourceSummary, default_audit_dir, inspect};
 pub(crate) use target::admit_region;
 pub use target::{RecoveryOptions, check_target};
-pub use verdict::{Answer, LogPosition, MemberAnswer, Obstacle, QUIET_PERIOD, Verdict};
+pub use verdict::{LogPosition, MemberAnswer, Obstacle, PeerReport, QUIET_PERIOD, Verdict};

@@ -9,7 +9,7 @@ use conclave_transport::call;
 
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::{Dialer, RequiredProof};
-use crate::recovery::verdict::{Answer, LogPosition, MemberAnswer};
+use crate::recovery::verdict::{LogPosition, MemberAnswer, PeerReport};
 
 /// The standby as a caller of its peers.
 pub(super) struct Surveyor {
@@ -27,14 +27,14 @@ impl Surveyor {
             self.shows_later_recovery(member),
         );
         let answer = match (is_promoted, proven, claimed) {
-            (Some(true), ..) => Answer::Promoted,
-            (_, Some(status), _) if status.has_quorum => Answer::Serving,
-            (_, Some(status), _) => Answer::Proven {
+            (Some(true), ..) => PeerReport::Promoted,
+            (_, Some(status), _) if status.has_quorum => PeerReport::Serving,
+            (_, Some(status), _) => PeerReport::Proven {
                 fenced: status.fenced_ms.map(Duration::from_millis),
                 log: log_end(&status),
             },
-            (None, None, None) => Answer::Silent,
-            (_, None, claimed) => Answer::Unproven { log: claimed.as_ref().map(log_end) },
+            (None, None, None) => PeerReport::Silent,
+            (_, None, claimed) => PeerReport::Unproven { log: claimed.as_ref().map(log_end) },
         };
         MemberAnswer { name: member.name.clone(), raft_id: member.raft_id, answer }
     }

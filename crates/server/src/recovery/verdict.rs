@@ -24,7 +24,7 @@ pub struct LogPosition {
 
 /// What a member has told the standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum PeerReport {
     /// No answer in time.
     Silent,
     /// An answer without a proof of the root key, as from a sealed node. Counts as silent, because
@@ -52,7 +52,7 @@ pub enum Answer {
 pub struct MemberAnswer {
     pub name: String,
     pub raft_id: u64,
-    pub answer: Answer,
+    pub answer: PeerReport,
 }
 
 /// The terms of a promotion that may go ahead.
@@ -98,16 +98,16 @@ pub(super) fn judge(
     members: &[MemberAnswer],
     voter_sets: &[BTreeSet<u64>],
 ) -> Result<Verdict, Obstacle> {
-    if let Some(member) = members.iter().find(|member| member.answer == Answer::Promoted) {
+    if let Some(member) = members.iter().find(|member| member.answer == PeerReport::Promoted) {
         return Err(Obstacle::Promoted(member.name.clone()));
     }
-    if let Some(member) = members.iter().find(|member| member.answer == Answer::Serving) {
+    if let Some(member) = members.iter().find(|member| member.answer == PeerReport::Serving) {
         return Err(Obstacle::Serving(member.name.clone()));
     }
     let (mut stopped, mut silent) = (BTreeSet::from([own_id]), Vec::new());
     let (mut newest_log, mut newest, mut unfenced) = (own_log, None, None);
     for MemberAnswer { name, raft_id, answer } in members {
-        let Answer::Proven { fenced, log } = *answer else {
+        let PeerReport::Proven { fenced, log } = *answer else {
             silent.push(name.clone());
             continue;
         };
@@ -135,18 +135,18 @@ pub(super) fn judge(
 
 #[cfg(test)]
 mod tests {
-    use super::Answer::{Promoted, Serving, Silent, Unproven};
+    use super::PeerReport::{Promoted, Serving, Silent, Unproven};
     use super::*;
 
     const OWN: LogPosition = LogPosition { term: 3, leader: 2, index: 100 };
 
-    fn fenced(ms: u64, log: LogPosition) -> Answer {
-        Answer::Proven { fenced: Some(Duration::from_millis(ms)), log }
+    fn fenced(ms: u64, log: LogPosition) -> PeerReport {
+        PeerReport::Proven { fenced: Some(Duration::from_millis(ms)), log }
     }
 
     /// The standby has the Raft id 0, and the answers are of n1, n2 and so on.
-    fn judge_with(answers: &[Answer], other_voters: &[&[u64]]) -> Result<Verdict, Obstacle> {
-        let member = |(raft_id, answer): (u64, &Answer)| MemberAnswer {
+    fn judge_with(answers: &[PeerReport], other_voters: &[&[u64]]) -> Result<Verdict, Obstacle> {
+        let member = |(raft_id, answer): (u64, &PeerReport)| MemberAnswer {
             name: format!("n{raft_id}"),
             raft_id,
             answer: *answer,
@@ -168,7 +168,7 @@ mod tests {
         let later_term = LogPosition { term: 4, leader: 1, index: 90 };
         let later_leader = LogPosition { leader: 3, index: 90, ..OWN };
         let longer_but_older = LogPosition { term: 2, leader: 3, index: 200 };
-        let unfenced = Answer::Proven { fenced: None, log: OWN };
+        let unfenced = PeerReport::Proven { fenced: None, log: OWN };
         let claim = Unproven { log: Some(later_term) };
         let newer = |name: &str| Err(Obstacle::NewerLog(name.into()));
         let not_fenced = |name: &str| Err(Obstacle::NotFenced(name.into()));

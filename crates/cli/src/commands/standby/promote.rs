@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use conclave_pki::NodeName;
 use conclave_server::recovery::{
-    Answer, LogPosition, MemberAnswer, Promotion, SourceSummary, Survey, Verdict,
+    LogPosition, MemberAnswer, PeerReport, Promotion, SourceSummary, Survey, Verdict,
 };
 use serde_json::{Value, json};
 
@@ -107,18 +107,18 @@ fn describe(survey: &Survey, summary: &SourceSummary) -> String {
     }
 }
 
-fn describe_answer(answer: Answer, own_log: LogPosition) -> String {
+fn describe_answer(answer: PeerReport, own_log: LogPosition) -> String {
     let compare = |log| if log > own_log { "log newer" } else { "log not newer" };
     match answer {
-        Answer::Silent => "silent".to_owned(),
-        Answer::Serving => "serving, with a quorum".to_owned(),
-        Answer::Promoted => "promoted".to_owned(),
-        Answer::Unproven { log } => {
+        PeerReport::Silent => "silent".to_owned(),
+        PeerReport::Serving => "serving, with a quorum".to_owned(),
+        PeerReport::Promoted => "promoted".to_owned(),
+        PeerReport::Unproven { log } => {
             let claim = log.map(|log| format!("; it claims: {}", compare(log))).unwrap_or_default();
             format!("answers without a proof of the root key, and counts as silent{claim}")
         }
-        Answer::Proven { fenced: None, log } => format!("not fenced, {}", compare(log)),
-        Answer::Proven { fenced: Some(age), log } => {
+        PeerReport::Proven { fenced: None, log } => format!("not fenced, {}", compare(log)),
+        PeerReport::Proven { fenced: Some(age), log } => {
             format!("fenced for {} s, {}", age.as_secs(), compare(log))
         }
     }
@@ -126,12 +126,12 @@ fn describe_answer(answer: Answer, own_log: LogPosition) -> String {
 
 fn member_json(MemberAnswer { name, answer, .. }: &MemberAnswer) -> Value {
     let (state, fenced, log) = match *answer {
-        Answer::Silent => ("silent", None, None),
-        Answer::Serving => ("serving", None, None),
-        Answer::Promoted => ("promoted", None, None),
-        Answer::Unproven { log } => ("unproven", None, log),
-        Answer::Proven { fenced: None, log } => ("not-fenced", None, Some(log)),
-        Answer::Proven { fenced, log } => ("fenced", fenced, Some(log)),
+        PeerReport::Silent => ("silent", None, None),
+        PeerReport::Serving => ("serving", None, None),
+        PeerReport::Promoted => ("promoted", None, None),
+        PeerReport::Unproven { log } => ("unproven", None, log),
+        PeerReport::Proven { fenced: None, log } => ("not-fenced", None, Some(log)),
+        PeerReport::Proven { fenced, log } => ("fenced", fenced, Some(log)),
     };
     json!({
         "name": name,

@@ -57,10 +57,16 @@ fn audit_entries(cluster: &Cluster, action: &str) -> Vec<Value> {
     json(cluster.cli().args(list)).unwrap()["entries"].as_array().unwrap().clone()
 }
 
-/// The entry of the txn that made the node the only member.
-fn recovery_entry(cluster: &Cluster) -> Value {
+/// Asserts the region and a parameter of the entry that made the node the only member.
+#[track_caller]
+fn assert_recovery_entry(cluster: &Cluster, region: &str, parameter: (&str, &str)) {
+    let has = |entry: &Value, (name, value): (&str, &str)| {
+        let mut parameters = entry["parameters"].as_array().unwrap().iter();
+        parameters.any(|it| it["name"] == name && it["value"] == value)
+    };
     let mut entries = audit_entries(cluster, "RecoverDomain").into_iter();
-    entries.rfind(|entry| entry["parameters"]["step"] == "commit").unwrap()
+    let entry = entries.find(|entry| has(entry, ("step", "commit"))).unwrap();
+    assert!(entry["region"] == region && has(&entry, parameter), "{entry}");
 }
 
 /// Calls GenerateRandom of the AWS API as a key user, and returns the HTTP response.
@@ -137,11 +143,7 @@ fn a_standby_is_promoted_with_a_hold_and_the_lost_region_returns() {
         let output = cluster.cli().arg("doctor").output().unwrap();
         String::from_utf8_lossy(&output.stdout).contains("recover admit-clients").then_some(())
     });
-    let entry = recovery_entry(&cluster);
-    assert_eq!(
-        (&entry["region"], &entry["parameters"]["holdClients"]),
-        (&"b".into(), &"true".into())
-    );
+    assert_recovery_entry(&cluster, "b", ("holdClients", "true"));
 
     let old_disk = take_disk(&cluster, "n1");
     let before = read_tree(&old_disk);
@@ -216,12 +218,19 @@ fn of_two_standbys_only_the_newer_is_promoted_and_loses_nothing() {
 
 #[test]
 fn a_node_outside_the_allowed_regions_recovers_only_with_add_region() {
-    let mut cluster = start("a,b", "standby", &[]);
+    let mut cluster = start("a,b,b", "standby", &[]);
     let created = create_key(&cluster);
+    let rules = cluster.dir.path().join("rules");
+    fs::create_dir(&rules).unwrap();
+    let rule = "[residency.border]\nregions = ['a', 'b', 'c']\ntag = { data = 'eu' }\n";
+    fs::write(rules.join("rules.toml"), rule).unwrap();
+    run(cluster.cli().args(["apply", "--yes", "-f"]).arg(&rules));
     let backups = cluster.dir.path().join("backups");
     run(cluster.cli().args(["backup", "create", "--to"]).arg(&backups));
+    cluster.wait_same_head(&["n1", "n2", "n3"]);
     cluster.kill("n1");
     cluster.kill("n2");
+    cluster.kill("n3");
     let old_disk = take_disk(&cluster, "n1");
     let (config, data_dir) =
         (cluster.node("n1").config.clone(), cluster.node("n1").data_dir.clone());
@@ -248,6 +257,13 @@ fn a_node_outside_the_allowed_regions_recovers_only_with_add_region() {
     assert_eq!(cluster.own_status("n2").unwrap()["state"], "sealed");
     cluster.kill("n2");
 
+    // The operators cannot add a region beyond a residency rule.
+    reissue(&cluster, "n1", Some("d"));
+    for line in [&begin, &restore] {
+        assert_refused(offline(&cluster, format!("{line} --add-region d")), "rule border");
+    }
+    assert!(!data_dir.join("domains").exists());
+
     // `finish` checks again, because the certificate can change after `begin`.
     reissue(&cluster, "n1", Some("a"));
     offline(&cluster, begin).unwrap();
@@ -261,8 +277,7 @@ fn a_node_outside_the_allowed_regions_recovers_only_with_add_region() {
     assert_eq!(restored["added_region"], "c");
     finish(&mut cluster, "n1").unwrap();
     key(&cluster, &["describe", &created]).unwrap();
-    let entry = recovery_entry(&cluster);
-    assert_eq!((&entry["region"], &entry["parameters"]["addRegion"]), (&"c".into(), &"c".into()));
+    assert_recovery_entry(&cluster, "c", ("addRegion", "c"));
     // The extended list lets the node open after a restart.
     cluster.kill("n1");
     let inspect = ["--output", "json", "recover", "inspect", "--data-dir"];
