@@ -10,10 +10,12 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use tonic_prost_build::Builder;
 
-use crate::names::{KMS, OWN_OPERATIONS, is_date, json_name, map_entry};
+use crate::names::{KMS, is_date, json_name, map_entry};
 
 #[path = "build/names.rs"]
 mod names;
+#[path = "build/operations.rs"]
+mod operations;
 #[path = "build/reference.rs"]
 mod reference;
 #[path = "build/schema.rs"]
@@ -22,7 +24,7 @@ mod schema;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -34,6 +36,7 @@ const FILES: [&str; 12] = [
     "conclave/v1/aws.proto",
     "conclave/record/v1/drill.proto",
     "conclave/v1/drill.proto",
+    "conclave/v1/standby.proto",
     "conclave/seal/v1/seal.proto",
 ];
 
@@ -50,35 +53,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .skip_debug(SECRET_BEARING.iter().copied());
     let out = env::var("OUT_DIR")?;
     let out = Path::new(&out);
-    fs::write(out.join("operations.rs"), operations(&set))?;
+    fs::write(out.join("operations.rs"), operations::macros(&set))?;
     fs::write(out.join("peer_methods.rs"), peer_methods(&set))?;
+    fs::write(out.join("redacted.rs"), redacted_debug())?;
     fs::write(out.join("api.md"), reference::page(&set))?;
     fs::write(out.join("schema.rs"), schema::table(&set))?;
     json(builder, &set).compile_fds(set)?;
     Ok(())
-}
-
-/// Generates macros that pass the list of operations to a second macro. The protos thus stay the
-/// only source of the list.
-fn operations(set: &FileDescriptorSet) -> String {
-    let services = set.file.iter().filter(|file| file.name() == KMS).flat_map(|f| &f.service);
-    let (mut all, mut aws) = (String::new(), String::new());
-    for method in services.flat_map(|service| &service.method) {
-        let name = method.name();
-        let entry = format!("{name} {} {name}Request {name}Response;\n", snake_case(name));
-        all += &entry;
-        if !OWN_OPERATIONS.contains(&name) {
-            aws += &entry;
-        }
-    }
-    format!(
-        "/// `Name name Request Response;` for each operation on keys and principals.
-        #[macro_export]
-        macro_rules! operations {{ ($with:ident) => {{ $with! {{ {all} }} }} }}
-        /// Like `operations`, but only the operations of AWS KMS.
-        #[macro_export]
-        macro_rules! aws_operations {{ ($with:ident) => {{ $with! {{ {aws} }} }} }}"
-    )
 }
 
 /// The path of each method that nodes offer to each other, as one constant.
@@ -98,22 +79,11 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
     )
 }
 
-fn snake_case(name: &str) -> String {
-    let mut snake = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() && !snake.is_empty() {
-            snake.push('_');
-        }
-        snake.push(letter.to_ascii_lowercase());
-    }
-    snake
-}
-
 /// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    // The AWS API has no operation on roles.
-    let has_json =
-        |name: &str| name.starts_with("conclave/v1/kms") && !name.ends_with("_roles.proto");
+    // The AWS API has no operation on roles or on residency.
+    let is_own = |name: &str| name.ends_with("_roles.proto") || name.ends_with("_residency.proto");
+    let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
     for message in files.flat_map(|file| &file.message_type) {
         let path = format!(".conclave.v1.{}", message.name());
@@ -167,7 +137,24 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
     format!("#[serde(rename = \"{name}\"{with}{object}{absent})]")
 }
 
-/// Messages that can hold a secret. `lib.rs` gives these messages a redacted `Debug`.
+/// The source code of a `Debug` without contents for each message in [`SECRET_BEARING`].
+fn redacted_debug() -> String {
+    let mut code = String::new();
+    for name in SECRET_BEARING {
+        // `lib.rs` exports `.conclave.record.v1.Key` as `record::Key`, and `.conclave.v1` as `v1`.
+        let path = name.trim_start_matches(".conclave.").replace(".v1.", ".").replace('.', "::");
+        code += &format!(
+            "impl std::fmt::Debug for {path} {{
+                fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {{
+                    f.write_str(\"{path} {{ .. }}\")
+                }}
+            }}\n"
+        );
+    }
+    code
+}
+
+/// Messages that can hold a secret, and therefore get a redacted `Debug`.
 const SECRET_BEARING: &[&str] = &[
     ".conclave.record.v1.Totp",
     ".conclave.v1.EnrollMfaResponse",
@@ -183,6 +170,7 @@ const SECRET_BEARING: &[&str] = &[
     ".conclave.record.v1.Alias",
     ".conclave.record.v1.KeyPolicy",
     ".conclave.record.v1.Grant",
+    ".conclave.record.v1.ResidencyRule",
     ".conclave.seal.v1.OperatorShare",
     ".conclave.seal.v1.Enrolment",
     ".conclave.seal.v1.RootKey",

@@ -47,6 +47,8 @@ pub enum Kind {
     FeatureLevel = 13,
     /// The allowed regions and the survival goal.
     Placement = 14,
+    /// Keeps all clients but operators out, after a recovery.
+    ClientHold = 15,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -73,11 +75,13 @@ pub enum Kind {
     AccessSettings = 72,
     /// An open approval request, a child of the requester's principal.
     Approval = 73,
+    /// The residency rules.
+    Residency = 74,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 27] = [
+    pub const ALL: [Kind; 29] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -92,6 +96,7 @@ impl Kind {
         Kind::Drills,
         Kind::FeatureLevel,
         Kind::Placement,
+        Kind::ClientHold,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,
@@ -105,6 +110,7 @@ impl Kind {
         Kind::Role,
         Kind::AccessSettings,
         Kind::Approval,
+        Kind::Residency,
     ];
 
     /// Whether records of this kind are stored unencrypted.

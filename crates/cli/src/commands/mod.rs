@@ -19,5 +19,6 @@ pub(crate) mod placement;
 pub(crate) mod principal;
 pub(crate) mod recover;
 mod restart_readiness;
+pub(crate) mod standby;
 pub(crate) mod status;
 pub(crate) mod upgrade;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use conclave_client::{Client, Endpoint};
 use conclave_pki::NodeName;
-use conclave_proto::v1::{NodeStatus, StatusRequest, StatusResponse};
+use conclave_proto::v1::{Finding, FindingKind, NodeStatus, StatusRequest, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -151,11 +151,15 @@ pub(super) fn explain_no_quorum(status: &StatusResponse) -> String {
         (NodeState::Open, "Check the peer connections of these nodes in both directions"),
     ] {
         // An impostor must not inject its own advice into the message.
-        let names = voters().filter(|node| node.is_in(state)).map(|node| node.id.as_str());
+        let nodes = voters().filter(|node| node.is_in(state) && fence(node).is_none());
+        let names = nodes.map(|node| node.id.as_str());
         let names: Vec<_> = names.filter(|name| name.parse::<NodeName>().is_ok()).collect();
         if !names.is_empty() {
             text += &format!(" {remedy}: {}.", names.join(", "));
         }
+    }
+    if voters().any(|node| fence(node).is_some()) {
+        text += " Fenced nodes wait for all voters. If nobody has promoted a standby, run `conclave standby resume`.";
     }
     text + " Nodes that are not among the endpoints may still serve."
 }
@@ -164,6 +168,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
     let mut json = to_json(status);
     json["drill"] = json!(status.drill.as_ref().map(|drill| &drill.id));
     json["placement"] = json!(status.placement.as_ref().map(placement_json));
+    json["clients_held_since"] = json!(status.clients_held_since_ms.map(utc));
     json["proven"] = json!(is_proven);
     app.show(&json, |out| {
         if app.domain().is_some() && !is_proven {
@@ -199,6 +204,9 @@ let regions = placement.map(|it| it.regions.join(", "));
             ]);
             writeln!(out, "{text}")?;
         }
+        if let Some(since_ms) = status.clients_held_since_ms {
+            writeln!(out, "Clients are held since {}. {HOLD_ADVICE}\n", utc(since_ms))?;
+        }
         // An impostor must not pass an outage off as a drill.
         if let Some(drill) = status.drill.as_ref().filter(|_| is_proven || app.domain().is_none()) {
             let targets: Vec<_> = drill.targets.iter().map(|it| printable(&it.name)).collect();
@@ -210,6 +218,10 @@ let regions = placement.map(|it| it.regions.join(", "));
         sealed.into_iter().try_for_each(|hint| writeln!(out, "{hint}"))
     })
 }
+
+/// The next step during a client hold.
+pub(crate) const HOLD_ADVICE: &str = "Only operators get through: repair the undone changes, and \
+    then run `conclave recover admit-clients`.";
 
 /// An empty node cannot know whether it is new or has lost its disk.
 pub(crate) const EMPTY_NODE_ADVICE: &str = "check the endpoints, and that the node's disk is \
@@ -329,6 +341,8 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "disk_size_bytes": node.disk_size_bytes,
         "drained": node.drained,
         "has_quorum": node.has_quorum,
+        "lag_ms": node.lag_ms,
+        "round_trip_us": node.round_trip_us,
         "checkpoint_index": node.checkpoint_index,
         "state_digest": node.state_digest,
         "certificate_not_after": expiry(node.certificate_not_after),
@@ -375,12 +389,20 @@ pub(super) fn has_other_region(node: &NodeStatus) -> bool {
     node.detail.trim_start_matches("unverified: ").starts_with("its certificate has ")
 }
 
-/// The command that opens `node`. `None` unless the node is sealed.
+/// The finding of a fenced node.
+pub(super) fn fence(node: &NodeStatus) -> Option<&Finding> {
+    node.findings.iter().find(|finding| finding.kind() == FindingKind::Fenced)
+}
+
+/// The command that opens `node`. `None` unless the node is sealed or fenced.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, unseal_progress, .. } = node;
     // An impostor must not inject arguments into the suggested command.
     let (id, endpoint): (NodeName, Endpoint) =
         (id.parse().ok()?, format!("https://{api}").parse().ok()?);
+    if let Some(Finding { detail, .. }) = fence(node) {
+        return Some(format!("{id} is fenced: {}", printable(detail)));
+    }
     let recover = format!("`conclave operator recover --endpoints {endpoint}`");
     node.is_in(NodeState::Sealed).then(|| {
         if node.has_role(MemberRole::Recovered) {

@@ -15,12 +15,15 @@ pub(crate) mod hsm_token;
 mod keys;
 mod progress;
 pub(crate) mod records;
+mod recovery;
 pub(crate) mod region;
 pub(crate) mod restart_readiness;
 pub(crate) mod share_check;
+mod standby;
 pub(crate) mod status_texts;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_kms::{Cache, DomainInfo};
@@ -48,6 +51,8 @@ pub(crate) struct HostedDomain {
     pub(crate) region: String,
     /// The last result of [`Self::other_region`], after the digest of its members record.
     other_region: RwLock<(Option<BlobDigest>, Option<Arc<str>>)>,
+    /// Whether this node has seen itself as a member since its recovery.
+    has_recovered: AtomicBool,
     /// The quota of keys in the domain, enforced when this node creates a key.
     pub(crate) keys_max: u32,
     pub(crate) replica: Replica,
@@ -77,6 +82,8 @@ pub(crate) struct HostedDomain {
     pub(crate) credentials: Arc<Credentials>,
     unseal_disabled: Option<String>,
     known_id: DomainId,
+    /// The result of [`Self::recovery_ms`], once the result cannot change any more.
+    final_recovery_ms: OnceLock<u64>,
 }
 
 impl HostedDomain {
@@ -96,6 +103,7 @@ impl HostedDomain {
             name: credentials.name().to_owned(),
             region: region.to_owned(),
             other_region: RwLock::default(),
+            has_recovered: AtomicBool::new(false),
             keys_max: config.limits.keys,
             replica,
             token,
@@ -115,6 +123,7 @@ impl HostedDomain {
             credentials,
             unseal_disabled,
             known_id: config.domain.unwrap_or(domain),
+            final_recovery_ms: OnceLock::new(),
         }
     }
 

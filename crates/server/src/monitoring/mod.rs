@@ -8,3 +8,4 @@ mod placement;
 pub(crate) mod probe;
 mod restart_readiness;
 pub(crate) mod routes;
+mod standby;

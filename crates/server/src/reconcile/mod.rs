@@ -17,17 +17,20 @@ use self::reencrypt::run_reencryption;
 use self::scheduler::run_due_actions;
 use self::share_check::run_share_checks;
 use self::shares::{reconcile_hsm, reconcile_shares};
+use crate::admin::client_hold::{REPORT_INTERVAL, report_hold};
 use crate::audit::shipping::start_shipping;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
 use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
+use crate::standby::fence::start_fence;
 use crate::tasks::Tasks;
 use crate::unseal::open::run_opener;
 
 /// Starts all loops of a domain in the group `tasks`.
 pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
     let both = || (Arc::clone(node), Arc::clone(hosted));
+    start_fence(node, hosted, tasks);
     // The seal must know the records before the first request of an operator.
     let mut observed = ObservedRecords::default();
     follow_records_or_wipe(hosted, &mut observed);
@@ -40,6 +43,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("share check", both(), run_share_checks);
     tasks.keep_running("re-encryption", both(), run_reencryption);
     tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
+    tasks.every("client hold", REPORT_INTERVAL, both(), report_hold);
     compare_own_record(node, hosted);
     tasks.every("member record", COMPARE_INTERVAL, both(), |(node, hosted)| async move {
         compare_own_record(&node, &hosted);
