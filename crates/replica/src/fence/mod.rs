@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 pub use self::rules::{Challenge, FENCE_TIMEOUT, FenceStatus};
 
-pub(crate) use self::rules::{Answer, BootTime, Fence, POLL_WINDOW, Poll};
+pub(crate) use self::rules::{BootTime, Fence, POLL_WINDOW, Poll, PollResponse};
 
 /// Reads `CLOCK_BOOTTIME`. The clock of `Instant` stands still while the machine is suspended.
 pub(crate) fn boot_time() -> BootTime {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Answer, BootTime, Challenge, FENCE_TIMEOUT, Fence, Poll};
+use super::{BootTime, Challenge, FENCE_TIMEOUT, Fence, Poll, PollResponse};
 use crate::types::RaftId;
 
 const HISTORIES: u64 = 1_000;
@@ -68,9 +68,9 @@ impl Group {
         self.unfenced().filter(|process| !process.is_paused).count() * 2 > self.nodes.len()
     }
 
-    fn answer(&self, has_quorum: bool) -> Answer {
+    fn answer(&self, has_quorum: bool) -> PollResponse {
         let voters = (0..self.nodes.len() as RaftId).collect();
-        Answer { has_quorum, last_log_id: None, voters }
+        PollResponse { has_quorum, last_log_id: None, voters }
     }
 
     fn begin_poll(&mut self, id: usize) {

@@ -120,7 +120,7 @@ impl Fence {
 
 /// What a member says about itself, with a proof of the root key and under its own Raft id.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct PollResponse {
     /// Whether the member has seen a commit that began after the poll.
     pub(crate) has_quorum: bool,
     pub(crate) last_log_id: Option<LogId>,
@@ -133,16 +133,16 @@ pub(crate) struct Answer {
 pub(crate) struct Poll {
     began: BootTime,
     own_log_id: Option<LogId>,
-    answers: BTreeMap<RaftId, Answer>,
+    answers: BTreeMap<RaftId, PollResponse>,
 }
 
 impl Poll {
     /// Must be called before the first question is sent.
-    pub(crate) fn begin(own_id: RaftId, own: Answer, now: BootTime) -> Self {
+    pub(crate) fn begin(own_id: RaftId, own: PollResponse, now: BootTime) -> Self {
         Self { began: now, own_log_id: own.last_log_id, answers: BTreeMap::from([(own_id, own)]) }
     }
 
-    pub(crate) fn record(&mut self, id: RaftId, answer: Answer) {
+    pub(crate) fn record(&mut self, id: RaftId, answer: PollResponse) {
         self.answers.insert(id, answer);
     }
 
@@ -170,9 +170,9 @@ mod tests {
         fence
     }
 
-    fn answer(log_index: u64, voters: &[RaftId]) -> Answer {
+    fn answer(log_index: u64, voters: &[RaftId]) -> PollResponse {
         let last_log_id = Some(LogId::new(Leader { term: 1, node_id: 1 }, log_index));
-        Answer { has_quorum: false, last_log_id, voters: voters.iter().copied().collect() }
+        PollResponse { has_quorum: false, last_log_id, voters: voters.iter().copied().collect() }
     }
 
     #[test]
@@ -196,13 +196,13 @@ mod tests {
 
     #[test]
     fn a_poll_lifts_only_with_a_quorum_or_all_voters_and_only_in_time() {
-        let lifts = |answers: &[(RaftId, Answer)], second| {
+        let lifts = |answers: &[(RaftId, PollResponse)], second| {
             let mut poll = Poll::begin(1, answer(5, &[1, 2, 3]), at(10));
             answers.iter().for_each(|(id, answer)| poll.record(*id, answer.clone()));
             started(0).lift_by_poll(&poll, at(second)).is_some()
         };
         let same = || answer(5, &[1, 2, 3]);
-        let with_quorum = || Answer { has_quorum: true, ..same() };
+        let with_quorum = || PollResponse { has_quorum: true, ..same() };
         assert!(!lifts(&[(2, same())], 10));
         assert!(!lifts(&[(2, same()), (9, same())], 10), "a learner replaces no voter");
         assert!(lifts(&[(2, same()), (3, same())], 12));

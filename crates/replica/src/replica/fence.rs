@@ -8,9 +8,9 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
-use super::Replica;
+use super::{Replica, UnappliedPlacement};
 use crate::codec;
-use crate::fence::{Answer, Challenge, FenceStatus, POLL_WINDOW, Poll, boot_time};
+use crate::fence::{Challenge, FenceStatus, POLL_WINDOW, Poll, PollResponse, boot_time};
 use crate::types::{PeerNode, RaftId};
 
 /// The result of a poll. Only members with a proof of the root key have answered.
@@ -27,6 +27,11 @@ pub struct PollOutcome {
 }
 
 impl Replica {
+    /// The writes of the placement that were in the log, but not applied, at the start.
+    pub fn unapplied_placements(&self) -> &[UnappliedPlacement] {
+        &self.unapplied_placements
+    }
+
     /// Fences a replica that has just started, and is still sealed.
     pub fn fence_at_start(&self) {
         self.core.readiness.change_fence(|fence, now| fence.raise_at_start(now));
@@ -69,7 +74,7 @@ impl Replica {
     async fn poll_members(&self, may_lift: bool) -> Option<PollOutcome> {
         let (core, began) = (&self.core, boot_time());
         let mut outcome = PollOutcome::default();
-        let Ok((membership, own)) = core.describe_for_poll().await else { return Some(outcome) };
+        let Ok((membership, own)) = core.describe_for_poll() else { return Some(outcome) };
         outcome.collect(&core.config.name, &own);
         let mut poll = Poll::begin(core.own_id(), parse_answer(&own), began);
         let others = membership.nodes().filter(|(id, _)| **id != core.own_id());
@@ -124,8 +129,8 @@ impl PollOutcome {
     }
 }
 
-fn parse_answer(response: &PollFenceResponse) -> Answer {
-    Answer {
+fn parse_answer(response: &PollFenceResponse) -> PollResponse {
+    PollResponse {
         has_quorum: response.has_quorum,
         last_log_id: response.last_log_id.as_ref().map(codec::log_id_from_proto),
         voters: response.voters.iter().copied().collect(),

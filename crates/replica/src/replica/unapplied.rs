@@ -9,7 +9,6 @@ use conclave_proto::store::{Command, command, write};
 use conclave_store::{Kind, RecordId};
 use openraft::RaftLogReader;
 
-use super::Replica;
 use crate::log::LogStore;
 
 /// A write of the record `Placement`. The write may conflict, or may never be committed.
@@ -19,13 +18,6 @@ pub struct UnappliedPlacement {
     pub log_index: u64,
     /// The encoded record.
     pub blob: Vec<u8>,
-}
-
-impl Replica {
-    /// The writes of the placement that were in the log, but not applied, at the start.
-    pub fn unapplied_placements(&self) -> &[UnappliedPlacement] {
-        &self.unapplied_placements
-    }
 }
 
 /// Reads the log from the index `next` on. Closes its handle of the log.

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use crate::codec;
 use crate::core::Core;
-use crate::types::{Membership, Types};
+use crate::types::Membership;
 
 /// Leaves time for the answer within the window of the poll.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ pub(super) async fn answer_poll(
     request: PollFenceRequest,
 ) -> Result<PollFenceResponse, Status> {
     let has_quorum = request.confirm_quorum && confirm_quorum(core).await;
-    Ok(PollFenceResponse { has_quorum, ..core.describe_for_poll().await?.1 })
+    Ok(PollFenceResponse { has_quorum, ..core.describe_for_poll()?.1 })
 }
 
 /// Commits an empty entry. The quorum monitor alone is no evidence: a node that wakes from a pause
@@ -35,15 +35,12 @@ async fn confirm_quorum(core: &Arc<Core>) -> bool {
 
 impl Core {
     /// The newest configuration in the log, and this node's answer without a quorum.
-    pub(crate) async fn describe_for_poll(
-        &self,
-    ) -> Result<(Membership, PollFenceResponse), Status> {
-        // Raft's metrics are empty during the first moments.
-        let membership = |state: &openraft::RaftState<Types>| {
-            state.membership_state.effective().membership().clone()
-        };
-        let membership = self.raft.with_raft_state(membership).await;
-        let membership = membership.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+    pub(crate) fn describe_for_poll(&self) -> Result<(Membership, PollFenceResponse), Status> {
+        let membership = self.metrics().membership_config.membership().clone();
+        // Raft's metrics are empty during the first moments, and no voter would be missing.
+        if membership.voter_ids().next().is_none() || self.is_stopped() {
+            return Err(Status::unavailable("this node is starting or stopping"));
+        }
         let response = PollFenceResponse {
             has_quorum: false,
             last_log_id: self.log_tail.last_log_id().as_ref().map(codec::log_id_to_proto),

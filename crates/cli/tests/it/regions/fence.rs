@@ -140,7 +140,10 @@ fn a_restart_needs_no_operator_unless_a_voter_and_the_quorum_are_both_missing() 
     let resumed: Vec<_> = entries.iter().filter(|it| it["outcome"] == "success").collect();
     assert_eq!(resumed.len(), 2, "{entries:#?}");
     for parameters in resumed.iter().map(|entry| &entry["parameters"]) {
-        assert_eq!((&parameters["principal"], &parameters["shares"]), (&json!("dev"), &json!("2")));
+        for (name, value) in [("principal", "dev"), ("shares", "2")] {
+            let pair = json!({ "name": name, "value": value });
+            assert!(parameters.as_array().unwrap().contains(&pair), "{parameters}");
+        }
     }
 
     // With all voters up, a cold start needs no statement.
@@ -261,6 +264,10 @@ fn after_a_promotion_the_old_majority_is_fenced_and_clients_never_go_back() {
     restart_with_shares(&mut cluster, &["n2"]);
     fs::write(&config, with_route).unwrap();
     cluster.restart("n3");
+    let fresh = cluster.dir.path().join("fresh-recovery-file");
+    let (_, text) = outcome(cluster.cli_at("n3").arg("status").arg("--recovery-file").arg(&fresh));
+    assert!(text.contains("n3 is sealed"), "{text}");
+    assert_eq!(fs::read_to_string(fresh).unwrap(), "", "a node without a proof was believed");
     cluster.unseal("n3");
     for id in HOME {
         wait_for(&format!("{id} to wipe its keys"), LONG, || {
