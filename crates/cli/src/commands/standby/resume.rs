@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use conclave_client::{Client, ClientError};
 use conclave_pki::NodeName;
+use conclave_proto::MemberRole;
 use conclave_proto::v1::{ListFencesRequest, ListFencesResponse, ResumeRequest, StatusRequest};
 use conclave_seal::operator::resume;
 use futures::future::join_all;
@@ -40,6 +41,7 @@ pub(super) async fn run(app: &App, args: &ResumeArgs) -> Result<(), CliError> {
     if found.fences.is_empty() {
         return app.show(&json, |out| writeln!(out, "No node is fenced. Nothing was changed."));
     }
+    app.wait("asking the nodes", refuse_second_group(&client)).await?;
     let challenges = found.fences.into_iter().map(|fence| fence.challenge).collect();
     let statement = Some(resume::sign(&share, tls.identity().name(), challenges, now_ms()));
     let resumed = app.wait("resuming", node.resume(ResumeRequest { statement })).await;
@@ -83,6 +85,25 @@ async fn find_majority(client: &Client) -> Result<(Client, ListFencesResponse), 
             let error = error.unwrap_or(ClientError::NoEndpoints);
             Err(error.keep_verified(explain_refusal, UNVERIFIED).into())
         }
+    }
+}
+
+/// Fails if an endpoint serves, or waits for the end of its promotion. A client may reach a promoted
+/// node that the old nodes do not reach. A refusal is safe, so the answers need no proof.
+async fn refuse_second_group(client: &Client) -> Result<(), CliError> {
+    let client = client.with_timeout(client.timeout().min(CALL_TIMEOUT));
+    let calls = client.endpoints().map(async |endpoint| {
+        let status = client.at(endpoint).ok()?.status(StatusRequest { local_only: true }).await;
+        let mut nodes = status.ok()?.value.nodes.into_iter();
+        let is_in_use = nodes.any(|it| it.has_quorum || it.has_role(MemberRole::Recovered));
+        is_in_use.then(|| endpoint.to_string())
+    });
+    match join_all(calls).await.into_iter().flatten().next() {
+        None => Ok(()),
+        Some(endpoint) => Err(CliError::NotDone(format!(
+            "{endpoint} has a quorum or was promoted, so nothing was changed. A fenced node of the \
+             same group resumes by itself. Stop and empty the nodes of an old group"
+        ))),
     }
 }
 

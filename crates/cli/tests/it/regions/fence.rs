@@ -235,7 +235,11 @@ fn after_a_promotion_the_old_majority_is_fenced_and_clients_never_go_back() {
     HOME.iter().for_each(|id| drop(wait_fenced(&cluster, id)));
     assert_home_acknowledges_nothing(&cluster);
 
-    // An operator makes a false statement, so two groups serve.
+    // Only an operator who does not reach n3 can make a false statement. Two groups serve then.
+    let mut resume = cluster.cli();
+    resume.args(["standby", "resume", "--share-file"]).arg(cluster.share_file(1));
+    let (code, text) = outcome(&mut resume);
+    assert!(code == 1 && text.contains("was promoted, so nothing was changed"), "{text}");
     assert_eq!(resume_at(&cluster, "n2", cluster.share_file(1)).0, 0);
     HOME.iter().for_each(|id| cluster.wait_state(id, "open"));
     for _ in 0..20 {
