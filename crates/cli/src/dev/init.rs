@@ -15,6 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 use conclave_client::{Client, ClientConfig, Endpoint};
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1;
+use conclave_seal::membership::Placement;
 use zeroize::Zeroizing;
 
 use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, ROLES};
@@ -32,7 +33,7 @@ const OPERATOR_THRESHOLD: u32 = 3;
 pub(super) async fn initialize_cluster(
     layout: &Layout,
     nodes: &mut Nodes,
-    placement: Option<conclave_proto::record::Placement>,
+    placement: Option<&Placement>,
 ) -> Result<(), CliError> {
     let deadline = Instant::now() + START_TIMEOUT;
     let operator = client(layout, "operator")?;
@@ -58,7 +59,7 @@ pub(super) async fn initialize_cluster(
         shares: OPERATOR_SHARES,
         threshold: OPERATOR_THRESHOLD,
         principal: "operator".to_owned(),
-        placement,
+        placement: placement.map(Placement::to_record),
     };
     let start_key = start_codes.check(&first).await?;
     let prepared = start_key.prepare_init(&first, &plan).await?;

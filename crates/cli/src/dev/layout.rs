@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use conclave_pki::{
-    CertificateAuthority, ClusterName, NodeName, PrincipalName, RegionName, create_ca,
-    write_private, write_public,
+    CertificateAuthority, ClusterName, NodeName, PrincipalName, create_ca, write_private,
+    write_public,
 };
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::ports::Ports;
 use super::softhsm::{DevSeal, SoftHsm};
+use super::topology::Site;
 use crate::error::CliError;
 
 /// The cluster's name in its certificates.
@@ -30,6 +31,8 @@ pub(super) const DEV_PRINCIPAL: &str = "dev";
 /// The addresses and files of one node.
 pub(super) struct NodePlan {
     pub(super) name: String,
+    region: String,
+    zone: String,
     pub(super) api: String,
     pub(super) peer: String,
     sigv4: Option<String>,
@@ -54,12 +57,10 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Writes the certificates and configurations into a new or empty directory. `regions` has an
-    /// item for each node, and `zones` too unless it is empty.
+    /// Writes the certificates and configurations into a new or empty directory.
     pub(super) fn create(
         dir: Option<&Path>,
-        regions: &[RegionName],
-        zones: &[String],
+        sites: &[Site],
         snapshot_entries: Option<u64>,
         seal: DevSeal,
         with_sigv4: bool,
@@ -83,7 +84,7 @@ impl Layout {
         let mut entries = fs::read_dir(&dir).map_err(|error| file_error("read", &dir, error))?;
         if entries.next().is_some() {
             return Err(CliError::Usage(format!(
-                "{} is not empty; give --dir a new directory",
+                "{} is not empty; give --dir a new directory, because `dev` never reuses an earlier cluster",
                 dir.display()
             )));
         }
@@ -106,16 +107,16 @@ impl Layout {
             write_private(&pki.join(format!("{name}.key")), issued.key_pem.expose().as_bytes())?;
         }
 
-        let ports = Ports::claim(regions.len() * 3).map_err(CliError::Runtime)?;
+        let ports = Ports::claim(sites.len() * 3).map_err(CliError::Runtime)?;
         let mut plans = Vec::new();
-        for ((number, region), ports) in (1..).zip(regions).zip(ports.numbers.chunks_exact(3)) {
-            let name = format!("n{number}");
+        for (site, ports) in sites.iter().zip(ports.numbers.chunks_exact(3)) {
+            let Site { name, region, zone } = site.clone();
             let node_dir = dir.join(&name);
             fs::create_dir_all(&node_dir)
                 .map_err(|error| file_error("create", &node_dir, error))?;
             let node: NodeName = name.parse()?;
             let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
-            let issued = issuer.issue_node(&node, Some(region), &hosts, DAYS, now)?;
+            let issued = issuer.issue_node(&node, Some(&region), &hosts, DAYS, now)?;
             write_public(&node_dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
             write_public(&node_dir.join("node.pem"), issued.certificate_pem.as_bytes())?;
             write_private(&node_dir.join("node.key"), issued.key_pem.expose().as_bytes())?;
@@ -128,9 +129,10 @@ impl Layout {
                 data_dir: node_dir.join("data"),
                 env: BTreeMap::new(),
                 name,
+                region: region.to_string(),
+                zone,
             };
-            let zone = zones.get(plans.len()).unwrap_or(&plan.name);
-            let mut text = configuration(&plan, zone, snapshot_entries);
+            let mut text = configuration(&plan, snapshot_entries);
             if let Some(softhsm) = &softhsm {
                 let token = softhsm.create_token(&node_dir.join("hsm"), &plan.name)?;
                 text.push_str(&token.section);
@@ -202,6 +204,8 @@ impl Layout {
                 json!({
                     "id": node.name,
                     "pid": pids.get(&node.name),
+                    "region": node.region,
+                    "zone": node.zone,
                     "api": node.api,
                     "peer": node.peer,
                     "sigv4": node.sigv4,
@@ -269,12 +273,13 @@ impl Layout {
 
 /// Renders a node's configuration. Each node gets one worker thread, because all nodes share the
 /// processors of one machine.
-fn configuration(plan: &NodePlan, zone: &str, snapshot_entries: Option<u64>) -> String {
+fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     let mut text = format!(
         "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
          zone = {zone:?}\nworker_threads = 1\n\n[drill]\npause_secs = 0\n\n\
          [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
          [tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n",
+        zone = plan.zone,
         api = plan.api,
         peer = plan.peer,
     );

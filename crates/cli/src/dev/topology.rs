@@ -1,0 +1,118 @@
+//! The regions, zones and survival goal of a development cluster.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use conclave_pki::RegionName;
+use conclave_proto::record::{self, Member};
+use conclave_seal::membership::{Placement, PlacementError, SurvivalGoal};
+
+use crate::error::CliError;
+
+const NODES_DEFAULT: usize = 3;
+const NODES_MAX: u16 = 9;
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct TopologyArgs {
+    /// The number of nodes. By default, the length of --regions or of --zones, or else 3.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
+    nodes: Option<u16>,
+    /// The region of each node, such as eu,eu,us. By default, every node has the region local.
+    #[arg(long, value_delimiter = ',', value_name = "REGION,...")]
+    regions: Vec<RegionName>,
+    /// The zone of each node, such as a,a,b,b,c. By default, each node has a zone with its name.
+    #[arg(long, value_delimiter = ',', value_name = "ZONE,...")]
+    zones: Vec<String>,
+    /// The survival goal: zone, region or standby. With this flag or with --home, the domain allows
+    /// only the regions of its nodes.
+    #[arg(long, value_name = "GOAL")]
+    survive: Option<SurvivalGoal>,
+    /// The region that keeps the leader.
+    #[arg(long, value_name = "REGION")]
+    home: Option<RegionName>,
+}
+
+/// The name and the location of a node.
+#[derive(Clone, Debug)]
+pub(super) struct Site {
+    pub(super) name: String,
+    pub(super) region: RegionName,
+    pub(super) zone: String,
+}
+
+/// The checked form of [`TopologyArgs`]. The nodes meet the goal of the placement.
+pub(super) struct Topology {
+    pub(super) sites: Vec<Site>,
+    pub(super) placement: Option<Placement>,
+}
+
+impl Topology {
+    pub(super) fn parse(args: &TopologyArgs) -> Result<Self, CliError> {
+        let local: RegionName = "local".parse()?;
+        let mut sites = Vec::new();
+        for index in 0..count_nodes(args)? {
+            let name = format!("n{}", index + 1);
+            let region = args.regions.get(index).unwrap_or(&local).clone();
+            let zone = args.zones.get(index).unwrap_or(&name).clone();
+            sites.push(Site { name, region, zone });
+        }
+        let is_placed = args.survive.is_some() || args.home.is_some();
+        let placement = is_placed.then(|| place(&sites, args));
+        Ok(Self { placement: placement.transpose()?, sites })
+    }
+}
+
+fn count_nodes(args: &TopologyArgs) -> Result<usize, CliError> {
+    let lists = [("region", args.regions.len()), ("zone", args.zones.len())];
+    let mut given = lists.into_iter().filter(|(_, length)| *length > 0);
+    let listed = given.clone().next().map(|(_, length)| length);
+    let nodes = args.nodes.map(usize::from).or(listed).unwrap_or(NODES_DEFAULT);
+    match given.find(|(_, length)| *length != nodes) {
+        Some((item, length)) => Err(CliError::Usage(format!(
+            "--{item}s needs one {item} for each of the {nodes} nodes, but has {length}"
+        ))),
+        None if nodes > NODES_MAX.into() => Err(CliError::Usage(format!(
+            "each item of --regions or --zones is a node; give at most {NODES_MAX}, not {nodes}"
+        ))),
+        None => Ok(nodes),
+    }
+}
+
+/// Allows the regions of `sites`.
+fn place(sites: &[Site], args: &TopologyArgs) -> Result<Placement, CliError> {
+    let regions: BTreeSet<_> = sites.iter().map(|site| site.region.to_string()).collect();
+    let record = record::Placement {
+        regions: regions.into_iter().collect(),
+        survive: args.survive.map(|goal| goal.to_string()).unwrap_or_default(),
+        home: args.home.as_ref().map(ToString::to_string).unwrap_or_default(),
+        ..Default::default()
+    };
+    let placement = Placement::parse(&record).map_err(|error| match error {
+        PlacementError::TooFewRegions { goal, needed } => {
+            unmet_goal(goal, &format!("The goal needs nodes in at least {needed} regions."))
+        }
+        error => CliError::Usage(error.to_string()),
+    })?;
+    let voter = |site: &Site| Member {
+        region: site.region.to_string(),
+        zone: site.zone.clone(),
+        ..Member::default()
+    };
+    let voters: Vec<_> = sites.iter().map(voter).collect();
+    let status = placement.assess(&voters, voters.len() / 2 + 1);
+    match args.survive.filter(|_| !status.goal_met) {
+        Some(goal) => Err(unmet_goal(goal, &format!("{} {}", status.summary, status.advice))),
+        None => Ok(placement),
+    }
+}
+
+fn unmet_goal(goal: SurvivalGoal, reason: &str) -> CliError {
+    let example = match goal {
+        SurvivalGoal::Zone => "--zones a,b,c",
+        SurvivalGoal::Region => "--regions a,b,c",
+        SurvivalGoal::Standby => "--regions a,a,b",
+    };
+    CliError::Usage(format!(
+        "these nodes cannot meet the goal {goal}. {reason} For example, {example} meets the goal"
+    ))
+}
