@@ -10,19 +10,18 @@ pub(crate) mod ports;
 #[cfg(test)]
 mod ports_tests;
 mod softhsm;
+mod topology;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use conclave_pki::RegionName;
-use conclave_proto::record::Placement;
-use conclave_seal::membership::SurvivalGoal;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::layout::Layout;
 use self::nodes::Nodes;
 use self::softhsm::DevSeal;
+use self::topology::{Topology, TopologyArgs};
 use crate::error::CliError;
 use crate::files::read_text;
 
@@ -32,21 +31,8 @@ pub(crate) struct DevArgs {
     /// temporary directory is used and removed at the end.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// The number of nodes.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
-    nodes: u16,
-    /// The region of each node, such as eu,eu,us. By default, every node has the region local.
-    #[arg(long, value_delimiter = ',', value_name = "REGION,...")]
-    regions: Vec<RegionName>,
-    /// The zone of each node, such as a,a,b,b,c. By default, each node has a zone with its name.
-    #[arg(long, value_delimiter = ',', value_name = "ZONE,...")]
-    zones: Vec<String>,
-    /// Allow only these regions, with the survival goal zone, region or standby.
-    #[arg(long, value_name = "GOAL")]
-    survive: Option<SurvivalGoal>,
-    /// Allow only these regions, and keep the leader in this one.
-    #[arg(long, value_name = "REGION")]
-    home: Option<RegionName>,
+    #[command(flatten)]
+    topology: TopologyArgs,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
@@ -77,14 +63,14 @@ pub(crate) fn run(args: &DevArgs) -> Result<ExitCode, CliError> {
 }
 
 async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
+    let topology = Topology::parse(&args.topology)?;
     print_warning();
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let sections = args.node_config.as_deref().map(read_text).transpose()?;
     let layout = Layout::create(
         args.dir.as_deref(),
-        &node_regions(args)?,
-        &args.zones,
+        &topology.sites,
         args.snapshot_entries,
         args.seal,
         args.sigv4,
@@ -94,7 +80,7 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     }
     let mut nodes = Nodes::start(&layout)?;
     let outcome = tokio::select! {
-        outcome = initialize_and_run(args, &layout, &mut nodes) => outcome,
+        outcome = initialize_and_run(args, &topology, &layout, &mut nodes) => outcome,
         _ = terminate.recv() => Ok(ExitCode::SUCCESS),
         _ = interrupt.recv() => Ok(ExitCode::SUCCESS),
     };
@@ -102,42 +88,13 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     outcome
 }
 
-/// The regions of the nodes, one for each node.
-fn node_regions(args: &DevArgs) -> Result<Vec<RegionName>, CliError> {
-    let nodes = usize::from(args.nodes);
-    if ![0, nodes].contains(&args.zones.len()) {
-        return Err(CliError::Usage(format!(
-            "--zones needs one zone for each of the {nodes} nodes"
-        )));
-    }
-    match args.regions.len() {
-        0 => Ok(vec!["local".parse()?; nodes]),
-        count if count == nodes => Ok(args.regions.clone()),
-        count => Err(CliError::Usage(format!(
-            "--regions needs one region for each of the {nodes} nodes, but has {count}"
-        ))),
-    }
-}
-
-/// `None` without `--survive` and `--home`.
-fn placement(args: &DevArgs) -> Result<Option<Placement>, CliError> {
-    let mut regions: Vec<String> = node_regions(args)?.iter().map(ToString::to_string).collect();
-    regions.sort();
-    regions.dedup();
-    Ok((args.survive.is_some() || args.home.is_some()).then(|| Placement {
-        regions,
-        survive: args.survive.map(|goal| goal.to_string()).unwrap_or_default(),
-        home: args.home.as_ref().map(ToString::to_string).unwrap_or_default(),
-        changed_ms: 0,
-    }))
-}
-
 async fn initialize_and_run(
     args: &DevArgs,
+    topology: &Topology,
     layout: &Layout,
     nodes: &mut Nodes,
 ) -> Result<ExitCode, CliError> {
-    init::initialize_cluster(layout, nodes, placement(args)?).await?;
+    init::initialize_cluster(layout, nodes, topology.placement.as_ref()).await?;
     layout.publish(&nodes.pids())?;
     print_ready()?;
     match &args.exec {
