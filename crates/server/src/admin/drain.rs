@@ -90,34 +90,88 @@ pub(crate) fn is_leader(hosted: &HostedDomain) -> bool {
     hosted.replica.status().leader == Some(hosted.raft_id().0)
 }
 
+/// Another voter that is open and not drained.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Candidate {
+    pub(crate) raft_id: u64,
+    /// In log entries. Only a leader knows the lag; other nodes assume 0.
+    pub(crate) lag: u64,
+    /// Whether the voter is in the home region of the placement.
+    pub(crate) is_home: bool,
+    /// Whether the voter has a quorum, and reports no problem such as a full disk.
+    pub(crate) is_healthy: bool,
+}
+
+impl Candidate {
+    pub(crate) fn is_up_to_date(&self) -> bool {
+        self.lag <= TARGET_LAG_MAX
+    }
+}
+
 /// The other voters that can lead, the best first.
 pub(crate) async fn find_transfer_targets(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
 ) -> Vec<u64> {
+    rank_targets(probe_voters(node, hosted, |_| true).await)
+}
+
+/// Asks other voters for their status. `is_wanted` selects the voters by [`Candidate::is_home`].
+pub(crate) async fn probe_voters(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    is_wanted: fn(bool) -> bool,
+) -> Vec<Candidate> {
     let status = hosted.replica.status();
+    let placement = hosted.placement().unwrap_or_default();
     let own = hosted.raft_id().0;
     let mut calls = Vec::new();
     for member in hosted.roster().voters().iter().cloned() {
-        if member.raft_id == own || !status.voters.contains(&member.raft_id) {
+        let raft_id = member.raft_id;
+        let is_home = placement.home() == Some(&member.region);
+        if raft_id == own || !status.voters.contains(&raft_id) || !is_wanted(is_home) {
             continue;
         }
-        // Only a leader knows how far the others are behind.
         let lag = match is_leader(hosted) {
-            true => status.lags.get(&member.raft_id).copied().unwrap_or(u64::MAX),
+            true => status.lags.get(&raft_id).copied().unwrap_or(u64::MAX),
             false => 0,
         };
         calls.push(async move {
-            let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
+            let to = Some((hosted.domain_id(), RaftId(raft_id)));
             let mut client =
                 node.dialer.client(&member.name, &member.peer, to, RequiredProof::Open).ok()?;
             let response = client.node_status(NodeStatusRequest { requester: own });
             let response = call(STATUS_TIMEOUT, response).await.ok()?;
-            let is_suitable = lag <= TARGET_LAG_MAX && !response.drained && response.is_open();
-            is_suitable.then_some((lag, member.raft_id))
+            let is_healthy = response.has_quorum && response.detail.is_empty();
+            let serves = response.is_open() && !response.drained;
+            serves.then_some(Candidate { raft_id, lag, is_home, is_healthy })
         });
     }
-    let mut targets: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
-    targets.sort_unstable();
-    targets.into_iter().map(|(_, raft_id)| raft_id).collect()
+    join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// Puts the healthy voters of the home region first, which saves a second transfer.
+fn rank_targets(mut candidates: Vec<Candidate>) -> Vec<u64> {
+    candidates.retain(Candidate::is_up_to_date);
+    candidates.sort_unstable_by_key(|it| (!(it.is_home && it.is_healthy), it.lag, it.raft_id));
+    candidates.into_iter().map(|candidate| candidate.raft_id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_healthy_voter_at_home_goes_first_and_then_the_least_lag() {
+        let voters = [
+            (1, 2, false, true),
+            (2, 0, false, true),
+            (3, 1, true, false),
+            (4, TARGET_LAG_MAX, true, true),
+            (5, TARGET_LAG_MAX + 1, true, true),
+        ];
+        let candidate =
+            |(raft_id, lag, is_home, is_healthy)| Candidate { raft_id, lag, is_home, is_healthy };
+        assert_eq!(rank_targets(voters.map(candidate).into()), [4, 2, 3, 1]);
+    }
 }
