@@ -1,6 +1,7 @@
 //! Background loops. Each loop compares the node with the replicated records or the clock, and
 //! repairs the difference.
 
+mod home_leader;
 mod keyring;
 mod leader_health;
 mod reencrypt;
@@ -12,6 +13,7 @@ pub(crate) mod throttle_audit;
 
 use std::sync::Arc;
 
+use self::home_leader::keep_leader_at_home;
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
 use self::reencrypt::run_reencryption;
 use self::scheduler::run_due_actions;
@@ -44,6 +46,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.every("member record", COMPARE_INTERVAL, both(), |(node, hosted)| async move {
         compare_own_record(&node, &hosted);
     });
+    tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("backup", both(), run_backup_job);
     start_shipping(node, hosted, tasks);
 }
