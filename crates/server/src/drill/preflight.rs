@@ -18,6 +18,7 @@ pub(super) struct Preflight<'a> {
     now_ms: u64,
     voters: Vec<Voter>,
     share_threshold: usize,
+    takes_region: bool,
     /// The description of an unfinished change.
     change: Option<&'static str>,
     /// The time of the newest verified backup for the current operator shares.
@@ -70,6 +71,7 @@ impl<'a> Preflight<'a> {
             now_ms,
             voters: voters.collect(),
             share_threshold: epochs.complete.threshold.into(),
+            takes_region: drill.kind == "region",
             change,
             backup_ms: backups.map(|backup| backup.time_ms).max(),
         })
@@ -116,7 +118,11 @@ impl<'a> Preflight<'a> {
         let (left, total) = (self.survivors().count() as u64, self.voters.len() as u64);
         let (quorum, spare) = (total / 2 + 1, self.settings.spare_voters_min);
         let text = format!("{left} of {total} voters remain; the quorum is {quorum}");
-        if left < quorum {
+        if left < quorum && self.takes_region {
+            Err(format!(
+                "{text}, so the domain would stop; rehearse this loss with `conclave drill restore` at another site"
+            ))
+        } else if left < quorum {
             Err(format!("{text}, so the domain would stop"))
         } else if left < quorum + spare {
             Err(format!("{text}, and drill.spare_voters_min demands {spare} more"))
@@ -199,6 +205,7 @@ mod tests {
             now_ms: 100 * HOUR_MS,
             voters: voters.chars().map(voter).collect(),
             share_threshold: voters.len() / 2 + 1,
+            takes_region: false,
             change: None,
             backup_ms: Some(99 * HOUR_MS),
         }

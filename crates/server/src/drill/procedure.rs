@@ -13,7 +13,9 @@ use prost::Message;
 use crate::admin::outcome::Phase;
 use crate::admin::procedure::AdminProcedure;
 use crate::drill::preflight::{Preflight, failures};
-use crate::drill::request::{DrillPlan, ReportedResult, Scope};
+use crate::drill::principal::{principal_id, principal_name};
+use crate::drill::request::{DrillPlan, ReportedResult, require_regions_level};
+use crate::drill::scope::Scope;
 use crate::error::{RequestError, precondition, unavailable};
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::decide::would_succeed;
@@ -22,6 +24,7 @@ use crate::hosted::drills::{lease_end_ms, membership_digest};
 use crate::hosted::records::Guards;
 use crate::status::cluster_status;
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RESULTS_PER_KIND_MAX: usize = 8;
 /// How many log entries a healthy node may lack.
 const LAG_MAX: u64 = 1_024;
@@ -33,6 +36,9 @@ pub(crate) async fn start_drill(
 ) -> Result<StartDrillResponse, RequestError> {
     let AdminProcedure { node, hosted, .. } = procedure;
     let _admin_lock = procedure.lock_and_refresh().await?;
+    if matches!(plan.scope, Scope::Region(_)) {
+        require_regions_level(hosted, "a drill of a region")?;
+    }
     let mut guards = hosted.membership_guards();
     let membership = membership_digest(&guards).to_vec();
     let (mut drills, drills_guard) = read_drills(hosted);
@@ -62,6 +68,8 @@ pub(crate) async fn start_drill(
         fault_ms: cluster_time(hosted)? + plan.delay_ms,
         lease_ms: plan.lease_ms,
         membership,
+        principal_id: principal_id(hosted, &procedure.caller.principal)?,
+        version: VERSION.to_owned(),
     };
     let is_healthy = |member: &Member| {
         status.nodes.iter().any(|node| {
@@ -82,6 +90,9 @@ pub(crate) async fn start_drill(
         ("faults", faults.join(",")),
         ("leaseMs", plan.lease_ms.to_string()),
     ];
+    if matches!(plan.scope, Scope::Zone { .. } | Scope::Region(_)) {
+        parameters.push(("scope", plan.target.clone()));
+    }
     let names: Vec<_> = drill.targets.iter().map(|target| target.name.as_str()).collect();
     procedure.set_resources(&names);
     let blocked = failures(&checks);
@@ -147,7 +158,13 @@ pub(crate) async fn finish_drill(
     ] {
         parameters.extend(value.map(|value| (name, value.to_string())));
     }
-    add_result(&mut drills, DrillResult { time_ms: cluster_time(procedure.hosted)?, ..result })?;
+    let result = DrillResult {
+        time_ms: cluster_time(procedure.hosted)?,
+        principal_id: principal_id(procedure.hosted, &procedure.caller.principal)?,
+        version: VERSION.to_owned(),
+        ..result
+    };
+    add_result(&mut drills, result)?;
     Ok(procedure.commit_result(guards, write_drills(&drills), &parameters, &[]).await?)
 }
 
@@ -168,7 +185,12 @@ pub(crate) async fn list_drills(
     let committed = procedure.commit(&request, None).await;
     procedure.reach(Phase::Ended);
     let (_, revision) = committed?;
-    Ok((ListDrillsResponse { running, results }, revision))
+    let ended = results.iter().map(|result| (&result.id, &result.principal_id));
+    let principals = ended
+        .chain(running.iter().map(|drill| (&drill.id, &drill.principal_id)))
+        .filter_map(|(id, principal)| Some((id.clone(), principal_name(hosted, principal)?)))
+        .collect();
+    Ok((ListDrillsResponse { running, results, principals }, revision))
 }
 
 /// Selects the voters in the plan's scope. Only a node with an HSM stops, because any other node
@@ -177,39 +199,25 @@ fn find_targets(
     plan: &DrillPlan,
     status: &StatusResponse,
 ) -> Result<Vec<DrillTarget>, RequestError> {
-    let is_target = |node: &&NodeStatus| match &plan.scope {
-        Scope::Leader => node.id == status.leader,
-        Scope::Node(name) => node.id == *name,
-        Scope::Zone(zone) => node.zone == *zone,
-    };
     let target = |node: &NodeStatus| {
         let fault = if node.seal == "pkcs11" && !plan.isolate { "stop" } else { "isolate" };
         DrillTarget { name: node.id.clone(), fault: fault.to_owned() }
     };
-    let voters = status.nodes.iter().filter(|node| node.is_voter());
-    let targets: Vec<_> = voters.filter(is_target).map(target).collect();
-    match &plan.scope {
-        _ if !targets.is_empty() => Ok(targets),
-        Scope::Leader => Err(unavailable("an election is running; retry")),
-        Scope::Node(name) => {
-            Err(precondition(format!("{name} is no voter; see `conclave node list`")))
-        }
-        Scope::Zone(zone) => {
-            Err(precondition(format!("the zone {zone} has no voter; see `conclave node list`")))
-        }
-    }
+    Ok(plan.scope.select(status)?.into_iter().map(target).collect())
 }
 
 /// Moves the running drill to the results. The drill counts as interrupted until a report arrives.
 fn end_running(drills: &mut Drills, now_ms: u64) {
     let Some(drill) = drills.running.take() else { return };
     drills.last_end_ms = lease_end_ms(&drill).min(now_ms);
-    let (id, kind, verdict) = (drill.id, drill.kind, "interrupted".to_owned());
-    push_result(drills, DrillResult { id, kind, verdict, time_ms: now_ms, ..Default::default() });
+    let Drill { id, kind, principal_id, version, .. } = drill;
+    let result = DrillResult { id, kind, principal_id, version, ..Default::default() };
+    let verdict = "interrupted".to_owned();
+    push_result(drills, DrillResult { verdict, time_ms: now_ms, ..result });
 }
 
 /// Adds a reported result. A drill has one report, and a failover must have started here.
-fn add_result(drills: &mut Drills, result: DrillResult) -> Result<(), RequestError> {
+fn add_result(drills: &mut Drills, mut result: DrillResult) -> Result<(), RequestError> {
     let running = drills.running.as_ref().filter(|running| running.id == result.id);
     let is_cut_short = match running {
         Some(drill) => result.time_ms < drill.fault_ms.saturating_add(drill.lease_ms / 2),
@@ -221,7 +229,12 @@ fn add_result(drills: &mut Drills, result: DrillResult) -> Result<(), RequestErr
     if running.is_some() {
         end_running(drills, result.time_ms);
     }
-    match drills.results.iter_mut().find(|known| known.id == result.id) {
+    let known = drills.results.iter_mut().find(|known| known.id == result.id);
+    if let Some(DrillResult { principal_id, version, .. }) = known.as_deref() {
+        // Another principal may report, and a retry may reach a node of another version.
+        (result.principal_id, result.version) = (principal_id.clone(), version.clone());
+    }
+    match known {
         Some(known) if known.kind == result.kind && known.report_sha256.is_empty() => {
             *known = result
         }
@@ -293,6 +306,19 @@ mod tests {
         add_result(&mut drills.clone(), success(4_000)).unwrap();
         end_running(&mut drills, 200);
         assert!(add_result(&mut drills, success(4_000)).is_err());
+    }
+
+    #[test]
+    fn a_result_names_the_principal_that_has_started_the_drill() {
+        let (id, kind) = ("a".to_owned(), "region".to_owned());
+        let running = Drill { id, kind, principal_id: vec![1], ..Default::default() };
+        let mut drills = Drills { running: Some(running), ..Default::default() };
+        for reporter in [2, 3] {
+            let principal_id = vec![reporter];
+            let reported = DrillResult { principal_id, ..result("a", "region", "failed") };
+            add_result(&mut drills, reported).unwrap();
+            assert_eq!(drills.results[0].principal_id, [1]);
+        }
     }
 
     #[test]

@@ -5,27 +5,23 @@ use std::ops::RangeInclusive;
 
 use conclave_proto::record::DrillResult;
 use conclave_proto::v1::{FinishDrillRequest, StartDrillRequest};
+use conclave_seal::membership::REGIONS_LEVEL;
 use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
 
-use crate::error::{RequestError, invalid};
+use crate::drill::scope::Scope;
+use crate::error::{RequestError, invalid, precondition};
+use crate::hosted::HostedDomain;
 
 /// The time from the start of a drill to the fault. Every target must get the record in this time.
 pub(super) const DELAY_MS: RangeInclusive<u64> = 1_000..=60_000;
 /// The duration of a fault. The survivors need 2 s to report a silent node as unreachable.
 pub(super) const LEASE_MS: RangeInclusive<u64> = 3_000..=60_000;
-const TARGET_BYTES_MAX: usize = 63;
-
-/// The nodes that a drill takes away.
-pub(super) enum Scope {
-    Leader,
-    Node(String),
-    Zone(String),
-}
 
 /// A request to start a drill.
 pub(crate) struct DrillPlan {
     pub(super) id: String,
     pub(super) kind: String,
+    pub(super) target: String,
     pub(super) scope: Scope,
     pub(super) delay_ms: u64,
     pub(super) lease_ms: u64,
@@ -38,18 +34,11 @@ impl DrillPlan {
         let StartDrillRequest { id, kind, target, delay_ms, lease_ms, isolate, check_only } =
             request;
         check_id(&id)?;
-        let is_name = (1..=TARGET_BYTES_MAX).contains(&target.len())
-            && target.bytes().all(|byte| byte.is_ascii_graphic());
-        let scope = match kind.as_str() {
-            "leader" if target.is_empty() => Scope::Leader,
-            "node" if is_name => Scope::Node(target),
-            "zone" if is_name => Scope::Zone(target),
-            _ => return Err(invalid("a drill takes the leader, or a node or a zone by name")),
-        };
+        let scope = Scope::parse(&kind, &target)?;
         if !DELAY_MS.contains(&delay_ms) || !LEASE_MS.contains(&lease_ms) {
             return Err(invalid("a fault begins after 1 to 60 s, and lasts 3 to 60 s"));
         }
-        Ok(Self { id, kind, scope, delay_ms, lease_ms, isolate, check_only })
+        Ok(Self { id, kind, target, scope, delay_ms, lease_ms, isolate, check_only })
     }
 }
 
@@ -64,17 +53,36 @@ impl ReportedResult {
     pub(crate) fn parse(request: FinishDrillRequest) -> Result<Self, RequestError> {
         let result = request.result.unwrap_or_default();
         check_id(&result.id)?;
-        let number =
-            |x: &u32| u8::try_from(*x).ok().filter(|x| (1..=OPERATOR_SHARES_MAX).contains(x));
-        let shares: Option<_> = request.shares.iter().map(number).collect();
-        let shares = shares.ok_or_else(|| invalid("the number of an operator share is 1 to 16"))?;
-        let is_valid = ["leader", "node", "zone", "restore"].contains(&result.kind.as_str())
+        let shares = parse_shares(&request.shares)?;
+        let is_valid = ["leader", "node", "zone", "region", "restore"]
+            .contains(&result.kind.as_str())
             && ["succeeded", "failed", "interrupted", "blocked"].contains(&result.verdict.as_str())
             && result.report_sha256.len() == 32;
         match is_valid {
             true => Ok(Self { result, shares }),
             false => Err(invalid("a result needs a kind, a verdict and the SHA-256 of the report")),
         }
+    }
+}
+
+/// Parses the numbers of operator shares.
+pub(super) fn parse_shares(shares: &[u32]) -> Result<BTreeSet<u8>, RequestError> {
+    let number = |x: &u32| u8::try_from(*x).ok().filter(|x| (1..=OPERATOR_SHARES_MAX).contains(x));
+    let shares: Option<_> = shares.iter().map(number).collect();
+    shares.ok_or_else(|| invalid("the number of an operator share is 1 to 16"))
+}
+
+/// Refuses `feature` while an older node may be a member. Such a node would refuse the result of a
+/// drill of a region.
+pub(super) fn require_regions_level(
+    hosted: &HostedDomain,
+    feature: &str,
+) -> Result<(), RequestError> {
+    match hosted.feature_level() {
+        level if level >= REGIONS_LEVEL => Ok(()),
+        level => Err(precondition(format!(
+            "{feature} needs feature level {REGIONS_LEVEL}, and the domain has level {level}; upgrade all nodes, and run `conclave upgrade finalize`"
+        ))),
     }
 }
 

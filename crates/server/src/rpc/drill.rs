@@ -8,6 +8,7 @@ use conclave_proto::v1::drills_server::Drills;
 use conclave_proto::v1::{
     AbortDrillRequest, AbortDrillResponse, FinishDrillRequest, FinishDrillResponse,
     ListDrillsRequest, ListDrillsResponse, StartDrillRequest, StartDrillResponse,
+    StartRestoreDrillRequest, StartRestoreDrillResponse,
 };
 use conclave_store::Revision;
 use tonic::{Request, Response, Status};
@@ -15,6 +16,7 @@ use tonic::{Request, Response, Status};
 use crate::admin::procedure::AdminProcedure;
 use crate::drill::procedure::{abort_drill, finish_drill, list_drills, start_drill};
 use crate::drill::request::{DrillPlan, ReportedResult, check_id};
+use crate::drill::restore::{RestorePlan, start_restore_drill};
 use crate::error::RequestError;
 use crate::execute::caller::{CallMeta, caller_of};
 use crate::hosted::HostedDomain;
@@ -59,6 +61,17 @@ impl Drills for DrillsApi {
         let plan = DrillPlan::parse(request.into_inner())?;
         let procedure = call.procedure();
         Ok(Response::new(procedure.run(start_drill(&procedure, &plan)).await?))
+    }
+
+    async fn start_restore_drill(
+        &self,
+        request: Request<StartRestoreDrillRequest>,
+    ) -> Result<Response<StartRestoreDrillResponse>, Status> {
+        let call = self.accept(&request)?;
+        let plan = RestorePlan::parse(request.into_inner())?;
+        let procedure = call.procedure();
+        procedure.run(start_restore_drill(&procedure, plan)).await?;
+        Ok(Response::new(StartRestoreDrillResponse {}))
     }
 
     async fn abort_drill(

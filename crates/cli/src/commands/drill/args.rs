@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use conclave_backup::Location;
+use conclave_pki::RegionName;
 
 use crate::key_arg::OptionalKeyArg;
 use crate::time::parse_seconds;
@@ -21,8 +22,15 @@ pub(crate) enum DrillCommand {
     },
     /// Take all nodes of a zone away.
     Zone {
-        /// The zone, as in `conclave node list`.
+        /// The zone, as in `conclave node list`. Write REGION/ZONE if two regions use the name.
         zone: String,
+        #[command(flatten)]
+        args: FailoverArgs,
+    },
+    /// Take all nodes of a region away.
+    Region {
+        /// The region, as in `conclave node list`.
+        region: RegionName,
         #[command(flatten)]
         args: FailoverArgs,
     },
@@ -43,7 +51,7 @@ pub(crate) struct ReportArgs {
     #[arg(long)]
     pub(super) check: bool,
     /// The longest acceptable recovery time, such as 500ms or 2s. The default is 2s for the leader
-    /// or a node, 3s for a zone, and 60s for a restore.
+    /// or a node, 3s for a zone or a region, and 60s for a restore.
     #[arg(long = "rto", value_name = "DURATION", value_parser = parse_ms)]
     pub(super) rto_ms: Option<u64>,
     /// The directory for the report, as HTML and as JSON.
@@ -79,6 +87,9 @@ pub(crate) struct RestoreArgs {
     /// A file with an operator share; repeat for k shares. The shares stay on this machine.
     #[arg(long = "share-file", value_name = "FILE", required = true)]
     pub(super) share_files: Vec<PathBuf>,
+    /// The region of this machine, for the audit log. Required if the domain has allowed regions.
+    #[arg(long, value_name = "REGION")]
+    pub(super) region: Option<RegionName>,
     #[command(flatten)]
     pub(super) key: OptionalKeyArg,
 }

@@ -1,4 +1,4 @@
-//! The controller of `drill leader`, `drill node` and `drill zone`.
+//! The controller of `drill leader`, `drill node`, `drill zone` and `drill region`.
 //!
 //! The *targets* are the nodes with the fault, and the *survivors* are the other nodes.
 
@@ -17,7 +17,6 @@ use super::publish::{Publisher, Signals};
 use super::report::{Check, Report, Target};
 use super::verdict::{Interruption, Observations, judge};
 use crate::app::App;
-use crate::commands::status::members;
 use crate::error::CliError;
 use crate::output::printable;
 
@@ -38,8 +37,9 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
     let publisher = Publisher::prepare(app, &client, &args.report).await?;
-    let rto_target_ms = args.report.rto_ms.unwrap_or(if kind == "zone" { 3_000 } else { 2_000 });
-    let mut nodes = members(app, &client).await?;
+    let is_group = matches!(kind, "zone" | "region");
+    let rto_target_ms = args.report.rto_ms.unwrap_or(if is_group { 3_000 } else { 2_000 });
+    let mut nodes = publisher.status.nodes.clone();
     nodes.retain(|node| node.is_voter());
     let canary = match args.report.check {
         true => None,
@@ -47,6 +47,7 @@ pub(super) async fn run(
     };
     let mut signals = Signals::listen()?;
     let mut report = Report::new(kind, rto_target_ms);
+    report.scope = is_group.then(|| target.to_owned());
     let request = StartDrillRequest {
         id: report.id.clone(),
         kind: kind.to_owned(),

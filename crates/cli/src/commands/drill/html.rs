@@ -16,7 +16,7 @@ const ROW_HEIGHT: f64 = 22.0;
 const DECADES: [&str; 5] = ["1 ms", "10 ms", "100 ms", "1 s", "10 s"];
 
 pub(super) fn render(report: &Report) -> String {
-    let title = escape(&format!("Conclave {} drill in {}", report.kind, report.domain));
+    let title = escape(&format!("Conclave {} drill in {}", report.kind, report.origin.domain));
     let verdict = report.verdict.as_str();
     let mut page = format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{title}</title>\n\
@@ -116,14 +116,20 @@ fn escape(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::report::{Check, Event, Span, Target};
+    use super::super::report::{Check, Event, Origin, Span, Target};
     use super::*;
 
     #[test]
     fn text_from_nodes_cannot_add_markup() {
         let hostile = || "<script>&".to_owned();
         let report = Report {
-            domain: hostile(),
+            origin: Origin {
+                principal: hostile(),
+                domain: hostile(),
+                version: hostile(),
+                ..Origin::default()
+            },
+            scope: Some(hostile()),
             findings: vec![hostile()],
             targets: vec![Target { name: hostile(), fault: hostile() }],
             checks: vec![Check { name: hostile(), passed: true, detail: hostile() }],

@@ -24,11 +24,17 @@ use crate::app::App;
 use crate::error::CliError;
 use crate::output::{or_dash, printable, table};
 
+const LIST_COLUMNS: [&str; 9] =
+    ["DRILL", "TIME", "KIND", "VERDICT", "RTO", "RPO", "REPORT SHA-256", "RUN BY", "VERSION"];
+
 pub(crate) async fn run(app: &App, command: DrillCommand) -> Result<(), CliError> {
     match command {
         DrillCommand::Leader(args) => failover::run(app, "leader", "", &args).await,
         DrillCommand::Node { name, args } => failover::run(app, "node", &name, &args).await,
         DrillCommand::Zone { zone, args } => failover::run(app, "zone", &zone, &args).await,
+        DrillCommand::Region { region, args } => {
+            failover::run(app, "region", region.as_ref(), &args).await
+        }
         DrillCommand::Restore(args) => restore::run(app, &args).await,
         DrillCommand::Abort => abort(app).await,
         DrillCommand::List => list(app).await,
@@ -46,16 +52,19 @@ async fn abort(app: &App) -> Result<(), CliError> {
 }
 
 async fn list(app: &App) -> Result<(), CliError> {
-    let ListDrillsResponse { running, results } =
-        app.client()?.list_drills(ListDrillsRequest {}).await?.value;
+    let listed = app.client()?.list_drills(ListDrillsRequest {}).await?;
+    let domain = listed.revision.map(|revision| revision.domain).unwrap_or_default();
+    let ListDrillsResponse { running, results, principals } = listed.value;
     let running = running.map(|drill| DrillResult {
         id: drill.id,
         kind: drill.kind,
         verdict: "running".to_owned(),
         time_ms: drill.fault_ms,
+        version: drill.version,
         ..DrillResult::default()
     });
-    let drills: Vec<_> = results.into_iter().chain(running).map(Summary::from).collect();
+    let drills = results.into_iter().chain(running);
+    let drills: Vec<_> = drills.map(|result| Summary::new(result, &principals)).collect();
     let rows = drills.iter().map(|drill| {
         [
             drill.id.clone(),
@@ -65,8 +74,12 @@ async fn list(app: &App) -> Result<(), CliError> {
             format_ms(drill.rto_ms),
             drill.rpo(),
             or_dash(&drill.report_sha256.chars().take(12).collect::<String>()),
+            or_dash(&drill.principal),
+            or_dash(&drill.version),
         ]
     });
-    let table = table(["DRILL", "TIME", "KIND", "VERDICT", "RTO", "RPO", "REPORT SHA-256"], rows);
-    app.show(&json!({ "drills": drills }), |out| writeln!(out, "{table}"))
+    let table = table(LIST_COLUMNS, rows);
+    app.show(&json!({ "domain": domain, "drills": drills }), |out| {
+        writeln!(out, "{table}\n\ndomain: {}", printable(&domain))
+    })
 }

@@ -1,18 +1,22 @@
 //! The steps that all drills share: the preflight's output, the report's files and its audit entry.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use conclave_client::Client;
 use conclave_crypto::sha256;
 use conclave_proto::record::DrillResult;
-use conclave_proto::v1::{FinishDrillRequest, ListDrillsRequest};
+use conclave_proto::v1::{
+    FinishDrillRequest, ListDrillsRequest, ListDrillsResponse, StatusResponse,
+};
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::args::ReportArgs;
 use super::html;
-use super::report::{Report, Summary, Verdict};
+use super::report::{Origin, Report, Summary, Verdict};
 use crate::app::App;
+use crate::commands::status::current_status;
 use crate::error::CliError;
 use crate::files::{self, PUBLIC};
 use crate::output::{lines, printable, table, with_meta};
@@ -21,8 +25,10 @@ pub(super) struct Publisher<'a> {
     app: &'a App,
     client: &'a Client,
     args: &'a ReportArgs,
-    domain: String,
-    earlier: Vec<DrillResult>,
+    origin: Origin,
+    earlier: Vec<Summary>,
+    /// The cluster before the drill.
+    pub(super) status: StatusResponse,
     /// The numbers of the operator shares that the drill uses.
     pub(super) shares: Vec<u32>,
 }
@@ -45,8 +51,19 @@ impl<'a> Publisher<'a> {
                 source,
             })?;
         }
-        let domain = listed.revision.map(|revision| revision.domain).unwrap_or_default();
-        Ok(Self { app, client, args, domain, earlier: listed.value.results, shares: Vec::new() })
+        let status = current_status(app, client).await?;
+        let versions = status.nodes.iter().map(|node| node.version.as_str());
+        let versions: BTreeSet<_> = versions.filter(|version| !version.is_empty()).collect();
+        let origin = Origin {
+            principal: app.tls()?.identity().name().to_owned(),
+            domain: status.domain.clone(),
+            domain_id: hex::encode(&status.domain_id),
+            version: Vec::from_iter(versions).join(", "),
+            command_version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        let ListDrillsResponse { results, principals, .. } = listed.value;
+        let earlier = results.into_iter().map(|it| Summary::new(it, &principals)).collect();
+        Ok(Self { app, client, args, origin, earlier, status, shares: Vec::new() })
     }
 
     pub(super) fn show_preflight(&self, report: &Report) -> Result<(), CliError> {
@@ -73,11 +90,11 @@ impl<'a> Publisher<'a> {
     /// Writes the report, and records its digest in the audit log. Only a successful drill returns
     /// `Ok`.
     pub(super) async fn publish(&self, mut report: Report) -> Result<(), CliError> {
-        let is_comparable = |result: &&DrillResult| {
+        let is_comparable = |result: &&Summary| {
             result.kind == report.kind && ["succeeded", "failed"].contains(&result.verdict.as_str())
         };
-        report.previous = self.earlier.iter().rfind(is_comparable).cloned().map(Summary::from);
-        report.domain = self.domain.clone();
+        report.previous = self.earlier.iter().rfind(is_comparable).cloned();
+        report.origin = self.origin.clone();
         let html = html::render(&report);
         report.html_sha256 = hex::encode(sha256(&[html.as_bytes()]));
         let mut json = json!(report);

@@ -1,5 +1,7 @@
 //! The report of a drill. The serialized form is the JSON report.
 
+use std::collections::BTreeMap;
+
 use conclave_proto::record::{DrillResult, DrillTarget};
 use conclave_proto::v1::PreflightCheck;
 use serde::Serialize;
@@ -36,13 +38,18 @@ impl Verdict {
 pub(super) struct Report {
     pub(super) id: String,
     pub(super) kind: &'static str,
-    pub(super) domain: String,
+    /// The name of the zone or the region that the drill takes away.
+    pub(super) scope: Option<String>,
+    #[serde(flatten)]
+    pub(super) origin: Origin,
     pub(super) time: String,
     pub(super) verdict: Verdict,
     /// The reasons for any verdict but `Succeeded`.
     pub(super) findings: Vec<String>,
     pub(super) targets: Vec<Target>,
     pub(super) backup: Option<String>,
+    /// The region in which a restore has opened the backup, as the caller has named the region.
+    pub(super) region: Option<String>,
     pub(super) rto_ms: Option<u64>,
     pub(super) rto_target_ms: u64,
     pub(super) acknowledged_writes: Option<u64>,
@@ -58,6 +65,18 @@ pub(super) struct Report {
     pub(super) slowest_calls_ms: Vec<(u64, u64)>,
     /// Extends the audited digest of the JSON report to the HTML report.
     pub(super) html_sha256: String,
+}
+
+/// Who has run a drill, on which domain, and with which software.
+#[derive(Clone, Default, Serialize)]
+pub(super) struct Origin {
+    pub(super) principal: String,
+    pub(super) domain: String,
+    /// The id that clients pin, in hexadecimal.
+    pub(super) domain_id: String,
+    /// The versions of the nodes, with commas between them during an upgrade.
+    pub(super) version: String,
+    pub(super) command_version: String,
 }
 
 #[derive(Serialize)]
@@ -109,6 +128,10 @@ pub(super) struct Summary {
     lost_writes: Option<u64>,
     backup_age_ms: Option<u64>,
     pub(super) report_sha256: String,
+    /// Empty if an older version has recorded the drill.
+    pub(super) principal: String,
+    /// Of the node that has recorded the drill. Empty for an older version.
+    pub(super) version: String,
 }
 
 impl Report {
@@ -152,18 +175,24 @@ impl Report {
     /// The targets with their faults, or the backup.
     pub(super) fn subject(&self) -> String {
         let targets = self.targets.iter().map(|it| format!("{} {}", it.fault, it.name));
-        let backup = self.backup.iter().map(|id| format!("backup {id}"));
+        let place = self.region.as_ref().map(|it| format!(" in {it}")).unwrap_or_default();
+        let backup = self.backup.iter().map(|id| format!("backup {id}{place}"));
         targets.chain(backup).collect::<Vec<_>>().join(", ")
     }
 
     /// The main results, as names and values.
-    pub(super) fn facts(&self) -> [(&'static str, String); 6] {
+    pub(super) fn facts(&self) -> [(&'static str, String); 9] {
         let target = format_ms(Some(self.rto_target_ms));
         let mut rpo = format_rpo(self.lost_writes, self.backup_age_ms);
         rpo.extend(self.acknowledged_writes.map(|writes| format!(" of {writes} acknowledged")));
+        let scope = self.scope.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+        let Origin { principal, domain, domain_id, version, command_version } = &self.origin;
         [
-            ("drill", format!("{} ({}: {})", self.id, self.kind, self.subject())),
+            ("drill", format!("{} ({}{scope}: {})", self.id, self.kind, self.subject())),
             ("time", self.time.clone()),
+            ("run by", principal.clone()),
+            ("domain", format!("{domain} ({domain_id})")),
+            ("version", format!("{version} (command line: {command_version})")),
             ("verdict", self.verdict.as_str().to_owned()),
             ("RTO", format!("{} (target: {target})", format_ms(self.rto_ms))),
             ("RPO", rpo),
@@ -198,16 +227,24 @@ impl Report {
 }
 
 impl Summary {
+    /// `principals` has the names of the principals, by the id of the drill.
+    pub(super) fn new(result: DrillResult, principals: &BTreeMap<String, String>) -> Self {
+        Self {
+            principal: principals.get(&result.id).cloned().unwrap_or_default(),
+            id: result.id,
+            kind: result.kind,
+            time: utc(result.time_ms),
+            verdict: result.verdict,
+            rto_ms: result.rto_ms,
+            lost_writes: result.lost_writes,
+            backup_age_ms: result.backup_age_ms,
+            report_sha256: hex::encode(result.report_sha256),
+            version: result.version,
+        }
+    }
+
     pub(super) fn rpo(&self) -> String {
         format_rpo(self.lost_writes, self.backup_age_ms)
-    }
-}
-
-impl From<DrillResult> for Summary {
-    fn from(result: DrillResult) -> Self {
-        let DrillResult { id, kind, verdict, rto_ms, lost_writes, backup_age_ms, .. } = result;
-        let (time, report_sha256) = (utc(result.time_ms), hex::encode(result.report_sha256));
-        Self { id, kind, time, verdict, rto_ms, lost_writes, backup_age_ms, report_sha256 }
     }
 }
 

@@ -3,12 +3,16 @@
 //!
 //! The RTO is the time from the first read of the backup to the plaintext. The RPO is the age of
 //! the backup.
+//!
+//! The sandbox has all keys of the domain. So if the live domain or the backup has allowed regions,
+//! the live cluster must audit the region of this machine before any share is used.
 
 use std::time::Instant;
 
-use conclave_backup::Repository;
+use conclave_backup::{DownloadedBackup, Manifest, Repository};
 use conclave_client::Client;
 use conclave_proto::v1;
+use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_server::recovery::{self, RecoveryInput};
 use zeroize::Zeroizing;
@@ -20,7 +24,6 @@ use super::report::{Check, Report, Span, Verdict};
 use super::sandbox::Sandbox;
 use crate::app::App;
 use crate::commands::operator::shares::read_shares;
-use crate::commands::status::members;
 use crate::error::CliError;
 use crate::time::{now_ms, utc};
 
@@ -32,24 +35,36 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let mut publisher = Publisher::prepare(app, &live, &args.report).await?;
     let parsed = shares.iter().filter_map(|text| OperatorShare::from_text(text).ok());
     publisher.shares = parsed.map(|given| given.share.x.into()).collect();
-    let region = members(app, &live).await?.first().and_then(|node| node.region.parse().ok());
+    if let (Some(placement), None) = (&publisher.status.placement, &args.region) {
+        return Err(missing_region("the domain", &placement.regions.join(", ")));
+    }
+    let first_region = || publisher.status.nodes.first()?.region.parse().ok();
+    let region = args.region.clone().or_else(first_region);
     let mut signals = Signals::listen()?;
     let mut drill = RestoreDrill {
         args,
         shares,
+        share_numbers: publisher.shares.clone(),
         live: &live,
         sandbox: Sandbox::create(app.tls()?.identity(), region)?,
         report: Report::new("restore", args.report.rto_ms.unwrap_or(RTO_TARGET_MS)),
         began: Instant::now(),
     };
-    let finding = tokio::select! {
-        ran = app.wait("restoring", drill.run()) => ran.err().map(|it| (Verdict::Failed, it.to_string())),
-        () = signals.next() => {
-            Some((Verdict::Interrupted, "the drill was ended by a signal to this command".to_owned()))
-        }
+    let ran = tokio::select! {
+        ran = app.wait("restoring", drill.run()) => ran,
+        () = signals.next() => Err(EarlyEnd::Signal),
     };
     let RestoreDrill { sandbox, mut report, .. } = drill;
     sandbox.destroy().await?;
+    let finding = match ran {
+        Ok(()) => None,
+        Err(EarlyEnd::Refused(error)) => return Err(error),
+        Err(EarlyEnd::Failed(error)) => Some((Verdict::Failed, error.to_string())),
+        Err(EarlyEnd::Signal) => {
+            let finding = "the drill was ended by a signal to this command";
+            Some((Verdict::Interrupted, finding.to_owned()))
+        }
+    };
     publisher.show_preflight(&report)?;
     match finding {
         Some((_, finding)) if args.report.check => return Err(CliError::NotDone(finding)),
@@ -61,9 +76,30 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     publisher.publish(report).await
 }
 
+/// Why a drill has ended early.
+enum EarlyEnd {
+    /// The caller may not open the backup here. No share was used, and the drill gets no report.
+    Refused(CliError),
+    Failed(CliError),
+    Signal,
+}
+
+impl<E: Into<CliError>> From<E> for EarlyEnd {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+fn missing_region(subject: &str, allowed: &str) -> CliError {
+    CliError::Usage(format!(
+        "the drill opens all keys on this machine, and {subject} allows only the regions {allowed}; name the region of this machine with --region"
+    ))
+}
+
 struct RestoreDrill<'a> {
     args: &'a RestoreArgs,
     shares: Vec<Zeroizing<String>>,
+    share_numbers: Vec<u32>,
     live: &'a Client,
     sandbox: Sandbox,
     report: Report,
@@ -73,7 +109,7 @@ struct RestoreDrill<'a> {
 impl RestoreDrill<'_> {
     /// Takes the steps of a real restore. An unusable backup or share fails the drill, because a
     /// real restore would fail too.
-    async fn run(&mut self) -> Result<(), CliError> {
+    async fn run(&mut self) -> Result<(), EarlyEnd> {
         let mut repository = Repository::open(&self.args.from)?;
         repository.scratch = self.sandbox.dir().to_owned();
         let id = &repository.select(self.args.backup.as_deref()).await?.pop().unwrap_or_default();
@@ -86,6 +122,7 @@ impl RestoreDrill<'_> {
         let backup_ms = manifest.checkpoint.time_ms;
         self.report.backup_age_ms = Some(now_ms().saturating_sub(backup_ms));
         self.add_check("backup", true, format!("complete and signed, from {}", utc(backup_ms)));
+        self.audit_region(manifest, &backup).await.map_err(EarlyEnd::Refused)?;
         recovery::open_backup(&signed, &backup, &self.shares)?;
         self.add_check("shares", true, "the operator shares open the backup".to_owned());
         let Some(ciphertext_blob) = self.check_key(backup_ms).await else { return Ok(()) };
@@ -106,11 +143,42 @@ impl RestoreDrill<'_> {
         self.end_step("recover the domain");
         let request = v1::DecryptRequest { ciphertext_blob, ..Default::default() };
         if client.decrypt(request).await?.value.plaintext != self.report.id.as_bytes() {
-            return Err(CliError::NotDone(
-                "the restored node returned a wrong plaintext".to_owned(),
-            ));
+            let problem = "the restored node returned a wrong plaintext";
+            return Err(CliError::NotDone(problem.to_owned()).into());
         }
         self.report.rto_ms = Some(self.end_step("decrypt"));
+        Ok(())
+    }
+
+    /// Checks `--region` against the backup. The live cluster then checks the region and the
+    /// caller's rights, and audits the region.
+    async fn audit_region(
+        &mut self,
+        manifest: &Manifest,
+        backup: &DownloadedBackup,
+    ) -> Result<(), CliError> {
+        if let Some(placement) = Placement::read(&backup.keys) {
+            let subject = format!("backup {}", manifest.id);
+            let allowed = placement.to_record().regions.join(", ");
+            let region = self.args.region.as_ref();
+            let region = region.ok_or_else(|| missing_region(&subject, &allowed))?;
+            if !placement.allows(region.as_ref()) {
+                return Err(CliError::NotDone(format!(
+                    "{subject} allows its keys only in the regions {allowed}; run the drill on a machine there. If the domain has allowed {region} since, make a new backup"
+                )));
+            }
+        }
+        let Some(region) = &self.args.region else { return Ok(()) };
+        let request = v1::StartRestoreDrillRequest {
+            id: self.report.id.clone(),
+            region: region.to_string(),
+            backup: manifest.id.clone(),
+            domain_id: manifest.domain.0.to_vec(),
+            shares: self.share_numbers.clone(),
+        };
+        self.live.start_restore_drill(request).await?;
+        self.report.region = Some(region.to_string());
+        self.add_check("region", true, format!("the audit log shows this machine in {region}"));
         Ok(())
     }
 

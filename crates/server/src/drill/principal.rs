@@ -1,0 +1,30 @@
+//! Names the principal of a drill. The record of drills is in clear on the disk, so the record has
+//! only the id of the principal's encrypted record. That record outlives a deletion.
+
+use conclave_store::{Kind, RecordId, View};
+use prost::Message;
+
+use crate::error::{RequestError, unavailable};
+use crate::hosted::HostedDomain;
+
+/// The value of `Drill::principal_id`.
+pub(super) fn principal_id(hosted: &HostedDomain, name: &str) -> Result<Vec<u8>, RequestError> {
+    let info = hosted.info().ok_or_else(|| unavailable("the domain is not known here yet"))?;
+    let record = hosted.with_keyring(|it| Some(it?.name_id(Kind::Principal, &info.account, name)));
+    Ok(record.ok_or_else(|| unavailable("this node is sealed"))?.id().to_vec())
+}
+
+/// `None` for a drill that an older version has recorded.
+pub(super) fn principal_name(hosted: &HostedDomain, id: &[u8]) -> Option<String> {
+    let record = RecordId::new(Kind::Principal, id.try_into().ok()?);
+    let blob = hosted.replica.view().blob(&record).ok()??;
+    let plaintext = hosted.with_keyring(|keyring| keyring?.decrypt_record(&record, &blob).ok())?;
+    PrincipalName::decode(plaintext.expose()).ok().map(|principal| principal.name)
+}
+
+/// The first field of the record `Principal`. Decoding the whole record would copy its secrets.
+#[derive(Message)]
+struct PrincipalName {
+    #[prost(string, tag = "1")]
+    name: String,
+}
