@@ -249,6 +249,8 @@ unary! { cluster_server::SERVICE_NAME:
 unary! { drills_server::SERVICE_NAME:
     /// Runs the preflight of a drill, and schedules the fault.
     Procedure StartDrill start_drill(StartDrillRequest) -> StartDrillResponse;
+    /// Audits the region in which the caller is about to open a backup.
+    Write StartRestoreDrill start_restore_drill(StartRestoreDrillRequest) -> StartRestoreDrillResponse;
     /// Ends the running drill and its fault.
     Write AbortDrill abort_drill(AbortDrillRequest) -> AbortDrillResponse;
     /// Records the result of a drill and the digest of its report.

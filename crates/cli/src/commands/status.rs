@@ -84,6 +84,11 @@ pub(super) async fn fetch(
 
 /// Fetches the members from an open node, and warns if the list may be stale.
 pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus>, CliError> {
+    Ok(current_status(app, client).await?.nodes)
+}
+
+/// The status according to an open node, with a warning if that node has no quorum.
+pub(crate) async fn current_status(app: &App, client: &Client) -> Result<StatusResponse, CliError> {
     let request = StatusRequest { local_only: false };
     let status = match app.wait("waiting for the cluster", query_open_nodes(client, request)).await
     {
@@ -95,7 +100,7 @@ pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus
     if !is_current(&status) {
         app.print_note("warning: the answering node has no quorum, so this list may be old; see `conclave status`");
     }
-    Ok(status.nodes)
+    Ok(status)
 }
 
 /// Returns the first response from a node with a quorum, or else the best other response. An

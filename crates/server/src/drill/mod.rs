@@ -7,9 +7,14 @@
 //! 3. The fault lasts while all other members, the *survivors*, confirm the drill, and at most for
 //!    the drill's `lease`. The healing needs neither the controller nor a quorum.
 //! 4. The controller measures the effect on clients, and reports the result to `procedure`.
+//!
+//! A restore drill has no fault, and runs on the controller's machine. `restore` audits its region.
 
 mod lease;
 mod preflight;
+mod principal;
 pub(crate) mod procedure;
 pub(crate) mod request;
+pub(crate) mod restore;
+mod scope;
 pub(crate) mod target;
