@@ -15,10 +15,10 @@
 use std::{
     future::Future,
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use conclave_pki::{TlsMaterial, api_client_config, domain::DomainId};
@@ -27,6 +27,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     attempt::{AttemptError, attempt},
+    balance::{Health, order_nodes},
     channel::{AttemptChannel, SendGate},
     connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
     endpoint::Endpoint,
@@ -78,8 +79,14 @@ struct Node {
     link: Link,
     /// The link for calls that sealed nodes also serve.
     link_allowing_sealed: Link,
-    /// The result of the last check by [`Client::check_health`].
-    is_ready: AtomicBool,
+    /// The results of [`Client::check_health`].
+    health: Mutex<Health>,
+}
+
+impl Node {
+    fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 struct Nodes {
@@ -110,7 +117,7 @@ impl Client {
                 Ok(Node {
                     link: link(&endpoint, &tls, open)?,
                     link_allowing_sealed: link(&endpoint, &tls, any)?,
-                    is_ready: AtomicBool::new(true),
+                    health: Mutex::new(Health::new()),
                     endpoint,
                 })
             })
@@ -177,8 +184,8 @@ impl Client {
         Self { only_open: true, ..self.clone() }
     }
 
-    /// Returns a client that spreads its calls over all ready nodes in turn. Run
-    /// [`Client::check_health`] beside the calls, so the client knows which nodes are ready.
+    /// Returns a client that spreads its calls over the nearest ready nodes in turn. Run
+    /// [`Client::check_health`] beside the calls, so the client knows these nodes.
     pub fn balanced(&self) -> Self {
         Self { is_balanced: true, ..self.clone() }
     }
@@ -188,8 +195,9 @@ impl Client {
     pub async fn check_health(&self, on_change: impl Fn(&Endpoint, Option<&str>)) {
         let check_node = async |node: &Node| {
             loop {
+                let began = Instant::now();
                 let checked = node.link.check_ready().await;
-                if node.is_ready.swap(checked.is_ok(), Ordering::Relaxed) != checked.is_ok() {
+                if node.health().record(checked.is_ok().then(|| began.elapsed())) {
                     on_change(&node.endpoint, checked.err().as_deref());
                 }
                 tokio::time::sleep(HEALTH_INTERVAL).await;
@@ -286,20 +294,16 @@ impl Client {
     }
 
     /// The node indexes for one round of attempts: the pinned node, or all nodes with the preferred
-    /// node first. A balanced client tries the nodes that are not ready last.
+    /// node first. A balanced client follows [`order_nodes`].
     fn node_order(&self) -> Vec<usize> {
         let count = self.nodes.list.len();
         let preferred = self.nodes.preferred.load(Ordering::Relaxed);
         match self.pinned {
             Some(node) => vec![node],
             None if self.is_balanced => {
-                let is_ready =
-                    |node: &usize| self.nodes.list[*node].is_ready.load(Ordering::Relaxed);
-                let (mut ready, others): (Vec<_>, Vec<_>) = (0..count).partition(is_ready);
-                let first =
-                    self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed) % ready.len().max(1);
-                ready.rotate_left(first);
-                [ready, others].concat()
+                let nodes = self.nodes.list.iter();
+                let round_trips: Vec<_> = nodes.map(|node| node.health().round_trip()).collect();
+                order_nodes(&round_trips, self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed))
             }
             None => (0..count).map(|offset| (preferred + offset) % count).collect(),
         }

@@ -7,6 +7,7 @@
 //! The client has no cache, holds no keys, and follows no redirects between domains.
 
 mod attempt;
+mod balance;
 mod call;
 mod channel;
 mod connect;
