@@ -16,5 +16,5 @@ fn the_quickstart_runs_to_its_end() {
         assert!(stdout.contains(&format!("\n{step}. ")), "no step {step}");
     }
     let last = stdout.trim_end().lines().next_back().unwrap();
-    assert!(last.starts_with("Done. "), "{last}");
+    assert!(last.starts_with("Done. ") && last.contains("its whole region"), "{last}");
 }
