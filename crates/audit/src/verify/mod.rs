@@ -17,11 +17,11 @@
 
 use conclave_proto::v1::ExportedEntry;
 
-use crate::Head;
 use crate::checkpoint::{Checkpoint, Origin};
 use crate::entry;
 use crate::export::{DecryptedEntry, Header, Line, LineError, MAX_LINE};
 use crate::note::VerifierKey;
+use crate::{DomainId, Head};
 
 mod expectation;
 mod finding;
@@ -38,6 +38,9 @@ pub struct Verifier {
     expected: Vec<Expectation>,
     is_history: bool,
     is_partial: bool,
+    accepts_gaps: bool,
+    /// The domain id in the first header.
+    domain: Option<DomainId>,
     /// The report on the complete exports so far.
     report: Option<Report>,
     state: VerifierState,
@@ -64,6 +67,8 @@ impl Verifier {
             expected,
             is_history: false,
             is_partial: false,
+            accepts_gaps: false,
+            domain: None,
             report: None,
             state: VerifierState::Header,
             partial: Vec::new(),
@@ -83,6 +88,13 @@ impl Verifier {
     #[must_use]
     pub fn partial(self) -> Self {
         Self { is_partial: true, ..self }
+    }
+
+    /// Like [`Self::partial`], and also accepts missing entries between two exports. Nothing then
+    /// links the two exports, and the [`Report`] does not show the gap, so the caller must.
+    #[must_use]
+    pub fn with_gaps(self) -> Self {
+        Self { accepts_gaps: true, ..self.partial() }
     }
 
     /// The report up to the last verified checkpoint.
@@ -227,6 +239,10 @@ impl Verifier {
         {
             return Err(Finding::OtherKey { given: key.clone(), named: header.audit_key.clone() });
         }
+        // Only a chain from entry 0 on covers the domain id.
+        if *self.domain.get_or_insert(header.domain) != header.domain {
+            return Err(Finding::Origin);
+        }
         let expected = self.expectations_from(header.start.size)?;
         let chain = ChainVerifier::new(origin, header.start.clone(), expected)?;
         self.state = VerifierState::Entries(chain);
@@ -244,10 +260,14 @@ impl Verifier {
                 _ => Err(Finding::Gap { index: 0, first }),
             };
         };
-        if first > end.size {
-            return Err(Finding::Gap { index: end.size, first });
-        }
         let later = self.expected.iter().copied().filter(|expected| expected.size > end.size);
+        if first > end.size {
+            return match later.clone().next().map(|oldest| oldest.size) {
+                _ if !self.accepts_gaps => Err(Finding::Gap { index: end.size, first }),
+                Some(expected) if expected < first => Err(Finding::BeforeStart { expected, first }),
+                _ => Ok(later.collect()),
+            };
+        }
         Ok([Expectation { size: end.size, hash: end.root() }].into_iter().chain(later).collect())
     }
 

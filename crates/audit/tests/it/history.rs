@@ -71,3 +71,19 @@ fn an_export_of_another_history_does_not_continue() {
     let found = verify(verifier(&[]), &[export(0, 4), other]);
     assert!(matches!(found, Err(Finding::Expected { .. })), "{found:?}");
 }
+
+#[test]
+fn a_gap_between_exports_needs_consent_and_hides_no_expectation() {
+    let exports = [export(1, 3), export(5, 9)];
+    assert_eq!(verify(verifier(&[3, 5, 9]).with_gaps(), &exports).unwrap().checkpoint.size, 9);
+    let unchecked = Finding::BeforeStart { expected: 4, first: 5 };
+    assert_eq!(verify(verifier(&[4]).with_gaps(), &exports), Err(unchecked));
+    assert_eq!(verify(verifier(&[]).partial(), &exports), Err(Finding::Gap { index: 3, first: 5 }));
+}
+
+#[test]
+fn a_later_header_with_another_domain_id_is_found() {
+    let other = Line::Header(Header { start: head(3), domain: [9; 16], ..header() }).encode();
+    let exports = [export(0, 3), other, lines(9)[4..].concat()];
+    assert_eq!(verify(verifier(&[]), &exports), Err(Finding::Origin));
+}
