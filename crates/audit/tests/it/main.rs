@@ -11,4 +11,5 @@ mod export;
 mod history;
 mod note;
 mod receipt;
+mod residency;
 mod segment;

@@ -1,0 +1,187 @@
+//! Tracks keys with their aliases and tags, and the residency rules that pin each key.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conclave_proto::audit::Entry;
+
+use super::fields::{Moment, items, parameter};
+
+/// The key that a caller has named is not in the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum UnknownKey {
+    #[error("no key has the alias {0} at the end of this log; name the key by its id")]
+    Alias(String),
+    #[error("this log has no key {0}; check the id, or use a newer export")]
+    Id(String),
+    #[error("{0} belongs to another domain or account than this log")]
+    OtherDomain(String),
+}
+
+/// The part of a rule that a verdict needs.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Border {
+    pub(super) rule: String,
+    pub(super) regions: BTreeSet<String>,
+}
+
+/// The period in which a rule has pinned a key.
+#[derive(Debug)]
+pub(super) struct Pin {
+    pub(super) border: Arc<Border>,
+    pub(super) since: Moment,
+    pub(super) until: Option<Moment>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct KeyHistory {
+    /// `None` if the creation is among the missing entries.
+    pub(super) created: Option<Moment>,
+    pub(super) destroyed: Option<Moment>,
+    pub(super) pins: Vec<Pin>,
+    tags: BTreeMap<String, String>,
+}
+
+#[derive(Debug)]
+struct Rule {
+    border: Arc<Border>,
+    keys: BTreeSet<String>,
+    /// The name in lower case, and the value.
+    tag: Option<(String, String)>,
+    except: BTreeSet<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Keys {
+    pub(super) by_id: BTreeMap<String, KeyHistory>,
+    /// The key id of each alias.
+    aliases: BTreeMap<String, String>,
+    rules: Vec<Rule>,
+    /// The ARN of a key without `:key/ID`.
+    arn_prefix: Option<String>,
+}
+
+/// The id of the first key among the resources of `entry`.
+pub(super) fn key_id(entry: &Entry) -> Option<&str> {
+    key_arn(entry).map(|(_, id)| id)
+}
+
+fn key_arn(entry: &Entry) -> Option<(&str, &str)> {
+    entry.resources.iter().find_map(|resource| resource.split_once(":key/"))
+}
+
+/// The methods for entries return `None` if an entry lacks a field.
+impl Keys {
+    pub(super) fn create(&mut self, entry: &Entry, at: Moment) -> Option<()> {
+        let (prefix, id) = key_arn(entry)?;
+        self.arn_prefix.get_or_insert_with(|| prefix.to_owned());
+        self.by_id.entry(id.to_owned()).or_default().created.get_or_insert(at);
+        self.aliases.extend(parameter(entry, "Alias").map(|it| (it.to_owned(), id.to_owned())));
+        self.change_tags(entry, at)
+    }
+
+    /// Takes a `CreateKey`, a `TagResource` or an `UntagResource`.
+    pub(super) fn change_tags(&mut self, entry: &Entry, at: Moment) -> Option<()> {
+        let id = key_id(entry)?;
+        let key = self.by_id.entry(id.to_owned()).or_default();
+        for pair in &entry.parameters {
+            let Some(name) = pair.name.strip_prefix("Tag.") else { continue };
+            match entry.action.as_str() {
+                "UntagResource" => key.tags.remove(name),
+                _ => key.tags.insert(name.to_owned(), pair.value.clone()),
+            };
+        }
+        key.update_pins(id, &self.rules, at);
+        Some(())
+    }
+
+    pub(super) fn destroy(&mut self, entry: &Entry, at: Moment) -> Option<()> {
+        let id = key_id(entry)?;
+        self.by_id.entry(id.to_owned()).or_default().destroyed = Some(at);
+        self.aliases.retain(|_, target| target != id);
+        Some(())
+    }
+
+    pub(super) fn set_alias(&mut self, entry: &Entry) -> Option<()> {
+        let (_, id) = parameter(entry, "TargetKeyId")?.split_once(":key/")?;
+        self.aliases.insert(parameter(entry, "AliasName")?.to_owned(), id.to_owned());
+        Some(())
+    }
+
+    pub(super) fn delete_alias(&mut self, entry: &Entry) -> Option<()> {
+        self.aliases.remove(parameter(entry, "AliasName")?);
+        Some(())
+    }
+
+    /// Takes a `PutResidencyRules`, which lists all rules after the change.
+    pub(super) fn put_rules(&mut self, entry: &Entry, at: Moment) -> Option<()> {
+        parameter(entry, "Rules")?;
+        let rules = items(entry, "Rules").into_iter().map(|name| Rule::read(entry, name));
+        self.rules = rules.collect::<Option<_>>()?;
+        for id in self.rules.iter().flat_map(|rule| &rule.keys) {
+            self.by_id.entry(id.clone()).or_default();
+        }
+        for (id, key) in &mut self.by_id {
+            key.update_pins(id, &self.rules, at);
+        }
+        Some(())
+    }
+
+    /// The id of the key `name`: an id, an alias with `alias/`, or the ARN of either.
+    pub(super) fn resolve(&self, name: &str) -> Result<String, UnknownKey> {
+        let mut resource = name;
+        if let Some((prefix, rest)) = name.rsplit_once(':') {
+            if self.arn_prefix.as_ref().is_some_and(|own| own != prefix) {
+                return Err(UnknownKey::OtherDomain(name.to_owned()));
+            }
+            resource = rest.strip_prefix("key/").unwrap_or(rest);
+        }
+        if !resource.starts_with("alias/") {
+            return Ok(resource.to_ascii_lowercase());
+        }
+        self.aliases.get(resource).cloned().ok_or_else(|| UnknownKey::Alias(resource.to_owned()))
+    }
+
+    pub(super) fn aliases_of(&self, id: &str) -> Vec<String> {
+        let aliases = self.aliases.iter().filter(|(_, target)| *target == id);
+        aliases.map(|(alias, _)| alias.clone()).collect()
+    }
+}
+
+impl KeyHistory {
+    fn update_pins(&mut self, id: &str, rules: &[Rule], at: Moment) {
+        let pinning = rules.iter().filter(|rule| rule.pins(id, &self.tags));
+        let mut borders: Vec<&Arc<Border>> = pinning.map(|rule| &rule.border).collect();
+        for pin in self.pins.iter_mut().filter(|pin| pin.until.is_none()) {
+            match borders.iter().position(|border| **border == pin.border) {
+                Some(position) => _ = borders.remove(position),
+                None => pin.until = Some(at),
+            }
+        }
+        for border in borders {
+            self.pins.push(Pin { border: Arc::clone(border), since: at, until: None });
+        }
+    }
+}
+
+impl Rule {
+    fn read(entry: &Entry, name: String) -> Option<Self> {
+        let field = |field: &str| format!("Rule.{name}.{field}");
+        let tag = match (parameter(entry, &field("TagKey")), parameter(entry, &field("TagValue"))) {
+            (Some(name), Some(value)) => Some((name.to_lowercase(), value.to_owned())),
+            (None, None) => None,
+            _ => return None,
+        };
+        let (keys, except) = (items(entry, &field("Keys")), items(entry, &field("Except")));
+        let regions = Some(items(entry, &field("Regions"))).filter(|it| !it.is_empty())?;
+        Some(Self { border: Arc::new(Border { rule: name, regions }), keys, tag, except })
+    }
+
+    fn pins(&self, id: &str, tags: &BTreeMap<String, String>) -> bool {
+        let has_tag = self.tag.as_ref().is_some_and(|(name, value)| {
+            tags.iter().any(|tag| tag.1 == value && tag.0.to_lowercase() == *name)
+        });
+        self.keys.contains(id) || (has_tag && !self.except.contains(id))
+    }
+}
