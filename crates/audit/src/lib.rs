@@ -18,6 +18,7 @@
 //! - [`verify`]: checks an export without trusting its source.
 //! - [`receipt`]: the proof that one entry is in the log.
 //! - [`event`]: the format for a SIEM.
+//! - [`residency`]: where keys could have been, according to the entries.
 //! - [`action`]: the spellings of an action in a search.
 
 pub mod action;
@@ -28,6 +29,7 @@ pub mod event;
 pub mod export;
 pub mod note;
 pub mod receipt;
+pub mod residency;
 pub mod segment;
 pub mod tree;
 mod utc;

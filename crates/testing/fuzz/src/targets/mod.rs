@@ -9,6 +9,7 @@ mod json;
 mod policy;
 mod raft;
 mod records;
+mod residency;
 mod share;
 mod text;
 mod wire;
@@ -33,6 +34,7 @@ pub const TARGETS: &[Target] = &[
     export::AUDIT_ENTRY,
     export::AUDIT_RECEIPT,
     export::AUDIT_EVENTS,
+    residency::RESIDENCY_HISTORY,
     share::OPERATOR_SHARE,
     share::CIPHERTEXT,
     text::CONFIG_TOML,

@@ -69,6 +69,7 @@ each![
     audit_entry,
     audit_receipt,
     audit_events,
+    residency_history,
     operator_share,
     ciphertext,
     config_toml,
