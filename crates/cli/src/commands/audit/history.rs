@@ -55,7 +55,7 @@ impl HistoryReader {
     }
 
     /// Like [`Self::read_files`], for all entries that the nodes keep.
-    pub(super) async fn read_cluster(
+    pub(crate) async fn read_cluster(
         &mut self,
         client: &Client,
         mut visit: impl FnMut(&Line, Option<&Head>),
