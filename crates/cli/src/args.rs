@@ -56,7 +56,7 @@ const OPTIONS_POINTER: &str =
 const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  the service refused the request, or `policy`, `apply`, `doctor` or `drill` found a problem
+  1  the service refused the request, or `policy`, `apply`, `doctor`, `drill` or `residency` found a problem
   2  usage: wrong flags, or a local file that cannot be read or written
   3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
   4  outcome unknown: the request was sent and may have been applied
@@ -154,6 +154,9 @@ pub(crate) enum Command {
     /// Read, export and verify the audit log.
     #[command(subcommand)]
     Audit(commands::audit::AuditCommand),
+    /// Show where keys could have been, from the audit log.
+    #[command(subcommand)]
+    Residency(commands::residency::ResidencyCommand),
     /// Measure the throughput and latency of the cluster.
     ///
     /// Without a key, the command creates a key and schedules its deletion afterwards.

@@ -17,6 +17,7 @@ pub(crate) mod operator;
 pub(crate) mod pki;
 pub(crate) mod principal;
 pub(crate) mod recover;
+pub(crate) mod residency;
 mod restart_readiness;
 pub(crate) mod status;
 pub(crate) mod upgrade;
