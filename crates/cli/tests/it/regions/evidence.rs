@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::harness::keys::key;
 use crate::harness::{Cluster, LONG, conclave, run, wait_for};
@@ -156,6 +156,46 @@ fn change(line: &str) -> String {
     let at = fields.iter().find_map(|field| Some(line.find(field)? + field.len())).unwrap();
     let other = if &line[at..=at] == "2" { "3" } else { "2" };
     [&line[..at], other, &line[at + 1..]].concat()
+}
+
+#[test]
+fn the_report_reads_real_rules_allowed_regions_backups_and_drills() {
+    let cluster = super::start("a,b,c", "region", &[]);
+    let shares = [1, 2, 3].map(|it| format!("--share-file={}", cluster.share_file(it).display()));
+    let cli = |line: &str, more: &[String]| {
+        run(cluster.cli().current_dir(&cluster.dir).args(line.split(' ')).args(more))
+    };
+    cli("key create --alias inside --tag Data=eu", &[]);
+    cli("key create --alias stray --tag data=us", &[]);
+    let rules = r#"
+        [residency.eu]
+        regions = ["a", "b", "c", "d"]
+        tag = { data = "eu" }
+        [residency.us]
+        regions = ["a"]
+        tag = { data = "us" }
+        keep_out = true
+    "#;
+    fs::create_dir(cluster.dir.path().join("rules")).unwrap();
+    fs::write(cluster.dir.path().join("rules/rules.toml"), rules).unwrap();
+    cli("apply -f rules --yes", &[]);
+    cli("domain set --regions a,b,c,d", &shares);
+    cli("backup create --to backups", &[]);
+    cli("drill restore --from backups --key inside --check --region d", &shares);
+
+    let inside = report(&mut cluster.cli_as("auditor"), &["inside"]);
+    assert_eq!(summary(&inside), "0: n1@a n2@b n3@c dev@d");
+    assert_eq!(inside.1["pins"][0]["rule"], "eu");
+    assert_eq!(inside.1["allowed_regions"][0]["regions"], json!(["a", "b", "c"]));
+    assert_eq!(inside.1["allowed_regions"][1]["regions"], json!(["a", "b", "c", "d"]));
+    assert_eq!(inside.1["backups"][0]["count"], 1);
+
+    let (code, domain) = report(&mut cluster.cli_as("auditor"), &[]);
+    assert_eq!((code, &domain["verdict"]), (1, &json!("violated")));
+    let pins = domain["pins"].as_array().unwrap().iter();
+    let mut pins: Vec<_> = pins.map(|pin| format!("{} {}", pin["rule"], pin["outside"])).collect();
+    pins.sort();
+    assert_eq!(pins, [r#""eu" []"#, r#""us" ["b","c","d"]"#]);
 }
 
 #[test]
