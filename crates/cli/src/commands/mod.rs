@@ -18,6 +18,7 @@ pub(crate) mod pki;
 pub(crate) mod placement;
 pub(crate) mod principal;
 pub(crate) mod recover;
+pub(crate) mod residency;
 mod restart_readiness;
 pub(crate) mod standby;
 pub(crate) mod status;

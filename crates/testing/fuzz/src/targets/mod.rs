@@ -10,6 +10,7 @@ mod policy;
 mod raft;
 mod records;
 mod residency;
+mod residency_history;
 mod share;
 mod text;
 mod wire;
@@ -34,6 +35,7 @@ pub const TARGETS: &[Target] = &[
     export::AUDIT_ENTRY,
     export::AUDIT_RECEIPT,
     export::AUDIT_EVENTS,
+    residency_history::RESIDENCY_HISTORY,
     share::OPERATOR_SHARE,
     share::RESUME_STATEMENT,
     share::CIPHERTEXT,
