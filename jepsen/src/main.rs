@@ -12,6 +12,7 @@ mod judge;
 mod measure;
 mod model;
 mod plan;
+mod regions;
 mod report;
 mod run;
 mod simulation;
@@ -45,7 +46,7 @@ enum Command {
     /// Run one workload under one kind of fault, or a whole tier.
     Run {
         /// Run the plans of a tier, with --seed and --rounds. Plans with a verdict in --out are not run again.
-        #[arg(long, conflicts_with_all = ["workload", "fault", "nodes", "ipv6", "seal"])]
+        #[arg(long, conflicts_with_all = ["workload", "fault", "nodes", "topology", "ipv6", "seal"])]
         tier: Option<Tier>,
         #[command(flatten)]
         plan: Plan,
@@ -66,6 +67,8 @@ enum Command {
     /// Measure availability against the promised limits. Use a release build on an idle machine.
     #[command(subcommand)]
     Measure(Measurement),
+    /// Lose regions, promote standbys, and measure the cost of distance.
+    Regions(regions::Selection),
 }
 
 fn main() -> Result<()> {
@@ -86,6 +89,7 @@ fn main() -> Result<()> {
             run_all(&prepare()?, &[Summary::load(&folder)?.plan], &folder.join("replay"), false)
         }
         Command::Simulate { seed, count } => simulation::run(seed..seed.saturating_add(count)),
+        Command::Regions(selection) => selection.run(&prepare()?, &out.join("regions")),
         Command::Report => report::print(&out),
         Command::Measure(measurement) => measurement.run(&prepare()?, &out.join("measure")),
     }

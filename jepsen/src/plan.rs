@@ -7,6 +7,7 @@ use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Seal;
+use crate::cluster::topology::Topology;
 use crate::fault::Fault;
 use crate::workload::Workload;
 
@@ -19,6 +20,14 @@ pub(crate) struct Plan {
     /// 3 to 7.
     #[arg(long, default_value_t = 5, value_parser = RangedU64ValueParser::<usize>::from(3..=7))]
     pub(crate) nodes: usize,
+    /// The nodes of each region, such as 2+2+1, in place of --nodes. The first region is the home region.
+    #[arg(long, conflicts_with = "nodes")]
+    #[serde(default)]
+    pub(crate) topology: Option<Topology>,
+    /// The round trip between two regions.
+    #[arg(long, default_value_t = 40, requires = "topology")]
+    #[serde(default)]
+    pub(crate) round_trip_ms: u64,
     /// Connect nodes and clients over IPv6.
     #[arg(long)]
     pub(crate) ipv6: bool,
@@ -35,8 +44,12 @@ pub(crate) struct Plan {
 /// The name of the run's directory.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { workload, fault, nodes, rounds, seed, .. } = self;
-        write!(f, "{workload:?}-{fault:?}-{nodes}-nodes-{rounds}-rounds-seed-{seed}")?;
+        let Self { workload, fault, nodes, round_trip_ms, rounds, seed, .. } = self;
+        let nodes = match self.topology {
+            Some(topology) => format!("{topology}-nodes-{round_trip_ms}-ms"),
+            None => format!("{nodes}-nodes"),
+        };
+        write!(f, "{workload:?}-{fault:?}-{nodes}-{rounds}-rounds-seed-{seed}")?;
         f.write_str(if self.ipv6 { "-ipv6" } else { "" })?;
         f.write_str(if self.seal == Seal::Operator { "-operator-seal" } else { "" })
     }
@@ -67,13 +80,19 @@ impl Tier {
             Self::Soak => (0..workloads.len())
                 .flat_map(|shift| workloads.iter().cycle().skip(shift).zip(faults))
                 .map(|(workload, fault)| (*workload, *fault))
+                .filter(|(workload, fault)| {
+                    *workload != Workload::Membership || !fault.needs_regions()
+                })
                 .collect(),
         };
+        let topologies = [Topology::TWO_TWO_ONE, Topology::TWO_ONE, Topology::TWO_TWO];
+        let mut topologies = topologies.into_iter().cycle();
         let mut rng = Rng::with_seed(base.seed);
-        let plan = |(number, (workload, fault))| Plan {
+        let plan = |(number, (workload, fault)): (usize, (Workload, Fault))| Plan {
             workload,
             fault,
             nodes: rng.usize(if workload == Workload::Membership { 4..=5 } else { 3..=5 }),
+            topology: fault.needs_regions().then(|| topologies.next()).flatten(),
             ipv6: number % 4 == 3,
             seal: if number % 5 == 0 { Seal::Operator } else { Seal::Hsm },
             seed: rng.u64(..1_000_000),

@@ -9,7 +9,8 @@ use conclave_proto::{audit, v1};
 use fastrand::Rng;
 use rustix::process::Signal;
 
-use crate::cluster::{ADMIN, Cluster, Setup};
+use crate::cluster::topology::Topology;
+use crate::cluster::{ADMIN, AS_ADMIN, Cluster, Setup};
 use crate::fault::Fault;
 use crate::history::{self, AuditEntry, now_ns};
 use crate::judge::{Verdict, judge};
@@ -26,7 +27,16 @@ const SNAPSHOT_ENTRIES: u64 = 300;
 /// # Errors
 /// If the cluster does not start or the files cannot be written. Later failures are verdicts.
 pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
-    let Plan { workload, fault, nodes, ipv6, seal, seed, .. } = plan;
+    let Plan { workload, fault, topology, ipv6, seal, seed, .. } = plan;
+    let nodes = topology.map_or(plan.nodes, Topology::nodes);
+    ensure!(
+        !fault.needs_regions() || topology.is_some_and(|it| it.regions() > 1),
+        "this fault needs several regions, such as --topology 2+2+1"
+    );
+    ensure!(
+        workload != Workload::Membership || topology.is_none(),
+        "this workload would break the goal of a topology; give --nodes instead"
+    );
     ensure!(workload != Workload::Membership || nodes > 3, "this workload needs --nodes 4 or more");
     let began = Instant::now();
     let fake_clocks = matches!(fault, Fault::Clock | Fault::Combined);
@@ -34,6 +44,8 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
         conclave,
         logs: dir,
         nodes,
+        placement: topology.map(Topology::placement),
+        disk_gib: 1,
         ipv6,
         seal,
         fake_clocks,
@@ -42,11 +54,14 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
     let mut cluster = Cluster::start(setup)?;
     let mut rng = Rng::with_seed(seed);
     let mut clients = Clients::start(&cluster, workload, &mut rng)?;
+    cluster.network.set_distance(Duration::from_millis(plan.round_trip_ms))?;
     let mut faults = Vec::new();
     let survived = (0..plan.rounds)
         .try_for_each(|_| round(&mut cluster, &clients, plan, &mut rng, &mut faults));
     clients.stop();
     let audit = survived.and_then(|()| {
+        // The final checks make hundreds of calls, one after another.
+        cluster.network.set_distance(Duration::ZERO)?;
         clients.read_back(&cluster)?;
         check_convergence(&mut cluster)?;
         block_on(read_audit_log(&cluster))
@@ -105,7 +120,7 @@ fn check_convergence(cluster: &mut Cluster) -> Result<()> {
         ensure!(matches!(states[..], [(1.., ..)]), "the members differ: {states:?}");
         Ok(())
     })?;
-    let verify = format!("audit verify --client-cert {ADMIN}.pem --client-key {ADMIN}.key");
+    let verify = format!("audit verify {AS_ADMIN}");
     // The restarted node refuses until it has checked its older audit files.
     retry(|| output(&mut cluster.command(&verify))).map(drop)
 }

@@ -1,8 +1,11 @@
 //! A cluster of real processes, operated through the command line like a production cluster.
 
+mod delay;
 pub(crate) mod network;
 mod node;
+pub(crate) mod topology;
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
@@ -15,8 +18,9 @@ use conclave_pki::{
 use conclave_proto::v1::{StatusRequest, StatusResponse};
 use serde_json::Value;
 
-use self::network::Network;
+use self::network::{Network, command_in};
 pub(crate) use self::node::{Node, Seal, Setup};
+use self::topology::{Placement, REGIONS, Topology};
 use crate::system::{block_on, output, retry};
 
 /// The principal with all roles.
@@ -24,11 +28,19 @@ pub(crate) const ADMIN: &str = "admin";
 /// The principal that initializes the cluster and runs the operator commands.
 const OPERATOR: &str = "operator";
 
+/// The options with enough operator shares, for a command in [`Cluster::dir`].
+pub(crate) const SHARES: &str =
+    "--share-file shares/operator-share-1 --share-file shares/operator-share-2";
+
+/// The options that run a command as [`ADMIN`], in place of the operator.
+pub(crate) const AS_ADMIN: &str = "--client-cert admin.pem --client-key admin.key";
+
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     /// The first `members` nodes belong to the domain. Only the last node ever leaves.
     pub(crate) members: usize,
     pub(crate) network: Network,
+    pub(crate) topology: Option<Topology>,
     conclave: PathBuf,
     seal: Seal,
     ca: CertificateAuthority,
@@ -46,13 +58,15 @@ impl Cluster {
         let ca = conclave_pki::create_ca(&"jepsen".parse()?, 30, yesterday())?;
         save(root.path(), "ca", &ca)?;
         let ca = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
-        let network = Network::create(setup.nodes, setup.ipv6)?;
+        let topology = setup.placement.map(|placement| placement.topology);
+        let network = Network::create(setup.nodes, topology, setup.ipv6)?;
         let mut nodes = Vec::new();
         for index in 0..setup.nodes {
-            let address = network.address(index);
-            let mut node = Node::create(setup, root.path(), index, address)?;
+            let mut node = Node::create(setup, root.path(), index, &network)?;
+            let region = topology.map(|it| REGIONS[it.region_of(index)].parse()).transpose()?;
+            let hosts = [node.api.ip().to_string()];
             let issued =
-                ca.issue_node(&node.name.parse()?, None, &[address.to_string()], 29, yesterday())?;
+                ca.issue_node(&node.name.parse()?, region.as_ref(), &hosts, 29, yesterday())?;
             save(root.path(), &node.name, &issued)?;
             node.start()?;
             retry(|| node.get("/healthz"))?;
@@ -60,9 +74,19 @@ impl Cluster {
         }
         let (conclave, members, seal) = (setup.conclave.to_owned(), setup.nodes, setup.seal);
         let mut cluster =
-            Self { nodes, members, network, conclave, seal, ca, identity: None, root };
-        cluster.initialize()?;
+            Self { nodes, members, network, topology, conclave, seal, ca, identity: None, root };
+        cluster.initialize(setup.placement)?;
         Ok(cluster)
+    }
+
+    /// The working directory of the operator's commands.
+    pub(crate) fn dir(&self) -> &Path {
+        self.root.path()
+    }
+
+    /// The indexes of the nodes in `region`. Empty without a topology.
+    pub(crate) fn nodes_in(&self, region: usize) -> Range<usize> {
+        self.topology.map_or(0..0, |topology| topology.nodes_in(region))
     }
 
     /// The certificate of a principal, issued at the first use.
@@ -78,7 +102,31 @@ impl Cluster {
 
     /// A client with new connections that retries at all nodes.
     pub(crate) fn client(&self, principal: &str) -> Result<Client> {
-        let endpoints = self.nodes.iter().map(|node| node.api.to_string().parse());
+        self.client_of(principal, 0..self.nodes.len())
+    }
+
+    /// A client that sits in `region`, and retries at all nodes. The first call goes to the `number`th node of the region.
+    pub(crate) fn client_in(
+        &self,
+        principal: &str,
+        region: usize,
+        number: usize,
+    ) -> Result<Client> {
+        let mut order = Vec::from_iter(self.nodes_in(region));
+        let first = number % order.len();
+        order.rotate_left(first);
+        order.extend((0..self.nodes.len()).filter(|node| !self.nodes_in(region).contains(node)));
+        let _in_region = self.network.enter(region);
+        self.client_of(principal, order)
+    }
+
+    /// A client with new connections that knows only `nodes`.
+    pub(crate) fn client_of(
+        &self,
+        principal: &str,
+        nodes: impl IntoIterator<Item = usize>,
+    ) -> Result<Client> {
+        let endpoints = nodes.into_iter().map(|node| self.nodes[node].api.to_string().parse());
         Ok(Client::new(ClientConfig {
             endpoints: endpoints.collect::<Result<_, _>>()?,
             domain: self.identity.as_ref().map(|(domain, _)| *domain),
@@ -89,9 +137,18 @@ impl Cluster {
 
     /// The command `conclave WORDS` of the operator.
     pub(crate) fn command(&self, words: &str) -> Command {
+        self.as_operator(Command::new(&self.conclave), words)
+    }
+
+    /// [`Cluster::command`] on a machine in `region`.
+    pub(crate) fn command_in(&self, region: usize, words: &str) -> Command {
+        let namespace = self.network.namespace(self.network.client_host(region));
+        self.as_operator(command_in(&namespace, &self.conclave), words)
+    }
+
+    fn as_operator(&self, mut command: Command, words: &str) -> Command {
         let endpoints: Vec<_> = self.nodes.iter().map(|node| node.api.to_string()).collect();
         let code = |node: &Node| format!("{}/start-code", node.name);
-        let mut command = Command::new(&self.conclave);
         command
             .args(words.split_whitespace())
             .current_dir(&self.root)
@@ -109,8 +166,7 @@ impl Cluster {
 
     /// [`Cluster::command`] with enough operator shares.
     pub(crate) fn approved_command(&self, words: &str) -> Command {
-        let shares = "--share-file shares/operator-share-1 --share-file shares/operator-share-2";
-        self.command(&format!("{words} {shares}"))
+        self.command(&format!("{words} {SHARES}"))
     }
 
     /// The status as `node` reports it: of the node alone, or of all members.
@@ -171,12 +227,13 @@ impl Cluster {
         Ok(())
     }
 
-    fn initialize(&mut self) -> Result<()> {
+    fn initialize(&mut self, placement: Option<Placement>) -> Result<()> {
         self.tls(OPERATOR)?;
         let mut init = self.command(
             "operator init --output json --domain test --account 000000000000 --shares 2-of-3 --shares-out shares",
         );
         init.args(self.nodes.iter().map(|node| format!("--member={}={}", node.name, node.peer)));
+        init.args(placement.map(Placement::options).unwrap_or_default().split_whitespace());
         let result: Value = serde_json::from_str(&output(&mut init)?)?;
         let text = |field: &'static str| result[field].as_str().context(field);
         self.identity = Some((text("domain_id")?.parse()?, text("audit_verifier_key")?.to_owned()));

@@ -1,21 +1,31 @@
-//! The network: each node has a namespace and a subnet, and the harness is the router between the subnets.
+//! The network: each host has a namespace and a subnet, and the harness is the router between the subnets.
 //!
-//! Faults are rules for forwarded packets. The clients run on the router, so each client is beside every node.
+//! The hosts are the nodes, and then one host for the clients of each region. Other clients run on the router, and so are
+//! beside every node. Faults and distance are rules for forwarded packets, in separate tables, so their effects add up.
 
-use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::net::IpAddr;
-use std::sync::mpsc::{self, TryRecvError};
-use std::thread::JoinHandle;
+use std::fs::File;
+use std::net::{IpAddr, TcpStream};
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use fastrand::Rng;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use tokio::runtime::{EnterGuard, Runtime};
 
+use super::delay::DelayQueue;
+use super::topology::{HOME, Topology};
 use crate::system::{retry, shell};
 
-/// One direction between two nodes: the indexes of sender and receiver.
+/// One direction between two hosts: the indexes of sender and receiver.
 pub(crate) type Link = (usize, usize);
+
+/// The tables of iptables with the rules for faults and for distance.
+const FAULTS: &str = "filter";
+const DISTANCE: &str = "mangle";
 
 /// What the router does to the packets of a link.
 #[derive(Clone, Copy, Debug)]
@@ -38,40 +48,113 @@ pub(crate) enum Impairment {
 }
 
 pub(crate) struct Network {
+    /// Keeps the names, subnets, chains and queues apart from those of the other networks in this process.
+    number: u8,
     nodes: usize,
     ipv6: bool,
-    /// The thread that delays packets. The thread ends after the sender is dropped.
-    delay: Option<(mpsc::Sender<()>, JoinHandle<Result<()>>)>,
+    /// The region of each host. Empty without a topology.
+    regions: Vec<usize>,
+    /// For each region, a runtime whose only thread is on the host of the region's clients.
+    client_runtimes: Vec<Runtime>,
+    delay: Option<DelayQueue>,
+    distance: Option<DelayQueue>,
 }
 
 /// All links for which `select(sender, receiver)` holds.
-pub(crate) fn links(nodes: usize, select: impl Fn(usize, usize) -> bool) -> Vec<Link> {
-    let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
+pub(crate) fn links(hosts: usize, select: impl Fn(usize, usize) -> bool) -> Vec<Link> {
+    let pairs = (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to)));
     pairs.filter(|&(from, to)| from != to && select(from, to)).collect()
 }
 
 impl Network {
-    pub(super) fn create(nodes: usize, ipv6: bool) -> Result<Self> {
-        let network = Self { nodes, ipv6, delay: None };
+    pub(super) fn create(nodes: usize, topology: Option<Topology>, ipv6: bool) -> Result<Self> {
+        static NEXT_NUMBER: AtomicU8 = AtomicU8::new(0);
+        let mut regions = Vec::new();
+        if let Some(topology) = topology {
+            regions.extend((0..nodes).map(|node| topology.region_of(node)));
+            regions.extend(0..topology.regions());
+        }
+        let mut network = Self {
+            number: NEXT_NUMBER.fetch_add(1, Relaxed),
+            nodes,
+            ipv6,
+            regions,
+            client_runtimes: Vec::new(),
+            delay: None,
+            distance: None,
+        };
         let (family, prefix) = if ipv6 { ("ipv6", "64 nodad") } else { ("ipv4", "24") };
         std::fs::write(format!("/proc/sys/net/{family}/conf/all/forwarding"), "1")?;
-        for node in 0..nodes {
-            let (router, address) = (network.host(node, 1), network.address(node));
+        for host in 0..network.hosts() {
+            let name = network.name(host);
+            let (router, address) = (network.in_subnet(host, 1), network.address(host));
             shell(&format!(
-                "ip netns add host{node}
-                 ip link add host{node} up type veth peer name eth0 netns host{node}
-                 ip address add {router}/{prefix} dev host{node}
-                 ip -n host{node} address add {address}/{prefix} dev eth0
-                 ip -n host{node} link set lo up
-                 ip -n host{node} link set eth0 up
-                 ip -n host{node} route add default via {router}"
+                "ip netns add {name}
+                 ip link add {name} up type veth peer name eth0 netns {name}
+                 ip address add {router}/{prefix} dev {name}
+                 ip -n {name} address add {address}/{prefix} dev eth0
+                 ip -n {name} link set lo up
+                 ip -n {name} link set eth0 up
+                 ip -n {name} route add default via {router}"
             ))?;
+        }
+        let chain = network.chain();
+        for table in [FAULTS, DISTANCE] {
+            network.change_table(table, &format!("-N {chain}\n-A FORWARD -j {chain}\n"))?;
+        }
+        for host in nodes..network.hosts() {
+            network.client_runtimes.push(start_runtime(&network.namespace(host))?);
         }
         Ok(network)
     }
 
-    pub(super) fn address(&self, node: usize) -> IpAddr {
-        self.host(node, 2)
+    pub(super) fn address(&self, host: usize) -> IpAddr {
+        self.in_subnet(host, 2)
+    }
+
+    /// The file of the network namespace of `host`.
+    pub(super) fn namespace(&self, host: usize) -> String {
+        format!("/run/netns/{}", self.name(host))
+    }
+
+    /// The host of the clients in `region`.
+    pub(super) fn client_host(&self, region: usize) -> usize {
+        self.nodes + region
+    }
+
+    /// Until the guard is dropped, new tasks and new clients sit in `region`.
+    pub(crate) fn enter(&self, region: usize) -> EnterGuard<'_> {
+        self.client_runtimes[region].enter()
+    }
+
+    /// Puts all regions `round_trip` apart, and checks the effect. Healing keeps the distance.
+    pub(crate) fn set_distance(&mut self, round_trip: Duration) -> Result<()> {
+        self.set_rules(DISTANCE, &[], "")?;
+        self.distance.take().map(DelayQueue::stop).transpose()?;
+        let far = links(self.regions.len(), |from, to| self.regions[from] != self.regions[to]);
+        if round_trip.is_zero() || far.is_empty() {
+            return Ok(());
+        }
+        let queue = 2 * u16::from(self.number) + 1;
+        self.distance = Some(DelayQueue::start(queue, move || round_trip / 2)?);
+        self.set_rules(DISTANCE, &far, &format!("-j NFQUEUE --queue-num {queue}"))?;
+        // The refusal of a connection to a closed port takes one round trip.
+        let closed_port = (self.address(self.client_host(HOME + 1)), 1);
+        let runtime = &self.client_runtimes[HOME];
+        let took = runtime.block_on(runtime.spawn_blocking(move || {
+            let began = Instant::now();
+            drop(TcpStream::connect(closed_port));
+            began.elapsed()
+        }))?;
+        ensure!(took >= round_trip, "a round trip between regions takes only {took:?}");
+        Ok(())
+    }
+
+    /// Drops all packets between `region` and the other regions. The region's clients still reach the region's nodes.
+    pub(crate) fn cut_off(&mut self, region: usize) -> Result<()> {
+        let is_inside = |host: usize| self.regions[host] == region;
+        let border = links(self.regions.len(), |from, to| is_inside(from) != is_inside(to));
+        self.impair(&border, Impairment::Drop)
     }
 
     /// Impairs all `links` of a healthy network at the same moment.
@@ -86,95 +169,104 @@ impl Network {
                 format!("-m statistic --mode random --probability 0.{percent:02} -j DROP")
             }
             Impairment::Delay { one_way, jitter, seed } => {
-                let mut rng = Rng::with_seed(seed);
-                self.delay = Some(start_delay(move || one_way + jitter.mul_f64(rng.f64()))?);
-                "-j NFQUEUE".to_owned()
+                let (queue, mut rng) = (2 * u16::from(self.number), Rng::with_seed(seed));
+                let delay = move || one_way + jitter.mul_f64(rng.f64());
+                self.delay = Some(DelayQueue::start(queue, delay)?);
+                format!("-j NFQUEUE --queue-num {queue}")
             }
         };
-        let rule =
-            |(from, to): &Link| format!("-A FORWARD -i host{from} -o host{to} -p tcp {action}\n");
-        self.set_rules(&links.iter().map(rule).collect::<String>())
+        self.set_rules(FAULTS, links, &action)
     }
 
     /// Waits until the impairment has hit a packet, and returns the number of packets.
     pub(crate) fn wait_for_effect(&self) -> Result<u64> {
+        let own = format!("] -A {} ", self.chain());
         retry(|| {
-            let rules = shell(&format!("{}-save --counters", self.iptables()))?;
+            let rules = shell(&format!("{}-save --counters --table {FAULTS}", self.iptables()))?;
             let packets =
                 |rule: &str| rule.strip_prefix('[')?.split_once(':')?.0.parse::<u64>().ok();
-            let packets = rules.lines().filter_map(packets).sum();
+            let packets = rules.lines().filter(|it| it.contains(&own)).filter_map(packets).sum();
             ensure!(packets > 0, "the network fault has hit no packet");
             Ok(packets)
         })
     }
 
     pub(crate) fn heal(&mut self) -> Result<()> {
-        self.set_rules("")?;
-        let Some((running, thread)) = self.delay.take() else { return Ok(()) };
-        drop(running);
-        thread.join().map_err(|_| anyhow!("the thread that delays packets panicked"))?
+        self.set_rules(FAULTS, &[], "")?;
+        self.delay.take().map_or(Ok(()), DelayQueue::stop)
     }
 
-    fn set_rules(&self, rules: &str) -> Result<()> {
-        // A new table would drop the delayed packets, so only the rules of the chain are replaced.
-        let script = format!("*filter\n-F FORWARD\n{rules}COMMIT");
-        shell(&format!("echo '{script}' | {}-restore --noflush", self.iptables())).map(drop)
+    fn set_rules(&self, table: &str, links: &[Link], action: &str) -> Result<()> {
+        let chain = self.chain();
+        let mut changes = format!("-F {chain}\n");
+        for (from, to) in links {
+            let (from, to) = (self.name(*from), self.name(*to));
+            changes += &format!("-A {chain} -i {from} -o {to} -p tcp {action}\n");
+        }
+        self.change_table(table, &changes)
+    }
+
+    fn change_table(&self, table: &str, changes: &str) -> Result<()> {
+        // A new table would drop the delayed packets, and the rules of the other networks.
+        let restore = format!("{}-restore --wait --noflush", self.iptables());
+        shell(&format!("echo '*{table}\n{changes}COMMIT' | {restore}")).map(drop)
     }
 
     fn iptables(&self) -> &'static str {
         if self.ipv6 { "ip6tables" } else { "iptables" }
     }
 
-    fn host(&self, node: usize, host: u8) -> IpAddr {
-        let subnet = u8::try_from(node + 1).expect("a cluster has few nodes");
+    fn hosts(&self) -> usize {
+        self.nodes.max(self.regions.len())
+    }
+
+    fn chain(&self) -> String {
+        format!("net{}", self.number)
+    }
+
+    /// The name of the host's namespace, and of the router's interface to the host.
+    fn name(&self, host: usize) -> String {
+        format!("net{}host{host}", self.number)
+    }
+
+    fn in_subnet(&self, host: usize, last: u8) -> IpAddr {
+        let subnet = u8::try_from(host + 1).expect("a cluster has few nodes");
         match self.ipv6 {
-            true => [0xfd00_u16, subnet.into(), 0, 0, 0, 0, 0, host.into()].into(),
-            false => [10, 0, subnet, host].into(),
+            true => [0xfd00_u16, self.number.into(), subnet.into(), 0, 0, 0, 0, last.into()].into(),
+            false => [10, self.number, subnet, last].into(),
         }
     }
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // After an error here, the next cluster fails to start and reports the cause.
+        // The kernel removes any leftovers when the program ends.
         let _ = self.heal();
-        for node in 0..self.nodes {
-            let _ = shell(&format!("ip link delete host{node}; ip netns delete host{node}"));
+        let _ = self.set_distance(Duration::ZERO);
+        let chain = self.chain();
+        for table in [FAULTS, DISTANCE] {
+            let _ = self.change_table(table, &format!("-D FORWARD -j {chain}\n-X {chain}\n"));
+        }
+        for name in (0..self.hosts()).map(|host| self.name(host)) {
+            let _ = shell(&format!("ip link delete {name}; ip netns delete {name}"));
         }
     }
 }
 
-/// Holds each packet of netfilter's queue 0 for `delay()`.
-fn start_delay(
-    mut delay: impl FnMut() -> Duration + Send + 'static,
-) -> Result<(mpsc::Sender<()>, JoinHandle<Result<()>>)> {
-    let mut queue = nfq::Queue::open()?;
-    queue.bind(0)?;
-    queue.set_copy_range(0, 0)?;
-    queue.set_recv_gso(0, true)?;
-    queue.set_queue_max_len(0, 1 << 16)?;
-    queue.set_nonblocking(true);
-    let (running, stop) = mpsc::channel();
-    let thread = std::thread::spawn(move || {
-        let mut held = BTreeMap::new();
-        while stop.try_recv() == Err(TryRecvError::Empty) || !held.is_empty() {
-            match queue.recv() {
-                Ok(packet) => {
-                    held.insert((Instant::now() + delay(), packet.get_packet_id()), packet);
-                }
-                // The crate does not expose its socket, so the thread has to poll.
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    std::thread::sleep(Duration::from_micros(500));
-                }
-                Err(error) => return Err(error.into()),
-            }
-            while let Some(due) = held.first_entry().filter(|it| it.key().0 <= Instant::now()) {
-                let mut packet = due.remove();
-                packet.set_verdict(nfq::Verdict::Accept);
-                queue.verdict(packet)?;
-            }
-        }
-        Ok(())
-    });
-    Ok((running, thread))
+/// A command that runs in a network namespace. `ip netns exec` would also copy the mounts, and so keep all disks in use.
+pub(super) fn command_in(namespace: &str, program: &Path) -> Command {
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net={namespace}")).arg(program);
+    command
+}
+
+/// Starts a runtime whose threads open their sockets in a network namespace.
+fn start_runtime(namespace: &str) -> Result<Runtime> {
+    let namespace = File::open(namespace)?;
+    let enter = move || {
+        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
+            .expect("root has created the namespace, and may enter it");
+    };
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    Ok(builder.worker_threads(1).on_thread_start(enter).enable_all().build()?)
 }

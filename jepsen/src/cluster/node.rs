@@ -1,8 +1,9 @@
 //! One node: its files, its process and its clock.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
@@ -15,6 +16,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
+use super::network::{Network, command_in};
+use super::topology::{Placement, REGIONS};
 use crate::system::retry;
 
 const PIN: &str = "throw-away";
@@ -35,6 +38,9 @@ pub(crate) struct Setup<'a> {
     /// The directory for the logs of the nodes.
     pub(crate) logs: &'a Path,
     pub(crate) nodes: usize,
+    /// The regions of the `nodes`. `None`: the nodes have neither regions nor zones.
+    pub(crate) placement: Option<Placement>,
+    pub(crate) disk_gib: u64,
     pub(crate) ipv6: bool,
     pub(crate) seal: Seal,
     /// Whether [`Node::shift_clock`] works. libfaketime slows the nodes down.
@@ -56,16 +62,25 @@ pub(crate) struct Node {
     pub(crate) is_damaged: bool,
     probe: SocketAddr,
     clock: Clock,
-    command: Command,
+    conclave: PathBuf,
+    config: PathBuf,
+    namespace: String,
+    environment: Vec<(OsString, OsString)>,
     process: Option<Child>,
 }
 
 impl Node {
     /// Writes the files of a node under `root`, where the certificates are expected too.
-    pub(super) fn create(setup: Setup, root: &Path, index: usize, address: IpAddr) -> Result<Self> {
+    pub(super) fn create(
+        setup: Setup,
+        root: &Path,
+        index: usize,
+        network: &Network,
+    ) -> Result<Self> {
         let name = format!("n{}", index + 1);
         let dir = root.join(&name);
-        let disk = Disk::create(&dir.join("disk"))?;
+        let disk = Disk::create_with_size(&dir.join("disk"), setup.disk_gib)?;
+        let address = network.address(index);
         let [api, peer, probe] = [7400, 7401, 7402].map(|port| SocketAddr::new(address, port));
         let mut config = format!(
             "data_dir = 'disk/data'
@@ -77,17 +92,19 @@ impl Node {
              probe = {{ listen = '{probe}', metrics = true, allow_remote = true }}
              tls = {{ ca = '../ca.pem', cert = '../{name}.pem', key = '../{name}.key' }}
              log.level = 'info,openraft=error,conclave_server::monitoring::probe=debug'
+             drill.pause_secs = 0
              raft.snapshot_entries = {}\n",
             setup.snapshot_entries
         );
-        // `ip netns exec` would also copy the mounts, and so keep the disks of the other nodes in use.
-        let mut command = Command::new("nsenter");
-        command.arg(format!("--net=/run/netns/host{index}")).arg(setup.conclave);
-        command.args(["server", "--config"]).arg(dir.join("conclave.toml"));
+        if let Some(Placement { topology, .. }) = setup.placement {
+            config += &format!("zone = '{}-{name}'\n", REGIONS[topology.region_of(index)]);
+        }
+        let mut environment: Vec<(OsString, OsString)> = Vec::new();
         if setup.seal == Seal::Hsm {
             let hsm = SoftHsm::create(&dir);
             hsm.add_token(&name, PIN);
-            command.env("SOFTHSM2_CONF", hsm.configuration()).env("PIN", PIN);
+            environment.push(("SOFTHSM2_CONF".into(), hsm.configuration().into()));
+            environment.push(("PIN".into(), PIN.into()));
             config += &format!(
                 "seal.type = 'pkcs11'
                  seal.pkcs11 = {{ module = {:?}, token_label = '{name}', pin_env = 'PIN' }}\n",
@@ -97,10 +114,10 @@ impl Node {
         fs::write(dir.join("conclave.toml"), config)?;
         let clock = Clock::create(dir.join("clock"))?;
         if setup.fake_clocks {
-            command.envs(clock.env());
+            environment.extend(clock.env().map(|(name, value)| (name.into(), value.into())));
         }
         let log = setup.logs.join(format!("{name}.log"));
-        command.stderr(File::create(&log)?);
+        File::create(&log)?;
         let data = dir.join("disk/data");
         let (may_exit, is_damaged, process) = (false, false, None);
         Ok(Self {
@@ -114,15 +131,27 @@ impl Node {
             is_damaged,
             probe,
             clock,
-            command,
+            conclave: setup.conclave.to_owned(),
+            config: dir.join("conclave.toml"),
+            namespace: network.namespace(index),
+            environment,
             process,
         })
+    }
+
+    /// The command `conclave WORDS --config FILE` on the node's host.
+    pub(crate) fn command(&self, words: &str) -> Command {
+        let mut command = command_in(&self.namespace, &self.conclave);
+        command.args(words.split_whitespace()).arg("--config").arg(&self.config);
+        command.envs(self.environment.clone());
+        command
     }
 
     /// Starts the process, unless the process runs.
     pub(crate) fn start(&mut self) -> Result<()> {
         if self.process.is_none() {
-            self.process = Some(self.command.spawn()?);
+            let log = File::options().append(true).open(&self.log)?;
+            self.process = Some(self.command("server").stderr(log).spawn()?);
         }
         Ok(())
     }
@@ -182,13 +211,20 @@ impl Node {
         Ok(response)
     }
 
+    /// Whether the node leads with a quorum.
+    pub(crate) fn leads(&self) -> bool {
+        self.get("/metrics").is_ok_and(|metrics| metrics.contains("\nconclave_leader_bool 1"))
+    }
+
     pub(crate) fn is_ready(&self) -> bool {
         self.get("/readyz").is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
     }
 
     /// Starts the node again with an empty data directory.
     pub(crate) fn wipe(&mut self) -> Result<()> {
-        self.stop(Signal::KILL)?;
+        if self.process.is_some() {
+            self.stop(Signal::KILL)?;
+        }
         fs::remove_dir_all(&self.data)?;
         self.start()?;
         retry(|| self.get("/healthz")).map(drop)

@@ -1,6 +1,7 @@
 //! The faults. Each injection returns a proof of its effect, and [`Cluster::heal`] ends all faults.
 
 mod partition;
+pub(crate) mod region;
 
 use std::fs;
 use std::process::Command;
@@ -49,9 +50,17 @@ pub(crate) enum Fault {
     Clock,
     /// A clock fault, a network fault, and a fault of processes or disks at once.
     Combined,
+    /// SIGKILL for all nodes of a region. Needs --topology.
+    RegionKill,
+    /// A region and its clients lose all links to the other regions. Needs --topology.
+    RegionCut,
 }
 
 impl Fault {
+    pub(crate) fn needs_regions(self) -> bool {
+        matches!(self, Self::RegionKill | Self::RegionCut)
+    }
+
     /// Injects the fault into a healthy cluster, and returns the proof. Half of the faults hit the leader first.
     ///
     /// # Errors
@@ -74,7 +83,10 @@ impl Fault {
             node.may_exit = true;
             node.disk.fail().map(|()| "writes fail".to_owned())
         };
+        let region = cluster.topology.map(|it| it.region_of(order[0])).context("no topology");
         match self {
+            Self::RegionKill => region::kill(cluster, region?),
+            Self::RegionCut => region::cut(cluster, region?),
             Self::Kill => each(cluster, some, kill),
             Self::Pause => each(cluster, some, |node| node.pause().map(|()| "state T".to_owned())),
             Self::RollingRestart => rolling_restart(cluster, &order),

@@ -84,11 +84,9 @@ fn election_ms(cluster: &mut Cluster, fault: impl FnOnce(&mut Node) -> Result<()
     let old = cluster.leader()?;
     let began = Instant::now();
     fault(&mut cluster.nodes[old])?;
-    let leads =
-        |node: &Node| node.get("/metrics").is_ok_and(|it| it.contains("\nconclave_leader_bool 1"));
     retry(|| {
         let mut others = (0..cluster.nodes.len()).filter(|node| *node != old);
-        others.find(|node| leads(&cluster.nodes[*node])).context("no other node leads")
+        others.find(|node| cluster.nodes[*node].leads()).context("no other node leads")
     })?;
     let ms = began.elapsed().as_millis();
     cluster.heal()?;

@@ -3,7 +3,7 @@
 mod distance;
 mod kills;
 mod partitions;
-mod probe;
+pub(crate) mod probe;
 
 use std::path::Path;
 

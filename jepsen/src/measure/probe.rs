@@ -18,54 +18,66 @@ const KEY: &str = "alias/probe";
 /// Starts a cluster with default settings and the key of the probes.
 pub(super) fn start_cluster(conclave: &Path, logs: &Path, nodes: usize) -> Result<Cluster> {
     let logs = &logs.join(format!("{nodes}-nodes"));
-    let setup = Setup {
+    start_with_key(Setup { nodes, ..default_setup(conclave, logs) })
+}
+
+/// Three nodes with HSMs and the default settings of a node.
+pub(crate) fn default_setup<'a>(conclave: &'a Path, logs: &'a Path) -> Setup<'a> {
+    Setup {
         conclave,
         logs,
-        nodes,
+        nodes: 3,
+        placement: None,
+        disk_gib: 1,
         ipv6: false,
         seal: Seal::Hsm,
         fake_clocks: false,
         snapshot_entries: 20_000,
-    };
+    }
+}
+
+/// Starts a cluster, and creates the key of the probes.
+pub(crate) fn start_with_key(setup: Setup) -> Result<Cluster> {
     let cluster = Cluster::start(setup)?;
     let request = CreateKeyRequest { alias: KEY.to_owned(), ..Default::default() };
     block_on(cluster.client(ADMIN)?.create_key(request))?;
     Ok(cluster)
 }
 
+/// The request of the probes: 1 KiB for their key.
+pub(crate) fn encrypt_request() -> EncryptRequest {
+    EncryptRequest { key_id: KEY.to_owned(), plaintext: vec![0; 1024], ..Default::default() }
+}
+
 /// One call.
-pub(super) struct Sample {
-    pub(super) began: Instant,
-    pub(super) ended: Instant,
-    pub(super) is_ok: bool,
+pub(crate) struct Sample {
+    pub(crate) began: Instant,
+    pub(crate) ended: Instant,
+    pub(crate) is_ok: bool,
 }
 
 impl Sample {
-    pub(super) async fn take(client: Client) -> Self {
-        let request = EncryptRequest {
-            key_id: KEY.to_owned(),
-            plaintext: vec![0; 1024],
-            ..Default::default()
-        };
+    pub(crate) async fn take(client: Client) -> Self {
+        let request = encrypt_request();
         let began = Instant::now();
         let is_ok = client.encrypt(request).await.is_ok();
         Self { began, ended: Instant::now(), is_ok }
     }
 
-    pub(super) fn ms(&self) -> u128 {
+    pub(crate) fn ms(&self) -> u128 {
         (self.ended - self.began).as_millis()
     }
 }
 
 /// Clients that call again and again in the background.
-pub(super) struct Probes {
+pub(crate) struct Probes {
     is_stopping: Arc<AtomicBool>,
     tasks: JoinSet<Vec<Sample>>,
 }
 
 impl Probes {
     /// Each client pauses for 1 to 20 ms between its calls, so that the clients do not move in step.
-    pub(super) fn start(clients: impl IntoIterator<Item = Client>) -> Self {
+    pub(crate) fn start(clients: impl IntoIterator<Item = Client>) -> Self {
         let is_stopping = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for (seed, client) in (0..).zip(clients) {
@@ -82,14 +94,14 @@ impl Probes {
         Self { is_stopping, tasks }
     }
 
-    pub(super) fn stop(self) -> Vec<Sample> {
+    pub(crate) fn stop(self) -> Vec<Sample> {
         self.is_stopping.store(true, Relaxed);
         block_on(self.tasks.join_all()).into_iter().flatten().collect()
     }
 }
 
 /// The percentile by the nearest-rank method. Without values, the result exceeds every limit.
-pub(super) fn percentile(values: impl IntoIterator<Item = u128>, percent: usize) -> u128 {
+pub(crate) fn percentile(values: impl IntoIterator<Item = u128>, percent: usize) -> u128 {
     let mut values: Vec<_> = values.into_iter().collect();
     values.sort_unstable();
     let rank = (values.len() * percent).div_ceil(100);
@@ -97,23 +109,23 @@ pub(super) fn percentile(values: impl IntoIterator<Item = u128>, percent: usize)
 }
 
 /// A Markdown table whose rows are checked against limits.
-pub(super) struct Table {
+pub(crate) struct Table {
     missed: usize,
 }
 
 impl Table {
     /// `columns` are separated by ` | `.
-    pub(super) fn new(columns: &str) -> Self {
+    pub(crate) fn new(columns: &str) -> Self {
         println!("| {columns} | limits |\n{}|", "|---".repeat(columns.split('|').count() + 1));
         Self { missed: 0 }
     }
 
-    pub(super) fn row(&mut self, cells: &str, is_within_limits: bool) {
+    pub(crate) fn row(&mut self, cells: &str, is_within_limits: bool) {
         println!("| {cells} | {} |", if is_within_limits { "met" } else { "**missed**" });
         self.missed += usize::from(!is_within_limits);
     }
 
-    pub(super) fn finish(self) -> Result<()> {
+    pub(crate) fn finish(self) -> Result<()> {
         anyhow::ensure!(self.missed == 0, "{} rows missed their limits", self.missed);
         Ok(())
     }

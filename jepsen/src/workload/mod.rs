@@ -64,8 +64,7 @@ impl Clients {
             let tls = cluster.tls(ADMIN)?;
             let aws = node.filter(|_| id % 2 == 0);
             let aws = aws.map(|node| AwsClient::new(tls, cluster.nodes[node].api, CALL_TIMEOUT));
-            let worker =
-                Worker { id, node, admin: cluster.client(ADMIN)?, aws, shared: shared.clone() };
+            let worker = Worker { aws, ..Worker::new(cluster, id, node, &shared)? };
             tasks.spawn(worker.run(workload, rng.fork()));
         }
         Ok(Self { shared, tasks })
@@ -89,8 +88,7 @@ impl Clients {
     /// Reads all objects at every member, so that the judges see each lost write.
     pub(crate) fn read_back(&self, cluster: &Cluster) -> Result<()> {
         for node in (0..cluster.members).map(Some) {
-            let (admin, shared) = (cluster.client(ADMIN)?, self.shared.clone());
-            let mut worker = Worker { id: CLIENTS, node, admin, aws: None, shared };
+            let mut worker = Worker::new(cluster, CLIENTS, node, &self.shared)?;
             for object in 0..OBJECTS {
                 for op in [Op::Read { key: 0 }, Op::Read { key: 1 }, Op::List, Op::Encrypt] {
                     retry(|| block_on(worker.call(object, op, None)))?;
@@ -110,11 +108,33 @@ struct Worker {
     /// The only node that the client calls. `None`: the client retries at all nodes.
     node: Option<usize>,
     admin: Client,
+    /// For each object, a client with the certificate of the object's principal.
+    users: Vec<Client>,
     aws: Option<AwsClient>,
     shared: Arc<Shared>,
 }
 
 impl Worker {
+    /// A client of one node sits beside the node. With a topology, the roaming clients sit in one region each.
+    fn new(
+        cluster: &Cluster,
+        id: usize,
+        node: Option<usize>,
+        shared: &Arc<Shared>,
+    ) -> Result<Self> {
+        let region = cluster.topology.filter(|_| node.is_none()).map(|it| id % it.regions());
+        let connect = |principal: &str| match region {
+            Some(region) => cluster.client_in(principal, region, 0),
+            None => cluster.client(principal),
+        };
+        let user = |object: &Object| match region {
+            Some(_) => connect(&object.principal),
+            None => Ok(object.user.clone()),
+        };
+        let users = shared.objects.iter().map(user).collect::<Result<_>>()?;
+        Ok(Self { id, node, admin: connect(ADMIN)?, users, aws: None, shared: shared.clone() })
+    }
+
     async fn run(mut self, workload: Workload, mut rng: Rng) {
         while !self.shared.is_stopping.load(Relaxed) {
             let step = (self.shared.answered.load(Relaxed) / CALLS_PER_STEP) as usize;
@@ -153,13 +173,13 @@ impl Worker {
     }
 
     async fn send(&mut self, object: usize, op: Op, payload: Vec<u8>, request_id: &str) -> Outcome {
+        let client = if op == Op::Encrypt { &self.users[object] } else { &self.admin };
         let object = &self.shared.objects[object];
         if let Some(aws) = &mut self.aws
             && let Some(outcome) = aws.call(object, op, &payload, request_id).await
         {
             return outcome;
         }
-        let client = if op == Op::Encrypt { &object.user } else { &self.admin };
         let request_id = request_id.parse().expect("a UUID is a valid request id");
         let client = client.with_request_id(request_id).with_timeout(CALL_TIMEOUT);
         object

@@ -14,7 +14,7 @@ use crate::model::{Op, Output};
 pub(super) struct Object {
     pub(super) keys: Vec<String>,
     pub(super) alias: String,
-    principal: String,
+    pub(super) principal: String,
     /// A client with the certificate of `principal`.
     pub(super) user: Client,
     /// All acknowledged ciphertexts, each with the operation that decrypts the ciphertext.

@@ -9,7 +9,6 @@ use anyhow::{Result, ensure};
 
 use crate::output;
 
-const BYTES: u64 = 1 << 30;
 /// The ioctl `FS_IOC_SHUTDOWN` with `NOLOGFLUSH`. Perl makes the call, because the workspace forbids `unsafe`.
 const SHUT_DOWN: &str =
     r#"sysopen(D, $ARGV[0], 0) && ioctl(D, 0x8004587d, my $flag = pack("L", 2)) or die $!"#;
@@ -27,17 +26,24 @@ enum State {
 pub struct Disk {
     image: PathBuf,
     mount: PathBuf,
+    bytes: u64,
     state: State,
 }
 
 impl Disk {
     /// Mounts 1 GiB at `mount`, until the drop. The image lies beside this directory.
     pub fn create(mount: &Path) -> Result<Self> {
+        Self::create_with_size(mount, 1)
+    }
+
+    /// [`Disk::create`] with a size in GiB. The image is sparse.
+    pub fn create_with_size(mount: &Path, gib: u64) -> Result<Self> {
+        let bytes = gib << 30;
         let image = mount.with_extension("img");
         fs::create_dir_all(mount)?;
-        File::create(&image)?.set_len(BYTES)?;
+        File::create(&image)?.set_len(bytes)?;
         output(Command::new("mkfs.ext4").args(["-qF", "-m0", "-Elazy_journal_init"]).arg(&image))?;
-        let disk = Self { image, mount: mount.to_owned(), state: State::Healthy };
+        let disk = Self { image, mount: mount.to_owned(), bytes, state: State::Healthy };
         disk.attach()?;
         Ok(disk)
     }
@@ -55,7 +61,7 @@ impl Disk {
         let mut filler = File::options().create(true).append(true).open(self.filler())?;
         self.state = State::Full;
         // The call fails, and ext4 keeps the blocks that it could allocate.
-        let _ = rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, BYTES);
+        let _ = rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, self.bytes);
         loop {
             match filler.write_all(&[1; 4096]) {
                 Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),

@@ -1,0 +1,141 @@
+//! What the distance between regions adds to Encrypt.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use conclave_client::Client;
+
+use super::job::{AWAY, CLIENTS, FAR, Job, NEAR, wait_for_leader_at_home};
+use crate::cluster::topology::{HOME, Topology};
+use crate::cluster::{ADMIN, Cluster};
+use crate::measure::probe::{Probes, Sample, percentile};
+use crate::system::block_on;
+
+/// The limit for the median of the pairs' ratios.
+const RATIO_MAX: f64 = 1.10;
+/// The length of one measurement of a pair.
+const TURN: Duration = Duration::from_secs(1);
+const ROUND_TRIPS: [Duration; 3] = [Duration::from_millis(10), NEAR, FAR];
+const TOPOLOGIES: [Topology; 6] = [
+    Topology::ONE_REGION,
+    Topology::ONE_ONE_ONE,
+    Topology::TWO_TWO_ONE,
+    Topology::TWO_TWO,
+    Topology::TWO_ONE,
+    Topology::THREE_TWO,
+];
+
+/// A local cluster and a cluster with a far standby take turns, so that both meet the same noise of the machine.
+pub(super) fn compare_with_local(job: &mut Job) -> Result<()> {
+    let local = job.start(Topology::ONE_REGION.placement(), Duration::ZERO)?;
+    let far = job.start(Topology::TWO_ONE.placement(), FAR)?;
+    // In both clusters, half of the clients call the leader, and half a follower.
+    let leader = local.leader()?;
+    let clusters = [&local, &far];
+    let clients = [
+        connect(&local, HOME, &[leader, (leader + 1) % local.nodes.len()], client_count(job))?,
+        connect(&far, HOME, &Vec::from_iter(far.nodes_in(HOME)), client_count(job))?,
+    ];
+    let (mut samples, mut ratios) = ([Vec::new(), Vec::new()], Vec::new());
+    for pair in 0..job.count as usize {
+        let mut medians = [0.0; 2];
+        for side in [pair % 2, 1 - pair % 2] {
+            let probes = start_probes(clusters[side], HOME, &clients[side]);
+            sleep(TURN);
+            let turn = stop_probes(probes)?;
+            medians[side] = percentile_ms(&turn, 50);
+            samples[side].extend(turn);
+        }
+        ratios.push(medians[1] / medians[0]);
+    }
+    ratios.sort_by(f64::total_cmp);
+    let [low, median, high] = [1, 2, 3].map(|quarter| ratios[ratios.len() * quarter / 4]);
+    job.columns = "pairs | local: p50 / p99, ms | 2+1 at 150 ms: p50 / p99, ms | median ratio of the p50 (quartiles)".to_owned();
+    let [local, far] = samples.each_ref().map(|it| cell(it));
+    job.rows.push((
+        format!("{} | {local} | {far} | {median:.3} ({low:.3} to {high:.3})", job.count),
+        job.is_short || median <= RATIO_MAX,
+    ));
+    Ok(())
+}
+
+/// Half of the clients sit at home, and half in the second region. Each client calls a node of its own region.
+pub(super) fn measure_topologies(job: &mut Job) -> Result<()> {
+    let (topologies, round_trips): (&[_], &[_]) = match job.is_short {
+        true => (&[Topology::ONE_ONE_ONE], &[NEAR]),
+        false => (&TOPOLOGIES, &ROUND_TRIPS),
+    };
+    job.columns = "nodes per region | goal | clients".to_owned();
+    for round_trip in round_trips {
+        job.columns += &format!(" | {} ms apart", round_trip.as_millis());
+    }
+    for topology in topologies {
+        let placement = topology.placement();
+        let mut cluster = job.start(placement, Duration::ZERO)?;
+        let places = [(HOME, "at home"), (AWAY, "second region")];
+        let places = &places[..topology.regions().min(places.len())];
+        let mut rows: Vec<_> = places
+            .iter()
+            .map(|(_, place)| format!("{topology} | `{}` | {place}", placement.goal))
+            .collect();
+        for round_trip in round_trips {
+            cluster.network.set_distance(*round_trip)?;
+            wait_for_leader_at_home(&cluster)?;
+            let mut clients = Vec::new();
+            for (region, _) in places {
+                let nodes = Vec::from_iter(cluster.nodes_in(*region));
+                clients.push((
+                    *region,
+                    connect(&cluster, *region, &nodes, client_count(job) / places.len())?,
+                ));
+            }
+            let probes: Vec<_> = clients
+                .iter()
+                .map(|(region, clients)| start_probes(&cluster, *region, clients))
+                .collect();
+            sleep(Duration::from_secs(job.count.into()));
+            for (row, probes) in rows.iter_mut().zip(probes) {
+                *row += &format!(" | {}", cell(&stop_probes(probes)?));
+            }
+        }
+        job.rows.extend(rows.into_iter().map(|row| (row, true)));
+    }
+    Ok(())
+}
+
+/// A debug build cannot serve all clients beside the other scenarios.
+fn client_count(job: &Job) -> usize {
+    if job.is_short { 2 } else { CLIENTS }
+}
+
+/// Clients in `region`, each with an open connection to one of `nodes`.
+fn connect(cluster: &Cluster, region: usize, nodes: &[usize], count: usize) -> Result<Vec<Client>> {
+    let _in_region = cluster.network.enter(region);
+    let clients = nodes.iter().cycle().take(count).map(|node| cluster.client_of(ADMIN, [*node]));
+    let clients: Vec<_> = clients.collect::<Result<_>>()?;
+    let first_calls =
+        block_on(futures::future::join_all(clients.iter().cloned().map(Sample::take)));
+    ensure!(first_calls.iter().all(|call| call.is_ok), "a first Encrypt failed");
+    Ok(clients)
+}
+
+fn start_probes(cluster: &Cluster, region: usize, clients: &[Client]) -> Probes {
+    let _in_region = cluster.network.enter(region);
+    Probes::start(clients.to_vec())
+}
+
+fn stop_probes(probes: Probes) -> Result<Vec<Sample>> {
+    let samples = probes.stop();
+    let failed = samples.iter().filter(|sample| !sample.is_ok).count();
+    ensure!(failed == 0 && !samples.is_empty(), "{failed} of {} calls failed", samples.len());
+    Ok(samples)
+}
+
+fn percentile_ms(samples: &[Sample], percent: usize) -> f64 {
+    percentile(samples.iter().map(|it| (it.ended - it.began).as_micros()), percent) as f64 / 1e3
+}
+
+fn cell(samples: &[Sample]) -> String {
+    format!("{:.1} / {:.1}", percentile_ms(samples, 50), percentile_ms(samples, 99))
+}
