@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use conclave_kms::residency::check_new_regions;
 use conclave_proto::record::{self, Member};
 use conclave_proto::seal::AllowRegions;
 use conclave_proto::v1::{SetPlacementRequest, SetPlacementResponse};
@@ -16,7 +17,7 @@ use conclave_store::{Kind, RecordId, View};
 use futures::future::try_join_all;
 
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
-use crate::error::{RequestError, invalid, precondition, unfinished};
+use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::Guards;
 use crate::status::{fetch_member_status, local_status};
@@ -39,7 +40,7 @@ pub(crate) async fn set_placement(
     let hosted = procedure.hosted;
     let _admin_lock = procedure.lock_and_refresh().await?;
     let ids = GUARDED.map(RecordId::singleton);
-    let guards: Guards = ids.map(|id| (id, hosted.replica.view().guard(&id))).into();
+    let mut guards: Guards = ids.map(|id| (id, hosted.replica.view().guard(&id))).into();
     check_settled(procedure)?;
     let current = hosted.placement();
     let before = current.as_ref().map(Placement::to_record).unwrap_or_default();
@@ -58,6 +59,12 @@ pub(crate) async fn set_placement(
     let moved: Vec<String> =
         pairs().filter(|(new, old)| new != old).map(|(new, _)| new.name.clone()).collect();
     let regions = placement.to_record().regions;
+    let rules_guard = hosted.with_keyring(|keyring| {
+        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+        check_new_regions(&hosted.replica.view(), keyring, &regions)
+            .map_err(|error| precondition(error.to_string()))
+    })?;
+    guards.extend([rules_guard]);
     let mut parameters = placement.audit_parameters(roster.voters());
     parameters.push(("step", "commit".to_owned()));
     // A member's region can lift a Deny, so its change needs approvals too.
