@@ -134,6 +134,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} would not start again: {{ $labels.kind }}"
           description: "Keep the node running. `conclave server --check` on its machine names the file to correct."
+      - alert: ConclaveGoalNotMet
+        expr: max by (job, goal) (conclave_survival_goal_met_bool) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The members do not meet the survival goal {{ $labels.goal }}"
+          description: "`conclave domain show` says which voters to add."
       - alert: ConclaveRegionMismatch
         expr: conclave_findings{kind="region-mismatch"} > 0
         for: 5m
