@@ -53,8 +53,11 @@ impl Cluster {
         init.args(self.nodes.iter().map(|node| format!("--member={}={}", node.id, node.peer)));
         let created = json(init.args(flags).arg("--shares-out").arg(&shares))?;
         self.operator_shares = shares;
-        let domain = created["domain_id"].as_str().unwrap().to_owned();
-        self.env.insert("CONCLAVE_DOMAIN".to_owned(), domain);
+        for (name, field) in
+            [("CONCLAVE_DOMAIN", "domain_id"), ("CONCLAVE_AUDIT_KEY", "audit_verifier_key")]
+        {
+            self.env.insert(name.to_owned(), created[field].as_str().unwrap().to_owned());
+        }
         // Nobody can change their own roles.
         run(&mut self.command("principal create operator --role operator", &[]));
         let roles = ["operator", "key-administrator", "key-user", "auditor"];

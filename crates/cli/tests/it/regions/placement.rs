@@ -174,6 +174,14 @@ fn bad_settings_change_nothing_and_the_goal_is_reported_everywhere() {
     assert_eq!(corrected["placement"]["goal_met"], true);
     wait_for("the metric", LONG, || (goal_metric(&cluster) == 1).then_some(()));
 
+    let rules = cluster.dir.path().join("rules");
+    fs::create_dir(&rules).unwrap();
+    let rule = "[residency.near]\nregions = [\"a\", \"b\"]\ntag = { data = \"near\" }\n";
+    fs::write(rules.join("rules.toml"), rule).unwrap();
+    run(cluster.command("apply --yes", &[]).arg(&rules));
+    assert!(refusal(&cluster, "domain set --regions a,b,c", K).contains("near"));
+    assert_eq!(placement(&cluster)["regions"], json!(["a", "b"]));
+
     // Four voters in three zones do not survive the larger zone, and two voters survive nothing.
     cluster.add_spare_node("n4");
     let config = cluster.node("n4").config.clone();
