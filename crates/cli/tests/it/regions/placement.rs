@@ -178,7 +178,7 @@ fn bad_settings_change_nothing_and_the_goal_is_reported_everywhere() {
     fs::create_dir(&rules).unwrap();
     let rule = "[residency.near]\nregions = [\"a\", \"b\"]\ntag = { data = \"near\" }\n";
     fs::write(rules.join("rules.toml"), rule).unwrap();
-    run(cluster.command("apply --yes", &[]).arg(&rules));
+    run(cluster.command("apply --yes -f", &[]).arg(&rules));
     assert!(refusal(&cluster, "domain set --regions a,b,c", K).contains("near"));
     assert_eq!(placement(&cluster)["regions"], json!(["a", "b"]));
 
