@@ -29,7 +29,8 @@ impl Reads<'_> {
     }
 
     /// Whether a client hold is in force. An absent hold needs no guard: a hold begins only with
-    /// the txn of a recovery, before which the recovered domain decides no request.
+    /// the txn of a recovery, before which the recovered domain decides no request. An older node
+    /// would also stop at a guard of this kind.
     pub(crate) fn are_clients_held(&mut self) -> bool {
         let record = RecordId::singleton(Kind::ClientHold);
         self.view.digest(&record).is_some() && self.guard(record).is_some()

@@ -230,6 +230,9 @@ fn every_read_record_is_a_guard_that_holds() {
                 // read.
                 read.insert(RecordId::singleton(Kind::DomainKeys));
             }
+            // An absent hold must have no guard, whose kind would stop an older node. No hold can
+            // begin after a decision, and `client_hold.rs` tests the guard on a present hold.
+            read.remove(&RecordId::singleton(Kind::ClientHold));
             let guarded: BTreeSet<_> = plan.body.guards.keys().copied().collect();
             assert_eq!(read, guarded, "{principal} {request:?}");
             assert!(!guarded.is_empty());
