@@ -31,6 +31,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is fenced, and takes no part in Raft"
           description: "Start and unseal all voters. If nobody has promoted a standby, run `conclave standby resume`."
+      - alert: ConclaveClientsHeld
+        expr: max by (job) (conclave_findings{kind="clients-held"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} lets only operators through after a recovery"
+          description: "Repair the undone changes, and run `conclave recover admit-clients`."
       - alert: ConclaveNodeNotReady
         expr: conclave_ready_bool == 0 unless conclave_open_bool == 0 unless on (job) max by (job) (conclave_quorum_bool) == 0
         for: 10m
