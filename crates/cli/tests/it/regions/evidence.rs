@@ -178,8 +178,8 @@ fn the_report_reads_real_rules_allowed_regions_backups_and_drills() {
     "#;
     fs::create_dir(cluster.dir.path().join("rules")).unwrap();
     fs::write(cluster.dir.path().join("rules/rules.toml"), rules).unwrap();
-    cli("apply -f rules --yes", &[]);
     cli("domain set --regions a,b,c,d", &shares);
+    cli("apply -f rules --yes", &[]);
     cli("backup create --to backups", &[]);
     cli("drill restore --from backups --key inside --check --region d", &shares);
 
