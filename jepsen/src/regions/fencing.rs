@@ -55,8 +55,8 @@ pub(super) fn run(job: &mut Job) -> Result<()> {
     control.load.wait_for_service(|_| true).context("the control without the goal")?;
     control.expect_service(job, "zone | restarts without a route | new");
     drop(unfenced);
-    // Sealed nodes would prove nothing about the fence.
-    retry(|| check_open(&cluster))?;
+    // A refusal for another reason would prove nothing about the fence.
+    retry(|| check_fenced(&cluster))?;
     sleep(period);
     watch.expect_refusals(job, "standby | restarts without a route | new")?;
 
@@ -81,10 +81,11 @@ fn restart_home(job: &Job, cluster: &mut Cluster) -> Result<Watch> {
     Ok(watch)
 }
 
-fn check_open(cluster: &Cluster) -> Result<()> {
+fn check_fenced(cluster: &Cluster) -> Result<()> {
     for node in cluster.nodes_in(HOME) {
         let status = cluster.status(node, true)?.nodes.pop().context("no status")?;
-        ensure!(status.state == "open", "{} is {} ({})", status.id, status.state, status.detail);
+        let is_fenced = status.detail.starts_with("fenced");
+        ensure!(is_fenced, "{} is {} ({})", status.id, status.state, status.detail);
     }
     Ok(())
 }

@@ -122,6 +122,7 @@ fn fail_over_two_one(job: &Job, cluster: &mut Cluster, _round: u32) -> Result<Fa
     let safe_index = load.wait_for_write()?.log_index;
     wait_until_applied(cluster, standby, safe_index)?;
     // The loss must not follow the wait directly, or the harness would hide a lag.
+    load.wait_for_service(|_| true)?;
     sleep(if job.is_short { Duration::ZERO } else { 3 * LAG_MAX });
     let lost_at = lose_home(cluster)?;
     let calls = load.abandon();
