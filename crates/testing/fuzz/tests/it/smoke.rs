@@ -71,6 +71,7 @@ each![
     audit_events,
     residency_history,
     operator_share,
+    resume_statement,
     ciphertext,
     residency_change,
     config_toml,
