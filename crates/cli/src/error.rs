@@ -174,6 +174,12 @@ impl CliError {
     fn hint(&self) -> Option<String> {
         match self {
             Self::Client(ClientError::Refused(error)) => service_hint(error).map(str::to_owned),
+            // The nodes have answered, and their message has the next step.
+            Self::Client(error @ ClientError::Unreachable { .. })
+                if error.to_string().contains("recover admit-clients") =>
+            {
+                None
+            }
             Self::Client(ClientError::Unreachable { .. }) => Some(UNREACHABLE_HINT.to_owned()),
             Self::Client(ClientError::OutcomeUnknown { request_id, .. }) => Some(format!(
                 "Encrypting, decrypting and signing are safe to repeat. After a command that changes \

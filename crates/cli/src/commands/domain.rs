@@ -95,6 +95,12 @@ async fn set(
     let after = fetch_status(app, &client.at(&reply.endpoint)?).await.ok();
     let placement = reply.value.placement.clone();
     let status = StatusResponse { placement, ..after.unwrap_or_else(|| before.clone()) };
+    for (region, _) in nodes_by_region(&status).iter().filter(|(_, nodes)| nodes.is_empty()) {
+        let region = printable(region);
+        app.print_note(&format!(
+            "The allowed region {region} has no node. If the name is mistyped, correct --regions."
+        ));
+    }
     let mut json = to_json(&status);
     json["moved"] = json!(reply.value.moved);
     app.show(&with_meta(json, &reply), |out| {

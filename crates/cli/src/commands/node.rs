@@ -106,6 +106,9 @@ pub(crate) enum NodeCommand {
         region: RegionArgs,
         #[command(flatten)]
         approvals: ApprovalArgs,
+        /// Change the region even if the domain then misses its survival goal.
+        #[arg(long)]
+        force: bool,
     },
     /// Create a join token, so that an orchestrator can add a node without reading its start code.
     Token {
@@ -209,8 +212,8 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             let request = AddNodesRequest { replace: true, ..admission.request_for(&[node])? };
             add(app, &client, request).await
         }
-        NodeCommand::SetRegion { name, region, approvals } => {
-            set_region(app, &client, region.location_of(&name), &approvals).await
+        NodeCommand::SetRegion { name, region, approvals, force } => {
+            set_region(app, &client, region.location_of(&name), &approvals, force).await
         }
         NodeCommand::Token { name, out, share_files, valid_hours } => {
             create_join_token(app, &client, &name, &out, &share_files, valid_hours).await
@@ -264,11 +267,12 @@ async fn set_region(
     client: &Client,
     location: NodeLocation,
     approvals: &ApprovalArgs,
+    force: bool,
 ) -> Result<(), CliError> {
     let (name, region) = (location.name.clone(), location.region().to_owned());
     let approvals =
         approvals.collect_for(&[approval::Action::SetNodeLocation(location.clone())])?;
-    let request = SetNodeLocationRequest { location: Some(location), approvals };
+    let request = SetNodeLocationRequest { location: Some(location), approvals, force };
     let reply = app.wait("changing the region", client.set_node_location(request)).await?;
     let needs_restart = reply.value.certificate_region != region;
     let json = json!({ "name": name, "region": region, "needs_restart": needs_restart });

@@ -236,6 +236,7 @@ pub(crate) const EMPTY_NODE_ADVICE: &str = "check the endpoints, and that the no
 /// The number of nodes that may stop without an outage. Empty if the leader does not respond.
 fn spare_voters(status: &StatusResponse) -> String {
     match status.spare_voters {
+        Some(0) if status.nodes.iter().all(NodeStatus::is_open) => "none".to_owned(),
         Some(0) => "none: open a sealed node before another one stops".to_owned(),
         spare => spare.map(|spare| spare.to_string()).unwrap_or_default(),
     }

@@ -20,6 +20,7 @@ use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::Guards;
+use crate::hosted::region::describe;
 use crate::status::{fetch_member_status, local_status};
 
 /// A change of any of these records can give a node the root key, or change who may have the key.
@@ -71,14 +72,18 @@ pub(crate) async fn set_placement(
     let moving = pairs().find(|(new, old)| new.region != old.region);
     if regions != before.regions || moving.is_some() {
         let what = match moving.filter(|_| regions == before.regions) {
-            Some((new, _)) => format!("the new region {} of {}", new.region, new.name),
-            None => format!("the allowed regions {}", regions.join(",")),
+            Some((running, recorded)) => format!(
+                "{0} runs with a certificate for {1}, but its record has {2}. Restart {0} with the right certificate, or have k operators approve {1}",
+                running.name,
+                running.region,
+                describe(&recorded.region)
+            ),
+            None => format!("k operators must approve the allowed regions {}", regions.join(",")),
         };
         let action = Action::AllowRegions(AllowRegions { regions });
-        let approved_by =
-            procedure.check_approvals(&action, &request.approvals, before.changed_ms).map_err(
-                |error| precondition(format!("k operators must approve {what}: {}", error.message)),
-            )?;
+        let approved_by = procedure
+            .check_approvals(&action, &request.approvals, before.changed_ms)
+            .map_err(|error| precondition(format!("{what}: {}", error.message)))?;
         parameters.push(("approvedBy", approved_by));
         let changed_ms = procedure.change_time_ms().max(before.changed_ms);
         placement = parse(record::Placement { changed_ms, ..placement.to_record() })?;

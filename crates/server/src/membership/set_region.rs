@@ -24,7 +24,7 @@ use crate::membership::own_record::compare_own_record;
 /// Commits the new region with an audit entry.
 pub(crate) async fn set_region(
     procedure: &AdminProcedure<'_>,
-    SetNodeLocationRequest { location, approvals }: SetNodeLocationRequest,
+    SetNodeLocationRequest { location, approvals, force }: SetNodeLocationRequest,
 ) -> Result<SetNodeLocationResponse, RequestError> {
     let AdminProcedure { node, hosted, .. } = *procedure;
     let location = location.unwrap_or_default();
@@ -48,9 +48,13 @@ pub(crate) async fn set_region(
         )));
     }
     let (mut members, guard) = procedure.roster_with_guard()?;
+    let before = members.clone();
     let member = members.voter_mut(hosted.raft_id().0);
     let member = member.ok_or_else(|| precondition("this node is no member yet"))?;
     let previous = std::mem::replace(&mut member.region, region.clone());
+    if !force {
+        procedure.check_goal(&before, members.voters().iter().cloned())?;
+    }
     let parameters = [
         ("step", "commit".to_owned()),
         ("region", region),

@@ -148,6 +148,8 @@ fn bad_settings_change_nothing_and_the_goal_is_reported_everywhere() {
         fs::write(&file, run(approve.arg(cluster.share_file(*share)))).unwrap();
         approved.arg("--approval").arg(file);
     }
+    let note = String::from_utf8(approved.output().unwrap().stderr).unwrap();
+    assert!(note.contains("The allowed region c has no node"), "{note}");
     let unmet = json(&mut approved).unwrap()["placement"].clone();
     run(&mut cluster.command("domain set --regions a,b", K));
     assert!(json(&mut approved).unwrap_err().contains("older than the last change"));
@@ -189,7 +191,8 @@ fn bad_settings_change_nothing_and_the_goal_is_reported_everywhere() {
     fs::write(&config, text).unwrap();
     cluster.restart_in("n4", "a");
     let add = format!("node add n4={}", cluster.node("n4").peer);
-    for (line, shares) in [(add.as_str(), K), ("node remove n3", &[])] {
+    let set_region = "node set-region n3 --region a";
+    for (line, shares) in [(add.as_str(), K), (set_region, K), ("node remove n3", &[])] {
         assert!(refusal(&cluster, line, shares).contains("--force"), "{line}");
     }
     assert_empty(&cluster, "n4");
