@@ -44,9 +44,13 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
         return Err(CliError::Usage(format!("{name} is no member; the members are {members}")));
     }
     // A person may take minutes to confirm, so the members are asked again afterwards.
+    let mut shown = None;
     let (survey, verdict) = loop {
         let survey = app.wait("asking the members", promotion.survey()).await?;
-        app.show_for_review(&describe(&survey, &summary), switched_off.is_empty())?;
+        if shown.as_ref() != Some(&survey.verdict) {
+            app.show_for_review(&describe(&survey, &summary), args.switched_off.is_empty())?;
+            shown = Some(survey.verdict.clone());
+        }
         let verdict = survey.verdict.clone();
         match verdict.map_err(|obstacle| CliError::NotDone(printable(&obstacle.to_string())))? {
             Verdict::MayLoseWrites { silent }
