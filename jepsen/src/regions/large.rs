@@ -18,12 +18,14 @@ const PROMOTION_MAX: Duration = Duration::from_secs(60);
 const ENTRIES_PER_KEY: u32 = 10;
 /// Concurrent calls that fill the domain. Large batches are cheaper for the nodes.
 const FILLERS: usize = 256;
+/// A debug build shares the processor with the other scenarios.
+const FILLERS_SHORT: usize = 4;
 const FILLERS_PER_CONNECTION: usize = 32;
 
 pub(super) fn run(job: &mut Job) -> Result<()> {
     let mut cluster = job.start(Topology::TWO_ONE.placement(), Duration::ZERO)?;
     let (leader, standby) = (cluster.leader()?, cluster.nodes_in(AWAY).start);
-    fill(&cluster, leader, job.count)?;
+    fill(&cluster, leader, job.count, if job.is_short { FILLERS_SHORT } else { FILLERS })?;
     cluster.network.set_distance(FAR)?;
     let status = cluster.status(leader, true)?.nodes.pop().context("no status")?;
     wait_until_applied(&cluster, standby, status.applied_index)?;
@@ -45,14 +47,14 @@ pub(super) fn run(job: &mut Job) -> Result<()> {
 }
 
 /// Creates `keys` keys, and encrypts after each key until the key has [`ENTRIES_PER_KEY`] audit entries.
-fn fill(cluster: &Cluster, leader: usize, keys: u32) -> Result<()> {
+fn fill(cluster: &Cluster, leader: usize, keys: u32, fillers: usize) -> Result<()> {
     let mut tasks = JoinSet::new();
-    for first in (0..FILLERS).step_by(FILLERS_PER_CONNECTION) {
+    for first in (0..fillers).step_by(FILLERS_PER_CONNECTION) {
         let client = cluster.client_of(ADMIN, [leader])?;
-        for filler in first..first + FILLERS_PER_CONNECTION {
+        for filler in first..fillers.min(first + FILLERS_PER_CONNECTION) {
             let client = client.clone();
             tasks.spawn(async move {
-                for _ in (filler..keys as usize).step_by(FILLERS) {
+                for _ in (filler..keys as usize).step_by(fillers) {
                     client.create_key(CreateKeyRequest::default()).await?;
                     for _ in 1..ENTRIES_PER_KEY {
                         client.encrypt(encrypt_request()).await?;

@@ -131,7 +131,7 @@ impl Scenario {
             Self::Promotion | Self::Lossless | Self::Home => (1, 20),
             Self::Fencing => (2, 120),
             Self::Distance => (1, 4),
-            Self::Large => (100, 100_000),
+            Self::Large => (20, 100_000),
         }
     }
 
