@@ -2,7 +2,7 @@
 
 A `sh` block has commands, and the next `console` block has their output. A `console` block with `$ ` has both.
 A command must fail if its output shows `error: ` or `^C`, and must succeed otherwise.
-A `text` block with an arrow (►) is a picture. Every other block needs a hint.
+A `mermaid` block, or a `text` block with an arrow (►), is a picture. Every other block needs a hint.
 A hint is a comment that says what a reader learns from the text:
 
     <!-- for the test: on n1 n2 -->           the next block or `$` runs on these servers, as root; n1 stands for each server
@@ -67,7 +67,7 @@ def read_steps(clone, page):
                 steps += [Step(place, heading, command, shown.strip(), **hints) for command, shown in COMMAND_WITH_OUTPUT.findall(block)]
             case _, "console" if steps and steps[-1].command and not steps[-1].shown:
                 steps[-1].shown = block
-            case _, "text" if "►" in block:
+            case _, language if language == "mermaid" or (language == "text" and "►" in block):
                 continue
             case _ if page != "README.md":
                 sys.exit(f"{place}: this block is neither commands nor the output of the block before, and has no hint")
