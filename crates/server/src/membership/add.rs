@@ -115,7 +115,8 @@ pub(crate) async fn add_nodes(
             .map_err(|_| precondition(format!("{} has no key for the root key", new.name)))?;
         let raft_id = match verdict {
             Verdict::Resume { raft_id, .. } => {
-                let parameters = [("step", "resume".to_owned())];
+                let parameters =
+                    [("step", "resume".to_owned()), ("region", description.region.clone())];
                 procedure.commit_step(guards, Vec::new(), &parameters, &[&new.name]).await?;
                 raft_id
             }
