@@ -168,7 +168,13 @@ impl OperatorShare {
 }
 
 fn checksum(covered: &str) -> String {
-    let digest = conclave_crypto::sha256(&[covered.as_bytes()]);
+    #[inline(never)]
+    fn hash(covered: &str) -> [u8; 32] {
+        conclave_crypto::sha256(&[covered.as_bytes()])
+    }
+    let digest = hash(covered);
+    // The state of the hash has left the end of the share on the stack.
+    zeroize::zeroize_stack::<{ 16 << 10 }>();
     let digits: String = digest.iter().take(CHECKSUM_LEN / 2).map(|b| format!("{b:02x}")).collect();
     digits
 }
