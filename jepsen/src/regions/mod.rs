@@ -18,6 +18,9 @@ use clap::{Args, ValueEnum};
 use self::job::Job;
 use crate::measure::probe::Table;
 
+/// With more short scenarios at a time, debug builds starve on two cores, and lose their quorum.
+const SHORT_LANES: usize = 3;
+
 /// The scenarios to run, and their size.
 #[derive(Args)]
 pub(crate) struct Selection {
@@ -55,7 +58,7 @@ impl Selection {
     /// # Errors
     /// If a scenario fails, or misses a limit.
     pub(crate) fn run(self, conclave: &Path, logs: &Path) -> Result<()> {
-        let (waiting, busy): (Vec<_>, Vec<_>) = Scenario::value_variants()
+        let (waiting, busy): (Vec<Scenario>, Vec<Scenario>) = Scenario::value_variants()
             .iter()
             .filter(|it| self.scenarios.is_empty() || self.scenarios.contains(it))
             .partition(|it| it.mostly_waits());
@@ -64,17 +67,19 @@ impl Selection {
             let _entered = runtime.enter();
             scenarios.iter().copied().filter(|it| !self.passes(*it, conclave, logs)).collect()
         };
-        let mut lanes: Vec<&[Scenario]> = waiting.chunks(1).collect();
+        let mut lanes: Vec<Vec<Scenario>> = Vec::new();
         let mut failed = Vec::new();
         if self.short {
-            lanes.push(&busy);
+            lanes.resize(SHORT_LANES, Vec::new());
+            waiting.iter().chain(&busy).for_each(|it| lanes[it.short_lane()].push(*it));
         } else {
+            lanes.extend(waiting.iter().map(|it| vec![*it]));
             failed = run_each(&busy);
         }
         std::thread::scope(|scope| {
             let threads: Vec<_> = lanes.iter().map(|lane| scope.spawn(|| run_each(lane))).collect();
             for (thread, lane) in threads.into_iter().zip(&lanes) {
-                failed.extend(thread.join().unwrap_or_else(|_| lane.to_vec()));
+                failed.extend(thread.join().unwrap_or_else(|_| lane.clone()));
             }
         });
         let failed: Vec<_> = failed.into_iter().map(Scenario::name).collect();
@@ -132,6 +137,15 @@ impl Scenario {
             Self::Fencing => (2, 120),
             Self::Distance => (1, 4),
             Self::Large => (20, 100_000),
+        }
+    }
+
+    /// Splits the short scenarios into lanes of about the same duration.
+    fn short_lane(self) -> usize {
+        match self {
+            Self::Outage | Self::Distance => 0,
+            Self::Promotion | Self::Lossless => 1,
+            Self::Fencing | Self::Home | Self::Large => 2,
         }
     }
 
