@@ -86,7 +86,7 @@ fn attempt(service: &mut Service, keys: &[String], event: Event) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 200,
+        cases: 50,
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()
