@@ -68,5 +68,6 @@ fn a_cluster_of_the_release_gets_regions_with_its_upgrade() {
     upgrade(&cluster, &["finalize", &FEATURE_LEVEL.to_string()]).unwrap();
     set_goal(&cluster, load);
     assert_eq!(run_with_input(cluster.cli().arg("decrypt"), &ciphertext).stdout, b"text");
-    run(cluster.command("drill restore --region a", K).arg("--from").arg(&backups));
+    let mut restore = cluster.command("drill restore old --region a", K);
+    run(restore.arg("--from").arg(&backups).arg("--report-dir").arg(cluster.dir.path()));
 }
