@@ -43,6 +43,7 @@ pub use asymmetric::{
 pub use symmetric::{aead, digest, hkdf, hmac, key_wrap, totp};
 
 pub use aead::AeadError;
+pub use conclave_memory::with_wiped_stack;
 pub use digest::{Hash, sha256};
 pub use ed25519::{SigningKey, VerifyingKey};
 pub use entropy::{Entropy, SeededEntropy, SystemEntropy};

@@ -4,6 +4,7 @@
 //!   `memfd_secret`, which also removes the pages from the kernel's direct map. The fallbacks are
 //!   locked anonymous pages and then the heap; [`Usage`] reports the outcome.
 //! - [`HEAP`] wipes all ordinary memory on free, including copies made by libraries.
+//! - [`with_wiped_stack`] wipes the copies that a piece of work has left on the stack.
 //! - [`ProcessHardening`] protects the whole process from core dumps, tracing and swapping.
 //!
 //! The existing libraries for locked memory (memsec, secrets, region, memsafe) map at least a page
@@ -11,7 +12,7 @@
 //! MiB.
 //!
 //! The crate cannot hide a secret from code in the same process, or from a root user who loads
-//! kernel modules. Copies on the stack or on aws-lc's heap are not covered either.
+//! kernel modules. Other copies on the stack, and aws-lc's heap, are not covered either.
 //!
 //! **Architecture invariant:** `unsafe` appears only in this crate and in the aws-lc bindings of
 //! `conclave-crypto`.
@@ -21,9 +22,11 @@ mod bytes;
 mod heap;
 mod pages;
 mod process;
+mod stack;
 
 pub use arena::{Usage, prepare, usage};
 pub use bytes::SecretBytes;
 pub use heap::{HEAP, Heap};
 pub use pages::PageKind;
 pub use process::ProcessHardening;
+pub use stack::with_wiped_stack;

@@ -17,6 +17,7 @@ use ::hpke::{
     Deserializable, Kem, OpModeR, OpModeS, Serializable, single_shot_open_inout_detached,
     single_shot_seal_with_rng,
 };
+use conclave_memory::with_wiped_stack;
 
 use crate::entropy::{Entropy, EntropyRng};
 use crate::secret::{Key, Secret};
@@ -120,7 +121,7 @@ pub fn hpke_seal(
 ) -> Result<Vec<u8>, HpkeError> {
     let to = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&to.0)
         .expect("32 bytes are a public key of X25519");
-    let (encapsulated, ciphertext) =
+    let (encapsulated, ciphertext) = with_wiped_stack(|| {
         single_shot_seal_with_rng::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
             &OpModeS::Base,
             &to,
@@ -129,10 +130,11 @@ pub fn hpke_seal(
             aad,
             &mut EntropyRng(entropy),
         )
-        .map_err(|error| match error {
-            ::hpke::HpkeError::EncapError => HpkeError::WeakPublicKey,
-            _ => HpkeError::TooLong { found: plaintext.len() },
-        })?;
+    })
+    .map_err(|error| match error {
+        ::hpke::HpkeError::EncapError => HpkeError::WeakPublicKey,
+        _ => HpkeError::TooLong { found: plaintext.len() },
+    })?;
 
     let mut encrypted = Vec::with_capacity(ENCAPSULATED_LEN + ciphertext.len());
     encrypted.extend_from_slice(&encapsulated.to_bytes());
@@ -160,15 +162,17 @@ pub fn hpke_open(
 
     // Decrypt in place, so the plaintext never exists outside secret memory.
     let mut secret = Secret::copy_from(ciphertext);
-    single_shot_open_inout_detached::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
-        &OpModeR::Base,
-        &decode(&key.private),
-        &encapsulated,
-        info,
-        secret.expose_mut().into(),
-        aad,
-        &tag,
-    )
+    with_wiped_stack(|| {
+        single_shot_open_inout_detached::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
+            &OpModeR::Base,
+            &decode(&key.private),
+            &encapsulated,
+            info,
+            secret.expose_mut().into(),
+            aad,
+            &tag,
+        )
+    })
     .map_err(|_| HpkeError::NotAuthentic)?;
     Ok(secret)
 }

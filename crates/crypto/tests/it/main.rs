@@ -9,6 +9,7 @@ mod secrets;
 mod self_test;
 mod shake;
 mod sharing;
+mod stack;
 mod symmetric;
 
 use conclave_crypto::{Entropy, Key};

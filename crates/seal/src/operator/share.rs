@@ -17,6 +17,7 @@ use conclave_crypto::ed25519::{SigningKey, VerifyingKey};
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::{self, Share, SharingError};
+use conclave_crypto::with_wiped_stack;
 use conclave_proto::seal;
 use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
@@ -107,6 +108,10 @@ impl OperatorShare {
 
     /// Encodes the share as a line of text for the operator.
     pub fn to_text(&self) -> OperatorShareText {
+        with_wiped_stack(|| self.encode())
+    }
+
+    fn encode(&self) -> OperatorShareText {
         let mut message = seal::OperatorShare {
             domain_id: self.domain.0.to_vec(),
             generation: self.generation.0,
@@ -132,6 +137,10 @@ impl OperatorShare {
     /// # Errors
     /// [`ShareTextError`]. The error never quotes the text.
     pub fn from_text(text: &str) -> Result<Self, ShareTextError> {
+        with_wiped_stack(|| Self::decode(text))
+    }
+
+    fn decode(text: &str) -> Result<Self, ShareTextError> {
         let text = text.trim();
         if text.len() > TEXT_LEN_MAX {
             return Err(ShareTextError::TooLong { found: text.len() });
@@ -168,13 +177,7 @@ impl OperatorShare {
 }
 
 fn checksum(covered: &str) -> String {
-    #[inline(never)]
-    fn hash(covered: &str) -> [u8; 32] {
-        conclave_crypto::sha256(&[covered.as_bytes()])
-    }
-    let digest = hash(covered);
-    // The state of the hash has left the end of the share on the stack.
-    zeroize::zeroize_stack::<{ 16 << 10 }>();
+    let digest = conclave_crypto::sha256(&[covered.as_bytes()]);
     let digits: String = digest.iter().take(CHECKSUM_LEN / 2).map(|b| format!("{b:02x}")).collect();
     digits
 }
