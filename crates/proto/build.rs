@@ -24,7 +24,7 @@ mod schema;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -38,6 +38,7 @@ const FILES: [&str; 13] = [
     "conclave/v1/drill.proto",
     "conclave/v1/standby.proto",
     "conclave/seal/v1/seal.proto",
+    "conclave/link/v1/link.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -81,8 +82,10 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
 
 /// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    // The AWS API has no operation on roles or on residency.
-    let is_own = |name: &str| name.ends_with("_roles.proto") || name.ends_with("_residency.proto");
+    // The AWS API has no operation on roles, residency or links.
+    let is_own = |name: &str| {
+        ["_roles.proto", "_residency.proto", "_links.proto"].iter().any(|end| name.ends_with(end))
+    };
     let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
     for message in files.flat_map(|file| &file.message_type) {
@@ -118,6 +121,8 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
     };
     let absent = match field.r#type() {
         _ if field.proto3_optional() => Some("Option::is_none"),
+        // A key that waits for the deletion of its replicas has no date yet.
+        _ if field.name() == "deletion_date_ms" => Some("crate::json::date::is_unset"),
         _ if is_map => Some("std::collections::BTreeMap::is_empty"),
         _ if repeated && !written_out => Some("Vec::is_empty"),
         Type::Message if !repeated => Some("Option::is_none"),
@@ -171,6 +176,9 @@ const SECRET_BEARING: &[&str] = &[
     ".conclave.record.v1.KeyPolicy",
     ".conclave.record.v1.Grant",
     ".conclave.record.v1.ResidencyRule",
+    ".conclave.record.v1.NewReplica",
+    ".conclave.record.v1.ReplicaTag",
+    ".conclave.link.v1.SharedVersion",
     ".conclave.seal.v1.OperatorShare",
     ".conclave.seal.v1.Enrolment",
     ".conclave.seal.v1.RootKey",

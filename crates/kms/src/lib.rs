@@ -21,7 +21,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `model` | names, specs, key material, records, key states, refusals, [`access`], and residency rules |
+//! | `model` | names, specs, key material, records, key states, refusals, [`access`], residency rules, and the merge of multi-region keys |
 //! | [`params`] | validated parameters of requests |
 //! | [`ciphertext`] | the ciphertext format |
 //! | `engine` | authorization, guarded reads, the transaction builder, retries |
@@ -46,6 +46,20 @@ pub mod residency {
     };
 }
 
+/// Links to other domains, and the steps that keep the copies of multi-region keys alike.
+/// [`Request::start_task`] begins the exchange about a key.
+pub mod links {
+    pub use crate::engine::link_question::LinkQuestion;
+    pub use crate::engine::reads::LINKS_LEVEL;
+    pub use crate::engine::response::{OutgoingTask, TaskTicket};
+    pub use crate::model::refusal::link::{LinkRefusal, MergeError};
+    pub use crate::model::replication::LinkPeer;
+    pub use crate::operations::links::{
+        LinkInfo, TaskInfo, own_greeting, read_links, read_tasks, receive_greeting,
+    };
+    pub use crate::operations::replication::{FollowUp, check_response, sync_response};
+}
+
 pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;
@@ -66,11 +80,11 @@ pub use model::algorithm::{
 pub use model::aws_enum::AwsEnum;
 pub use model::key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
 pub use model::key_state::KeyState;
-pub use model::records::{RecordError, VERSIONS_MAX, encode_principal};
+pub use model::records::{RecordError, encode_principal};
 pub use model::refusal::Refusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
-pub use model::spec::{KeySpec, KeyUsage, Origin};
+pub use model::spec::{KeySpec, KeyUsage, Origin, VERSIONS_MAX};
 pub use operations::admin::{AdminStep, ReadAudit};
 pub use operations::environment::any_environment;
 pub use operations::keys::ON_DEMAND_ROTATIONS_MAX;

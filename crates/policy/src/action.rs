@@ -107,6 +107,10 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:GetResidencyRules",
     "conclave:PutResidencyRules",
     "conclave:ListResidencyViolations",
+    "conclave:AddLink",
+    "conclave:SuspendLink",
+    "conclave:RemoveLink",
+    "conclave:ListLinks",
 ];
 
 /// The actions that take an encryption context.

@@ -158,6 +158,10 @@ pub(crate) mod date {
 
     use super::optional_date;
 
+    pub(crate) fn is_unset(ms: &u64) -> bool {
+        *ms == 0
+    }
+
     pub(crate) fn serialize<S: Serializer>(ms: &u64, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_f64(seconds(*ms))
     }

@@ -45,6 +45,11 @@ mod conclave {
             tonic::include_proto!("conclave.peer.v1");
         }
     }
+    pub mod link {
+        pub mod v1 {
+            tonic::include_proto!("conclave.link.v1");
+        }
+    }
     pub mod v1 {
         tonic::include_proto!("conclave.v1");
     }
@@ -52,6 +57,8 @@ mod conclave {
 
 /// Audit entries and their hash chain.
 pub use conclave::audit::v1 as audit;
+/// The service between linked domains.
+pub use conclave::link::v1 as link;
 /// The services between nodes.
 pub use conclave::peer::v1 as peer;
 /// Raft's own types.

@@ -77,11 +77,15 @@ pub enum Kind {
     Approval = 73,
     /// The residency rules.
     Residency = 74,
+    /// A link to another domain, a child of the domain.
+    Link = 75,
+    /// A change of a multi-region key that another domain must hear about, a child of the link.
+    SyncTask = 76,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 29] = [
+    pub const ALL: [Kind; 31] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -111,6 +115,8 @@ impl Kind {
         Kind::AccessSettings,
         Kind::Approval,
         Kind::Residency,
+        Kind::Link,
+        Kind::SyncTask,
     ];
 
     /// Whether records of this kind are stored unencrypted.

@@ -14,6 +14,7 @@ use conclave_crypto::Secret;
 use super::authorize::authorize;
 use super::computation::Computation;
 use super::context::RequestContext;
+use super::link_question::LinkQuestion;
 use super::plan::{DecideError, Plan};
 use super::request::{Request, RequestKind};
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
@@ -27,9 +28,12 @@ pub enum Decision {
     Plan(Plan),
     /// Run the computation, then decide the request again.
     Compute(Computation),
+    /// Ask the other domain, store the answer, then decide the request again.
+    AskLink(Box<LinkQuestion>),
 }
 
 /// Decides a request and runs slow computations on the current thread. For tests and benchmarks.
+/// No other domain answers.
 ///
 /// # Errors
 /// See [`decide`].
@@ -41,6 +45,7 @@ pub fn decide_blocking(
         match decide(ctx, request)? {
             Decision::Plan(plan) => return Ok(plan),
             Decision::Compute(computation) => computation.run(),
+            Decision::AskLink(question) => question.answer(Err("no network".to_owned())),
         }
     }
 }
@@ -57,6 +62,7 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
         Err(Abort::Refused(refusal)) => Err(refusal),
         Err(Abort::Failed(error)) => return Err(error),
         Err(Abort::NeedsComputation(computation)) => return Ok(Decision::Compute(computation)),
+        Err(Abort::NeedsAnswer(question)) => return Ok(Decision::AskLink(question)),
     };
     txn.finish(request.fingerprint(), reply).map(Decision::Plan)
 }
@@ -94,6 +100,7 @@ fn admit(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<(), Abort> {
     let targets = txn.describe(request.action(), request.audit_fields(txn.domain));
     let reason = match request.kind {
         RequestKind::Scheduled(_) => "schedule",
+        RequestKind::Linked(_) => "link",
         RequestKind::Approved(_) => "approval:operators",
         _ => return authorize(txn, request, targets),
     };
@@ -106,6 +113,7 @@ fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutpu
         RequestKind::Read(operation)
         | RequestKind::List(operation)
         | RequestKind::Scheduled(operation)
+        | RequestKind::Linked(operation)
         | RequestKind::Approved(operation) => Ok((operation.perform(txn)?, None)),
         RequestKind::Write(operation, _) => {
             let outcome = operation.perform(txn)?;

@@ -9,6 +9,7 @@ pub(crate) mod computation;
 pub(crate) mod context;
 pub(crate) mod decide;
 pub(crate) mod idempotency;
+pub(crate) mod link_question;
 pub(crate) mod new_regions;
 pub(crate) mod plan;
 pub(crate) mod reads;

@@ -49,12 +49,12 @@ fn pins_any_key(reads: &Reads<'_>, rule: &Rule) -> Result<bool, RegionsError> {
     if rule.keys.keys().any(|key| !reads.unguarded_is_destroyed(*key)) {
         return Ok(true);
     }
-    let (mut after, mut has_more) = (None, rule.tag.is_some());
+    let (mut after, mut has_more) = (None, true);
     while has_more {
         let (page, truncated) = reads.unguarded_page(Kind::Key, after.as_ref(), KEYS_PER_PAGE);
         for record in &page {
             let key = reads.unguarded_key_tags(*record)?;
-            if rule.pins(key.id, &key.tags) {
+            if key.is_bound_by(rule) {
                 return Ok(true);
             }
         }

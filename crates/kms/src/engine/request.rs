@@ -19,7 +19,7 @@ use super::idempotency::WriteOutcome;
 use super::response::Response;
 use super::txn_builder::{Abort, TxnBuilder};
 use crate::model::action::Action;
-use crate::model::key_ref::DomainInfo;
+use crate::model::key_ref::{DomainInfo, KeyRef};
 use crate::model::material::LazyMaterial;
 use crate::model::refusal::Refusal;
 
@@ -37,6 +37,11 @@ pub(crate) trait Operation: fmt::Debug + Send + Sync {
 
     /// The key material for [`Request::prepare`] to generate.
     fn material_to_generate(&self) -> Option<&LazyMaterial> {
+        None
+    }
+
+    /// The key whose change the response waits for, and the only domain to wait for, if any.
+    fn awaited_change(&self) -> Option<(&KeyRef, Option<&str>)> {
         None
     }
 }
@@ -79,6 +84,8 @@ pub(crate) enum RequestKind {
     List(Box<dyn ReadOperation>),
     /// An action of the scheduler, without a principal.
     Scheduled(Box<dyn ReadOperation>),
+    /// A step of the exchange with a linked domain. The link authorizes the step.
+    Linked(Box<dyn ReadOperation>),
     /// An administrative step approved by enough holders of Shamir shares of the operator key. The
     /// caller's roles do not matter.
     Approved(Box<dyn ReadOperation>),
@@ -138,6 +145,7 @@ impl Request {
             RequestKind::Read(operation)
             | RequestKind::List(operation)
             | RequestKind::Scheduled(operation)
+            | RequestKind::Linked(operation)
             | RequestKind::Approved(operation) => &**operation,
             RequestKind::Write(operation, _) => &**operation,
         }

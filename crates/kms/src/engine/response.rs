@@ -3,7 +3,29 @@
 //! Secrets leave the crate only in responses. The messages cannot wipe themselves, but the
 //! allocator overwrites all freed memory.
 
-use conclave_proto::v1;
+use conclave_proto::{link, v1};
+use conclave_store::RecordId;
+
+use crate::model::key_ref::KeyId;
+use crate::model::replication::KeyCopy;
+
+/// A task on its way to another domain. The audit entry of the sending is committed.
+#[derive(Debug)]
+pub struct OutgoingTask {
+    /// The server adds the sender.
+    pub request: link::SyncKeyRequest,
+    /// For the step that takes the answer.
+    pub ticket: TaskTicket,
+}
+
+/// Identifies one sending of a task.
+#[derive(Debug, Clone)]
+pub struct TaskTicket {
+    pub(crate) record: RecordId,
+    pub(crate) nonce: u64,
+    pub(crate) key: KeyId,
+    pub(crate) target: KeyCopy,
+}
 
 /// A response was converted to the message of a different operation. The cause is a bug in the API
 /// layer, never the caller.
@@ -27,6 +49,10 @@ macro_rules! define_response {
                 /// The newest share epoch when the first attempt began.
                 share_epoch: u64,
             },
+            /// Send this task to the other domain.
+            SendTask(Box<OutgoingTask>),
+            /// The answer for the other domain.
+            SyncKey(Box<link::SyncKeyResponse>),
             /// Success without a message: an administrative step, access to the audit log, or a
             /// scheduled action.
             Done,

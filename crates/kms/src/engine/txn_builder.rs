@@ -25,6 +25,7 @@ use super::cache::Cache;
 use super::computation::Computation;
 use super::context::{Caller, RequestContext};
 use super::idempotency::{IdempotencyRecord, WriteOutcome};
+use super::link_question::LinkQuestion;
 use super::plan::{DecideError, Plan};
 use super::reads::{DOMAIN, Reads, RecordGuards, key_record_id, scheduled_action_record_id};
 use super::response::Response;
@@ -36,6 +37,7 @@ use crate::model::material::{KeyPair, Material};
 use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord, StoredKey};
 use crate::model::refusal::Refusal;
 use crate::model::refusal::invalid::Invalid;
+use crate::model::refusal::link::LinkRefusal;
 use crate::model::spec::KeyUsage;
 
 /// The transaction of a request, under construction. Operations read through `reads` and write
@@ -243,7 +245,7 @@ impl<'a> TxnBuilder<'a> {
 
     /// Overwrites an existing key.
     pub(crate) fn put_key(&mut self, key: &StoredKey) {
-        let id = KeyId::new(key.id.as_slice().try_into().expect("16 bytes"));
+        let id = key.key_id();
         self.put(key_record_id(id), &key.encode());
         self.put_scheduled_action(id, key);
         self.mark_new_version(key);
@@ -251,7 +253,7 @@ impl<'a> TxnBuilder<'a> {
 
     /// Lets operators see that the backups so far lack key material.
     fn mark_new_version(&mut self, key: &StoredKey) {
-        if key.versions() > key.stored_versions {
+        if key.versions() > key.stored_versions || key.has_new_material {
             self.writes.push(newest_key_version::write(self.reads.unguarded_applied()));
         }
     }
@@ -407,6 +409,14 @@ pub(crate) enum Abort {
     Failed(DecideError),
     /// A slow computation must run first.
     NeedsComputation(Computation),
+    /// Another domain must answer first.
+    NeedsAnswer(Box<LinkQuestion>),
+}
+
+impl From<LinkRefusal> for Abort {
+    fn from(refusal: LinkRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
 }
 
 impl From<Computation> for Abort {

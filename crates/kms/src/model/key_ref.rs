@@ -113,7 +113,7 @@ impl KeyId {
         self
     }
 
-    fn is_multi_region(self) -> bool {
+    pub(crate) fn is_multi_region(self) -> bool {
         self.0[6] >> 4 == MULTI_REGION_VERSION
     }
 

@@ -4,6 +4,7 @@ use conclave_proto::record;
 
 use super::period::Days;
 use crate::model::refusal::Refusal;
+use crate::model::refusal::link::LinkRefusal;
 
 /// The state of a key. Only enabled keys can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,6 +20,9 @@ pub enum KeyState {
     },
     /// Waiting for imported key material.
     PendingImport,
+    /// A primary that is scheduled for destruction. The waiting period begins when no replica
+    /// counts any more.
+    PendingReplicaDeletion,
 }
 
 impl KeyState {
@@ -29,14 +33,22 @@ impl KeyState {
             Self::Disabled => "Disabled",
             Self::PendingDeletion { .. } => "PendingDeletion",
             Self::PendingImport => "PendingImport",
+            Self::PendingReplicaDeletion => "PendingReplicaDeletion",
         }
+    }
+
+    /// Whether ScheduleKeyDeletion is in force.
+    pub(crate) fn is_scheduled_for_deletion(self) -> bool {
+        matches!(self, Self::PendingDeletion { .. } | Self::PendingReplicaDeletion)
     }
 
     /// The deletion time, or 0 unless the key is pending deletion.
     pub fn deletion_ms(self) -> u64 {
         match self {
             Self::PendingDeletion { deletion_ms } => deletion_ms,
-            Self::Enabled | Self::Disabled | Self::PendingImport => 0,
+            Self::Enabled | Self::Disabled | Self::PendingImport | Self::PendingReplicaDeletion => {
+                0
+            }
         }
     }
 
@@ -46,6 +58,7 @@ impl KeyState {
             Self::Disabled => record::KeyState::Disabled,
             Self::PendingDeletion { .. } => record::KeyState::PendingDeletion,
             Self::PendingImport => record::KeyState::PendingImport,
+            Self::PendingReplicaDeletion => record::KeyState::PendingReplicaDeletion,
         }
     }
 
@@ -55,6 +68,7 @@ impl KeyState {
             Ok(record::KeyState::Disabled) => Some(Self::Disabled),
             Ok(record::KeyState::PendingDeletion) => Some(Self::PendingDeletion { deletion_ms }),
             Ok(record::KeyState::PendingImport) => Some(Self::PendingImport),
+            Ok(record::KeyState::PendingReplicaDeletion) => Some(Self::PendingReplicaDeletion),
             Ok(record::KeyState::Unspecified) | Err(_) => None,
         }
     }
@@ -78,6 +92,7 @@ pub(crate) fn check_usable(state: KeyState, arn: &str) -> Result<(), Refusal> {
         KeyState::Disabled => Err(Refusal::Disabled { arn }),
         KeyState::PendingDeletion { .. } => Err(Refusal::PendingDeletion { arn }),
         KeyState::PendingImport => Err(Refusal::PendingImport { arn }),
+        KeyState::PendingReplicaDeletion => Err(LinkRefusal::PendingReplicaDeletion { arn }.into()),
     }
 }
 
@@ -85,7 +100,9 @@ pub(crate) fn check_usable(state: KeyState, arn: &str) -> Result<(), Refusal> {
 pub(crate) fn check_metadata_editable(state: KeyState, arn: &str) -> Result<(), Refusal> {
     match state {
         KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => Ok(()),
-        KeyState::PendingDeletion { .. } => Err(Refusal::PendingDeletion { arn: arn.to_owned() }),
+        KeyState::PendingDeletion { .. } | KeyState::PendingReplicaDeletion => {
+            check_usable(state, arn)
+        }
     }
 }
 
@@ -96,14 +113,19 @@ pub(crate) fn next_state(
     now_ms: u64,
     arn: &str,
 ) -> Result<KeyState, Refusal> {
-    use KeyState::{Disabled, Enabled, PendingDeletion, PendingImport};
+    use KeyState::{Disabled, Enabled, PendingDeletion, PendingImport, PendingReplicaDeletion};
     let arn = || arn.to_owned();
     match (transition, state) {
-        (Transition::CancelDeletion, PendingDeletion { .. }) => Ok(Disabled),
+        (Transition::CancelDeletion, PendingDeletion { .. } | PendingReplicaDeletion) => {
+            Ok(Disabled)
+        }
         (Transition::CancelDeletion, Enabled | Disabled | PendingImport) => {
             Err(Refusal::NotPendingDeletion { arn: arn() })
         }
         (_, PendingDeletion { .. }) => Err(Refusal::PendingDeletion { arn: arn() }),
+        (_, PendingReplicaDeletion) => {
+            Err(LinkRefusal::PendingReplicaDeletion { arn: arn() }.into())
+        }
         (Transition::ScheduleDeletion(days), Enabled | Disabled | PendingImport) => {
             Ok(PendingDeletion { deletion_ms: days.after(now_ms) })
         }
@@ -125,7 +147,13 @@ mod tests {
     fn the_table() {
         let seven = Days::parse(Some(7)).unwrap();
         let pending = KeyState::PendingDeletion { deletion_ms: 7 * 86_400_000 };
-        let states = [KeyState::Enabled, KeyState::Disabled, pending, KeyState::PendingImport];
+        let states = [
+            KeyState::Enabled,
+            KeyState::Disabled,
+            pending,
+            KeyState::PendingImport,
+            KeyState::PendingReplicaDeletion,
+        ];
         let transitions = [
             Transition::Enable,
             Transition::Disable,
@@ -179,6 +207,13 @@ PendingImport Disable: KMSInvalidStateException: K is pending import.
 PendingImport Rotate: KMSInvalidStateException: K is pending import.
 PendingImport ScheduleDeletion(Days(7)): PendingDeletion
 PendingImport CancelDeletion: KMSInvalidStateException: K is not pending deletion.
+PendingReplicaDeletion Use: KMSInvalidStateException: K is pending replica deletion.
+PendingReplicaDeletion Label: KMSInvalidStateException: K is pending replica deletion.
+PendingReplicaDeletion Enable: KMSInvalidStateException: K is pending replica deletion.
+PendingReplicaDeletion Disable: KMSInvalidStateException: K is pending replica deletion.
+PendingReplicaDeletion Rotate: KMSInvalidStateException: K is pending replica deletion.
+PendingReplicaDeletion ScheduleDeletion(Days(7)): KMSInvalidStateException: K is pending replica deletion.
+PendingReplicaDeletion CancelDeletion: Disabled
 "
         );
     }

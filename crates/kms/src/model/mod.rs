@@ -16,5 +16,6 @@ pub(crate) mod period;
 pub(crate) mod principal;
 pub(crate) mod records;
 pub(crate) mod refusal;
+pub(crate) mod replication;
 pub(crate) mod residency;
 pub(crate) mod spec;

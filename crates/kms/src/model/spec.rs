@@ -5,6 +5,10 @@ use conclave_proto::record;
 use super::algorithm::{EncryptionAlgorithm, MacAlgorithm, SigningAlgorithm};
 use super::aws_enum::AwsEnum;
 
+/// The maximum number of versions per key. All versions share a record, and every use of the key
+/// reads the record. Four automatic rotations a year reach the limit after 25 years.
+pub const VERSIONS_MAX: u32 = 100;
+
 /// The type of a key's material.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]

@@ -2,6 +2,7 @@
 
 use crate::model::algorithm::{EncapsulationAlgorithm, KeyAgreementAlgorithm};
 use crate::model::material::MaterialId;
+use crate::model::replication::KeyCopy;
 use crate::operations::prelude::*;
 
 /// The properties of a key that are fixed at creation.
@@ -20,10 +21,10 @@ impl KeyRecord {
     }
 
     pub(crate) fn metadata(&self, domain: &DomainInfo) -> v1::KeyMetadata {
-        let newest = self.backing_keys.last();
+        let newest = self.newest().map(|(_, version)| version);
         let expires = self.backing_keys.iter().filter_map(|version| version.valid_to_ms).min();
         let imported = self.external && self.current().is_some();
-        v1::KeyMetadata {
+        let mut metadata = v1::KeyMetadata {
             description: self.description.clone(),
             creation_date_ms: self.created_ms,
             valid_to_ms: expires.filter(|_| imported),
@@ -31,8 +32,40 @@ impl KeyRecord {
             tags: api_tags(&self.tags),
             versions: self.versions(),
             ..self.properties().metadata(domain, self.id, self.state, newest.map(|key| &key.id))
+        };
+        if let Some(copies) = &self.copies {
+            metadata.multi_region_configuration = describe_copies(domain, self);
+            if copies.is_handing_over && self.state == KeyState::Enabled {
+                (metadata.key_state, metadata.enabled) = ("Updating".to_owned(), false);
+            }
+            if self.state == KeyState::PendingReplicaDeletion {
+                metadata.pending_deletion_window_in_days = self.deletion_days.try_into().ok();
+            }
         }
+        metadata
     }
+}
+
+/// The primary and the replicas of a key that was replicated.
+pub(crate) fn describe_copies(
+    domain: &DomainInfo,
+    key: &KeyRecord,
+) -> Option<v1::MultiRegionConfiguration> {
+    let copies = key.copies.as_ref()?;
+    let describe = |copy: &KeyCopy| {
+        let domain = DomainInfo { name: copy.domain.clone(), account: domain.account.clone() };
+        v1::MultiRegionKey { arn: domain.key_arn(key.id), region: domain.name }
+    };
+    let replicas = copies.header.copies.iter().filter(|copy| copy.id != copies.header.primary);
+    Some(v1::MultiRegionConfiguration {
+        multi_region_key_type: if copies.is_primary() { "PRIMARY" } else { "REPLICA" }.to_owned(),
+        primary_key: Some(describe(copies.header.primary_copy())),
+        replica_keys: replicas.map(describe).collect(),
+        detached: copies.is_detached(),
+        primary_lost: copies.is_primary_lost,
+        extra_versions: key.extra.len().try_into().unwrap_or(u32::MAX),
+        pending_version: key.pending.is_some(),
+    })
 }
 
 impl KeyProperties {
@@ -72,7 +105,7 @@ impl KeyProperties {
                     arn: arn.clone(),
                     region: domain.name.clone(),
                 }),
-                replica_keys: Vec::new(),
+                ..Default::default()
             }),
             current_key_material_id: material
                 .filter(|_| spec == KeySpec::SymmetricDefault)

@@ -17,5 +17,6 @@ pub(super) use crate::model::material::KeyPair;
 pub(super) use crate::model::records::KeyRecord;
 pub(super) use crate::model::refusal::Refusal;
 pub(super) use crate::model::refusal::invalid::Invalid;
+pub(super) use crate::model::refusal::link::LinkRefusal;
 pub(super) use crate::model::spec::{KeySpec, KeyUsage};
 pub(super) use crate::params::{EncryptionContext, GrantTokens, PageLimit};

@@ -25,6 +25,7 @@ use crate::model::period::after_days;
 use crate::model::records::{Rotation, new_version};
 use crate::operations::import::delete_expired_material;
 use crate::operations::prelude::*;
+use crate::operations::replication::{announce_destruction, save_key};
 
 /// The maximum number of grants deleted per transaction, to stay below the store's limit on writes.
 const GRANTS_PER_TXN_MAX: usize = 50;
@@ -85,15 +86,16 @@ fn due_action(key: &KeyRecord, passed_ms: u64) -> Option<ScheduledActionKind> {
     // Only imported material expires. No operation gives a generated key an expiry date, and
     // DescribeKey would not show the date. Such a date is therefore ignored, and cannot wipe the
     // material.
-    let versions = key.backing_keys.iter().chain(&key.pending).filter(|_| key.external);
+    let versions = key.all_versions().filter(|_| key.external);
     let mut expiries =
         versions.filter(|version| version.material.is_some()).filter_map(|it| it.valid_to_ms);
+    let can_rotate = key.is_primary() && key.pending.is_none();
     match key.state {
         KeyState::PendingDeletion { deletion_ms } if passed(deletion_ms) => {
             Some(ScheduledActionKind::Destroy)
         }
         _ if expiries.any(passed) => Some(ScheduledActionKind::Expire),
-        KeyState::Enabled if key.rotation.is_some_and(|it| passed(it.next_ms)) => {
+        KeyState::Enabled if can_rotate && key.rotation.is_some_and(|it| passed(it.next_ms)) => {
             Some(ScheduledActionKind::Rotate)
         }
         _ => None,
@@ -131,7 +133,7 @@ impl ReadOperation for ScheduledAction {
                 ScheduledActionKind::Expire => {
                     let mut stored = key.to_stored();
                     delete_expired_material(&mut stored, self.passed_ms);
-                    txn.put_key(&stored);
+                    save_key(txn, key, &mut stored)?;
                 }
                 ScheduledActionKind::Destroy | ScheduledActionKind::DeleteGrants => {
                     destroy(txn, key, self.due)?
@@ -147,17 +149,28 @@ fn rotate(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
     let mut stored = key.to_stored();
     let material = Material::generate(key.spec, key.usage, txn.entropy);
     let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms);
-    stored.rotate_to(next, Rotation::Automatic, txn.now_ms);
+    stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
     if let Some(rotation) = &mut stored.rotation {
         rotation.next_ms = after_days(txn.now_ms, rotation.period_days);
     }
-    txn.put_key(&stored);
-    Ok(())
+    Ok(save_key(txn, key, &mut stored)?)
 }
 
 /// Deletes the key, the aliases and the policy, and writes a tombstone, the lasting record of the
 /// destruction. Later transactions delete the grants.
 fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(), Abort> {
+    if let Some(copies) = &key.copies {
+        for copy in copies.other_copies().filter(|_| copies.is_primary()) {
+            // A link was added again during the waiting period.
+            if txn.reads.counts(copy)? {
+                save_key(txn, key, &mut key.to_stored())?;
+                txn.keep_writes_after_refusal();
+                let arn = txn.domain.key_arn(key.id);
+                return Err(LinkRefusal::PendingReplicaDeletion { arn }.into());
+            }
+        }
+        announce_destruction(txn, key.id, copies)?;
+    }
     let record = key_record_id(key.id);
     txn.delete(record);
     for (kind, limit) in [(Kind::Alias, ALIASES_MAX as usize), (Kind::KeyPolicy, 1)] {
@@ -169,6 +182,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
         key_id: key.id.bytes().to_vec(),
         destroyed_ms: txn.now_ms,
         domain_key: txn.keyring.domain_key_epoch(),
+        copy_ids: key.copies.iter().flat_map(|it| it.used_ids()).map(|id| id.0).collect(),
     };
     let tombstone = Secret::from_vec(tombstone.encode_to_vec());
     txn.put(tombstone_record_id(key.id), &tombstone);
@@ -181,11 +195,12 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
 /// Deletes a batch of grants. A destroyed key gets no new grants, so the batches come to an end.
 fn delete_grants(txn: &mut TxnBuilder<'_>, key: KeyId, due: RecordId) -> Result<(), Abort> {
     let grants = ChildSet::new(key_record_id(key), Kind::Grant);
-    let page = txn.reads.children(grants, GRANTS_PER_TXN_MAX);
-    if page.len() < GRANTS_PER_TXN_MAX {
+    let page = txn.reads.children(grants, GRANTS_PER_TXN_MAX + 1);
+    // The record ends with the last grant, because a new replica may take the key's place then.
+    if page.len() <= GRANTS_PER_TXN_MAX {
         txn.delete(due);
     }
-    for grant in page {
+    for grant in page.into_iter().take(GRANTS_PER_TXN_MAX) {
         txn.delete(grant);
     }
     Ok(())

@@ -80,6 +80,14 @@ macro_rules! operation_table {
             conclave ListResidencyViolations: list(residency::ListResidencyViolations::parse),
                 roles [Operator, Auditor], level 3;
 
+            // Links to other domains.
+            conclave AddLink: write(links::AddLink::parse), roles [Operator], level 4;
+            conclave SuspendLink: write(links::SuspendLink::parse), roles [Operator], level 4;
+            conclave RemoveLink: write(links::RemoveLink::parse), roles [Operator], level 4;
+            conclave ListLinks: list(links::ListLinks::parse), roles [Operator, KeyAdministrator, Auditor], level 4;
+            /// The news in a greeting of the other domain.
+            conclave UpdateLink: internal, roles [];
+
             // The audit log.
             conclave ListAudit: internal, roles [Auditor];
             conclave ExportAudit: internal, roles [Auditor];
@@ -151,9 +159,13 @@ macro_rules! operation_table {
             kms ListResourceTags: read(tags::ListResourceTags::parse), roles [KeyAdministrator, KeyUser, Auditor];
             kms UpdateKeyDescription: write(keys::UpdateKeyDescription::parse), roles [KeyAdministrator];
 
-            // Not supported: replicas in other regions, and custom key stores.
-            kms ReplicateKey: read(unsupported::ReplicateKey::parse), roles [KeyAdministrator];
-            kms UpdatePrimaryRegion: read(unsupported::UpdatePrimaryRegion::parse), roles [KeyAdministrator];
+            // Multi-region keys.
+            kms ReplicateKey: write(replication::ReplicateKey::parse), roles [KeyAdministrator];
+            kms UpdatePrimaryRegion: write(replication::UpdatePrimaryRegion::parse), roles [KeyAdministrator];
+            /// A step of the exchange about a key with a linked domain.
+            kms SynchronizeMultiRegionKey: internal, roles [];
+
+            // Not supported: custom key stores.
             kms CreateCustomKeyStore: read(unsupported::CreateCustomKeyStore::parse), roles [KeyAdministrator];
             kms DescribeCustomKeyStores: read(unsupported::DescribeCustomKeyStores::parse),
                 roles [KeyAdministrator, KeyUser, Auditor];

@@ -11,6 +11,7 @@ mod numbers;
 mod payload;
 mod policy;
 mod principal;
+mod region;
 #[cfg(test)]
 mod tests;
 mod unsupported;
@@ -29,8 +30,8 @@ pub use payload::{
 };
 pub use policy::{PolicyDocument, PolicyName};
 pub use principal::{PrincipalRef, RequestId};
-pub(crate) use unsupported::check_policy_len;
-pub use unsupported::{KeyStoreName, RegionName};
+pub use region::RegionName;
+pub use unsupported::KeyStoreName;
 
 pub use crate::model::grant::{GrantId, GrantOperation, GrantOperations};
 pub use crate::model::period::{Days, RotationPeriod};

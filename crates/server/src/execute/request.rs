@@ -135,6 +135,7 @@ async fn decide_and_commit(
     let committed = commit_decision(hosted, Some(sender), deadline, |now_ms| {
         let Plan { body, reply } = match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(plan) => plan,
+            Decision::AskLink(_) => return Err(unavailable("this node cannot call a linked domain")),
             // Slow work with a stored key, such as an RSA signature, runs on another thread. The
             // work leaves its result in `request`, where the next decision finds the result.
             Decision::Compute(computation) => {

@@ -207,6 +207,8 @@ impl Model {
                 usage: &metadata.key_usage,
                 origin: &metadata.origin,
                 multi_region: metadata.multi_region,
+                is_replica: (metadata.multi_region_configuration.as_ref())
+                    .is_some_and(|it| it.multi_region_key_type == "REPLICA"),
                 tags: &tags,
                 aliases: &metadata.aliases,
                 age_days: entry.time_ms.saturating_sub(metadata.creation_date_ms) / DAY_MS,

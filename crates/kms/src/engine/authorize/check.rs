@@ -17,7 +17,7 @@ use crate::model::access::{DELETION_PROTECTION, Facts, KeyFacts, MEMBER_REGION, 
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::grant::{GrantId, GrantOperation};
-use crate::model::key_ref::KeyId;
+use crate::model::key_ref::{DomainInfo, KeyId};
 use crate::model::records::{GrantRecord, KeyPolicyRecord, KeyRecord};
 
 const DAY_MS: u64 = 86_400_000;
@@ -227,6 +227,7 @@ impl Check {
             usage: key.usage.name(),
             origin: if key.external { "EXTERNAL" } else { "AWS_KMS" },
             multi_region: key.multi_region,
+            is_replica: !key.is_primary(),
             tags: &key.tags,
             aliases: &aliases,
             age_days: txn.now_ms.saturating_sub(key.created_ms) / DAY_MS,
@@ -236,8 +237,10 @@ impl Check {
     }
 
     /// Whether the request names imported material that has never been current, and so is unused.
+    /// Only the primary can know that.
     fn is_for_pending_material(&self, txn: &TxnBuilder<'_>, subject: &Subject) -> bool {
-        let pending = self.key.as_ref().and_then(|(key, _)| key.pending.as_ref());
+        let primary = self.key.as_ref().filter(|(key, _)| key.is_primary());
+        let pending = primary.and_then(|(key, _)| key.pending.as_ref());
         pending.is_some_and(|it| {
             self.facts(txn, subject).list("KeyMaterialId") == [hex::encode(it.id)]
         })
@@ -362,9 +365,10 @@ fn read_meaning<'a>(
 
 /// The lockout check: whether the new policy of `key` lets the caller replace the policy again, with
 /// all possible approvals. Ignores the identity policies, which an operator can repair.
+/// `domain` is the domain of the key, which for a new replica is not our own.
 pub(crate) fn allows_policy_change(
     txn: &mut TxnBuilder<'_>,
-    key: KeyId,
+    (domain, key): (&DomainInfo, KeyId),
     policy: &Policy,
 ) -> Result<bool, DecideError> {
     static ALLOW_ALL: LazyLock<Policy> = LazyLock::new(|| {
@@ -374,9 +378,9 @@ pub(crate) fn allows_policy_change(
     let Some(mut subject) = Subject::read(txn)? else { return Ok(false) };
     subject.role_names.retain(|role| subject.principal.roles.contains(role));
     let action = Action::PutKeyPolicy.policy_name();
-    let check = match txn.reads.key(key)? {
+    let check = match txn.reads.key(key)?.filter(|_| domain == txn.domain) {
         Some(key) => Check::of_key(txn, &subject, action, key)?,
-        None => Check::new(action, txn.domain.key_arn(key)),
+        None => Check::new(action, domain.key_arn(key)),
     };
     let identity = &[IdentityPolicy { role: "", name: "", policy: &ALLOW_ALL, is_built_in: true }];
     let meaning = read_meaning(txn, [policy])?;

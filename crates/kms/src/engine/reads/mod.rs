@@ -18,6 +18,7 @@
 //! The *keyring* holds the *domain keys*, which encrypt the records and are numbered by *epoch*.
 
 mod access;
+mod links;
 mod residency;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainK
 use conclave_store::{ChildSet, GuardDigest, Kind, LastUse, RecordId, TimeMs, TxnBody, View};
 use prost::Message;
 
+pub use self::links::LINKS_LEVEL;
+pub(crate) use self::links::LINKS_MAX;
 use super::cache::{Cache, CachedRecord};
 use super::plan::DecideError;
 use crate::model::grant::GrantId;
@@ -362,6 +365,13 @@ impl<'a> Reads<'a> {
         record: RecordId,
     ) -> Result<Option<M>, DecideError> {
         self.guard(record);
+        self.unguarded_message(record)
+    }
+
+    fn unguarded_message<M: Message + Default>(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<M>, DecideError> {
         let Some(blob) = self.view.blob(&record)? else { return Ok(None) };
         let plaintext = self.keyring.decrypt_record(&record, &blob)?;
         let unusable = |source| DecideError::Record { record, source };

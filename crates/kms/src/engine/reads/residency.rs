@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use conclave_proto::record;
 use conclave_seal::OperatorKeyRecord;
 use conclave_seal::membership::{Placement, REGIONS_LEVEL};
 use conclave_store::{Kind, RecordId};
-use prost::Message;
 
 use super::{Reads, key_record_id, misplaced, tombstone_record_id};
 use crate::engine::cache::CachedRecord;
@@ -48,18 +46,15 @@ impl Reads<'_> {
     /// The public keys of the operator shares, and the Unix time in milliseconds before which no
     /// approval counts.
     pub(crate) fn operator_key(&mut self) -> Result<(OperatorKeyRecord, u64), DecideError> {
-        let [key, members] = [Kind::OperatorKey, Kind::Members].map(RecordId::singleton);
-        let mut read = |record| -> Result<_, DecideError> {
-            self.guard(record);
-            self.view.blob(&record)?.ok_or(DecideError::Vanished { record })
-        };
-        let operator_key = OperatorKeyRecord::parse(&read(key)?).map_err(|_| misplaced(key))?;
-        let stored =
-            record::Members::decode(&read(members)?[..]).map_err(|_| misplaced(members))?;
-        Ok((operator_key, stored.theft_ms))
+        let record = RecordId::singleton(Kind::OperatorKey);
+        self.guard(record);
+        let blob = self.view.blob(&record)?.ok_or(DecideError::Vanished { record })?;
+        let operator_key = OperatorKeyRecord::parse(&blob).map_err(|_| misplaced(record))?;
+        Ok((operator_key, self.theft_ms()?))
     }
 
-    /// A tombstone stays for ever, so only the answer `false` can be stale.
+    /// A tombstone ends only with a new replica, which must be within the rules that list the key.
+    /// So only the answer `false` can be stale in a way that matters.
     pub(crate) fn unguarded_is_destroyed(&self, key: KeyId) -> bool {
         self.view.digest(&tombstone_record_id(key)).is_some()
     }

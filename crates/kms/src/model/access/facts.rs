@@ -48,6 +48,7 @@ pub struct KeyFacts<'a> {
     pub usage: &'a str,
     pub origin: &'a str,
     pub multi_region: bool,
+    pub is_replica: bool,
     pub tags: &'a [(String, String)],
     pub aliases: &'a [String],
     /// Whole days since the creation.
@@ -165,6 +166,9 @@ impl<'a> Facts<'a> {
             K::KeyUsage => property(self.key.map(|key| key.usage), "KeyUsage")?,
             K::KeyOrigin => property(self.key.map(|key| key.origin), "Origin")?,
             K::MultiRegion => is_multi_region().to_string(),
+            K::MultiRegionKeyType if self.key.is_some_and(|key| key.is_replica) => {
+                "REPLICA".to_owned()
+            }
             K::MultiRegionKeyType => is_multi_region().then(|| "PRIMARY".to_owned())?,
             K::DaysSinceLastUse => self.key?.days_since_use?.to_string(),
             K::TrailingDaysWithoutKeyUsage => {

@@ -17,7 +17,8 @@ use super::encoding::{RecordError, decode_key_id, stored_tags};
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::KeyState;
 use crate::model::material::{KeyPair, Material, MaterialId};
-use crate::model::spec::{KeySpec, KeyUsage};
+use crate::model::replication::Replication;
+use crate::model::spec::{KeySpec, KeyUsage, VERSIONS_MAX};
 
 /// A decoded key with all backing keys.
 #[derive(Debug)]
@@ -40,13 +41,13 @@ pub(crate) struct KeyRecord {
     /// Version n is at index n − 1, and the last version is current. Empty only before the first
     /// import.
     pub(crate) backing_keys: Vec<BackingKey>,
-    /// Imported material that becomes current at the next rotation.
+    /// The next version: imported material, or generated material on its way to the other copies.
     pub(crate) pending: Option<BackingKey>,
+    /// The versions of a second primary, with their numbers. These versions only decrypt.
+    pub(crate) extra: Vec<(BackingKey, u32)>,
+    /// `None` for a key that was never replicated.
+    pub(crate) copies: Option<Replication>,
 }
-
-/// The maximum number of versions per key. All versions share a record, and every use of the key
-/// reads the record. Four automatic rotations a year reach the limit after 25 years.
-pub const VERSIONS_MAX: u32 = 100;
 
 /// A version of a key.
 #[derive(Debug)]
@@ -61,6 +62,8 @@ pub(crate) struct BackingKey {
     /// The expiry time of imported material. `None` if the material never expires.
     pub(crate) valid_to_ms: Option<u64>,
     pub(crate) description: String,
+    /// Imported in another domain and never here. The key works without this version.
+    pub(crate) is_awaited: bool,
 }
 
 /// How a version of a key became current.
@@ -90,29 +93,73 @@ impl Rotation {
 /// The editable protobuf form of a key. Dropping the value wipes the key material.
 #[derive(Debug)]
 pub(crate) struct StoredKey {
+    /// Without the field `replication`.
     key: record::Key,
+    pub(crate) copies: Option<Replication>,
     /// The value of `due_ms` before any edits. The scheduler finds a key through a separate record
     /// for this time, and `TxnBuilder::put_key` replaces that record if the time has changed.
     pub(crate) stored_due_ms: Option<u64>,
     /// The number of versions before any edits.
     pub(crate) stored_versions: u32,
+    /// Whether an edit has added generated material that is no version yet.
+    pub(crate) has_new_material: bool,
 }
 
 impl StoredKey {
     /// Wraps a key, as a key that is not stored yet.
     pub(crate) fn new(key: record::Key) -> Self {
-        Self { key, stored_due_ms: None, stored_versions: 0 }
+        Self { key, copies: None, stored_due_ms: None, stored_versions: 0, has_new_material: false }
+    }
+
+    pub(super) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let mut stored = Self::new(record::Key::decode(plaintext.expose())?);
+        if let Some(copies) = stored.key.replication.take() {
+            stored.copies = Some(Replication::parse(&copies).ok_or(RecordError::Copies)?);
+        }
+        Ok(stored)
+    }
+
+    pub(crate) fn key_id(&self) -> KeyId {
+        KeyId::new(self.id.as_slice().try_into().expect("16 bytes"))
+    }
+
+    /// The state, as the next read of the record shows it.
+    pub(crate) fn key_state(&self) -> Option<KeyState> {
+        Some(match KeyState::from_proto(self.state, self.deletion_ms)? {
+            KeyState::Enabled | KeyState::Disabled if !self.has_all_material() => {
+                KeyState::PendingImport
+            }
+            state => state,
+        })
+    }
+
+    /// The versions, the pending version and the extra versions.
+    pub(crate) fn all_versions(&self) -> impl Iterator<Item = &record::BackingKey> {
+        self.backing_keys.iter().chain(&self.pending).chain(&self.extra)
+    }
+
+    /// See [`Self::all_versions`].
+    pub(crate) fn all_versions_mut(&mut self) -> impl Iterator<Item = &mut record::BackingKey> {
+        let key = &mut self.key;
+        key.backing_keys.iter_mut().chain(&mut key.pending).chain(&mut key.extra)
+    }
+
+    pub(super) fn wipe_material(&mut self) {
+        self.all_versions_mut().for_each(|key| key.material.zeroize());
     }
 
     /// The time of the next scheduled action: destruction, expiry of material, or rotation. Only
-    /// enabled keys rotate.
+    /// an enabled primary rotates, and not during a rotation.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         let deletion = Some(self.deletion_ms).filter(|deletion_ms| *deletion_ms != 0);
-        let versions = self.backing_keys.iter().chain(&self.pending);
-        let expiries =
-            versions.filter(|key| !key.material.is_empty()).filter_map(|k| k.valid_to_ms);
-        let rotates =
-            self.state == record::KeyState::Enabled as i32 && self.versions() < VERSIONS_MAX;
+        let expiries = self
+            .all_versions()
+            .filter(|key| !key.material.is_empty())
+            .filter_map(|k| k.valid_to_ms);
+        let rotates = self.state == record::KeyState::Enabled as i32
+            && self.versions() < VERSIONS_MAX
+            && self.pending.is_none()
+            && self.copies.as_ref().is_none_or(Replication::is_primary);
         let rotation = self.rotation.filter(|_| rotates).map(|rotation| rotation.next_ms);
         expiries.chain(deletion).chain(rotation).min()
     }
@@ -126,6 +173,21 @@ impl StoredKey {
     pub(crate) fn push_version(&mut self, mut added: record::BackingKey) {
         added.version = self.versions() + 1;
         self.backing_keys.push(added);
+    }
+
+    /// Rotates to generated material. With copies, the version is pending until all have stored it.
+    pub(crate) fn start_rotation(
+        &mut self,
+        next: record::BackingKey,
+        rotation: Rotation,
+        now_ms: u64,
+    ) {
+        if self.copies.is_none() {
+            return self.rotate_to(next, rotation, now_ms);
+        }
+        let rotation = rotation.to_proto() as i32;
+        self.pending = Some(record::BackingKey { version: 0, rotation, ..next });
+        self.has_new_material = true;
     }
 
     /// Appends a new current version and records the rotation.
@@ -144,14 +206,20 @@ impl StoredKey {
         u32::try_from(self.backing_keys.len()).expect("a key has at most VERSIONS_MAX versions")
     }
 
-    /// Whether the key has versions and every version has material.
+    /// Whether the key has versions and every version has material or is awaited.
     pub(crate) fn has_all_material(&self) -> bool {
         let mut versions = self.backing_keys.iter();
-        !self.backing_keys.is_empty() && versions.all(|version| !version.material.is_empty())
+        !self.backing_keys.is_empty() && versions.all(|it| !it.material.is_empty() || it.awaited)
     }
 
     pub(crate) fn encode(&self) -> Secret {
-        Secret::from_vec(self.encode_to_vec())
+        // Two concatenated messages decode as one.
+        let replication = self.copies.as_ref().map(Replication::to_record);
+        let tail = record::Key { replication, ..Default::default() }.encode_to_vec();
+        let mut encoded = Vec::with_capacity(self.encoded_len() + tail.len());
+        self.key.encode(&mut encoded).expect("a vector has room");
+        encoded.extend(tail);
+        Secret::from_vec(encoded)
     }
 }
 
@@ -171,29 +239,29 @@ impl DerefMut for StoredKey {
 
 impl Drop for StoredKey {
     fn drop(&mut self) {
-        for key in self.key.backing_keys.iter_mut().chain(&mut self.key.pending) {
-            key.material.zeroize();
-        }
+        self.wipe_material();
     }
 }
 
 impl KeyRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let stored = StoredKey::new(record::Key::decode(plaintext.expose())?);
+        let stored = StoredKey::decode(plaintext)?;
         let spec =
             KeySpec::from_proto(stored.spec).ok_or(RecordError::Spec { found: stored.spec })?;
         let usage =
             KeyUsage::from_proto(stored.usage).ok_or(RecordError::Usage { found: stored.usage })?;
-        let state = KeyState::from_proto(stored.state, stored.deletion_ms)
-            .ok_or(RecordError::State { found: stored.state })?;
+        let state = stored.key_state().ok_or(RecordError::State { found: stored.state })?;
         let mut backing_keys = Vec::with_capacity(stored.backing_keys.len());
         for (key, version) in stored.backing_keys.iter().zip(1..) {
             backing_keys.push(BackingKey::decode(spec, usage, key, version)?);
         }
         // Pending material is not a version yet, and is stored with the number 0.
         let pending = stored.pending.as_ref().map(|key| BackingKey::decode(spec, usage, key, 0));
-        let has_all_material = stored.has_all_material();
-        if !has_all_material && !stored.external {
+        let mut extra = Vec::with_capacity(stored.extra.len());
+        for key in &stored.extra {
+            extra.push((BackingKey::decode(spec, usage, key, key.version)?, key.version));
+        }
+        if !stored.has_all_material() && !stored.external {
             return Err(RecordError::BackingKeys);
         }
         Ok(Self {
@@ -204,18 +272,15 @@ impl KeyRecord {
             multi_region: stored.multi_region,
             description: stored.description.clone(),
             tags: stored.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
-            state: match state {
-                KeyState::Enabled | KeyState::Disabled if !has_all_material => {
-                    KeyState::PendingImport
-                }
-                state => state,
-            },
+            state,
             created_ms: stored.created_ms,
             deletion_days: stored.deletion_days,
             rotation: stored.rotation,
             on_demand_rotations: stored.on_demand_rotations,
             backing_keys,
             pending: pending.transpose()?,
+            extra,
+            copies: stored.copies.clone(),
         })
     }
 
@@ -237,26 +302,57 @@ impl KeyRecord {
             rotation: self.rotation,
             pending: self.pending.as_ref().map(|key| BackingKey::encode((key, 0))),
             on_demand_rotations: self.on_demand_rotations,
+            extra: self
+                .extra
+                .iter()
+                .map(|(key, number)| BackingKey::encode((key, *number)))
+                .collect(),
+            replication: None,
         });
+        stored.copies.clone_from(&self.copies);
         stored.stored_due_ms = stored.due_ms();
         stored.stored_versions = stored.versions();
         stored
     }
 
-    /// Whether the key has versions and every version has material.
+    /// Whether the key has versions and every version has material or is awaited.
     pub(crate) fn has_all_material(&self) -> bool {
         let mut versions = self.backing_keys.iter();
-        !self.backing_keys.is_empty() && versions.all(|version| version.material.is_some())
+        !self.backing_keys.is_empty() && versions.all(|it| it.material.is_some() || it.is_awaited)
+    }
+
+    /// Whether this copy may change the shared state. True for a key that was never replicated.
+    pub(crate) fn is_primary(&self) -> bool {
+        self.copies.as_ref().is_none_or(Replication::is_primary)
+    }
+
+    /// The versions, the pending version and the extra versions.
+    pub(crate) fn all_versions(&self) -> impl Iterator<Item = &BackingKey> {
+        self.backing_keys.iter().chain(&self.pending).chain(self.extra.iter().map(|(key, _)| key))
+    }
+
+    /// The newest version that is not awaited, with the version number.
+    pub(crate) fn newest(&self) -> Option<(u32, &BackingKey)> {
+        let versions = (1..self.versions() + 1).zip(&self.backing_keys);
+        versions.rev().find(|(_, version)| !version.is_awaited)
+    }
+
+    /// The versions that may have made a ciphertext with this number. Another copy may already
+    /// encrypt with the pending version, and two primaries may have given the same number.
+    pub(crate) fn versions_numbered(&self, number: u32) -> impl Iterator<Item = &BackingKey> {
+        let is_next = self.copies.is_some() && number == self.versions() + 1;
+        let extra = self.extra.iter().filter(move |(_, own)| *own == number).map(|(key, _)| key);
+        let pending = self.pending.as_ref().filter(|_| is_next);
+        self.version(number).into_iter().chain(pending).chain(extra)
     }
 
     /// The version for encrypting and signing, with the version number. `None` if the material is
     /// missing.
     pub(crate) fn current(&self) -> Option<(u32, &BackingKey)> {
-        let current = self.backing_keys.last().filter(|current| current.material.is_some());
-        current.map(|current| (self.versions(), current))
+        self.newest().filter(|(_, current)| current.material.is_some())
     }
 
-    /// Looks up a version by number, for decryption.
+    /// Looks up a version by number.
     pub(crate) fn version(&self, version: u32) -> Option<&BackingKey> {
         let position = usize::try_from(version).ok()?.checked_sub(1)?;
         self.backing_keys.get(position)
@@ -300,6 +396,7 @@ impl BackingKey {
             rotated_ms: stored.rotated_ms,
             valid_to_ms: stored.valid_to_ms,
             description: stored.description.clone(),
+            is_awaited: stored.awaited,
         })
     }
 
@@ -313,6 +410,7 @@ impl BackingKey {
             rotated_ms: key.rotated_ms,
             valid_to_ms: key.valid_to_ms,
             description: key.description.clone(),
+            awaited: key.is_awaited,
         }
     }
 }
@@ -343,7 +441,7 @@ mod tests {
             rotation: if version == 1 { 0 } else { record::RotationType::OnDemand as i32 },
             rotated_ms: u64::from(version - 1),
             valid_to_ms: None,
-            description: String::new(),
+            ..Default::default()
         };
         let stored = StoredKey::new(record::Key {
             id: vec![0x33; 16],
@@ -361,6 +459,7 @@ mod tests {
             rotation: Some(record::AutomaticRotation { period_days: 90, next_ms: 4 }),
             pending: None,
             on_demand_rotations: 1,
+            ..Default::default()
         });
         let encoded = stored.encode();
         assert_eq!(

@@ -11,13 +11,13 @@ mod key;
 mod key_policy;
 mod key_tags;
 mod principal;
+mod shared_key;
 
 pub(crate) use alias::AliasRecord;
 pub(crate) use approval::ApprovalRecord;
 pub use encoding::RecordError;
-pub(crate) use encoding::stored_tags;
+pub(crate) use encoding::{stored_tags, tag_pairs};
 pub(crate) use grant::GrantRecord;
-pub use key::VERSIONS_MAX;
 pub(crate) use key::{BackingKey, KeyRecord, Rotation, StoredKey, new_version};
 pub(crate) use key_policy::KeyPolicyRecord;
 pub(crate) use key_tags::KeyTags;

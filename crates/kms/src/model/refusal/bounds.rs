@@ -41,6 +41,12 @@ pub(crate) fn check_number(
     }
 }
 
+/// Shortens a message of another domain, and removes its control characters.
+pub(crate) fn foreign_text(text: &str) -> String {
+    const CHARS_MAX: usize = 400;
+    text.chars().take(CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
+}
+
 /// Shortens a value for an error message, so a request cannot flood the log.
 pub(crate) fn truncated(text: &str) -> String {
     const CHARS_MAX: usize = 128;

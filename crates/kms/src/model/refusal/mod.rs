@@ -6,6 +6,7 @@
 pub(crate) mod bounds;
 pub(crate) mod exception;
 pub(crate) mod invalid;
+pub(crate) mod link;
 pub(crate) mod residency;
 
 use conclave_policy::PolicyError;
@@ -13,6 +14,7 @@ use conclave_proto::audit;
 
 use self::exception::{Exception, GrpcCode, RefusalClass};
 use self::invalid::{Invalid, InvalidTags, MaterialError};
+use self::link::LinkRefusal;
 use self::residency::ResidencyRefusal;
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKeyId};
 use crate::model::action::Action;
@@ -28,6 +30,8 @@ pub enum Refusal {
     Tags(#[from] InvalidTags),
     #[error(transparent)]
     Residency(#[from] ResidencyRefusal),
+    #[error(transparent)]
+    Link(#[from] LinkRefusal),
     #[error("Alias names beginning with alias/aws/ are reserved")]
     AliasReserved,
     #[error("Invalid marker: pass the NextMarker of the previous page, or list from the start")]
@@ -282,6 +286,7 @@ impl Refusal {
             Self::Invalid(_) | Self::AliasTypeMismatch { .. } => Exception::Validation,
             Self::Tags(_) => Exception::Tag,
             Self::Residency(refusal) => refusal.exception(),
+            Self::Link(refusal) => refusal.exception(),
             Self::AliasReserved => Exception::NotAuthorized,
             Self::InvalidMarker => Exception::InvalidMarker,
             Self::InvalidKeyRef { .. }

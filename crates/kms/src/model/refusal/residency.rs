@@ -57,6 +57,18 @@ pub enum ResidencyRefusal {
          add the region to the rule with `conclave apply`"
     )]
     RegionOutside { rule: String, regions: String, outside: String },
+    #[error(
+        "residency rule {rule} pins the key to {regions}, but the domain {domain} may be in \
+         {outside}"
+    )]
+    BeyondBorder { rule: String, regions: String, domain: String, outside: String },
+    #[error(
+        "residency rule {rule} pins the key, so the domain {domain} needs a rule of that name \
+         with no further regions; run `conclave apply` there"
+    )]
+    RuleMissing { rule: String, domain: String },
+    #[error("a tag cannot pin a key that has a copy beyond the border: {0}")]
+    CopyOutside(Box<Self>),
 }
 
 impl ResidencyRefusal {
@@ -68,13 +80,17 @@ impl ResidencyRefusal {
             | Self::KeepsNothingOut { .. }
             | Self::WrongAlias { .. } => Exception::Validation,
             Self::TooLarge { .. } => Exception::LimitExceeded,
-            Self::TooEarly | Self::NoPlacement | Self::RegionOutside { .. } => {
-                Exception::InvalidState
-            }
+            Self::TooEarly
+            | Self::NoPlacement
+            | Self::RegionOutside { .. }
+            | Self::BeyondBorder { .. }
+            | Self::RuleMissing { .. } => Exception::InvalidState,
             Self::UnknownKey { .. } => Exception::NotFound,
             Self::NotApproved { .. } => Exception::AccessDenied,
             // Not a denial: no policy could allow the request.
-            Self::KeptOut { .. } | Self::PinWouldEnd { .. } => Exception::Tag,
+            Self::KeptOut { .. } | Self::PinWouldEnd { .. } | Self::CopyOutside(_) => {
+                Exception::Tag
+            }
         }
     }
 }

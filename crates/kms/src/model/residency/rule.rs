@@ -95,6 +95,18 @@ impl Rule {
             || !self.except.contains_key(&key) && tags.iter().any(|tag| self.has_tag(tag))
     }
 
+    /// Whether the rule pins the key here, or has pinned the key at a primary. `names` are the
+    /// names that travel with the key. No exception ends such a pin, because one operator of a
+    /// replica's domain could add the exception before the name arrives.
+    pub(crate) fn binds(
+        &self,
+        key: KeyId,
+        tags: &[(String, String)],
+        names: &BTreeSet<String>,
+    ) -> bool {
+        names.contains(&self.name) || self.pins(key, tags)
+    }
+
     /// Whether the rule contains all `regions`. A domain without allowed regions can be anywhere,
     /// so no rule covers the empty set.
     pub fn covers(&self, regions: &Regions) -> bool {

@@ -147,15 +147,19 @@ pub(crate) fn decrypt(
     if params.algorithm != EncryptionAlgorithm::SymmetricDefault {
         return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
     }
-    let version = key.version(envelope.header.version).ok_or(Refusal::InvalidCiphertext)?;
-    let Some(material) = version.material.as_ref() else {
-        return Err(Refusal::PendingImport { arn: txn.domain.key_arn(id) }.into());
-    };
-    let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
-    let plaintext =
-        envelope.decrypt(material, &params.context).ok_or(Refusal::InvalidCiphertext)?;
-    let material_id = Some(hex::encode(version.id));
-    Ok(DecryptOutput { plaintext, key_arn: txn.domain.key_arn(id), algorithm, material_id })
+    let mut refusal = Refusal::InvalidCiphertext;
+    for version in key.versions_numbered(envelope.header.version) {
+        let Some(material) = &version.material else {
+            refusal = Refusal::PendingImport { arn: txn.domain.key_arn(id) };
+            continue;
+        };
+        let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
+        if let Some(plaintext) = envelope.decrypt(material, &params.context) {
+            let (key_arn, material_id) = (txn.domain.key_arn(id), Some(hex::encode(version.id)));
+            return Ok(DecryptOutput { plaintext, key_arn, algorithm, material_id });
+        }
+    }
+    Err(refusal.into())
 }
 
 fn decrypt_oaep(

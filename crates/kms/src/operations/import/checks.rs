@@ -1,5 +1,6 @@
 //! The checks of origin and state shared by the import operations.
 
+use crate::model::key_state::check_metadata_editable;
 use crate::operations::prelude::*;
 
 /// Refuses keys without the origin `EXTERNAL`.
@@ -12,10 +13,6 @@ pub(super) fn check_external(key: &KeyRecord, arn: &str) -> Result<(), Refusal> 
 
 /// Like [`check_external`], but first refuses keys pending deletion.
 pub(super) fn check_importable(key: &KeyRecord, arn: &str) -> Result<(), Refusal> {
-    match key.state {
-        KeyState::PendingDeletion { .. } => Err(Refusal::PendingDeletion { arn: arn.to_owned() }),
-        KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => {
-            check_external(key, arn)
-        }
-    }
+    check_metadata_editable(key.state, arn)?;
+    check_external(key, arn)
 }

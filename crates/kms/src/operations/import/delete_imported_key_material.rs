@@ -1,7 +1,8 @@
 //! DeleteImportedKeyMaterial: wipes imported material. Expiry has the same effect.
 //!
 //! The key's version stays, with the material id, so the same material can be imported again.
-//! *Pending* material, which was imported for the next rotation, is removed completely.
+//! *Pending* material, which was imported for the next rotation, is removed completely. If the key
+//! has copies, only a deletion at the primary does so, and then in all copies.
 
 use conclave_proto::record;
 use zeroize::Zeroize;
@@ -10,6 +11,7 @@ use super::checks::check_external;
 use super::import_key_material::visible_material_id;
 use crate::model::records::StoredKey;
 use crate::operations::prelude::*;
+use crate::operations::replication::save_key;
 use crate::params::MaterialIdText;
 
 #[derive(Debug)]
@@ -46,9 +48,9 @@ impl WriteOperation for DeleteImportedKeyMaterial {
         let arn = txn.domain.key_arn(key.id);
         check_external(&key, &arn)?;
         let id = match &self.material_id {
-            None => key.backing_keys.last().map(|current| current.id),
+            None => key.newest().map(|(_, current)| current.id),
             Some(requested) => {
-                let mut known = key.backing_keys.iter().chain(&key.pending).map(|known| known.id);
+                let mut known = key.all_versions().map(|known| known.id);
                 let known = known.find(|id| hex::encode(id) == requested.as_str());
                 let unknown =
                     || Refusal::UnknownKeyMaterial { arn, id: requested.as_str().to_owned() };
@@ -58,10 +60,11 @@ impl WriteOperation for DeleteImportedKeyMaterial {
         let mut stored = key.to_stored();
         // Skip the write if the material is already gone. A write would force every concurrent
         // request that read the key to run again.
-        if delete_material(&mut stored, |known| id.is_some_and(|id| known.id == id)) {
-            txn.put_key(&stored);
+        let is_selected = |known: &record::BackingKey| id.is_some_and(|id| known.id == id);
+        if delete_material(&mut stored, key.is_primary(), is_selected) {
+            save_key(txn, &key, &mut stored)?;
         }
-        let state = KeyState::from_proto(stored.state, stored.deletion_ms).unwrap_or(key.state);
+        let state = stored.key_state().unwrap_or(key.state);
         let outcome = WriteOutcome::for_key(
             txn.now_ms,
             KeySummary { id: key.id, state, versions: stored.versions() },
@@ -84,7 +87,7 @@ impl WriteOperation for DeleteImportedKeyMaterial {
 /// majority of voters must have passed `now_ms`, so that a single fast clock cannot wipe material
 /// early.
 pub(crate) fn delete_expired_material(stored: &mut StoredKey, now_ms: u64) -> bool {
-    delete_material(stored, |known| {
+    delete_material(stored, stored.copies.is_none(), |known| {
         known.valid_to_ms.is_some_and(|valid_to_ms| valid_to_ms <= now_ms)
     })
 }
@@ -93,21 +96,20 @@ pub(crate) fn delete_expired_material(stored: &mut StoredKey, now_ms: u64) -> bo
 /// becomes `PendingImport`, unless the key is pending deletion.
 fn delete_material(
     stored: &mut StoredKey,
+    removes_pending: bool,
     is_selected: impl Fn(&record::BackingKey) -> bool,
 ) -> bool {
     let mut is_changed = false;
-    for version in &mut stored.backing_keys {
+    if let Some(mut pending) = stored.pending.take_if(|it| removes_pending && is_selected(it)) {
+        pending.material.zeroize();
+        is_changed = true;
+    }
+    for version in stored.all_versions_mut() {
         if !version.material.is_empty() && is_selected(version) {
             version.material.zeroize();
             version.valid_to_ms = None;
             is_changed = true;
         }
-    }
-    if stored.pending.as_ref().is_some_and(&is_selected)
-        && let Some(mut pending) = stored.pending.take()
-    {
-        pending.material.zeroize();
-        is_changed = true;
     }
     let state = KeyState::from_proto(stored.state, stored.deletion_ms);
     if matches!(state, Some(KeyState::Enabled | KeyState::Disabled)) && !stored.has_all_material() {

@@ -5,7 +5,8 @@
 //! token holds the matching private key, encrypted. `perform` decrypts the token, unwraps the
 //! material, and derives the material's id. The id tells whether the key already knows the
 //! material. New material for a key with versions is *pending* until RotateKeyOnDemand makes the
-//! material current.
+//! material current. Imported material never crosses a link: a replica learns only the id, and
+//! accepts only material with a known id.
 
 use std::sync::Arc;
 
@@ -17,9 +18,11 @@ use super::checks::check_importable;
 use super::token::ImportToken;
 use crate::engine::computation::{Computation, ComputedValue};
 use crate::model::material::{Material, MaterialId};
-use crate::model::records::{StoredKey, VERSIONS_MAX};
+use crate::model::records::StoredKey;
+use crate::model::spec::VERSIONS_MAX;
 use crate::operations::metadata::expiration_model;
 use crate::operations::prelude::*;
+use crate::operations::replication::{check_changeable, save_key};
 use crate::params::{BinaryParam, MaterialDescription, MaterialIdText};
 
 /// The maximum time until imported material expires: 365 days.
@@ -95,6 +98,10 @@ impl Operation for ImportKeyMaterial {
     fn payload(&self) -> Option<&[u8]> {
         Some(self.wrapped.bytes())
     }
+
+    fn awaited_change(&self) -> Option<(&KeyRef, Option<&str>)> {
+        Some((&self.key, None))
+    }
 }
 
 impl WriteOperation for ImportKeyMaterial {
@@ -112,6 +119,15 @@ impl WriteOperation for ImportKeyMaterial {
         {
             return Err(Refusal::KeyMaterialMismatch.into());
         }
+        if let Some(copies) =
+            key.copies.as_ref().filter(|_| key.all_versions().all(|it| it.id != id))
+        {
+            if !copies.is_primary() {
+                let name = copies.header.primary_copy().domain.clone();
+                return Err(LinkRefusal::ImportAtPrimary { arn, name }.into());
+            }
+            check_changeable(txn, &key)?;
+        }
         let mut stored = key.to_stored();
         self.store_material(&key, &mut stored, material, id, txn.now_ms, &arn)?;
         // A key pending import becomes enabled once all material is present. A disabled key stays
@@ -121,7 +137,7 @@ impl WriteOperation for ImportKeyMaterial {
             state => state,
         };
         stored.set_state(state);
-        txn.put_key(&stored);
+        save_key(txn, &key, &mut stored)?;
         let outcome = WriteOutcome::for_key(
             txn.now_ms,
             KeySummary { id: key.id, state, versions: stored.versions() },
@@ -193,17 +209,26 @@ impl ImportKeyMaterial {
         arn: &str,
     ) -> Result<(), Refusal> {
         let is_first = key.backing_keys.is_empty();
-        let is_this = |known: &&mut record::BackingKey| known.id == id;
-        let stored: &mut record::Key = stored;
-        let known = stored.backing_keys.iter_mut().chain(&mut stored.pending).find(is_this);
-        let by_default = if is_first { ImportType::New } else { ImportType::Existing };
-        match (self.import_type.unwrap_or(by_default), known) {
-            (ImportType::Existing, Some(known)) => {
-                known.material.zeroize();
-                known.material = material.bytes().to_vec();
-                known.valid_to_ms = self.valid_to_ms;
-                if let Some(description) = &self.description {
-                    description.as_str().clone_into(&mut known.description);
+        let known = key.all_versions().find(|known| known.id == id);
+        let import_type = match self.import_type {
+            // A script may import into each copy with the same call.
+            _ if !key.is_primary() && known.is_some_and(|it| it.material.is_none()) => {
+                ImportType::Existing
+            }
+            Some(given) => given,
+            None if is_first => ImportType::New,
+            None => ImportType::Existing,
+        };
+        match (import_type, known) {
+            (ImportType::Existing, Some(_)) => {
+                // Two primaries may have given the same material two numbers.
+                for known in stored.all_versions_mut().filter(|known| known.id == id) {
+                    known.material.zeroize();
+                    known.material = material.bytes().to_vec();
+                    (known.valid_to_ms, known.awaited) = (self.valid_to_ms, false);
+                    if let Some(description) = &self.description {
+                        description.as_str().clone_into(&mut known.description);
+                    }
                 }
                 Ok(())
             }

@@ -1,5 +1,7 @@
 //! DescribeKey: returns the metadata, the aliases and the pins of a key.
 
+use std::collections::BTreeSet;
+
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -28,8 +30,9 @@ impl ReadOperation for DescribeKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
         let aliases = txn.reads.aliases_of(key.id)?;
-        let rules = txn.reads.residency()?;
-        let pins = rules.iter().filter(|rule| rule.pins(key.id, &key.tags));
+        let (rules, none) = (txn.reads.residency()?, BTreeSet::new());
+        let names = key.copies.as_ref().map_or(&none, |copies| &copies.pins);
+        let pins = rules.iter().filter(|rule| rule.binds(key.id, &key.tags, names));
         let residency_rules = pins.map(|rule| rule.name.clone()).collect();
         let metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
         Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata: Some(metadata) }))

@@ -2,8 +2,12 @@
 
 use crate::model::key_state::next_state;
 use crate::model::material::Material;
-use crate::model::records::{Rotation, StoredKey, VERSIONS_MAX, new_version};
+use crate::model::records::{Rotation, StoredKey, new_version};
+use crate::model::spec::VERSIONS_MAX;
 use crate::operations::prelude::*;
+use crate::operations::replication::{
+    check_changeable, check_not_updating, find_binding_rules, save_key,
+};
 
 /// The maximum number of on-demand rotations per key, as in AWS KMS.
 pub const ON_DEMAND_ROTATIONS_MAX: u32 = 25;
@@ -25,15 +29,19 @@ pub(crate) fn apply_transition(
     stored.set_state(state);
     match transition {
         Transition::Rotate => rotate_on_demand(txn, &key, &mut stored)?,
-        Transition::ScheduleDeletion(days) => stored.deletion_days = days.get(),
+        Transition::ScheduleDeletion(days) => {
+            check_not_updating(txn, &key)?;
+            stored.deletion_days = days.get();
+        }
         Transition::Enable | Transition::Disable | Transition::CancelDeletion => {}
     }
     // Skip a write without changes. Encrypting the record anew changes its digest, so every
     // concurrent request that read the key would have to run again.
     if state != key.state || transition == Transition::Rotate {
-        txn.put_key(&stored);
+        save_key(txn, &key, &mut stored)?;
     }
-    let versions = stored.versions();
+    // A primary with replicas waits for their deletion.
+    let (state, versions) = (stored.key_state().unwrap_or(state), stored.versions());
     Ok(WriteOutcome::for_key(txn.now_ms, KeySummary { id: key.id, state, versions }))
 }
 
@@ -58,16 +66,32 @@ fn rotate_on_demand(
         return Err(Refusal::NotRotatable.into());
     }
     let arn = txn.domain.key_arn(key.id);
+    let counting = check_changeable(txn, key)?;
+    if key.pending.is_some() && !key.external {
+        return Err(LinkRefusal::RotationInProgress { arn }.into());
+    }
     if key.on_demand_rotations >= ON_DEMAND_ROTATIONS_MAX || key.versions() >= VERSIONS_MAX {
         return Err(Refusal::RotationLimit { arn }.into());
     }
-    let next = if key.external {
-        stored.pending.take().ok_or(Refusal::NoPendingMaterial { arn })?
-    } else {
-        let material = Material::generate(key.spec, key.usage, txn.entropy);
-        new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms)
-    };
     stored.on_demand_rotations += 1;
-    stored.rotate_to(next, Rotation::OnDemand, txn.now_ms);
+    if key.external {
+        let next = stored.pending.take().filter(|pending| !pending.material.is_empty());
+        let next = next.ok_or_else(|| Refusal::NoPendingMaterial { arn: arn.clone() })?;
+        let mut lacking = counting.iter().map(|(copy, _)| copy);
+        if let Some(copy) = lacking.find(|copy| !stored.copies().confirmed.contains(&copy.id)) {
+            return Err(LinkRefusal::NotImported { arn, name: copy.domain.clone() }.into());
+        }
+        stored.rotate_to(next, Rotation::OnDemand, txn.now_ms);
+        return Ok(());
+    }
+    // A version that a rule holds back would stay pending for ever.
+    for (_, link) in &counting {
+        for rule in find_binding_rules(txn, stored)? {
+            link.check_covered_by(&rule).map_err(Refusal::from)?;
+        }
+    }
+    let material = Material::generate(key.spec, key.usage, txn.entropy);
+    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms);
+    stored.start_rotation(next, Rotation::OnDemand, txn.now_ms);
     Ok(())
 }

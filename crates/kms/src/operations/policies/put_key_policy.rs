@@ -60,7 +60,7 @@ pub(crate) fn put_policy(
 ) -> Result<(), Abort> {
     let policy = document.policy();
     policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
-    if !bypass_lockout_check && !allows_policy_change(txn, key, policy)? {
+    if !bypass_lockout_check && !allows_policy_change(txn, (txn.domain, key), policy)? {
         return Err(Refusal::PolicyLockout.into());
     }
     let record = key_policy_record_id(key);

@@ -1,10 +1,11 @@
-//! ListResidencyViolations: finds the keys that a rule pins, although the rule does not cover the
-//! domain. A new rule cannot recall key material, so these keys keep working.
+//! ListResidencyViolations: finds the keys that a rule pins, although the rule does not cover
+//! each domain with a copy. A new rule cannot recall key material, so these keys keep working.
 
 use conclave_store::{Kind, RecordId};
 
 use crate::model::residency::{Rule, Rules};
 use crate::operations::prelude::*;
+use crate::operations::replication::check_copies_covered;
 use crate::params::{parse_record_marker, record_marker};
 
 const KEYS_PER_PAGE: usize = 1000;
@@ -41,9 +42,13 @@ impl ReadOperation for ListResidencyViolations {
         let mut violations = Vec::new();
         for record in &page {
             let key = txn.reads.unguarded_key_tags(*record)?;
-            let is_violated = |rule: &&Rule| rule.pins(key.id, &key.tags) && !rule.covers(&allowed);
-            let violated = self.rules.iter().filter(is_violated);
-            let rules: Vec<_> = violated.map(|rule| rule.name.clone()).collect();
+            let mut rules = Vec::new();
+            for rule in self.rules.iter().filter(|rule| key.is_bound_by(rule)) {
+                let copies = key.copies.iter().flat_map(|copies| copies.other_copies());
+                if !rule.covers(&allowed) || check_copies_covered(txn, rule, copies)?.is_err() {
+                    rules.push(rule.name.clone());
+                }
+            }
             if !rules.is_empty() {
                 violations.push(v1::ResidencyViolation { key_id: key.id.to_string(), rules });
             }

@@ -11,8 +11,10 @@ use crate::engine::reads::{Reads, key_record_id, tombstone_record_id};
 use crate::model::key_ref::AliasName;
 use crate::model::refusal::bounds::check_len;
 use crate::model::refusal::residency::ResidencyRefusal;
+use crate::model::replication::LinkState;
 use crate::model::residency::{Loosening, Rule, RuleChange, Rules};
 use crate::operations::prelude::*;
+use crate::operations::replication::start_pass;
 
 #[derive(Debug)]
 pub(crate) struct PutResidencyRules {
@@ -103,6 +105,10 @@ impl WriteOperation for PutResidencyRules {
         }
         let stored = record::Residency { version: self.new_version(), ..self.rules.to_record() };
         txn.put_message(Reads::RESIDENCY, &stored);
+        // A pass attaches the names of new pins to the keys, and sends what a rule has held back.
+        for link in txn.reads.links()?.iter().filter(|link| link.state != LinkState::Removed) {
+            start_pass(txn, link.name());
+        }
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 

@@ -5,6 +5,7 @@ use conclave_proto::record;
 use crate::model::key_state::check_usable;
 use crate::model::period::RotationPeriod;
 use crate::operations::prelude::*;
+use crate::operations::replication::{check_changeable, save_key};
 
 /// Sets the period of automatic rotation. `None` turns automatic rotation off.
 pub(super) fn set_rotation_period(
@@ -21,6 +22,7 @@ pub(super) fn set_rotation_period(
     }
     check_usable(key.state, &arn)?;
     check_rotatable(&key)?;
+    check_changeable(txn, &key)?;
     let period_days = period.map(RotationPeriod::days);
     // An unchanged period keeps the date of the next rotation.
     if key.rotation.map(|rotation| rotation.period_days) != period_days {
@@ -29,7 +31,7 @@ pub(super) fn set_rotation_period(
             period_days: period.days(),
             next_ms: period.after(txn.now_ms),
         });
-        txn.put_key(&stored);
+        save_key(txn, &key, &mut stored)?;
     }
     let (id, state, versions) = (key.id, key.state, key.versions());
     Ok(WriteOutcome::for_key(txn.now_ms, KeySummary { id, state, versions }))

@@ -1,7 +1,8 @@
 //! GetKeyRotationStatus: returns the period and the next date of automatic rotation. Keys that
 //! cannot rotate report `false`, because Terraform asks for the status of every key.
 
-use crate::model::records::VERSIONS_MAX;
+use crate::model::records::Rotation;
+use crate::model::spec::VERSIONS_MAX;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -30,8 +31,9 @@ impl ReadOperation for GetKeyRotationStatus {
         let key = txn.find_key(&self.key)?;
         // As in AWS KMS, rotation appears disabled while the key is pending deletion, and returns
         // after a cancellation.
-        let is_pending_deletion = matches!(key.state, KeyState::PendingDeletion { .. });
-        let rotation = key.rotation.filter(|_| !is_pending_deletion);
+        let rotation = key.rotation.filter(|_| !key.state.is_scheduled_for_deletion());
+        // Only the rotation of a replicated key takes time.
+        let started = key.pending.as_ref().filter(|it| it.rotation == Some(Rotation::OnDemand));
         let can_add_version = key.versions() < VERSIONS_MAX;
         Ok(Response::GetKeyRotationStatus(v1::GetKeyRotationStatusResponse {
             key_rotation_enabled: rotation.is_some(),
@@ -41,8 +43,7 @@ impl ReadOperation for GetKeyRotationStatus {
             next_rotation_date_ms: rotation
                 .filter(|_| can_add_version)
                 .map(|rotation| rotation.next_ms),
-            // An on-demand rotation completes at once, and is never in progress.
-            on_demand_rotation_start_date_ms: None,
+            on_demand_rotation_start_date_ms: started.map(|pending| pending.created_ms),
         }))
     }
 }

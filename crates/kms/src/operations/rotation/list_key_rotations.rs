@@ -66,6 +66,9 @@ impl ReadOperation for ListKeyRotations {
             let state = match number.cmp(&current) {
                 Ordering::Less => "NON_CURRENT",
                 Ordering::Equal => "CURRENT",
+                Ordering::Greater if waits_for_imports(txn, &key)? => {
+                    "PENDING_MULTI_REGION_IMPORT_AND_ROTATION"
+                }
                 Ordering::Greater => "PENDING_ROTATION",
             };
             rotations.push(list_entry(&key, &arn, version, state));
@@ -76,6 +79,16 @@ impl ReadOperation for ListKeyRotations {
             truncated,
         }))
     }
+}
+
+/// Whether a copy is known to lack the pending imported material. A replica knows only itself.
+fn waits_for_imports(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<bool, DecideError> {
+    let Some(copies) = key.copies.as_ref().filter(|_| key.external) else { return Ok(false) };
+    let mut waits = key.pending.as_ref().is_some_and(|pending| pending.material.is_none());
+    for copy in copies.other_copies().filter(|_| copies.is_primary()) {
+        waits |= !copies.confirmed.contains(&copy.id) && txn.reads.counts(copy)?;
+    }
+    Ok(waits)
 }
 
 /// The filter of the listing.
@@ -114,7 +127,7 @@ fn list_entry(
         key_material_state: Some(state.to_owned()),
         expiration_model: imported.then(|| expiration_model(version.valid_to_ms).to_owned()),
         valid_to_ms: version.valid_to_ms.filter(|_| imported),
-        rotation_date_ms: version.rotation.map(|_| version.rotated_ms),
+        rotation_date_ms: version.rotation.map(|_| version.rotated_ms).filter(|ms| *ms != 0),
         rotation_type: version.rotation.map(|rotation| rotation.name().to_owned()),
     }
 }

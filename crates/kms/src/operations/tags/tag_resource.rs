@@ -2,7 +2,10 @@
 
 use crate::model::key_state::check_metadata_editable;
 use crate::model::records::stored_tags;
+use crate::model::refusal::residency::ResidencyRefusal;
+use crate::model::residency::Rule;
 use crate::operations::prelude::*;
+use crate::operations::replication::{check_copies_covered, save_key};
 use crate::params::Tags;
 
 #[derive(Debug)]
@@ -52,9 +55,17 @@ pub(super) fn change_tags(
     if tags.pairs() != key.tags {
         let (rules, regions) = (txn.reads.residency()?, txn.reads.allowed_regions()?);
         rules.check_tags(key.id, &key.tags, tags.pairs(), &regions).map_err(Refusal::from)?;
+        let is_new_pin =
+            |rule: &&Rule| rule.pins(key.id, tags.pairs()) && !rule.pins(key.id, &key.tags);
+        for rule in rules.iter().filter(is_new_pin) {
+            let copies = key.copies.iter().flat_map(|copies| copies.other_copies());
+            if let Err(outside) = check_copies_covered(txn, rule, copies)? {
+                return Err(Refusal::from(ResidencyRefusal::CopyOutside(Box::new(outside))).into());
+            }
+        }
         let mut stored = key.to_stored();
         stored.tags = stored_tags(tags.pairs());
-        txn.put_key(&stored);
+        save_key(txn, &key, &mut stored)?;
     }
     Ok(WriteOutcome::empty(txn.now_ms))
 }

@@ -1,0 +1,16 @@
+//! The operations on links. Each side's own operators approve a link, and keys pass only while both
+//! sides are active.
+
+mod add_link;
+mod change;
+mod greeting;
+mod list_links;
+mod remove_link;
+mod suspend_link;
+
+pub(crate) use add_link::AddLink;
+pub use greeting::{own_greeting, receive_greeting};
+pub(crate) use list_links::ListLinks;
+pub use list_links::{LinkInfo, TaskInfo, read_links, read_tasks};
+pub(crate) use remove_link::RemoveLink;
+pub(crate) use suspend_link::SuspendLink;

@@ -1,0 +1,163 @@
+//! What a copy does with the news of another copy, from a request or from an answer.
+
+use std::collections::BTreeSet;
+
+use conclave_proto::link::SharedKey;
+
+use super::pins::{find_binding_rules, may_cross};
+use super::save::{Audience, store_copy};
+use crate::model::material::MaterialId;
+use crate::model::records::StoredKey;
+use crate::model::replication::{
+    Bug, CopyState, KeyCopy, KeyKind, Link, LinkPeer, Offer, Replication, SharedState,
+};
+use crate::operations::prelude::*;
+
+/// Our copy of a key, during a step of the exchange.
+pub(super) struct OwnCopy {
+    kind: KeyKind,
+    /// `None` for a new replica.
+    old: Option<StoredKey>,
+    pub(super) stored: StoredKey,
+}
+
+impl OwnCopy {
+    pub(super) fn of(txn: &TxnBuilder<'_>, key: &KeyRecord) -> Self {
+        let mut stored = key.to_stored();
+        let original = || Replication::original(&txn.domain.name, txn.keyring.domain());
+        stored.copies.get_or_insert_with(original);
+        let kind = KeyKind { spec: key.spec, usage: key.usage, external: key.external };
+        Self { kind, old: Some(key.to_stored()), stored }
+    }
+
+    pub(super) fn new_replica(kind: KeyKind, stored: StoredKey) -> Self {
+        Self { kind, old: None, stored }
+    }
+
+    pub(super) fn state(&self, txn: &TxnBuilder<'_>) -> CopyState {
+        let (domain, permanent_id) = (txn.domain.name.clone(), txn.keyring.domain());
+        CopyState {
+            holder: KeyCopy { domain, permanent_id, id: self.stored.copies().copy_id },
+            kind: self.kind,
+            shared: self.stored.shared_state(),
+            material: self.stored.materials().into_keys().collect(),
+        }
+    }
+
+    /// Writes the copy and its tasks, and returns the domains that got a task.
+    pub(super) fn store(
+        &mut self,
+        txn: &mut TxnBuilder<'_>,
+        audience: Audience<'_>,
+    ) -> Result<BTreeSet<String>, DecideError> {
+        let told = store_copy(txn, self.old.as_ref(), &mut self.stored, audience)?;
+        let Replication { header, pins, .. } = self.stored.copies();
+        let domains: Vec<_> = header.copies.iter().map(|copy| copy.domain.as_str()).collect();
+        txn.add_parameter("Copies", domains.join(","));
+        txn.add_parameter("Primary", header.primary_copy().domain.clone());
+        txn.add_parameter("State", format!("{}.{}", header.epoch, header.serial));
+        if !pins.is_empty() {
+            txn.add_parameter("Pins", pins.iter().cloned().collect::<Vec<_>>().join(","));
+        }
+        if self.stored.copies().is_detached() {
+            txn.add_parameter("Detached", "true".to_owned());
+        }
+        Ok(told)
+    }
+
+    /// Takes over `merged`, the result of a merge with `offer`, and stores the copy.
+    pub(super) fn hear(
+        &mut self,
+        txn: &mut TxnBuilder<'_>,
+        offer: &Offer,
+        merged: &SharedState,
+    ) -> Result<BTreeSet<String>, DecideError> {
+        let (before, held) = (self.stored.copies().clone(), self.stored.materials().len());
+        self.stored.set_shared_state(merged, &offer.material);
+        let gained = self.stored.materials().len().saturating_sub(held);
+        if gained > 0 {
+            txn.add_parameter("MaterialStored", gained.to_string());
+        }
+        let peer = &offer.state;
+        // Nobody else would tell these copies that the winner does not list them.
+        let is_dropped = |copy: &&KeyCopy| !merged.header.lists(copy) && **copy != peer.holder;
+        let mut also: Vec<_> = before.task_targets().filter(is_dropped).cloned().collect();
+
+        let copies = self.stored.copies_mut();
+        copies.is_handing_over &= peer.shared.header.epoch < copies.header.epoch;
+        copies.is_primary_lost &= peer.holder.id != copies.header.primary;
+        if copies.is_primary() && copies.header.lists(&peer.holder) {
+            let id = peer.holder.id;
+            if peer.is_detached() && peer.shared.header > copies.header {
+                // We were restored, and the copy stays detached whatever we send.
+                copies.header.drop_copy(id);
+                txn.add_parameter("Dropped", peer.holder.domain.clone());
+            } else if merged.content.pending.is_some_and(|pending| offer.has_stored(&pending)) {
+                copies.confirmed.insert(id);
+            } else if self.kind.external && copies.confirmed.remove(&id) {
+                // The copy has deleted the material, or the message is old. Ask again.
+                also.push(peer.holder.clone());
+            }
+        }
+        let mut informed = Some((peer.holder.id, &peer.shared));
+        if self.old.is_none() {
+            // The order to create may be old, and the primary may have dropped the copy since.
+            informed = None;
+        }
+        self.store(txn, Audience { also, informed, create: None })
+    }
+
+    /// Draws the consequences of the news that the copy `gone` does not exist, and stores our copy.
+    pub(super) fn forget(
+        &mut self,
+        txn: &mut TxnBuilder<'_>,
+        gone: &KeyCopy,
+    ) -> Result<BTreeSet<String>, DecideError> {
+        let copies = self.stored.copies_mut();
+        if !copies.header.lists(gone) {
+            return Ok(BTreeSet::new());
+        }
+        if copies.is_primary() {
+            copies.header.drop_copy(gone.id);
+            txn.add_parameter("Dropped", gone.domain.clone());
+        } else if copies.header.primary == gone.id {
+            (copies.is_primary_lost, copies.is_handing_over) = (true, false);
+            txn.add_parameter("PrimaryLost", "true".to_owned());
+        }
+        self.store(txn, Audience::default())
+    }
+
+    /// Builds the message for the copy `to`. This is the only place where material leaves: only
+    /// generated material, for a listed copy, within the pins, and not what the copy `has`.
+    pub(super) fn offer_to(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        to: &KeyCopy,
+        link: &Link,
+        has: &BTreeSet<MaterialId>,
+    ) -> Result<SharedKey, DecideError> {
+        let own = self.state(txn);
+        let is_listed = own.shared.header.lists(to) || Bug::MaterialForUnlistedCopy.is_active();
+        let mut leaving = self.stored.materials();
+        leaving.retain(|id, _| is_listed && !self.kind.external && !has.contains(id));
+        if !leaving.is_empty() && !may_cross(&find_binding_rules(txn, &self.stored)?, link) {
+            leaving.clear();
+            txn.add_parameter("MaterialWithheld", "true".to_owned());
+        }
+        if !leaving.is_empty() {
+            txn.add_parameter("MaterialSent", leaving.len().to_string());
+        }
+        Ok(Offer::encode(&own, |id| leaving.get(id).copied()))
+    }
+}
+
+/// Reads the link of `peer` under a guard, and checks that keys may pass.
+pub(super) fn check_link(txn: &mut TxnBuilder<'_>, peer: &LinkPeer) -> Result<Link, Abort> {
+    let Some(link) = txn.reads.link(&peer.name)? else {
+        let (own, name) = (txn.domain.name.clone(), peer.name.clone());
+        return Err(LinkRefusal::NoLink { own, name }.into());
+    };
+    link.check_peer(txn.domain, peer)?;
+    txn.add_parameter("Regions", link.stored.regions.join(","));
+    Ok(link)
+}
