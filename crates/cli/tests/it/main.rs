@@ -18,6 +18,7 @@ mod common;
 mod faults;
 mod harness;
 mod keys;
+mod links;
 mod membership;
 mod operations;
 mod regions;
