@@ -10,7 +10,7 @@ trap print_summary EXIT
 
 # step NAME COMMAND...: runs the command in a subshell. After a failure, the later steps still run.
 step() {
-  local began="$SECONDS" status result=ok
+  local began="${step_began:-$SECONDS}" status result=ok
   printf '\n== %s ==\n' "$1"
   # Bash ignores `set -e` inside a condition, so the command must stand outside of `if` and `||`.
   set +e
@@ -33,6 +33,24 @@ required_step() {
   local failed_before="$failed_steps"
   step "$@"
   [ "$failed_steps" = "$failed_before" ] || exit 1
+}
+
+# start_beside COMMAND...: starts a command that mostly waits, to run beside the next steps.
+start_beside() {
+  "$@" >"$scratch/beside" 2>&1 &
+  beside_pid="$!"
+}
+
+# finish_beside NAME: waits for that command, and reports its output and its result as a step.
+finish_beside() {
+  local status=0 began="$SECONDS"
+  wait "$beside_pid" || status="$?"
+  step_began="$began" step "$1" replay_beside "$status"
+}
+
+replay_beside() {
+  cat "$scratch/beside"
+  return "$1"
 }
 
 # skip REASON

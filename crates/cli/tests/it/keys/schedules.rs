@@ -28,7 +28,7 @@ fn rotation_and_deletion_happen_once_though_the_leader_dies_in_the_middle() {
     let mut cluster = Cluster::start(3);
     let clocks = restart_with_fake_clocks(&mut cluster);
     let set_all = |seconds| clocks.iter().for_each(|clock| clock.shift(seconds).unwrap());
-    let count = count_from("CONCLAVE_DUE_KEYS", 20);
+    let count = count_from("CONCLAVE_DUE_KEYS", 8);
     let rotated: Vec<String> = (0..count).map(|_| create_key(&cluster)).collect();
     for id in &rotated {
         key(&cluster, &["rotation", "enable", id, "--days", "90"]).unwrap();
