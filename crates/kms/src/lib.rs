@@ -55,7 +55,8 @@ pub mod links {
     pub use crate::model::refusal::link::{LinkRefusal, MergeError};
     pub use crate::model::replication::LinkPeer;
     pub use crate::operations::links::{
-        LinkInfo, TaskInfo, own_greeting, read_links, read_tasks, receive_greeting,
+        LinkInfo, TaskInfo, check_peer_identity, own_greeting, read_links, read_tasks,
+        receive_greeting,
     };
     pub use crate::operations::replication::{FollowUp, check_response, sync_response};
 }

@@ -25,7 +25,7 @@ use crate::model::period::after_days;
 use crate::model::records::{Rotation, new_version};
 use crate::operations::import::delete_expired_material;
 use crate::operations::prelude::*;
-use crate::operations::replication::{announce_destruction, save_key};
+use crate::operations::replication::{announce_destruction, check_changeable, save_key};
 
 /// The maximum number of grants deleted per transaction, to stay below the store's limit on writes.
 const GRANTS_PER_TXN_MAX: usize = 50;
@@ -67,7 +67,7 @@ impl Request {
         }
         let Some(key) = txn.reads.scheduled_key(due)? else { return Ok(None) };
         let kind = match txn.reads.key(key)? {
-            Some(key) => due_action(&key, passed_ms),
+            Some(key) => find_due_action(&mut txn, &key, passed_ms)?,
             None => Some(ScheduledActionKind::DeleteGrants),
         };
         let Some(kind) = kind else { return Ok(None) };
@@ -77,6 +77,22 @@ impl Request {
         }
         let operation = ScheduledAction { key, due, kind, passed_ms };
         Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(operation)))))
+    }
+}
+
+/// The action to run now. A rotation waits while the link to a copy is suspended.
+fn find_due_action(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRecord,
+    passed_ms: u64,
+) -> Result<Option<ScheduledActionKind>, DecideError> {
+    match due_action(key, passed_ms) {
+        Some(ScheduledActionKind::Rotate) => match check_changeable(txn, key) {
+            Ok(_) => Ok(Some(ScheduledActionKind::Rotate)),
+            Err(Abort::Failed(error)) => Err(error),
+            Err(_) => Ok(None),
+        },
+        due => Ok(due),
     }
 }
 
@@ -120,7 +136,8 @@ impl Operation for ScheduledAction {
 
 impl ReadOperation for ScheduledAction {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let not_due = || Abort::from(Refusal::NotDue { arn: txn.domain.key_arn(self.key) });
+        let domain = txn.domain;
+        let not_due = || Abort::from(Refusal::NotDue { arn: domain.key_arn(self.key) });
         // An earlier transaction may have deleted or moved the record.
         if txn.reads.scheduled_key(self.due)? != Some(self.key) {
             return Err(not_due());
@@ -128,17 +145,19 @@ impl ReadOperation for ScheduledAction {
         let key = txn.reads.key(self.key)?;
         match (self.kind, key.as_deref()) {
             (ScheduledActionKind::DeleteGrants, None) => delete_grants(txn, self.key, self.due)?,
-            (kind, Some(key)) if Some(kind) == due_action(key, self.passed_ms) => match kind {
-                ScheduledActionKind::Rotate => rotate(txn, key)?,
-                ScheduledActionKind::Expire => {
-                    let mut stored = key.to_stored();
-                    delete_expired_material(&mut stored, self.passed_ms);
-                    save_key(txn, key, &mut stored)?;
+            (kind, Some(key)) if Some(kind) == find_due_action(txn, key, self.passed_ms)? => {
+                match kind {
+                    ScheduledActionKind::Rotate => rotate(txn, key)?,
+                    ScheduledActionKind::Expire => {
+                        let mut stored = key.to_stored();
+                        delete_expired_material(&mut stored, self.passed_ms);
+                        save_key(txn, key, &mut stored)?;
+                    }
+                    ScheduledActionKind::Destroy | ScheduledActionKind::DeleteGrants => {
+                        destroy(txn, key, self.due)?
+                    }
                 }
-                ScheduledActionKind::Destroy | ScheduledActionKind::DeleteGrants => {
-                    destroy(txn, key, self.due)?
-                }
-            },
+            }
             _ => return Err(not_due()),
         }
         Ok(Response::Done)

@@ -4,7 +4,7 @@ use crate::model::refusal::Refusal;
 use crate::model::refusal::bounds::check_len;
 use crate::model::refusal::invalid::Invalid;
 
-/// The name of a domain as the region of an ARN: 1 to 32 bytes, as in AWS KMS.
+/// The name of a domain as the region of an ARN: 1 to 63 bytes. AWS KMS allows 32.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegionName(String);
 
@@ -17,7 +17,7 @@ impl RegionName {
         if text.is_empty() {
             return Err(Invalid::Missing { field }.into());
         }
-        check_len(field, text.len(), 1, 32, "")?;
+        check_len(field, text.len(), 1, 63, "")?;
         Ok(Self(text))
     }
 

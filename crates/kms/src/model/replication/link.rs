@@ -191,7 +191,8 @@ impl Link {
         Err(ResidencyRefusal::RuleMissing { rule: name, domain })
     }
 
-    fn check_identity(&self, peer: &LinkPeer) -> Result<DomainId, LinkRefusal> {
+    /// Checks that `peer` is the approved domain, and returns its permanent id.
+    pub(crate) fn check_identity(&self, peer: &LinkPeer) -> Result<DomainId, LinkRefusal> {
         let name = peer.name.clone();
         let is_known = |first: &&DomainId| self.permanent_id().is_none_or(|id| id == **first);
         let has_approved_id = peer.ids.iter().any(|id| self.is_approved_id(Some(id)));

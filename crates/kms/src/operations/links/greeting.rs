@@ -34,6 +34,22 @@ pub fn own_greeting(ctx: &mut RequestContext<'_>, name: &str) -> Result<Greeting
     })
 }
 
+/// Checks that the authenticated `peer` is the domain behind one of our links, in any state.
+///
+/// # Errors
+/// [`DecideError`] if the records cannot be read.
+pub fn check_peer_identity(
+    ctx: &mut RequestContext<'_>,
+    peer: &LinkPeer,
+) -> Result<Result<(), Refusal>, DecideError> {
+    let mut txn = TxnBuilder::new(ctx);
+    let checked = match txn.reads.link(&peer.name)? {
+        Some(link) => link.check_identity(peer).map(drop),
+        None => Err(LinkRefusal::NoLink { own: txn.domain.name.clone(), name: peer.name.clone() }),
+    };
+    Ok(checked.map_err(Refusal::from))
+}
+
 /// Checks the greeting of the authenticated `peer`, and returns the request to commit, if any. After
 /// a refusal, the peer must not get our greeting.
 ///

@@ -9,7 +9,7 @@ mod remove_link;
 mod suspend_link;
 
 pub(crate) use add_link::AddLink;
-pub use greeting::{own_greeting, receive_greeting};
+pub use greeting::{check_peer_identity, own_greeting, receive_greeting};
 pub(crate) use list_links::ListLinks;
 pub use list_links::{LinkInfo, TaskInfo, read_links, read_tasks};
 pub(crate) use remove_link::RemoveLink;

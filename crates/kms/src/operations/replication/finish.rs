@@ -25,7 +25,7 @@ enum Answer {
     State(Box<Offer>),
     /// The other domain has no such copy, and will not create one. Has the reason of a refusal.
     NoCopy(Option<LinkRefusal>),
-    /// The other domain has heard of a destruction.
+    /// The other domain has heard of a destruction, or has no use for the message.
     Heard,
     Failed(LinkRefusal),
 }

@@ -158,6 +158,14 @@ pub(super) fn check_link(txn: &mut TxnBuilder<'_>, peer: &LinkPeer) -> Result<Li
         return Err(LinkRefusal::NoLink { own, name }.into());
     };
     link.check_peer(txn.domain, peer)?;
-    txn.add_parameter("Regions", link.stored.regions.join(","));
+    describe_domain(txn, &link);
     Ok(link)
+}
+
+/// Tells the residency report which domain is behind `link`, and where the domain may be.
+pub(super) fn describe_domain(txn: &mut TxnBuilder<'_>, link: &Link) {
+    txn.add_parameter("Regions", link.stored.regions.join(","));
+    if let Some(id) = link.permanent_id() {
+        txn.add_parameter("PermanentId", id.to_string());
+    }
 }

@@ -175,8 +175,7 @@ impl NewReplica {
                 return Err(Refusal::from(refusal).into());
             }
             if rule.pins(key, tags) {
-                let others = shared.header.copies.iter().filter(|copy| copy.domain != own.name);
-                check_copies_covered(txn, rule, others)?.map_err(Refusal::from)?;
+                check_copies_covered(txn, rule, &shared.header.copies)?.map_err(Refusal::from)?;
             }
         }
         Ok(())

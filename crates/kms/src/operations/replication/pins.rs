@@ -31,7 +31,7 @@ pub(crate) fn check_copies_covered<'c>(
     rule: &Rule,
     copies: impl IntoIterator<Item = &'c KeyCopy>,
 ) -> Result<Result<(), ResidencyRefusal>, DecideError> {
-    for copy in copies {
+    for copy in copies.into_iter().filter(|copy| copy.domain != txn.domain.name) {
         let link = txn.reads.link(&copy.domain)?;
         let checked = match link.filter(|link| link.permanent_id() == Some(copy.permanent_id)) {
             Some(link) => link.check_covered_by(rule),

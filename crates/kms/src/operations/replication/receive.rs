@@ -84,6 +84,11 @@ impl ReadOperation for ReceiveKey {
             (Some(mut own), _) if own.stored.copies().copy_id == self.to => {
                 let state = own.state(txn);
                 if !is_related(&state, &offer.state) {
+                    // The sender only means to tell us that it has dropped our copy, and we have
+                    // dropped the sender already.
+                    if !offer.state.shared.header.lists(&state.holder) {
+                        return Ok(Response::Done);
+                    }
                     return Err(LinkRefusal::Unrelated.into());
                 }
                 let merged = merge(&state, &offer.state).map_err(LinkRefusal::from)?;

@@ -7,7 +7,7 @@ use conclave_proto::link::{CheckKeyRequest, Creation};
 use conclave_proto::record;
 use prost::Message;
 
-use super::hear::OwnCopy;
+use super::hear::{OwnCopy, describe_domain};
 use super::pins::find_binding_rules;
 use super::save::{Audience, check_changeable};
 use super::tasks::random_number;
@@ -119,7 +119,7 @@ impl WriteOperation for ReplicateKey {
         };
         link.check_usable(txn.domain)?;
         let permanent_id = link.permanent_id().ok_or(Refusal::Conflict)?;
-        txn.add_parameter("Regions", link.stored.regions.join(","));
+        describe_domain(txn, &link);
 
         let mut own = OwnCopy::of(txn, &key);
         let rules = find_binding_rules(txn, &own.stored)?;

@@ -69,7 +69,8 @@ pub(super) fn store_copy(
     }
     let mut told = BTreeSet::new();
     for (domain, target) in targets {
-        if txn.reads.counts(&target)? {
+        // The header of a detached copy may list another copy in our own domain.
+        if domain != txn.domain.name && txn.reads.counts(&target)? {
             let create = audience.create.filter(|(name, _)| *name == domain);
             put_task(txn, id, &target, create.map(|(_, replica)| replica.clone()))?;
             told.insert(domain);

@@ -48,7 +48,7 @@ pub(crate) fn announce_destruction(
     copies: &Replication,
 ) -> Result<(), DecideError> {
     for target in copies.other_copies() {
-        if txn.reads.counts(target)? {
+        if target.domain != txn.domain.name && txn.reads.counts(target)? {
             let task = record::SyncTask {
                 key_id: key.bytes().to_vec(),
                 target: Some(target.to_record()),

@@ -7,6 +7,7 @@
 use conclave_proto::link::CheckKeyRequest;
 
 use super::hear::OwnCopy;
+use super::pins::{check_copies_covered, find_binding_rules};
 use super::replicate_key::check_multi_region;
 use super::save::{Audience, check_changeable};
 use crate::engine::link_question::LinkAnswer;
@@ -40,6 +41,10 @@ impl UpdatePrimaryRegion {
             );
         };
         let mut own = OwnCopy::of(txn, key);
+        // A primary without the rule could pass the key on.
+        for rule in find_binding_rules(txn, &own.stored)? {
+            check_copies_covered(txn, &rule, [target])?.map_err(Refusal::from)?;
+        }
         let Some(answer) = self.dry_run.get() else {
             let question = CheckKeyRequest {
                 key_id: key.id.bytes().to_vec(),
