@@ -5,7 +5,7 @@ use conclave_proto::record;
 use conclave_proto::seal::{self, SignedApproval};
 use conclave_seal::approval;
 
-use super::change::{describe_link, find_link, put_link, use_approvals};
+use super::common::{describe_link, find_link, put_link, use_approvals};
 use crate::model::refusal::bounds::{check_len, truncated};
 use crate::model::replication::{parse_domain_name, parse_endpoints, parse_link_regions};
 use crate::operations::prelude::*;

@@ -3,7 +3,7 @@
 use conclave_proto::link::Greeting;
 use conclave_proto::record;
 
-use super::change::{describe_link, put_link};
+use super::common::{describe_link, put_link};
 use crate::engine::context::RequestContext;
 use crate::engine::request::{Request, RequestKind};
 use crate::model::replication::{Link, LinkPeer, LinkState, borders_of};

@@ -2,7 +2,7 @@
 //! sides are active.
 
 mod add_link;
-mod change;
+mod common;
 mod greeting;
 mod list_links;
 mod remove_link;

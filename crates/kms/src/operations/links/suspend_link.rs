@@ -2,7 +2,7 @@
 
 use conclave_proto::record;
 
-use super::change::{describe_link, find_link, put_link};
+use super::common::{describe_link, find_link, put_link};
 use crate::model::replication::{LinkState, parse_domain_name};
 use crate::operations::prelude::*;
 

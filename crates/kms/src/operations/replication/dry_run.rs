@@ -17,11 +17,11 @@ struct DryRun {
     offer: Offer,
     /// The other copies that we need an active link to.
     counting: Vec<KeyCopy>,
-    change: Change,
+    proposal: Proposal,
 }
 
 #[derive(Debug)]
-enum Change {
+enum Proposal {
     NewReplica(Box<NewReplica>),
     NewPrimary(CopyId),
 }
@@ -36,11 +36,11 @@ impl Request {
         let offer = Offer::parse(key, from, &request.key.unwrap_or_default())?;
         let mut counting = offer.state.shared.header.copies.clone();
         counting.retain(|copy| request.counting.contains(&copy.domain));
-        let change = match request.create {
-            Some(creation) => Change::NewReplica(Box::new(NewReplica::parse(creation)?)),
-            None => Change::NewPrimary(CopyId(request.to_copy)),
+        let proposal = match request.create {
+            Some(creation) => Proposal::NewReplica(Box::new(NewReplica::parse(creation)?)),
+            None => Proposal::NewPrimary(CopyId(request.to_copy)),
         };
-        let operation = DryRun { peer, key, offer, counting, change };
+        let operation = DryRun { peer, key, offer, counting, proposal };
         Ok(Self::internal(RequestKind::Linked(Box::new(operation))))
     }
 }
@@ -78,11 +78,11 @@ impl ReadOperation for DryRun {
         }
         let (key, arn) = (txn.reads.key(self.key)?, txn.domain.key_arn(self.key));
         let own = key.as_ref().map(|key| OwnCopy::of(txn, key));
-        match &self.change {
-            Change::NewReplica(replica) => {
+        match &self.proposal {
+            Proposal::NewReplica(replica) => {
                 replica.check(txn, self.key, &self.offer, own.as_ref())?
             }
-            Change::NewPrimary(id) => match key.zip(own) {
+            Proposal::NewPrimary(id) => match key.zip(own) {
                 Some((key, own)) if own.stored.copies().copy_id == *id => {
                     check_usable(key.state, &arn)?;
                 }

@@ -17,11 +17,11 @@ use crate::operations::prelude::*;
 struct FinishTask {
     ticket: TaskTicket,
     peer: LinkPeer,
-    answer: Answer,
+    answer: SyncResult,
 }
 
 #[derive(Debug)]
-enum Answer {
+enum SyncResult {
     State(Box<Offer>),
     /// The other domain has no such copy, and will not create one. Has the reason of a refusal.
     NoCopy(Option<LinkRefusal>),
@@ -41,17 +41,17 @@ impl Request {
         let name = ticket.target.domain.clone();
         let answer = match response {
             Err(reason) => {
-                Answer::Failed(LinkRefusal::Unreachable { name, reason: foreign_text(&reason) })
+                SyncResult::Failed(LinkRefusal::Unreachable { name, reason: foreign_text(&reason) })
             }
             Ok(SyncKeyResponse { refusal: Some(refusal), .. }) => match refusal.ends_copy {
-                true => Answer::NoCopy(Some(remote_refusal(name, &refusal))),
-                false => Answer::Failed(remote_refusal(name, &refusal)),
+                true => SyncResult::NoCopy(Some(remote_refusal(name, &refusal))),
+                false => SyncResult::Failed(remote_refusal(name, &refusal)),
             },
-            Ok(SyncKeyResponse { lacks_copy: true, .. }) => Answer::NoCopy(None),
-            Ok(SyncKeyResponse { key: None, .. }) => Answer::Heard,
+            Ok(SyncKeyResponse { lacks_copy: true, .. }) => SyncResult::NoCopy(None),
+            Ok(SyncKeyResponse { key: None, .. }) => SyncResult::Heard,
             Ok(SyncKeyResponse { key: Some(key), .. }) => {
                 Offer::parse(ticket.key, ticket.target.clone(), &key)
-                    .map_or_else(Answer::Failed, |offer| Answer::State(Box::new(offer)))
+                    .map_or_else(SyncResult::Failed, |offer| SyncResult::State(Box::new(offer)))
             }
         };
         Self::internal(RequestKind::Linked(Box::new(FinishTask { ticket, peer, answer })))
@@ -67,7 +67,7 @@ impl Operation for FinishTask {
         audit.add_key_id(self.ticket.key);
         audit.put("Link", &self.ticket.target.domain);
         audit.put("Step", "answer");
-        if let Answer::NoCopy(refusal) = &self.answer {
+        if let SyncResult::NoCopy(refusal) = &self.answer {
             audit.put("LacksCopy", "true");
             let refusal = refusal.as_ref().map(LinkRefusal::to_string);
             audit.put_non_empty("Refusal", &refusal.unwrap_or_default());
@@ -102,7 +102,7 @@ impl ReadOperation for FinishTask {
 impl FinishTask {
     /// Returns the domains that got a new task. Writes nothing before a refusal.
     fn take_answer(&self, txn: &mut TxnBuilder<'_>) -> Result<BTreeSet<String>, Abort> {
-        if let Answer::Failed(refusal) = &self.answer {
+        if let SyncResult::Failed(refusal) = &self.answer {
             return Err(refusal.clone().into());
         }
         check_link(txn, &self.peer)?;
@@ -112,11 +112,11 @@ impl FinishTask {
         let key = txn.reads.key(self.ticket.key)?.filter(|key| key.copies.is_some());
         Ok(match (key.map(|key| OwnCopy::of(txn, &key)), &self.answer) {
             // We have addressed this copy, so the answer needs no proof of being related.
-            (Some(mut own), Answer::State(offer)) => {
+            (Some(mut own), SyncResult::State(offer)) => {
                 let merged = merge(&own.state(txn), &offer.state).map_err(LinkRefusal::from)?;
                 own.hear(txn, offer, &merged)?
             }
-            (Some(mut own), Answer::NoCopy(_)) => own.forget(txn, &self.ticket.target)?,
+            (Some(mut own), SyncResult::NoCopy(_)) => own.forget(txn, &self.ticket.target)?,
             _ => BTreeSet::new(),
         })
     }

@@ -14,7 +14,7 @@ mod finish;
 mod follow_up;
 mod hear;
 #[cfg(test)]
-mod model_test;
+mod model_tests;
 mod new_replica;
 mod pins;
 mod receive;

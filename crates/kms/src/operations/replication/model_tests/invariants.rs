@@ -17,12 +17,12 @@ pub(super) struct Ciphertext {
 }
 
 /// Remembers what each domain has ever stored.
-pub(super) struct Witness {
+pub(super) struct StorageHistory {
     stored: BTreeSet<(String, MaterialId)>,
     were_current: BTreeSet<MaterialId>,
 }
 
-impl Witness {
+impl StorageHistory {
     pub(super) fn new(key: &KeyRecord) -> Self {
         Self { stored: BTreeSet::new(), were_current: materials(key) }
     }

@@ -7,7 +7,7 @@ use conclave_proto::link::{SyncKeyRequest, SyncKeyResponse};
 use conclave_store::{Kind, MemoryStore, View};
 
 use super::domain::{Committed, Domain, PLACES, START_MS};
-use super::invariants::{self, Ciphertext, Witness};
+use super::invariants::{self, Ciphertext, StorageHistory};
 use crate::engine::request::Request;
 use crate::engine::response::TaskTicket;
 use crate::model::replication::{LinkPeer, LinkState};
@@ -43,7 +43,7 @@ pub(super) struct World {
     cut: Option<usize>,
     calls: Vec<Call>,
     key: KeyId,
-    witness: Witness,
+    storage_history: StorageHistory,
     ciphertexts: Vec<Ciphertext>,
     entropy: SeededEntropy,
     now_ms: u64,
@@ -61,7 +61,7 @@ impl World {
         Self {
             log: Vec::new(),
             counts: Counts::new(),
-            witness: Witness::new(&domains[0].key(key).unwrap()),
+            storage_history: StorageHistory::new(&domains[0].key(key).unwrap()),
             domains,
             backups,
             cut: None,
@@ -321,7 +321,7 @@ impl World {
         if request.action() == Action::SynchronizeMultiRegionKey {
             invariants::check_message(before.as_deref(), after.as_deref());
         }
-        self.witness.observe(&self.domains[at], after.as_deref());
+        self.storage_history.observe(&self.domains[at], after.as_deref());
         committed
     }
 
