@@ -66,11 +66,12 @@ pub(crate) struct Tls(Arc<RwLock<Arc<ClientConfig>>>);
 
 impl Tls {
     pub(crate) fn new(config: Arc<ClientConfig>) -> Self {
-        Self(Arc::new(RwLock::new(with_domain_alpn(config))))
+        Self(Arc::new(RwLock::new(with_protocol(config, domain::ALPN))))
     }
 
     pub(crate) fn replace(&self, config: Arc<ClientConfig>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = with_domain_alpn(config);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) =
+            with_protocol(config, domain::ALPN);
     }
 
     fn connector(&self) -> TlsConnector {
@@ -78,10 +79,10 @@ impl Tls {
     }
 }
 
-/// Adds the ALPN protocol that makes a node send its domain proof before HTTP/2 begins.
-fn with_domain_alpn(config: Arc<ClientConfig>) -> Arc<ClientConfig> {
+/// Adds an ALPN protocol that makes a node send its domain proof before HTTP/2 begins.
+fn with_protocol(config: Arc<ClientConfig>, protocol: &[u8]) -> Arc<ClientConfig> {
     let mut config = Arc::unwrap_or_clone(config);
-    config.alpn_protocols.insert(0, domain::ALPN.to_vec());
+    config.alpn_protocols.insert(0, protocol.to_vec());
     Arc::new(config)
 }
 
@@ -205,14 +206,54 @@ async fn connect(
     connector: &TlsConnector,
     requirements: NodeRequirements,
 ) -> Result<(TlsStream<TcpStream>, ConnectionClock), ConnectError> {
+    let ProofStream { stream, exporter, proof } =
+        open_stream(endpoint, name, connector, domain::ALPN).await?;
+    let clock = ConnectionClock::start(&exporter);
+    let NodeRequirements { domain, allow_sealed } = requirements;
+    let (proof, message) = (proof.unwrap_or_default(), domain::proof_message(&exporter));
+    match domain.map_or(Ok(()), |domain| domain.verify_proof(&proof, &message)) {
+        Err(ProofError::Sealed) if allow_sealed => Ok((stream, clock)),
+        checked => checked.map(|()| (stream, clock)).map_err(ConnectError::Domain),
+    }
+}
+
+/// A TLS connection before its first HTTP byte.
+pub struct ProofStream {
+    /// The connection.
+    pub stream: TlsStream<TcpStream>,
+    /// The TLS exporter, which binds a proof to this connection.
+    pub exporter: [u8; 32],
+    /// The node's domain proof, not yet verified. `None` if the node does not know the protocol.
+    pub proof: Option<Vec<u8>>,
+}
+
+/// Connects with an ALPN `protocol` in which the node begins with its domain proof. The caller must
+/// verify the proof.
+///
+/// # Errors
+/// If TCP or TLS fails, or takes too long.
+pub async fn connect_for_proof(
+    endpoint: &Endpoint,
+    config: Arc<ClientConfig>,
+    protocol: &[u8],
+) -> Result<ProofStream, ConnectError> {
+    let name = ServerName::try_from(endpoint.host().to_owned());
+    let name = name.map_err(|error| ConnectError::Tls(error.to_string()))?;
+    open_stream(endpoint, name, &with_protocol(config, protocol).into(), protocol).await
+}
+
+async fn open_stream(
+    endpoint: &Endpoint,
+    name: ServerName<'static>,
+    connector: &TlsConnector,
+    protocol: &[u8],
+) -> Result<ProofStream, ConnectError> {
     let connecting = async {
         let stream = TcpStream::connect((endpoint.host(), endpoint.port()))
             .await
             .map_err(ConnectError::Tcp)?;
         stream.set_nodelay(true).map_err(ConnectError::Tcp)?;
-        let mut stream = connector.connect(name, stream).await.map_err(tls_error)?;
-        let clock = check_domain(&mut stream, requirements).await?;
-        Ok((stream, clock))
+        read_proof(connector.connect(name, stream).await.map_err(tls_error)?, protocol).await
     };
     tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(ConnectError::Timeout))
 }
@@ -229,34 +270,27 @@ pub(crate) async fn node_name(endpoint: &Endpoint, tls: &Tls) -> Result<String, 
     Ok(identity.name().to_owned())
 }
 
-/// Reads the proof that precedes HTTP/2, verifies the proof if a domain is required, and starts the
-/// connection clock.
-async fn check_domain(
-    stream: &mut TlsStream<TcpStream>,
-    NodeRequirements { domain, allow_sealed }: NodeRequirements,
-) -> Result<ConnectionClock, ConnectError> {
-    let mut proof = Vec::new();
+/// Reads the proof that precedes HTTP/2.
+async fn read_proof(
+    mut stream: TlsStream<TcpStream>,
+    protocol: &[u8],
+) -> Result<ProofStream, ConnectError> {
     let session = stream.get_ref().1;
     let exporter = session.export_keying_material([0; 32], domain::EXPORTER_LABEL, None);
     let exporter = exporter.map_err(|error| ConnectError::Tls(error.to_string()))?;
-    if session.alpn_protocol() == Some(domain::ALPN) {
-        // The first byte is the number of keys in the proof. With TLS 1.3, a node checks the
-        // client's certificate after the client has finished the handshake, so a refusal arrives at
-        // this first read.
-        let keys = stream.read_u8().await.map_err(|error| match tls_error(error) {
-            ConnectError::Tls(alert) => ConnectError::Refused(alert),
-            error => error,
-        })?;
-        proof.resize(usize::from(keys) * domain::SIGNED_KEY_LEN, 0);
-        stream.read_exact(&mut proof).await.map_err(ConnectError::Tcp)?;
+    if session.alpn_protocol() != Some(protocol) {
+        return Ok(ProofStream { stream, exporter, proof: None });
     }
-    let clock = ConnectionClock::start(&exporter);
-    match domain
-        .map_or(Ok(()), |domain| domain.verify_proof(&proof, &domain::proof_message(&exporter)))
-    {
-        Err(ProofError::Sealed) if allow_sealed => Ok(clock),
-        checked => checked.map(|()| clock).map_err(ConnectError::Domain),
-    }
+    // The first byte is the number of keys in the proof. With TLS 1.3, a node checks the client's
+    // certificate after the client has finished the handshake, so a refusal arrives at this first
+    // read.
+    let keys = stream.read_u8().await.map_err(|error| match tls_error(error) {
+        ConnectError::Tls(alert) => ConnectError::Refused(alert),
+        error => error,
+    })?;
+    let mut proof = vec![0; usize::from(keys) * domain::SIGNED_KEY_LEN];
+    stream.read_exact(&mut proof).await.map_err(ConnectError::Tcp)?;
+    Ok(ProofStream { stream, exporter, proof: Some(proof) })
 }
 
 /// Separates TLS errors, such as a rejected certificate, from network errors during the handshake.

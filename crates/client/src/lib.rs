@@ -25,7 +25,7 @@ mod revision;
 mod stream;
 
 pub use call::{Client, ClientConfig, TIMEOUT_DEFAULT};
-pub use connect::ConnectError;
+pub use connect::{ConnectError, ProofStream, connect_for_proof};
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{ClientError, EndpointFailure, ServiceError};
 pub use limits::PLAINTEXT_BYTES_MAX;

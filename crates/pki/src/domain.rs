@@ -23,6 +23,8 @@ use thiserror::Error;
 
 /// The ALPN protocol name for HTTP/2 preceded by a proof.
 pub const ALPN: &[u8] = b"conclave/1";
+/// The ALPN protocol name between linked domains: the callee's proof, the caller's proof, HTTP/2.
+pub const LINK_ALPN: &[u8] = b"conclave-link/1";
 /// The label of the TLS exporter; there is no context.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-conclave-domain";
 /// Length of a public key with its signature, in bytes. On a connection, one byte with the number
@@ -36,6 +38,7 @@ const SIGNATURE_LEN: usize = 64;
 const ID_LABEL: &[u8] = b"conclave/domain-id/v1";
 const NEXT_KEY_LABEL: &[u8] = b"conclave/next-identity/v1";
 const PROOF_LABEL: &[u8] = b"conclave/domain-proof/v1";
+const LINK_LABEL: &[u8] = b"conclave/link/v1";
 
 /// The id of a domain, part of the configuration of clients and nodes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,31 +58,59 @@ impl DomainId {
     /// # Errors
     /// [`ProofError`] if the proof is empty, invalid or from a different domain.
     pub fn verify_proof(&self, proof: &[u8], message: &[u8]) -> Result<(), ProofError> {
-        if proof.is_empty() {
-            return Err(ProofError::Sealed);
-        }
-        let (keys, []) = proof.as_chunks::<SIGNED_KEY_LEN>() else {
-            return Err(ProofError::Signature);
-        };
-        let newest = keys.last().filter(|_| keys.len() <= KEYS_MAX).ok_or(ProofError::Signature)?;
+        let UnverifiedProof(keys) = UnverifiedProof::parse(proof)?;
         // Verify the chain from the key that this domain id names. Ignore older keys, because older
         // keys may have been stolen.
         let Some(known) =
             keys.iter().rposition(|key| Self::from_public_key(public_key(key)) == *self)
         else {
-            let found = Self::from_public_key(public_key(newest));
+            let found = Self::from_public_key(public_key(&keys[keys.len() - 1]));
             return Err(ProofError::OtherDomain { found, expected: *self });
         };
+        UnverifiedProof(&keys[known..]).verify(message)
+    }
+}
+
+/// A proof with 1 to 255 keys, whose signatures are not checked yet.
+///
+/// A client verifies the chain from the key that the client knows. A linked domain verifies the
+/// whole chain, because the first key is the other domain's permanent identity.
+#[derive(Clone, Copy, Debug)]
+pub struct UnverifiedProof<'a>(&'a [[u8; SIGNED_KEY_LEN]]);
+
+impl<'a> UnverifiedProof<'a> {
+    /// Splits a proof into its keys.
+    ///
+    /// # Errors
+    /// [`ProofError`] if the proof is empty or has an invalid length.
+    pub fn parse(proof: &'a [u8]) -> Result<Self, ProofError> {
+        match proof.as_chunks::<SIGNED_KEY_LEN>() {
+            ([], []) => Err(ProofError::Sealed),
+            (keys, []) if keys.len() <= KEYS_MAX => Ok(Self(keys)),
+            _ => Err(ProofError::Signature),
+        }
+    }
+
+    /// The domain ids that the sender claims, the oldest first.
+    pub fn claimed_ids(self) -> Vec<DomainId> {
+        self.0.iter().map(|key| DomainId::from_public_key(public_key(key))).collect()
+    }
+
+    /// Verifies that each key has signed the next key, and the newest key `message`.
+    ///
+    /// # Errors
+    /// [`ProofError::Signature`] if any signature is invalid.
+    pub fn verify(self, message: &[u8]) -> Result<(), ProofError> {
         let is_signed = |key: &[u8; SIGNED_KEY_LEN], message: &[u8]| {
             let (public_key, signature) = key.split_at(KEY_LEN);
             UnparsedPublicKey::new(&ED25519, public_key).verify(message, signature).is_ok()
         };
-        for pair in keys[known..].windows(2) {
+        for pair in self.0.windows(2) {
             if !is_signed(&pair[0], &next_key_message(public_key(&pair[1]))) {
                 return Err(ProofError::Signature);
             }
         }
-        match is_signed(newest, message) {
+        match self.0.last().is_some_and(|newest| is_signed(newest, message)) {
             true => Ok(()),
             false => Err(ProofError::Signature),
         }
@@ -139,6 +170,12 @@ pub fn next_key_message(next: &[u8; 32]) -> Vec<u8> {
 /// The message that an open node signs for a connection.
 pub fn proof_message(exporter: &[u8; 32]) -> Vec<u8> {
     [PROOF_LABEL, exporter].concat()
+}
+
+/// The message that an open node signs for its connection to a linked domain, whose permanent id is
+/// `callee`.
+pub fn link_message(exporter: &[u8; 32], callee: DomainId) -> Vec<u8> {
+    [LINK_LABEL, exporter, &callee.0].concat()
 }
 
 /// Encodes a proof for the start of a connection. A sealed node sends an empty proof.
@@ -244,6 +281,22 @@ mod tests {
         assert_eq!(refused, Err(ProofError::OtherDomain { found, expected: domain }));
         assert_eq!(domain.to_string().parse(), Ok(domain));
         assert_eq!("00".parse::<DomainId>(), Err(DomainIdError));
+    }
+
+    #[test]
+    fn a_linked_domain_refuses_a_chain_with_a_false_first_key() {
+        let message = proof_message(&[7; 32]);
+        let good = proof(&keys(&[1, 2]), 2, 7);
+        let parsed = UnverifiedProof::parse(&good).unwrap();
+        assert_eq!(parsed.claimed_ids(), [keys(&[1]).domain(), keys(&[1, 2]).domain()]);
+        assert_eq!(parsed.verify(&message), Ok(()));
+        let as_caller = link_message(&[7; 32], keys(&[3]).domain());
+        assert_eq!(parsed.verify(&as_caller), Err(ProofError::Signature));
+
+        let forged = [&key(9).1[..], &good[KEY_LEN..]].concat();
+        assert_eq!(keys(&[1, 2]).domain().verify_proof(&forged, &message), Ok(()));
+        let refused = UnverifiedProof::parse(&forged).unwrap().verify(&message);
+        assert_eq!(refused, Err(ProofError::Signature));
     }
 
     #[test]
