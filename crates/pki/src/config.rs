@@ -32,7 +32,7 @@ const H2: &[u8] = b"h2";
 const HTTP_1_1: &[u8] = b"http/1.1";
 
 /// The configuration of the API listener. Accepts clients and nodes of `cluster` over HTTP/2,
-/// HTTP/1.1, or HTTP/2 preceded by a [domain proof](domain).
+/// HTTP/1.1, or HTTP/2 preceded by one or two [domain proofs](domain).
 ///
 /// # Errors
 /// If the local certificate is not a node certificate of `cluster`.
@@ -40,7 +40,12 @@ pub fn api_server_config(
     material: &TlsMaterial,
     cluster: &ClusterName,
 ) -> Result<Arc<ServerConfig>, ConfigError> {
-    server_config(material, cluster, AllowedPeers::ClientOrNode, &[domain::ALPN, H2, HTTP_1_1])
+    server_config(
+        material,
+        cluster,
+        AllowedPeers::ClientOrNode,
+        &[domain::LINK_ALPN, domain::ALPN, H2, HTTP_1_1],
+    )
 }
 
 /// The configuration of the peer listener. Accepts only nodes of `cluster`, over HTTP/2.

@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
 //! | `reconcile`, `next_start`, `settings_watch`, `config_check` | background loops; `conclave server --check` |
+//! | `links` | the calls between linked domains |
 //! | `backup` | the data of backups, and the backup job |
 //! | `standby` | the fence that keeps an old group from serving after a promotion |
 //! | `drill` | rehearsed faults |
@@ -42,6 +43,7 @@ mod findings;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hosted;
+mod links;
 mod logging;
 mod membership;
 mod memory;
@@ -79,6 +81,7 @@ use crate::admin::drain::drain_for_shutdown;
 use crate::config_check::load_certificates;
 use crate::drill::target::{follow_drills, stay_down_for_drill};
 use crate::findings::{FindingKind, Findings};
+use crate::links::question::ask_link;
 use crate::logging::start_logging;
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
@@ -155,7 +158,7 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
         per_source: config.limits.connections_per_address,
     };
 
-    let hooks = NodeHooks { peer_router, start_reconcilers, start_joining };
+    let hooks = NodeHooks { peer_router, start_reconcilers, start_joining, ask_link };
     let (stop, stopped) = watch::channel(false);
     let (failed, mut failure) = mpsc::channel(1);
     let findings = Findings::default();

@@ -7,7 +7,7 @@
 //! 3. If the client asks through ALPN, the node sends a *domain proof*: a signature that shows that
 //!    the node holds the secret keys of its Raft group, and not only a TLS key.
 //! 4. The application may exchange proofs with the peer. Nodes use the exchange to show each other
-//!    that they are unsealed.
+//!    that they are unsealed, also across a link between two domains.
 //! 5. hyper serves HTTP/1.1 or HTTP/2, within the client's fair share of processors and memory.
 //!
 //! The connection closes at once after a missed deadline, an eviction by a newer connection of the
@@ -152,7 +152,7 @@ impl<A: App> ConnectionTask<A> {
         let remote = self.remote;
         let session = stream.get_ref().1;
         let protocol = session.alpn_protocol();
-        let wants_proof = protocol == Some(domain::ALPN);
+        let wants_proof = matches!(protocol, Some(domain::ALPN | domain::LINK_ALPN));
         let is_http_2 = wants_proof || protocol == Some(b"h2");
         let mut clock = None;
         if wants_proof {
@@ -197,7 +197,7 @@ impl<A: App> ConnectionTask<A> {
         let go_away = Arc::new(Notify::new());
         let (authenticated, mut names) = mpsc::channel(1);
         let is_node = identity.as_ref().is_some_and(|peer| peer.node().is_some());
-        let builder = self.http_builder(is_http_2, is_node);
+        let builder = self.http_builder(is_http_2, is_node && proven.is_none());
         let name = identity.as_ref().map_or("", |peer| peer.name());
         let share = watch::Sender::new(self.profile.has_fair_shares.then(|| FairShare::of(name)));
         let service = ConnectionService {
@@ -313,13 +313,17 @@ impl<A: App> ConnectionTask<A> {
         trusted.is_err()
     }
 
-    fn http_builder(&self, is_http_2: bool, is_node: bool) -> auto::Builder<TokioExecutor> {
+    fn http_builder(
+        &self,
+        is_http_2: bool,
+        is_unproven_node: bool,
+    ) -> auto::Builder<TokioExecutor> {
         let Profile { streams_max, node_streams_max, .. } = self.profile;
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder
             .http2()
             .timer(TokioTimer::new())
-            .max_concurrent_streams(if is_node { node_streams_max } else { streams_max })
+            .max_concurrent_streams(if is_unproven_node { node_streams_max } else { streams_max })
             .max_header_list_size(HEADERS_MAX)
             .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
             .max_local_error_reset_streams(LOCAL_RESETS_MAX)

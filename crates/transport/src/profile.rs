@@ -35,7 +35,7 @@ pub struct Profile {
     pub(crate) connection_window: u32,
     /// Bytes of a stream that may wait until the peer reads them.
     pub(crate) send_buffer: usize,
-    /// Like `streams_max`, for a connection with a node's certificate.
+    /// Like `streams_max`, for a connection with a node's certificate and no valid proof.
     pub(crate) node_streams_max: u32,
     pub(crate) timeouts: Timeouts,
 }
@@ -53,8 +53,8 @@ pub const API_PROFILE: Profile = Profile {
     stream_window: 128 * 1024,
     connection_window: 512 * 1024,
     send_buffer: 128 * 1024,
-    // Nodes call the API only to read the status. The low limit keeps a thief with a node's TLS key
-    // from filling the memory with requests.
+    // Without a proof, a node may only read the status. The low limit keeps a thief with a node's
+    // TLS key from filling the memory with requests.
     node_streams_max: 4,
     timeouts: Timeouts { head: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
 };

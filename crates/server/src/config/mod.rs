@@ -9,6 +9,7 @@ mod backup;
 pub(crate) mod drill;
 mod error;
 mod limits;
+pub(crate) mod link_tls;
 mod listeners;
 mod log;
 mod memory;
@@ -112,6 +113,8 @@ pub struct Config {
     pub sigv4: Option<SocketAddr>,
     /// The node's certificate, key and CA bundle.
     pub tls: TlsFiles,
+    /// The folder `links` beside the configuration, with the TLS files of each link.
+    pub links_dir: PathBuf,
     /// Retention and shipping of the audit log.
     pub audit: Audit,
     /// The format and the filter of the log.
@@ -199,6 +202,7 @@ impl Config {
             peer: parse_listener("peer.listen", "peer.advertise", raw.peer, &mut warnings)?,
             sigv4: raw.sigv4.map(|sigv4| sigv4.listen),
             tls: raw.tls.resolve(base_dir),
+            links_dir: base_dir.join("links"),
             log: LogSettings::check(raw.log, &mut warnings)?,
             raft: RaftTimes::check(&raw.raft)?,
             limits: Limits::check(&raw.limits)?,

@@ -5,6 +5,7 @@
 //! folders that systemd creates. A problem that depends on these is a warning.
 
 mod addresses;
+mod links;
 mod member;
 mod storage;
 
@@ -40,6 +41,7 @@ pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     let material = &load_certificates(&config)?.active().material;
     let CheckedConfig { node, mut warnings } = check_start(&config, material)?;
     storage::check_remote_targets(&config, &mut warnings);
+    links::check_link_files(&config, &mut warnings);
     for (key, file) in [("tls.ca", &config.tls.ca), ("tls.cert", &config.tls.cert)] {
         if let Some(text) = describe_unread_certificates(file) {
             warnings.add(key, text);

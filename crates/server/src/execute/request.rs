@@ -7,6 +7,9 @@
 //!    again.
 //! 4. Respond only after the commit, even for a denial. So each decision has an audit entry.
 //!
+//! A few requests about multi-region keys need a dry run in a linked domain before step 3, and wait
+//! for that domain before step 4 (`follow_up.rs`).
+//!
 //! Operators' commands, audit reads and the scheduler share steps 2 to 4 (`commit_request`).
 //!
 //! A sealed node has no keys, and takes no part in Raft. Such a node passes the checks for the
@@ -15,16 +18,18 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use conclave_kms::links::LinkQuestion;
 use conclave_kms::{Caller, Decision, Plan, Request, Response};
 use conclave_replica::Readiness;
 use conclave_store::Revision;
 
-use crate::error::{ErrorKind, RequestError, outcome_unknown, unavailable};
+use crate::error::{ErrorKind, RequestError, internal, outcome_unknown, unavailable};
 use crate::execute::commit::{
     COMMIT_TIMEOUT, Committed, NextStep, Sender, commit_decision, read_barrier,
 };
 use crate::execute::compute_pool::prepare_in_pool;
 use crate::execute::decide::{decide_request, is_authorized, replay_first_response};
+use crate::execute::follow_up::follow_up;
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
@@ -38,6 +43,14 @@ pub(crate) struct ExecutedRequest {
     pub(crate) response: Response,
     pub(crate) domain: String,
     pub(crate) revision: Revision,
+}
+
+/// How far a request has come.
+#[expect(clippy::large_enum_variant, reason = "a box would cost every request an allocation")]
+enum Progress {
+    Committed(CommittedRequest),
+    /// Nothing is committed. The request needs the answer of a linked domain first.
+    AskLink(Box<LinkQuestion>),
 }
 
 /// Executes a request of a client. `age` is the time since the client's first attempt.
@@ -70,18 +83,32 @@ async fn admit_and_commit(
         request
     };
     let counters = &node.request_counters;
-    let outcome = tokio::select! {
-        biased;
-        outcome = commit_request(&hosted, counters, caller, age, &request, None) => outcome?,
-        () = hosted.replica.quorum_lost(), if hosted.is_open() => {
-            counters.unavailable.fetch_add(1, Ordering::Relaxed);
-            counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
-            return Err(outcome_unknown("this node lost its quorum during the request"));
-        }
+    let outcome = loop {
+        let question = tokio::select! {
+            biased;
+            progress = advance_request(&hosted, counters, caller, age, &request, None) => {
+                match progress? {
+                    Progress::Committed(outcome) => break outcome,
+                    Progress::AskLink(question) => question,
+                }
+            }
+            () = hosted.replica.quorum_lost(), if hosted.is_open() => {
+                counters.unavailable.fetch_add(1, Ordering::Relaxed);
+                counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
+                return Err(outcome_unknown("this node lost its quorum during the request"));
+            }
+        };
+        // The request keeps the answer, and so asks only once.
+        (node.hooks.ask_link)(node, &hosted, question).await;
     };
     let domain = hosted.domain_name();
     let (response, revision) = outcome.into_response(&domain)?;
-    Ok(ExecutedRequest { response, domain, revision })
+    if !request.needs_follow_up() {
+        return Ok(ExecutedRequest { response, domain, revision });
+    }
+    // Boxed to keep the future of each request small.
+    let followed = Box::pin(follow_up((node, &hosted), &request, age, revision, response));
+    Ok(ExecutedRequest { response: followed.await?, domain, revision })
 }
 
 /// Commits a request together with its audit entry. With `voters`, a successful request also
@@ -94,11 +121,27 @@ pub(crate) async fn commit_request(
     request: &Request,
     voters: Option<&[u64]>,
 ) -> Result<CommittedRequest, RequestError> {
+    match advance_request(hosted, counters, caller, age, request, voters).await? {
+        Progress::Committed(outcome) => Ok(outcome),
+        Progress::AskLink(_) => Err(internal("only a client's request can ask a linked domain")),
+    }
+}
+
+/// Decides and commits a request, and counts the outcome.
+async fn advance_request(
+    hosted: &HostedDomain,
+    counters: &RequestCounters,
+    caller: &Caller,
+    age: Duration,
+    request: &Request,
+    voters: Option<&[u64]>,
+) -> Result<Progress, RequestError> {
     let outcome = decide_and_commit(hosted, counters, caller, age, request, voters).await;
     let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
     match &outcome {
-        Ok(CommittedRequest { reply: Ok(_), .. }) => count(&counters.committed),
-        Ok(CommittedRequest { reply: Err(_), .. }) => count(&counters.refused),
+        Ok(Progress::Committed(done)) if done.reply.is_ok() => count(&counters.committed),
+        Ok(Progress::Committed(_)) => count(&counters.refused),
+        Ok(Progress::AskLink(_)) => return outcome,
         Err(_) => count(&counters.unavailable),
     };
     if outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::OutcomeUnknown) {
@@ -114,7 +157,7 @@ async fn decide_and_commit(
     age: Duration,
     request: &Request,
     voters: Option<&[u64]>,
-) -> Result<CommittedRequest, RequestError> {
+) -> Result<Progress, RequestError> {
     let deadline = Instant::now() + voters.map_or(COMMIT_TIMEOUT, |_| VOTER_CHANGE_TIMEOUT);
     let readiness = hosted.replica.readiness();
     if !matches!(readiness, Readiness::Ready | Readiness::Sealed) {
@@ -130,12 +173,16 @@ async fn decide_and_commit(
         return Err(unavailable("cluster time is not known yet; retry"));
     }
     let sender = Sender { principal: &caller.principal, is_costly: request.is_costly() };
-    let mut proposed = 0_u64;
+    let (mut proposed, mut question) = (0_u64, None);
     // `commit_decision` calls the closure again after each conflict and each slow computation.
     let committed = commit_decision(hosted, Some(sender), deadline, |now_ms| {
         let Plan { body, reply } = match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(plan) => plan,
-            Decision::AskLink(_) => return Err(unavailable("this node cannot call a linked domain")),
+            // The error frees the principal's place in the queue for the time of the call.
+            Decision::AskLink(asked) => {
+                question = Some(asked);
+                return Err(unavailable("the request waits for a linked domain"));
+            }
             // Slow work with a stored key, such as an RSA signature, runs on another thread. The
             // work leaves its result in `request`, where the next decision finds the result.
             Decision::Compute(computation) => {
@@ -153,6 +200,9 @@ async fn decide_and_commit(
     })
     .await;
     counters.conflicts.fetch_add(proposed.saturating_sub(1), Ordering::Relaxed);
+    if let Some(question) = question {
+        return Ok(Progress::AskLink(question));
+    }
     let Committed { revision, value, first_response } = committed?;
     let (reply, scope) = match first_response {
         None => *value,
@@ -162,5 +212,5 @@ async fn decide_and_commit(
             (replay_first_response(hosted, caller, request, &stored)?, ReplyScope::AllAttempts)
         }
     };
-    Ok(CommittedRequest { reply, revision, scope })
+    Ok(Progress::Committed(CommittedRequest { reply, revision, scope }))
 }

@@ -2,6 +2,7 @@
 
 mod audit_metrics;
 mod families;
+mod links;
 mod load;
 mod metrics;
 mod placement;

@@ -19,6 +19,7 @@ pub(crate) mod counters;
 pub(crate) mod gate;
 pub(crate) mod join_token;
 mod last_failure;
+pub(crate) mod link_table;
 mod membership_state;
 pub(crate) mod pending;
 pub(crate) mod start_error;
@@ -31,6 +32,7 @@ use std::time::Instant;
 use axum::Router;
 use conclave_crypto::self_test::SelfTestFailed;
 use conclave_crypto::{HpkePrivateKey, SystemEntropy};
+use conclave_kms::links::LinkQuestion;
 use conclave_pki::ClusterName;
 use conclave_proto::record::Member;
 use conclave_proto::v1::StatusResponse;
@@ -38,12 +40,14 @@ use conclave_replica::log::DiskSpace;
 use conclave_replica::{Readiness, Replica, ReplicaConfig};
 use conclave_seal::{DomainId, NodeSeal, RaftId, SealKind, StartKeys, StoredShare};
 use conclave_transport::{Certificates, ListenerCounters};
+use futures::future::BoxFuture;
 use tracing::{error, info, warn};
 
 use self::counters::RequestCounters;
 use self::gate::RequestGate;
 use self::join_token::JoinTokenFile;
 use self::last_failure::LastFailure;
+use self::link_table::LinkTable;
 use self::membership_state::MembershipState;
 use self::start_error::StartError;
 use self::throttle::Throttle;
@@ -72,6 +76,9 @@ pub(crate) struct NodeHooks {
     pub(crate) start_reconcilers: fn(&Arc<Node>, &Arc<HostedDomain>, &Tasks),
     /// Starts requesting admission with a join token.
     pub(crate) start_joining: fn(&Arc<Node>, JoinTokenFile),
+    /// Calls a linked domain, and stores the answer in the question's request.
+    pub(crate) ask_link:
+        for<'a> fn(&'a Node, &'a HostedDomain, Box<LinkQuestion>) -> BoxFuture<'a, ()>,
 }
 
 /// The last cluster status, with the start time of its collection.
@@ -98,6 +105,7 @@ pub(crate) struct Node {
     pub(crate) gate: RequestGate,
     pub(crate) findings: Findings,
     pub(crate) tasks: Tasks,
+    pub(crate) links: LinkTable,
     pub(crate) status_cache: StatusCache,
     pub(crate) last_failure: LastFailure,
     /// The request rate limit for each principal.
@@ -117,7 +125,7 @@ pub(crate) struct Node {
     dir: DataDir,
     hosted: RwLock<Option<Arc<HostedDomain>>>,
     peer_router: RwLock<Router>,
-    hooks: NodeHooks,
+    pub(crate) hooks: NodeHooks,
 }
 
 impl Node {
@@ -175,6 +183,7 @@ impl Node {
             peer_counters: Arc::default(),
             request_counters: RequestCounters::default(),
             gate: RequestGate::default(),
+            links: LinkTable::default(),
             throttle: Throttle::new(limits.requests_per_second, limits.burst),
             unseal_throttle: Throttle::for_unsealing(),
             membership: MembershipState::default(),

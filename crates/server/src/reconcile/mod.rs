@@ -23,6 +23,7 @@ use crate::admin::client_hold::{REPORT_INTERVAL, report_hold};
 use crate::audit::shipping::start_shipping;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
+use crate::links::leader::serve_links;
 use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
 use crate::standby::fence::start_fence;
@@ -52,5 +53,6 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     });
     tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("backup", both(), run_backup_job);
+    tasks.keep_running("links", (Arc::clone(node), Arc::clone(hosted), tasks.clone()), serve_links);
     start_shipping(node, hosted, tasks);
 }

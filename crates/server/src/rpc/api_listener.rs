@@ -1,6 +1,7 @@
 //! The routes of the API listener: the gRPC services, the AWS API and monitoring, all on the same
 //! port.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::{Extension, Router};
 use conclave_aws::REQUEST_BYTES_MAX;
-use conclave_pki::{IdentityKind, domain};
+use conclave_pki::{Identity, IdentityKind, domain};
+use conclave_proto::link::links_server::LinksServer;
 use conclave_proto::v1::audit_server::AuditServer;
 use conclave_proto::v1::aws_server::AwsServer;
 use conclave_proto::v1::backup_server::BackupServer;
@@ -19,6 +21,9 @@ use conclave_proto::v1::drills_server::DrillsServer;
 use conclave_proto::v1::standby_server::StandbyServer;
 use conclave_proto::v1::{aws_server, kms_server};
 use conclave_transport::{App, Connection};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::service::{InterceptorLayer, Routes};
 use tonic::{Code, Request, Status};
 use tonic_health::server::HealthReporter;
@@ -26,6 +31,8 @@ use tower::Layer;
 
 use crate::execute::caller::check_rate;
 use crate::execute::principal_queues::PrincipalQueues;
+use crate::links::MESSAGE_BYTES_MAX;
+use crate::links::callee::{Admission, admit_caller};
 use crate::monitoring::routes::monitoring_router;
 use crate::node::Node;
 use crate::rpc::audit::AuditApi;
@@ -34,14 +41,15 @@ use crate::rpc::backup::BackupApi;
 use crate::rpc::cluster::ClusterApi;
 use crate::rpc::drill::DrillsApi;
 use crate::rpc::kms::KmsService;
+use crate::rpc::links::{LinksApi, link_interceptor};
 use crate::rpc::metadata::connection_of;
 use crate::rpc::standby::StandbyApi;
 use crate::rpc::standby::recovery_time::{OldGroup, compare_recovery_times};
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The requests that a handler has begun to read, with up to 64 KiB each. Flow control holds back
-/// the bodies of waiting requests.
+/// The requests that a handler has begun to read, with up to 64 KiB each, or 1 MiB from a linked
+/// domain. Flow control holds back the bodies of waiting requests.
 static OPEN_REQUESTS: PrincipalQueues = PrincipalQueues::new("open requests", 1_024, 15_360);
 
 /// The application behind the API listener.
@@ -57,7 +65,7 @@ impl ApiApp {
 }
 
 impl App for ApiApp {
-    type Proof = ();
+    type Proof = Admission;
 
     fn router(&self) -> Router {
         self.router.clone()
@@ -77,6 +85,24 @@ impl App for ApiApp {
             Some(identity) => identity.sign(&domain::proof_message(exporter)),
             None => Vec::new(),
         }
+    }
+
+    /// Only a node of another domain sends a proof.
+    async fn exchange_proofs(
+        &self,
+        stream: &mut TlsStream<TcpStream>,
+        _: &Identity,
+    ) -> io::Result<Option<(Admission, WaitForCancellationFutureOwned)>> {
+        if stream.get_ref().1.alpn_protocol() != Some(domain::LINK_ALPN) {
+            return Ok(None);
+        }
+        // Each call checks the proof again, so nothing has to close the connection at once.
+        let never = CancellationToken::new().cancelled_owned();
+        Ok(Some((admit_caller(&self.node, stream).await?, never)))
+    }
+
+    fn accepts(&self, admission: &Admission) -> bool {
+        admission.as_ref().is_ok_and(|caller| caller.is_current(&self.node))
     }
 }
 
@@ -115,6 +141,9 @@ fn api_router(node: &Arc<Node>) -> Router {
     let backup = BackupServer::new(BackupApi(Arc::clone(node)));
     let drills = DrillsServer::new(DrillsApi(Arc::clone(node)));
     let standby = StandbyServer::new(StandbyApi(Arc::clone(node)));
+    let links = LinksServer::new(LinksApi(Arc::clone(node)))
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
     // The agent adds some headers of the request to the body.
     let agent = AwsServer::new(AgentApi(Arc::clone(node)));
     Routes::new(gate.layer(kms))
@@ -124,6 +153,7 @@ fn api_router(node: &Arc<Node>) -> Router {
         .add_service(gate.layer(backup.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(drills.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(standby.max_decoding_message_size(REQUEST_BYTES_MAX)))
+        .add_service(InterceptorLayer::new(link_interceptor).layer(links))
         .add_service(health.max_decoding_message_size(REQUEST_BYTES_MAX))
         .into_axum_router()
         .merge(aws_router(Arc::clone(node)))

@@ -1,0 +1,86 @@
+//! Runs a greeter and a synchronizer for each link, while this node is the open leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_kms::links::{LinkInfo, read_links};
+use conclave_store::{Kind, View};
+use tokio::sync::watch;
+
+use super::greeter::keep_greeting;
+use super::synchronizer::{POLL_INTERVAL, keep_synchronizing};
+use crate::error::RequestError;
+use crate::execute::decide::look_up;
+use crate::findings::FindingKind;
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::tasks::Tasks;
+
+/// The interval on a follower, and in a domain without links.
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+/// A follower sends no further Hello, so its connections last only for a burst of dry runs.
+const FOLLOWER_CONNECTION_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// The loops of one link, which end when the value is dropped.
+struct LinkLoops {
+    /// Notifies the loops after each newly applied log entry.
+    link: watch::Sender<LinkInfo>,
+    group: Tasks,
+}
+
+impl Drop for LinkLoops {
+    fn drop(&mut self) {
+        self.group.cancel();
+    }
+}
+
+pub(crate) async fn serve_links((node, hosted, tasks): (Arc<Node>, Arc<HostedDomain>, Tasks)) {
+    let mut loops = BTreeMap::new();
+    // The log index at the last reading of the links.
+    let mut read_at = None;
+    loop {
+        let has_links = !hosted.replica.view().list(Kind::Link, None, 1).is_empty();
+        if !has_links || !is_open_leader(&hosted) {
+            (loops, read_at) = (BTreeMap::new(), None);
+            node.findings.clear(FindingKind::JobFailing, "links");
+            let age = if hosted.is_open() { FOLLOWER_CONNECTION_AGE_MAX } else { Duration::ZERO };
+            node.links.close_older_than(age);
+            tokio::time::sleep(IDLE_INTERVAL).await;
+            continue;
+        }
+        let applied = Some(*hosted.replica.applied_watch().borrow());
+        if std::mem::replace(&mut read_at, applied) != applied {
+            let failure = update_loops((&node, &hosted), &tasks, &mut loops).err();
+            node.findings.set(FindingKind::JobFailing, "links", failure.map(|it| it.message));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn is_open_leader(hosted: &HostedDomain) -> bool {
+    let status = hosted.replica.status();
+    let leads = status.leader == Some(status.raft_id) && hosted.replica.has_quorum();
+    leads && hosted.is_open() && !hosted.awaits_recovery_txn()
+}
+
+/// Passes each link to its loops. The record of a link is never deleted.
+fn update_loops(
+    (node, hosted): (&Arc<Node>, &Arc<HostedDomain>),
+    tasks: &Tasks,
+    loops: &mut BTreeMap<String, LinkLoops>,
+) -> Result<(), RequestError> {
+    for link in look_up(hosted, read_links)? {
+        if let Some(running) = loops.get(&link.name) {
+            running.link.send_replace(link);
+            continue;
+        }
+        let (name, group) = (link.name.clone(), tasks.subgroup());
+        let (link, changes) = watch::channel(link);
+        let context = (Arc::clone(node), Arc::clone(hosted), changes);
+        group.keep_running(&format!("greetings to {name}"), context.clone(), keep_greeting);
+        group.keep_running(&format!("changes for {name}"), context, keep_synchronizing);
+        loops.insert(name, LinkLoops { link, group });
+    }
+    Ok(())
+}

@@ -1,0 +1,26 @@
+//! The calls between linked domains. `conclave_kms::links` has the rules, and
+//! `docs/design/links.md` the reasons.
+//!
+//! | module | job |
+//! |---|---|
+//! | `leader` | runs `greeter` and `synchronizer` for each link, on the leader |
+//! | `greeter` | keeps a connection, sends Hello, and reports a broken link |
+//! | `synchronizer`, `schedule` | completes the tasks; chooses the next tasks |
+//! | `question` | the dry run of a client's request, on any node |
+//! | `callee` | the side of the callee |
+//! | `connect`, `dial` | the side of the caller: failover, and a single connection |
+//! | `steps` | the lookups and commits that both sides share |
+
+pub(crate) mod callee;
+mod connect;
+mod dial;
+mod greeter;
+pub(crate) mod leader;
+pub(crate) mod question;
+mod schedule;
+mod steps;
+mod synchronizer;
+
+/// The limit on a message of a proven domain, in both directions. Several times the largest state
+/// of a key, and the largest greeting.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 20;
