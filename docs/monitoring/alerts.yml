@@ -67,6 +67,20 @@ groups:
         annotations:
           summary: "A promotion of {{ $labels.peer }} would lose the writes of {{ $value | humanizeDuration }}"
           description: "Check that the node is open, and check its disk and network."
+      - alert: ConclaveLinkBroken
+        expr: max by (job, link) (conclave_link_up_bool) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The link from {{ $labels.job }} to {{ $labels.link }} carries no keys"
+          description: "Encryption goes on, but rotations of multi-region keys wait. `conclave link status` names the cause."
+      - alert: ConclaveLinkBehind
+        expr: max by (job, link) (conclave_link_oldest_change_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A change in {{ $labels.job }} has waited {{ $value | humanizeDuration }} for {{ $labels.link }}"
+          description: "`conclave link status` names the key and the cause."
       - alert: ConclaveFrequentElections
         expr: max by (job) (increase(conclave_replica_term_changes_total[15m])) > 5
         for: 5m
@@ -113,6 +127,13 @@ groups:
         annotations:
           summary: "The CA or an intermediate CA of {{ $labels.instance }} expires soon"
           description: "Replace the CA; see docs/guides/certificates.md."
+      - alert: ConclaveLinkCertificateExpiring
+        expr: min by (job, link) (conclave_link_certificate_renew_after_seconds) < time()
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate for the link from {{ $labels.job }} to {{ $labels.link }} expires soon"
+          description: "Get a new certificate from the other domain's CA, and replace the files in links/NAME/ on every node."
       - alert: ConclaveDiskNearlyFull
         expr: conclave_disk_free_bytes / conclave_disk_size_bytes < 0.1 or on (job, instance) conclave_findings{kind="cache-disk-nearly-full"} > 0
         for: 5m
