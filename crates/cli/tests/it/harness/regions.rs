@@ -1,6 +1,7 @@
 //! Certificates of other regions, and a second init with these certificates.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
@@ -65,6 +66,38 @@ impl Cluster {
         set_roles.args(["principal", "set-roles", "dev"]);
         run(set_roles.args(roles.map(|role| format!("--role={role}"))));
         Ok(created)
+    }
+
+    /// Takes over the CA in the folder `pki`. [`Self::empty_in`] then issues the nodes' certificates.
+    pub fn adopt_ca(&self, pki: &Path) {
+        for file in ["ca.pem", "ca.key"] {
+            fs::copy(pki.join(file), self.pki().join(file)).unwrap();
+        }
+        for node in &self.nodes {
+            fs::copy(pki.join("ca.pem"), node.config.with_file_name("ca.pem")).unwrap();
+        }
+        for client in ["dev", "operator", "auditor"] {
+            for suffix in ["pem", "key"] {
+                fs::remove_file(self.pki().join(format!("{client}.{suffix}"))).unwrap();
+            }
+            let mut issue = conclave();
+            issue.args(["pki", "issue", "client", client, "--days", "1", "--dir"]);
+            run(issue.arg(self.pki()).arg("--out").arg(self.pki()));
+        }
+    }
+
+    /// Replaces the operator shares. Returns the folder of the old shares, and the old domain id.
+    pub fn deal_operator_shares(&mut self) -> (PathBuf, String) {
+        let shares = tempfile::tempdir_in(self.dir.path()).unwrap().keep();
+        let mut deal = self.command("operator deal", &[1, 2, 3]);
+        let dealt = json(deal.arg("--shares-out").arg(&shares)).unwrap();
+        self.use_operator_shares((shares, dealt["domain_id"].as_str().unwrap().to_owned()))
+    }
+
+    /// Switches to the shares in a folder, and to their domain id. Returns the former pair.
+    pub fn use_operator_shares(&mut self, (shares, id): (PathBuf, String)) -> (PathBuf, String) {
+        let id = self.env.insert("CONCLAVE_DOMAIN".to_owned(), id).unwrap();
+        (std::mem::replace(&mut self.operator_shares, shares), id)
     }
 
     /// The command `line` with JSON output, approved by the numbered operator shares.

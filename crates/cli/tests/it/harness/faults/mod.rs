@@ -6,6 +6,7 @@
 
 pub mod clock;
 pub mod disk;
+pub mod proxy;
 pub mod rot;
 pub mod trace;
 
