@@ -75,7 +75,9 @@ pub(super) fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)
         problems.extend(findings::problems_of(name, &seen.status));
         (name, problems)
     };
-    CHECKS.map(run).into()
+    // The status does not tell whether links exist, so only a problem shows this check.
+    let links = Some(run((findings::LINKS, |_, _| {}))).filter(|(_, found)| !found.is_empty());
+    CHECKS.map(run).into_iter().chain(links).collect()
 }
 
 fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {

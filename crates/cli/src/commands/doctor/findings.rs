@@ -4,6 +4,9 @@ use conclave_proto::v1::{Finding, FindingKind, StatusResponse};
 
 use super::problem::{Problem, Severity};
 
+/// The check of the links to other domains.
+pub(super) const LINKS: &str = "links";
+
 /// The findings of all nodes that belong to `check`.
 pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -14,9 +17,11 @@ pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> 
                 continue;
             }
             let parts = [meaning.summary, subject, detail].into_iter().filter(|it| !it.is_empty());
+            // The leader reports on links, and a new leader does not make a problem new.
+            let owner = if check == LINKS { "link" } else { &node.id };
             problems.push(Problem {
                 code: finding.kind().code(),
-                subject: format!("{} {subject}", node.id).trim_end().to_owned(),
+                subject: format!("{owner} {subject}").trim_end().to_owned(),
                 severity: meaning.severity,
                 message: format!("{} {}", node.id, parts.collect::<Vec<_>>().join(": ")),
                 next_step: meaning.next_step.to_owned(),
@@ -108,6 +113,16 @@ fn meaning(kind: FindingKind) -> Meaning {
             "nodes",
             "keeps clients out",
             "repair the changes that the recovery has undone, and then run `conclave recover admit-clients`",
+        ),
+        FindingKind::LinkBroken => failure(
+            LINKS,
+            "has a link that carries no keys",
+            "run `conclave link status` in both domains. Keys keep working, but their rotations wait; for a lost domain, see docs/guides/lose-a-domain.md",
+        ),
+        FindingKind::LinkBehind => warning(
+            LINKS,
+            "has old changes that wait for a link",
+            "run `conclave link status NAME`, which names the keys and the errors",
         ),
         FindingKind::Unspecified => warning(
             "nodes",
