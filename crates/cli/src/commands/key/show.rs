@@ -1,0 +1,120 @@
+//! Prints a key, a change of a key, and a tombstone.
+
+use conclave_client::Reply;
+use conclave_proto::v1::{GetKeyTombstoneResponse, KeyChange, KeyMetadata};
+use serde_json::{Value, json};
+
+use crate::{
+    app::App,
+    error::CliError,
+    output::{lines, or_dash, printable, with_meta},
+    time::utc,
+};
+
+pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), CliError> {
+    let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
+    let tag_values: Vec<Value> =
+        key.tags.iter().map(|tag| json!({ "key": tag.tag_key, "value": tag.tag_value })).collect();
+    let algorithms = [
+        &key.encryption_algorithms,
+        &key.signing_algorithms,
+        &key.mac_algorithms,
+        &key.key_agreement_algorithms,
+        &key.encapsulation_algorithms,
+    ];
+    let algorithms: Vec<&str> = algorithms.into_iter().flatten().map(String::as_str).collect();
+    let json = json!({
+        "key_id": key.key_id,
+        "arn": key.arn,
+        "state": key.key_state,
+        "spec": key.key_spec,
+        "usage": key.key_usage,
+        "origin": key.origin,
+        "algorithms": algorithms,
+        "description": key.description,
+        "created_ms": key.creation_date_ms,
+        "deletion_ms": key.deletion_date_ms.unwrap_or_default(),
+        "key_material_id": key.current_key_material_id,
+        "expires_ms": key.valid_to_ms.unwrap_or_default(),
+        "tags": tag_values,
+        "aliases": key.aliases,
+        "versions": key.versions,
+        "residency_rules": key.residency_rules,
+    });
+    let tag_texts: Vec<String> =
+        key.tags.iter().map(|tag| format!("{}={}", tag.tag_key, tag.tag_value)).collect();
+    app.show(&with_meta(json, reply), |out| {
+        let text = lines([
+            ("key id", key.key_id.clone()),
+            ("arn", key.arn.clone()),
+            ("state", key.key_state.clone()),
+            ("spec", key.key_spec.clone()),
+            ("usage", key.key_usage.clone()),
+            ("algorithms", algorithms.join(", ")),
+            ("aliases", or_dash(&key.aliases.join(", "))),
+            ("description", or_dash(&key.description)),
+            ("tags", or_dash(&tag_texts.join(", "))),
+            ("created", utc(key.creation_date_ms)),
+            ("deletion", utc(key.deletion_date_ms.unwrap_or_default())),
+            ("origin", key.origin.clone()),
+            ("material expires", utc(key.valid_to_ms.unwrap_or_default())),
+            ("versions", key.versions.to_string()),
+        ]);
+        write!(out, "{text}")?;
+        match key.residency_rules.join(", ") {
+            rules if rules.is_empty() => Ok(()),
+            rules => writeln!(out, "{:<17} {}", "pinned by:", printable(&rules)),
+        }
+    })
+}
+
+/// Prints the *tombstone*, the record that remains of a destroyed key. Old logs and snapshots may
+/// hold copies of the key, encrypted under a numbered *domain key*. Retiring the domain key removes
+/// the domain key from the cluster.
+pub(super) fn show_tombstone(
+    app: &App,
+    reply: &Reply<GetKeyTombstoneResponse>,
+) -> Result<(), CliError> {
+    let response = &reply.value;
+    let json = json!({
+        "arn": response.key_id,
+        "destroyed_ms": response.destroyed_date_ms,
+        "domain_key": response.domain_key,
+        "domain_key_retired": response.domain_key_retired,
+    });
+    app.show(&with_meta(json, reply), |out| {
+        let copies = if response.domain_key_retired {
+            "cannot be decrypted any more: the domain key is retired".to_owned()
+        } else {
+            format!("can be decrypted while domain key {} or older exists", response.domain_key)
+        };
+        let text = lines([
+            ("arn", response.key_id.clone()),
+            ("destroyed", utc(response.destroyed_date_ms)),
+            ("copies", copies),
+        ]);
+        write!(out, "{text}")
+    })
+}
+
+pub(super) fn show_change(app: &App, reply: &Reply<Option<KeyChange>>) -> Result<(), CliError> {
+    let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
+    let deletion_ms = key.deletion_date_ms.unwrap_or_default();
+    let json = json!({
+        "key_id": key.key_id,
+        "arn": key.arn,
+        "state": key.key_state,
+        "deletion_ms": deletion_ms,
+        "versions": key.versions,
+    });
+    app.show(&with_meta(json, reply), |out| {
+        let text = lines([
+            ("key id", key.key_id.clone()),
+            ("arn", key.arn.clone()),
+            ("state", key.key_state.clone()),
+            ("deletion", utc(deletion_ms)),
+            ("versions", key.versions.to_string()),
+        ]);
+        write!(out, "{text}")
+    })
+}
