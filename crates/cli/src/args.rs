@@ -86,6 +86,9 @@ pub(crate) enum Command {
     /// Set and show the allowed regions and the survival goal.
     #[command(subcommand)]
     Domain(commands::domain::DomainCommand),
+    /// Link this domain to other domains, for multi-region keys.
+    #[command(subcommand)]
+    Link(commands::link::LinkCommand),
     /// Create, verify and restore backups.
     #[command(subcommand)]
     Backup(commands::backup::BackupCommand),

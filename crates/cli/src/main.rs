@@ -83,6 +83,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     // These commands hold operator shares, the CA's key or the plaintexts of others in memory.
     if let Command::Operator(_)
     | Command::Node(_)
+    | Command::Link(_)
     | Command::Access(_)
     | Command::Backup(_)
     | Command::Recover(_)
@@ -102,6 +103,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,
         Command::Domain(command) => commands::domain::run(app, command).await,
+        Command::Link(command) => commands::link::run(app, command).await,
         Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Upgrade(command) => commands::upgrade::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,

@@ -4,7 +4,7 @@
 //! Each operator holds a Shamir share, the *operator share*. These actions need the approvals of k
 //! operators: adding a node, replacing the operator shares (`deal`), changing a node's *seal* (the
 //! protection of the node's own share on disk) or its region, changing the allowed regions,
-//! loosening a residency rule, and giving a temporary role without approvers.
+//! loosening a residency rule, adding or removing a link, and giving a temporary role without approvers.
 //!
 //! Each operator runs `conclave operator approve`
 //! and gives the output to the person who runs the action. That person may also sign with share
@@ -12,15 +12,17 @@
 //!
 //! An approval to add a node names the node's *start code*, which identifies a single process.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
 use conclave_kms::residency::{CHANGE_TEXT_BYTES_MAX, RuleChange};
-use conclave_pki::{NodeName, RegionName};
+use conclave_pki::{NodeName, RegionName, domain::DomainId};
 use conclave_proto::seal::{
-    AddNode, AllowRegions, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation, SignedApproval,
+    AddLink, AddNode, AllowRegions, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation,
+    RemoveLink, SignedApproval,
 };
 use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
@@ -151,6 +153,19 @@ pub(crate) struct ApproveArgs {
     /// Approve the change of residency rules in this file, from `conclave apply --save-change`.
     #[arg(long, value_name = "FILE", group = "action")]
     residency_change: Option<PathBuf>,
+    /// Approve a link to this domain. The domain can then get the material of multi-region keys.
+    #[arg(long, value_name = "DOMAIN", group = "action", requires_all = ["id", "regions"])]
+    add_link: Option<RegionName>,
+    /// The newest id of the domain to link. Ask its operators yourself: a wrong id links a wrong
+    /// domain.
+    #[arg(long, value_name = "ID", requires = "add_link")]
+    id: Option<DomainId>,
+    /// All regions that the domain to link may allow.
+    #[arg(long, value_delimiter = ',', value_name = "REGION,...", requires = "add_link")]
+    regions: Vec<RegionName>,
+    /// Approve that multi-region keys go on without their copies in this domain.
+    #[arg(long, value_name = "DOMAIN", group = "action")]
+    remove_link: Option<RegionName>,
     #[command(flatten)]
     start_codes: StartCodes,
     /// The validity period of the approval, 1 to 168 hours.
@@ -168,6 +183,8 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
     for (option, is_given, action, has_action) in [
         ("a region", has_region, "--set-region", args.set_region.is_some()),
         ("--to", args.to.is_some(), "--change-seal", args.change_seal.is_some()),
+        ("--id", args.id.is_some(), "--add-link", args.add_link.is_some()),
+        ("--regions", !args.regions.is_empty(), "--add-link", args.add_link.is_some()),
         ("--until", args.until.is_some(), "--give-role", args.give_role.is_some()),
     ] {
         if is_given && !has_action {
@@ -186,8 +203,21 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
         }
         ApproveArgs { allow_regions: regions, .. } if !regions.is_empty() => allow_regions(regions),
         ApproveArgs { residency_change: Some(file), .. } => change_residency(app, file)?,
+        ApproveArgs { add_link: Some(name), id: Some(id), regions, .. } => {
+            let list = sorted_names(regions).join(", ");
+            app.print_note(&format!(
+                "You approve that the domain {name}, with the id {id}, may get multi-region keys in these regions: {list}."
+            ));
+            add_link(name, *id, regions)
+        }
+        ApproveArgs { remove_link: Some(name), .. } => {
+            app.print_note(&format!(
+                "You approve that multi-region keys go on without the domain {name}, and that the replicas of its keys may be promoted."
+            ));
+            remove_link(name)
+        }
         _ => {
-            let problem = "give --add-node, --residency-change, --deal, --change-seal, --set-region, --allow-regions or --give-role";
+            let problem = "give --add-node, --add-link, --remove-link, --residency-change, --deal, --change-seal, --set-region, --allow-regions or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };
@@ -223,6 +253,22 @@ pub(crate) fn allow_regions(regions: &[RegionName]) -> Action {
     let mut regions: Vec<String> = regions.iter().map(ToString::to_string).collect();
     regions.sort();
     Action::AllowRegions(AllowRegions { regions })
+}
+
+/// The action of linking the domain `name`, which has this newest id and stays within `regions`.
+pub(crate) fn add_link(name: &RegionName, id: DomainId, regions: &[RegionName]) -> Action {
+    let (name, domain_id) = (name.to_string(), id.0.to_vec());
+    Action::AddLink(AddLink { name, domain_id, regions: sorted_names(regions) })
+}
+
+/// The action of going on without the domain `name`.
+pub(crate) fn remove_link(name: &RegionName) -> Action {
+    Action::RemoveLink(RemoveLink { name: name.to_string() })
+}
+
+fn sorted_names(regions: &[RegionName]) -> Vec<String> {
+    let names: BTreeSet<String> = regions.iter().map(ToString::to_string).collect();
+    names.into_iter().collect()
 }
 
 /// The action of giving `principal` a temporary role until the Unix time.
