@@ -17,12 +17,13 @@ use conclave_proto::v1::{
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::copies::{Copies, is_multi_region};
 use crate::{
     app::App,
     error::CliError,
     files,
-    key_arg::KeyArg,
-    output::{lines, or_dash, with_meta},
+    key_arg::{KeyArg, describe_key},
+    output::{lines, or_dash, printable, with_meta},
     time::FutureTime,
 };
 
@@ -117,7 +118,18 @@ pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> 
     };
     let reply = app.wait("importing", client.import_key_material(request)).await;
     let reply = reply.map_err(|error| explain_refusal(error, material.len()))?;
-    show(app, &reply.map(|imported| (imported.key_id, imported.key_material_id)), warning)
+    let notes = app.wait("waiting for the cluster", next_steps(app, &reply.value.key_id)).await;
+    show(app, &reply.map(|imported| (imported.key_id, imported.key_material_id)), warning, &notes)
+}
+
+/// What a replicated key still waits for. The import is committed, so a failure only costs the notes.
+async fn next_steps(app: &App, arn: &str) -> Vec<String> {
+    let Some(client) = app.client_without_request_id().ok().filter(|_| is_multi_region(arn)) else {
+        return Vec::new();
+    };
+    let key = describe_key(&client, arn).await.ok();
+    let copies = key.as_ref().and_then(Copies::of).filter(|copies| copies.is_replicated());
+    copies.map(Copies::notes).unwrap_or_default()
 }
 
 pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), CliError> {
@@ -127,7 +139,7 @@ pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), Cl
         key_material_id: args.material.unwrap_or_default(),
     };
     let reply = app.wait("deleting", client.delete_imported_key_material(request)).await?;
-    show(app, &reply.map(|deleted| (deleted.key_id, deleted.key_material_id)), None)
+    show(app, &reply.map(|deleted| (deleted.key_id, deleted.key_material_id)), None, &[])
 }
 
 /// Errors never quote the content, which is secret.
@@ -193,15 +205,20 @@ fn show(
     app: &App,
     reply: &Reply<(String, Option<String>)>,
     warning: Option<&str>,
+    notes: &[String],
 ) -> Result<(), CliError> {
     let (arn, material) = &reply.value;
     let mut json = json!({ "arn": arn, "key_material_id": material });
     if let Some(warning) = warning {
         json["warnings"] = json!([warning]);
     }
+    if !notes.is_empty() {
+        json["notes"] = json!(notes);
+    }
     app.show(&with_meta(json, reply), |out| {
         let material = or_dash(material.as_deref().unwrap_or_default());
-        write!(out, "{}", lines([("arn", arn.clone()), ("material", material)]))
+        write!(out, "{}", lines([("arn", arn.clone()), ("material", material)]))?;
+        notes.iter().try_for_each(|note| writeln!(out, "{:<9} {}", "note:", printable(note)))
     })
 }
 

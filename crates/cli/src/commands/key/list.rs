@@ -7,6 +7,7 @@ use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
+use super::copies::Copies;
 use crate::{
     app::App,
     calls::retry_throttled,
@@ -45,12 +46,20 @@ pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(
     let listed: Vec<Value> = keys.iter().map(to_json).collect();
     app.show(&json!({ "keys": listed, "read_index": read_index }), |out| {
         let header = ["KEY ID", "ALIASES", "STATE", "DESCRIPTION"];
-        writeln!(out, "{}", table(header, keys.iter().map(to_row)))
+        if !keys.iter().filter_map(Copies::of).any(Copies::is_replicated) {
+            return writeln!(out, "{}", table(header, keys.iter().map(to_row)));
+        }
+        let rows = keys.iter().map(|key| {
+            let [id, aliases, state, description] = to_row(key);
+            let copies = Copies::of(key).map(Copies::summary).unwrap_or_default();
+            [id, aliases, state, or_dash(&copies), description]
+        });
+        writeln!(out, "{}", table(["KEY ID", "ALIASES", "STATE", "COPIES", "DESCRIPTION"], rows))
     })
 }
 
 /// Returns the keys of all pages, and the Raft log index at which the last page was read.
-async fn list_ids(
+pub(super) async fn list_ids(
     client: &Client,
     limit: Option<u64>,
 ) -> Result<(Vec<KeyListEntry>, u64), CliError> {
@@ -59,7 +68,8 @@ async fn list_ids(
     let mut marker = String::new();
     loop {
         let limit = Some(i32::try_from(left).unwrap_or(PAGE_MAX).min(PAGE_MAX));
-        let page = client.list_keys(ListKeysRequest { limit, marker }).await?.value;
+        let request = ListKeysRequest { limit, marker };
+        let page = retry_throttled(client, || client.list_keys(request.clone())).await?.value;
         left = left.saturating_sub(page.keys.len() as u64);
         keys.extend(page.keys);
         match page.next_marker {
@@ -106,5 +116,6 @@ fn to_json(key: &KeyMetadata) -> Value {
         "aliases": key.aliases,
         "state": key.key_state,
         "description": key.description,
+        "multi_region": Copies::of(key).map(Copies::to_json),
     })
 }

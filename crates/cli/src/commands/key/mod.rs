@@ -1,24 +1,27 @@
 //! `conclave key`: creates keys and manages their life cycle.
 
+pub(crate) mod copies;
 mod import;
 mod labels;
 mod list;
 mod policy;
+mod promote;
+mod replicate;
 mod rotation;
 mod show;
 mod signing;
 
 use clap::{Args, Subcommand};
 use conclave_proto::v1::{
-    CancelKeyDeletionRequest, CreateKeyRequest, DescribeKeyRequest, DisableKeyRequest,
-    EnableKeyRequest, GetKeyTombstoneRequest, RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest,
+    CancelKeyDeletionRequest, CreateKeyRequest, DisableKeyRequest, EnableKeyRequest,
+    GetKeyTombstoneRequest, ScheduleKeyDeletionRequest,
 };
 
 use self::import::{DeleteMaterialArgs, ImportArgs};
 use self::policy::KeyPolicyCommand;
 
 use self::rotation::RotationCommand;
-use self::show::{show_change, show_metadata, show_tombstone};
+use self::show::{describe, show_change, show_metadata, show_tombstone};
 use self::signing::{MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
 use crate::{
     app::App,
@@ -40,7 +43,20 @@ pub(crate) enum KeyCommand {
     /// Disable a key. Takes effect on all nodes at once.
     Disable(KeyArg),
     /// Rotate a key now. Older versions still decrypt.
+    ///
+    /// The new version of a replicated key becomes current when every copy has stored it.
     Rotate(KeyArg),
+    /// Copy a multi-region key to a linked domain.
+    ///
+    /// The replica has the same id and material. As in AWS KMS, it gets none of the primary's
+    /// aliases, tags, description and policy.
+    Replicate(replicate::ReplicateArgs),
+    /// Make a replica the primary key. Run the command in the domain of the present primary.
+    SetPrimary(replicate::SetPrimaryArgs),
+    /// Make this domain's replica the primary key, after the loss of the primary.
+    ///
+    /// First run `conclave link remove` for the lost domain; see docs/guides/lose-a-domain.md.
+    Promote(promote::PromoteArgs),
     /// Import material into a key from `key create --external`.
     Import(ImportArgs),
     /// Delete imported material. The key is unusable until the same material is imported again.
@@ -135,6 +151,9 @@ pub(crate) struct CreateArgs {
     /// Create the key without material, for `key import`.
     #[arg(long)]
     external: bool,
+    /// Create a key that `key replicate` can copy to linked domains. Cannot change later.
+    #[arg(long)]
+    multi_region: bool,
     /// A description of the key.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -154,18 +173,17 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
                 key_spec: args.spec.unwrap_or_default(),
                 key_usage: args.usage.unwrap_or_default(),
                 origin: if args.external { "EXTERNAL" } else { "" }.to_owned(),
+                multi_region: args.multi_region,
                 ..CreateKeyRequest::default()
             };
             let reply = app.wait("creating the key", client.create_key(request)).await?;
             show_metadata(app, &reply.map(|response| response.key_metadata))
         }
         KeyCommand::List(args) => list::run(app, &client, &args).await,
-        KeyCommand::Describe(key) => {
-            let request = DescribeKeyRequest { key_id: key.name(), ..Default::default() };
-            let call = client.describe_key(request);
-            let reply = app.wait("waiting for the cluster", call).await?;
-            show_metadata(app, &reply.map(|response| response.key_metadata))
-        }
+        KeyCommand::Describe(key) => show_metadata(
+            app,
+            &app.wait("waiting for the cluster", describe(&client, key.name())).await?,
+        ),
         KeyCommand::Enable(key) => {
             let key_id = key.resolve(app, &client).await?;
             let call = client.enable_key(EnableKeyRequest { key_id });
@@ -178,12 +196,10 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
             let reply = app.wait("disabling", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
-        KeyCommand::Rotate(key) => {
-            let key_id = key.resolve(app, &client).await?;
-            let call = client.rotate_key_on_demand(RotateKeyOnDemandRequest { key_id });
-            let reply = app.wait("rotating", call).await?;
-            show_change(app, &reply.map(|response| response.key))
-        }
+        KeyCommand::Rotate(key) => rotation::rotate(app, &client, key).await,
+        KeyCommand::Replicate(args) => replicate::replicate(app, &client, args).await,
+        KeyCommand::SetPrimary(args) => replicate::set_primary(app, &client, args).await,
+        KeyCommand::Promote(args) => promote::run(app, &client, args).await,
         KeyCommand::Import(args) => import::import(app, args).await,
         KeyCommand::DeleteMaterial(args) => import::delete(app, args).await,
         KeyCommand::ScheduleDeletion { key, days } => {

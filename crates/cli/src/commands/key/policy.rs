@@ -1,6 +1,6 @@
 //! `conclave key policy`: shows and replaces key policies.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest};
@@ -43,15 +43,12 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
             app.show(&with_meta(json!({ "policy": policy }), &reply), |out| writeln!(out, "{text}"))
         }
         KeyPolicyCommand::Put { key, file, bypass_lockout_check } => {
-            let hint = "shorten the policy";
-            let bytes = read_input(file.as_deref(), POLICY_BYTES_MAX, hint)?;
-            let policy = std::str::from_utf8(&bytes)
-                .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))?;
+            let policy = read_policy(file.as_deref())?;
             let key_id = key.resolve(app, &client).await?;
-            let warnings = warn_about_key_policy(app, &key_id, policy).await?;
+            let warnings = warn_about_key_policy(app, &key_id, &policy).await?;
             let request = PutKeyPolicyRequest {
                 key_id: key_id.clone(),
-                policy: policy.to_owned(),
+                policy,
                 bypass_policy_lockout_safety_check: bypass_lockout_check,
                 ..PutKeyPolicyRequest::default()
             };
@@ -61,4 +58,11 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
             })
         }
     }
+}
+
+/// Reads a key policy from a file, or from standard input.
+pub(super) fn read_policy(file: Option<&Path>) -> Result<String, CliError> {
+    let bytes = read_input(file, POLICY_BYTES_MAX, "shorten the policy")?;
+    String::from_utf8(bytes.to_vec())
+        .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))
 }

@@ -1,19 +1,31 @@
-//! `conclave key rotation`: manages automatic rotation and lists key versions.
+//! `conclave key rotate` and `key rotation`: rotates keys, and lists their versions.
+
+use std::time::{Duration, Instant};
 
 use clap::Subcommand;
+use conclave_client::Client;
 use conclave_proto::v1::{
-    DisableKeyRotationRequest, EnableKeyRotationRequest, GetKeyRotationStatusRequest,
-    ListKeyRotationsRequest, RotationsListEntry,
+    DisableKeyRotationRequest, EnableKeyRotationRequest, GetKeyRotationStatusRequest, KeyMetadata,
+    ListKeyRotationsRequest, RotateKeyOnDemandRequest, RotationsListEntry,
 };
 use serde_json::{Value, json};
 
+use super::{
+    copies::{Copies, is_multi_region},
+    show::{show_change, show_change_with},
+};
 use crate::{
     app::App,
     error::CliError,
-    key_arg::KeyArg,
+    key_arg::{KeyArg, describe_key},
     output::{lines, or_dash, table, with_meta},
     time::utc,
 };
+
+/// How long `key rotate` waits for the other copies. A working link needs a few round trips.
+const COPIES_WAIT: Duration = Duration::from_secs(3);
+/// Each look at a key has an audit entry.
+const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RotationCommand {
@@ -61,6 +73,38 @@ pub(crate) async fn run(app: &App, command: RotationCommand) -> Result<(), CliEr
     }
 }
 
+/// `conclave key rotate`. The response does not tell whether the new version is current.
+pub(super) async fn rotate(app: &App, client: &Client, key: KeyArg) -> Result<(), CliError> {
+    let key_id = key.resolve(app, client).await?;
+    let call = client.rotate_key_on_demand(RotateKeyOnDemandRequest { key_id });
+    let mut reply = app.wait("rotating", call).await?.map(|response| response.key);
+    let Some(change) = reply.value.as_mut().filter(|key| is_multi_region(&key.key_id)) else {
+        return show_change(app, &reply);
+    };
+    // The rotation is committed, so a failed look at the key must not fail the command.
+    let after = app.wait("waiting for the other copies", wait_for_copies(app, &change.arn)).await;
+    let Ok(key) = after else {
+        let note = "the key cannot be read; with replicas, the new version may not be current yet";
+        return show_change_with(app, &reply, json!({ "pending_version": null }), Some(note));
+    };
+    change.versions = key.versions;
+    let waiting = Copies::of(&key).filter(|copies| copies.has_pending_version());
+    let note = waiting.map(|copies| copies.notes().join("; "));
+    show_change_with(app, &reply, json!({ "pending_version": note.is_some() }), note.as_deref())
+}
+
+async fn wait_for_copies(app: &App, arn: &str) -> Result<KeyMetadata, CliError> {
+    let (client, deadline) = (app.client_without_request_id()?, Instant::now() + COPIES_WAIT);
+    loop {
+        let key = describe_key(&client, arn).await?;
+        if !Copies::of(&key).is_some_and(Copies::has_pending_version) || Instant::now() >= deadline
+        {
+            return Ok(key);
+        }
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+}
+
 async fn status(app: &App, key_id: String) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
     let request = GetKeyRotationStatusRequest { key_id };
@@ -74,6 +118,7 @@ async fn status(app: &App, key_id: String) -> Result<(), CliError> {
         "enabled": response.key_rotation_enabled,
         "period_days": days,
         "next_ms": next_ms,
+        "waiting_since_ms": response.on_demand_rotation_start_date_ms,
     });
     app.show(&with_meta(json, &reply), |out| {
         let text = lines([
@@ -82,7 +127,10 @@ async fn status(app: &App, key_id: String) -> Result<(), CliError> {
             ("every", or_dash(&days.map(|days| format!("{days} days")).unwrap_or_default())),
             ("next", utc(next_ms)),
         ]);
-        write!(out, "{text}")
+        write!(out, "{text}")?;
+        response.on_demand_rotation_start_date_ms.map_or(Ok(()), |since_ms| {
+            writeln!(out, "{:<9} for the other copies, since {}", "waiting:", utc(since_ms))
+        })
     })
 }
 

@@ -1,15 +1,25 @@
 //! Prints a key, a change of a key, and a tombstone.
 
-use conclave_client::Reply;
-use conclave_proto::v1::{GetKeyTombstoneResponse, KeyChange, KeyMetadata};
+use conclave_client::{Client, Reply};
+use conclave_proto::v1::{DescribeKeyRequest, GetKeyTombstoneResponse, KeyChange, KeyMetadata};
 use serde_json::{Value, json};
 
+use super::copies::Copies;
 use crate::{
     app::App,
     error::CliError,
     output::{lines, or_dash, printable, with_meta},
     time::utc,
 };
+
+/// Calls DescribeKey, for [`show_metadata`].
+pub(super) async fn describe(
+    client: &Client,
+    key_id: String,
+) -> Result<Reply<Option<KeyMetadata>>, CliError> {
+    let reply = client.describe_key(DescribeKeyRequest { key_id, ..Default::default() }).await?;
+    Ok(reply.map(|response| response.key_metadata))
+}
 
 pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), CliError> {
     let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
@@ -40,6 +50,7 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
         "aliases": key.aliases,
         "versions": key.versions,
         "residency_rules": key.residency_rules,
+        "multi_region": Copies::of(key).map(Copies::to_json),
     });
     let tag_texts: Vec<String> =
         key.tags.iter().map(|tag| format!("{}={}", tag.tag_key, tag.tag_value)).collect();
@@ -55,16 +66,18 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
             ("description", or_dash(&key.description)),
             ("tags", or_dash(&tag_texts.join(", "))),
             ("created", utc(key.creation_date_ms)),
-            ("deletion", utc(key.deletion_date_ms.unwrap_or_default())),
+            ("deletion", deletion_text(&key.key_state, key.deletion_date_ms)),
             ("origin", key.origin.clone()),
             ("material expires", utc(key.valid_to_ms.unwrap_or_default())),
             ("versions", key.versions.to_string()),
         ]);
         write!(out, "{text}")?;
-        match key.residency_rules.join(", ") {
-            rules if rules.is_empty() => Ok(()),
-            rules => writeln!(out, "{:<17} {}", "pinned by:", printable(&rules)),
+        let pins = Some(key.residency_rules.join(", ")).filter(|rules| !rules.is_empty());
+        let copies = Copies::of(key).map(Copies::fields).unwrap_or_default();
+        for (name, value) in pins.map(|rules| ("pinned by", rules)).into_iter().chain(copies) {
+            writeln!(out, "{:<17} {}", format!("{name}:"), printable(&value))?;
         }
+        Ok(())
     })
 }
 
@@ -98,23 +111,40 @@ pub(super) fn show_tombstone(
 }
 
 pub(super) fn show_change(app: &App, reply: &Reply<Option<KeyChange>>) -> Result<(), CliError> {
+    show_change_with(app, reply, json!({}), None)
+}
+
+/// Prints a change with the further fields in `json`, or with a note.
+pub(super) fn show_change_with(
+    app: &App,
+    reply: &Reply<Option<KeyChange>>,
+    mut json: Value,
+    note: Option<&str>,
+) -> Result<(), CliError> {
     let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
-    let deletion_ms = key.deletion_date_ms.unwrap_or_default();
-    let json = json!({
-        "key_id": key.key_id,
-        "arn": key.arn,
-        "state": key.key_state,
-        "deletion_ms": deletion_ms,
-        "versions": key.versions,
-    });
+    json["key_id"] = json!(key.key_id);
+    json["arn"] = json!(key.arn);
+    json["state"] = json!(key.key_state);
+    json["deletion_ms"] = json!(key.deletion_date_ms.unwrap_or_default());
+    json["versions"] = json!(key.versions);
     app.show(&with_meta(json, reply), |out| {
         let text = lines([
             ("key id", key.key_id.clone()),
             ("arn", key.arn.clone()),
             ("state", key.key_state.clone()),
-            ("deletion", utc(deletion_ms)),
+            ("deletion", deletion_text(&key.key_state, key.deletion_date_ms)),
             ("versions", key.versions.to_string()),
         ]);
-        write!(out, "{text}")
+        write!(out, "{text}")?;
+        note.map_or(Ok(()), |note| writeln!(out, "{:<9} {}", "note:", printable(note)))
     })
+}
+
+fn deletion_text(state: &str, deletion_ms: Option<u64>) -> String {
+    match state {
+        "PendingReplicaDeletion" => {
+            "the waiting period begins when the last replica is destroyed".to_owned()
+        }
+        _ => utc(deletion_ms.unwrap_or_default()),
+    }
 }
