@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
 use conclave_client::Client;
-use conclave_kms::residency::{Loosening, RuleChange};
+use conclave_kms::residency::{Loosening, RuleChange, Rules};
 use conclave_proto::v1::ResidencyViolation;
 use serde_json::{Value, json};
 
 use super::{
-    load::{ACCESS_DENIED, except, load, load_rules},
+    load::{ACCESS_DENIED, except, load, load_links, load_rules},
     manifest::Manifest,
     model::{DAY_MS, Kinds, Model},
     plan::Plan,
@@ -58,6 +58,8 @@ pub(crate) struct ApplyArgs {
 /// The facts about residency rules that a plan's steps do not show.
 #[derive(Default)]
 struct RulesReview {
+    /// The rules after the plan. `None` if the rules were not read.
+    rules: Option<Rules>,
     to_approve: Option<(RuleChange, Loosening)>,
     violations: Vec<ResidencyViolation>,
     /// Shown even if the plan has no step.
@@ -70,11 +72,17 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
     let current = app.wait("reading the cluster", load(&client, manifest.kinds, &manifest)).await?;
     let mut plan = Plan::new(&current, &manifest, args.prune)?;
     let planning = plan_rules(&client, &current, &manifest, args.prune, &mut plan);
-    let RulesReview { to_approve, violations, warnings } =
+    let RulesReview { rules, to_approve, violations, warnings } =
         app.wait("reading the residency rules", planning).await?;
+    if plan.has_replications()
+        && let Some(links) = app.wait("reading the links", load_links(&client, &current)).await?
+    {
+        plan.check_replications(&links, rules.as_ref());
+    }
     prepare_approvals(&mut plan, to_approve, args)?;
     if plan.steps.is_empty() {
-        let text = warnings_text(&warnings) + &violations_text(&violations);
+        let text =
+            warnings_text(&plan.drift) + &warnings_text(&warnings) + &violations_text(&violations);
         let json = to_json(&plan, &violations, None, false);
         return app.show(&json, |out| writeln!(out, "{text}no changes"));
     }
@@ -116,7 +124,12 @@ async fn plan_rules(
         plan.retain_violations(&planned.rules, &mut violations);
     }
     let warnings = plan.warnings[earlier_warnings..].to_vec();
-    Ok(RulesReview { to_approve: planned.to_approve, violations, warnings })
+    Ok(RulesReview {
+        rules: Some(planned.rules),
+        to_approve: planned.to_approve,
+        violations,
+        warnings,
+    })
 }
 
 /// Saves the change for the operators, or adds their approvals to the plan's first step.

@@ -6,6 +6,7 @@ use conclave_client::Client;
 use conclave_kms::{
     DomainInfo,
     access::{Role, Settings},
+    links::{LINKS_LEVEL, LinkRefusal},
     residency::ResidencyRefusal,
 };
 use conclave_policy::{Policy, PolicyKind};
@@ -69,9 +70,10 @@ pub(super) async fn load(
         model.principals.extend(all.into_iter().map(|info| (info.name.clone(), info)));
         model.known.principals = true;
     }
-    for alias in manifest.aliases() {
-        if model.key(alias).is_none()
-            && let Some(mut key) = except(NOT_FOUND, load_key(client, alias).await)?
+    let replicas = manifest.keys.values().filter_map(|table| table.replica_of.as_ref());
+    for name in manifest.aliases().chain(replicas) {
+        if model.key(name).is_none()
+            && let Some(mut key) = except(NOT_FOUND, load_key(client, name).await)?
         {
             let request = v1::GetKeyRotationStatusRequest { key_id: key.metadata.arn.clone() };
             let call = || client.get_key_rotation_status(request.clone());
@@ -97,6 +99,18 @@ pub(super) async fn load_rules(
         return Ok(None);
     }
     read(model, is_required, "GetResidencyRules", StoredRules::read(client, declared())).await
+}
+
+/// Reads the links if the caller's roles allow.
+pub(super) async fn load_links(
+    client: &Client,
+    model: &Model,
+) -> Result<Option<Vec<v1::LinkStatus>>, CliError> {
+    if model.feature_level < LINKS_LEVEL {
+        return Err(CliError::NotDone(LinkRefusal::TooEarly.to_string()));
+    }
+    let call = retry_throttled(client, || client.list_links(v1::ListLinksRequest {}));
+    Ok(read(model, false, "ListLinks", call).await?.map(|reply| reply.value.links))
 }
 
 /// Reads a key with its policy, and with its grants if the caller may list the grants.

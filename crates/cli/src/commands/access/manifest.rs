@@ -9,7 +9,11 @@ use std::{
     sync::Arc,
 };
 
-use conclave_kms::access::{Role, Settings, built_in_role};
+use conclave_kms::{
+    KeyId,
+    access::{Role, Settings, built_in_role},
+};
+use conclave_pki::RegionName;
 use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::v1;
 use serde::Deserialize;
@@ -77,6 +81,11 @@ pub(super) struct KeyTable {
     pub(super) usage: Option<String>,
     /// Somebody knows the material of an imported key, so the files must accept the key explicitly.
     pub(super) imported: bool,
+    pub(super) multi_region: bool,
+    /// The other domains that must have a copy.
+    pub(super) replicas: BTreeSet<String>,
+    /// The id of a key that another domain has replicated to this domain.
+    pub(super) replica_of: Option<String>,
     pub(super) description: String,
     pub(super) tags: BTreeMap<String, String>,
     pub(super) rotation_days: Option<i32>,
@@ -154,6 +163,7 @@ impl Manifest {
                 *alias = parse_alias(alias)
                     .map_err(|error| invalid(path, format!("{alias}: {error}")))?;
             }
+            key.parse_copies().map_err(|error| invalid(path, format!("key {name}: {error}")))?;
             if let Some(file) = &key.policy {
                 key.policy_text = Some(read_policy(&dir.join(file), PolicyKind::Key)?);
             }
@@ -166,6 +176,34 @@ impl Manifest {
                 once(rules.insert(name.clone(), rule).is_none(), &name)?;
             }
         }
+        Ok(())
+    }
+}
+
+impl KeyTable {
+    /// Checks the fields of a multi-region key, and reduces `replica_of` to a key id.
+    fn parse_copies(&mut self) -> Result<(), String> {
+        for name in &self.replicas {
+            if name.parse::<RegionName>().is_err() {
+                return Err(format!("{name:?} in `replicas` is not the name of a domain"));
+            }
+        }
+        let Some(given) = &self.replica_of else {
+            return match self.multi_region || self.replicas.is_empty() {
+                true => Ok(()),
+                false => Err("`replicas` needs `multi_region = true`".to_owned()),
+            };
+        };
+        if !self.replicas.is_empty() || self.rotation_days.is_some() {
+            return Err("the files of the primary have `replicas` and `rotation_days`; remove them from a table with `replica_of`".to_owned());
+        }
+        let id = given.split_once(":key/").map_or(given.as_str(), |(_, id)| id);
+        let id = KeyId::parse(id).filter(|_| id.starts_with("mrk-")).ok_or_else(|| {
+            format!(
+                "`replica_of` needs the id (mrk-…) or the ARN of a multi-region key, not {given:?}"
+            )
+        })?;
+        (self.replica_of, self.multi_region) = (Some(id.to_string()), true);
         Ok(())
     }
 }

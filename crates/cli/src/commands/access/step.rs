@@ -74,10 +74,15 @@ calls! {
     CreateAlias create_alias(CreateAliasRequest, target_key_id);
     UpdateAlias update_alias(UpdateAliasRequest, target_key_id);
     DeleteAlias delete_alias(DeleteAliasRequest);
+    ReplicateKey replicate_key(ReplicateKeyRequest, key_id);
     PutResidencyRules put_residency_rules(PutResidencyRulesRequest);
 }
 
 impl Call {
+    pub(super) fn is_replication(&self) -> bool {
+        matches!(self, Self::ReplicateKey(_))
+    }
+
     /// Replaces the made-up ids in residency rules. `new_arns` has the real ARN for each made-up ARN.
     pub(super) fn with_real_keys(mut self, new_arns: &BTreeMap<&String, String>) -> Self {
         let id = |arn: &str| arn.rsplit('/').next().unwrap_or_default().to_owned();

@@ -18,6 +18,7 @@ use crate::{
         model::Key,
         step::{Call, canonical},
     },
+    commands::key::copies::Copies,
     error::CliError,
     time::now_ms,
 };
@@ -31,6 +32,9 @@ impl Plan {
     ) -> Result<(), CliError> {
         let subject = &format!("key {alias}");
         let new = self.new_key(alias, table).map_err(|reason| invalid(subject, reason))?;
+        if let Some(id) = &table.replica_of {
+            self.name_replica(subject, alias, id)?;
+        }
         let old = match self.model.key(alias) {
             Some(old) => old.clone(),
             None => self.create_key(subject, table, new.clone())?,
@@ -51,7 +55,12 @@ impl Plan {
                 &table.description,
             )?;
         }
-        if old.rotation_days != table.rotation_days {
+        let primary = Copies::of(&old.metadata).filter(|it| it.is_replica()).map(Copies::primary);
+        if let Some(primary) = primary.filter(|_| changes_rotation(&old, table)) {
+            self.warn_of_drift(format!(
+                "{subject}: rotation_days differs, and only the primary in {primary} can change the rotation"
+            ));
+        } else if changes_rotation(&old, table) {
             let call = match table.rotation_days {
                 None => {
                     Call::DisableKeyRotation(v1::DisableKeyRotationRequest { key_id: key_id() })
@@ -87,6 +96,24 @@ impl Plan {
         Ok(())
     }
 
+    /// Gives the identifying alias to the replica `id`. Only the primary's domain creates a replica.
+    fn name_replica(&mut self, subject: &str, alias: &str, id: &str) -> Result<(), CliError> {
+        let Some(arn) = self.model.key(id).map(|key| key.metadata.arn.clone()) else {
+            let reason = format!(
+                "this domain has no copy of {id}; first replicate the key in the primary's domain"
+            );
+            return Err(invalid(subject, reason));
+        };
+        match self.model.key(alias).map(|key| key.metadata.key_id.clone()) {
+            None => self.point_alias(subject, alias, &arn),
+            Some(found) if found == id => Ok(()),
+            Some(found) => Err(invalid(
+                subject,
+                format!("the alias names the key {found}, not {id}; use a new alias for a new key"),
+            )),
+        }
+    }
+
     /// The key as CreateKey would create the key, with a made-up id.
     fn new_key(&self, alias: &str, table: &KeyTable) -> Result<Key, String> {
         let domain = &self.model.domain;
@@ -95,7 +122,8 @@ impl Plan {
             .and_then(|policy| policy.check_account(&domain.account).map(|()| Arc::new(policy)))
             .map_err(|error| error.to_string())?;
         let metadata = v1::KeyMetadata {
-            arn: domain.key_arn(KeyId::new(Uuid::new_v4().into_bytes())),
+            arn: domain.key_arn(made_up_id(table.multi_region)),
+            multi_region: table.multi_region,
             key_spec: table.spec.as_deref().unwrap_or("SYMMETRIC_DEFAULT").to_owned(),
             key_usage: table.usage.as_deref().unwrap_or("ENCRYPT_DECRYPT").to_owned(),
             key_state: "Enabled".to_owned(),
@@ -115,6 +143,7 @@ impl Plan {
         let policy = table.policy_text.clone().unwrap_or_default();
         let text = [
             format!("{key_spec} {key_usage}\n"),
+            if table.multi_region { "multi-region\n" } else { "" }.to_owned(),
             description_text(&description),
             tags_text(&table.tags),
             canonical(&policy),
@@ -127,6 +156,7 @@ impl Plan {
             description,
             tags,
             policy,
+            multi_region: table.multi_region,
             ..Default::default()
         };
         self.push(subject, "*", Call::CreateKey(request), "", &text.concat())?;
@@ -223,6 +253,12 @@ fn check_change(
             "the key is {key_spec} for {key_usage} and cannot change; use a new alias for a new key"
         ));
     }
+    if table.multi_region && !old.metadata.multi_region {
+        return Err(
+            "the key is a single-region key and cannot change; use a new alias for a new key"
+                .to_owned(),
+        );
+    }
     if table.imported != (origin == "EXTERNAL") {
         return Err(format!(
             "the origin is {origin}; set `imported = true` only for an existing key with imported material that you trust"
@@ -231,19 +267,33 @@ fn check_change(
     if aliases.iter().filter(|alias| manifest.keys.contains_key(*alias)).count() > 1 {
         return Err(format!("{} name the same key; describe the key once", aliases.join(" and ")));
     }
-    if key_state == "PendingDeletion" {
+    if key_state == "PendingDeletion" || key_state == "PendingReplicaDeletion" {
         return Err(
             "the key is pending deletion; remove the key from the files, or cancel the deletion"
                 .to_owned(),
         );
     }
     let can_rotate = [key_spec, origin, key_state] == ["SYMMETRIC_DEFAULT", "AWS_KMS", "Enabled"];
-    if old.rotation_days != table.rotation_days && !can_rotate {
+    let is_replica = Copies::of(&old.metadata).is_some_and(Copies::is_replica);
+    if changes_rotation(old, table) && !is_replica && !can_rotate {
         return Err(
             "only an enabled, generated SYMMETRIC_DEFAULT key can change rotation_days".to_owned()
         );
     }
     Ok(())
+}
+
+/// A table with `replica_of` leaves the rotation alone, also after a promotion.
+fn changes_rotation(old: &Key, table: &KeyTable) -> bool {
+    table.replica_of.is_none() && old.rotation_days != table.rotation_days
+}
+
+/// A random id of the right kind, because a policy can match the prefix of a multi-region key.
+fn made_up_id(is_multi_region: bool) -> KeyId {
+    let random = Uuid::new_v4().into_bytes();
+    // The id of a multi-region key is a UUID of the custom version.
+    let custom = uuid::Builder::from_custom_bytes(random).into_uuid().into_bytes();
+    KeyId::new(if is_multi_region { custom } else { random })
 }
 
 fn to_tags(tags: &BTreeMap<String, String>) -> Vec<v1::Tag> {

@@ -1,10 +1,11 @@
 //! Derives the changes that make the cluster match a folder.
 //!
 //! Each step needs only earlier steps: roles, principals, settings (with approvers and schedules),
-//! keys, and deletions last. A plan is not one transaction, so principals leave before a role gains
+//! keys, deletions, and replications last. A plan is not one transaction, so principals leave before a role gains
 //! rights.
 
 mod keys;
+mod replicas;
 pub(super) mod residency;
 
 use std::{
@@ -21,7 +22,7 @@ use super::{
     settings,
     step::{Call, Step, canonical, diff},
 };
-use crate::error::CliError;
+use crate::{error::CliError, output::printable};
 
 /// The actions on a key without which the caller could not apply the folder again.
 const NEEDED_ON_KEYS: [&str; 4] =
@@ -36,6 +37,8 @@ pub(super) struct Plan {
     pub(super) obstacles: Vec<String>,
     /// The rights that the files do not control, and the traps in the policies of the files.
     pub(super) warnings: Vec<String>,
+    /// The warnings about differences from the files that no step removes.
+    pub(super) drift: Vec<String>,
 }
 
 impl Plan {
@@ -46,6 +49,7 @@ impl Plan {
             model: current.clone(),
             obstacles: Vec::new(),
             warnings: Vec::new(),
+            drift: Vec::new(),
         };
         if prune {
             // The approvers must still approve the new settings.
@@ -80,6 +84,9 @@ impl Plan {
         if prune {
             plan.prune(manifest)?;
         }
+        for (alias, table) in &manifest.keys {
+            plan.put_replicas(alias, table)?;
+        }
         plan.check_lockout(current, manifest);
         plan.review_policies(manifest);
         Ok(plan)
@@ -102,6 +109,12 @@ impl Plan {
         let (subject, resource) = (subject.to_owned(), resource.to_owned());
         self.steps.push((action.name(), Step { call, subject, resource, diff: diff(old, new) }));
         Ok(())
+    }
+
+    fn warn_of_drift(&mut self, warning: String) {
+        let warning = printable(&warning);
+        self.warnings.push(warning.clone());
+        self.drift.push(warning);
     }
 
     fn put_role(&mut self, role: &Arc<Role>) -> Result<(), CliError> {

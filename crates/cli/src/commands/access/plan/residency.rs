@@ -1,8 +1,8 @@
 //! The steps of a plan that change the residency rules.
 //!
 //! A change that needs approvals is the first step. So wrong approvals stop the plan before any
-//! other change, and the tags can use the looser rules. All other changes are the last step, when
-//! the new keys of the plan have their ids.
+//! other change, and the tags can use the looser rules. All other changes come when the new keys
+//! of the plan have their ids, and only the replications follow.
 
 use std::collections::BTreeSet;
 
@@ -61,6 +61,7 @@ impl Plan {
         self.check_keys(current, &last, stored)?;
         if !last.current.iter().eq(last.next.iter()) {
             self.push_rules(&last, &new_keys)?;
+            self.steps.sort_by_key(|(_, step)| step.call.is_replication());
         }
         Ok(PlannedRules { rules: last.next, to_approve: loosening.map(|reason| (first, reason)) })
     }
@@ -219,11 +220,11 @@ fn alias_of(name: &str) -> &str {
     name.find("alias/").map_or("", |start| &name[start..])
 }
 
-fn key_id(key: &Key) -> KeyId {
+pub(super) fn key_id(key: &Key) -> KeyId {
     let id = key.metadata.arn.rsplit('/').next().and_then(KeyId::parse);
     id.expect("a key's ARN ends with the id")
 }
 
-fn tags(key: &Key) -> Vec<(String, String)> {
+pub(super) fn tags(key: &Key) -> Vec<(String, String)> {
     key.metadata.tags.iter().map(|tag| (tag.tag_key.clone(), tag.tag_value.clone())).collect()
 }

@@ -124,6 +124,8 @@ fn check_folder(dir: &Path, mut environment: Environment) -> Result<Vec<CheckedF
 /// Plans the folder for an empty domain, which validates every request of `conclave apply`.
 fn try_plan(mut manifest: Manifest, mut account: Option<String>) -> Result<(), CliError> {
     for (alias, key) in &mut manifest.keys {
+        // Another domain creates a replica.
+        key.replica_of = None;
         // An imported key exists before the first `apply`, and so the empty domain lacks the key.
         if std::mem::take(&mut key.imported) && key.rotation_days.is_some() {
             return Err(CliError::Usage(format!(
