@@ -6,6 +6,7 @@ pub(crate) mod alias;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod completions;
+mod copies;
 pub(crate) mod crypto;
 pub(crate) mod doctor;
 pub(crate) mod domain;

@@ -17,9 +17,9 @@ use conclave_proto::v1::{
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::copies::{Copies, is_multi_region};
 use crate::{
     app::App,
+    commands::copies::{Copies, is_multi_region},
     error::CliError,
     files,
     key_arg::{KeyArg, describe_key},

@@ -7,10 +7,10 @@ use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
-use super::copies::Copies;
 use crate::{
     app::App,
     calls::retry_throttled,
+    commands::copies::Copies,
     error::CliError,
     key_arg::describe_key,
     output::{or_dash, table},

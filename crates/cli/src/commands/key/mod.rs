@@ -1,6 +1,5 @@
 //! `conclave key`: creates keys and manages their life cycle.
 
-pub(crate) mod copies;
 mod import;
 mod labels;
 mod list;

@@ -15,14 +15,11 @@ use conclave_proto::v1::{KeyMetadata, UpdatePrimaryRegionRequest};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
-use super::{
-    copies::{Copies, is_multi_region},
-    list::list_ids,
-    replicate::update_primary,
-};
+use super::{list::list_ids, replicate::update_primary};
 use crate::{
     app::App,
     calls::retry_throttled,
+    commands::copies::{Copies, is_multi_region},
     error::CliError,
     key_arg::{OptionalKeyArg, describe_key},
     output::{or_dash, printable, table},
@@ -134,7 +131,7 @@ async fn promote_if_lost(client: &Client, key: &KeyMetadata) -> Result<Outcome, 
     let Some(copies) = Copies::of(key).filter(|copies| copies.is_replica()) else {
         return Ok(Outcome::NoReplica);
     };
-    if key.key_state == "PendingDeletion" {
+    if ["PendingDeletion", "PendingReplicaDeletion"].contains(&key.key_state.as_str()) {
         return Ok(Outcome::PendingDeletion);
     }
     let primary = copies.primary().to_owned();

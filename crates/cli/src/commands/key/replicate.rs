@@ -8,12 +8,12 @@ use conclave_pki::RegionName;
 use conclave_proto::v1::{ReplicateKeyRequest, UpdatePrimaryRegionRequest};
 
 use super::{
-    copies::Copies,
     policy::read_policy,
     show::{describe, show_metadata},
 };
 use crate::{
     app::App,
+    commands::copies::Copies,
     error::CliError,
     key_arg::{KeyArg, describe_key},
     output::printable,

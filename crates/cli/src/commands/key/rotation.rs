@@ -10,12 +10,10 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::{
-    copies::{Copies, is_multi_region},
-    show::{show_change, show_change_with},
-};
+use super::show::{show_change, show_change_with};
 use crate::{
     app::App,
+    commands::copies::{Copies, is_multi_region},
     error::CliError,
     key_arg::{KeyArg, describe_key},
     output::{lines, or_dash, table, with_meta},

@@ -4,9 +4,9 @@ use conclave_client::{Client, Reply};
 use conclave_proto::v1::{DescribeKeyRequest, GetKeyTombstoneResponse, KeyChange, KeyMetadata};
 use serde_json::{Value, json};
 
-use super::copies::Copies;
 use crate::{
     app::App,
+    commands::copies::Copies,
     error::CliError,
     output::{lines, or_dash, printable, with_meta},
     time::utc,

@@ -18,7 +18,7 @@ use crate::{
         model::Key,
         step::{Call, canonical},
     },
-    commands::key::copies::Copies,
+    commands::copies::Copies,
     error::CliError,
     time::now_ms,
 };

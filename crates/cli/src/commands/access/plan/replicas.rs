@@ -17,7 +17,7 @@ use crate::{
             manifest::KeyTable,
             step::{Call, canonical},
         },
-        key::copies::Copies,
+        copies::Copies,
     },
     error::CliError,
 };

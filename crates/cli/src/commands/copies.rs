@@ -13,31 +13,31 @@ pub(super) fn is_multi_region(key: &str) -> bool {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Copies<'a> {
+pub(super) struct Copies<'a> {
     key: &'a KeyMetadata,
     configuration: &'a MultiRegionConfiguration,
 }
 
 impl<'a> Copies<'a> {
     /// `None` for a single-region key.
-    pub(crate) fn of(key: &'a KeyMetadata) -> Option<Self> {
+    pub(super) fn of(key: &'a KeyMetadata) -> Option<Self> {
         Some(Self { key, configuration: key.multi_region_configuration.as_ref()? })
     }
 
-    pub(crate) fn is_replica(self) -> bool {
+    pub(super) fn is_replica(self) -> bool {
         self.configuration.multi_region_key_type == "REPLICA"
     }
 
     /// The domain of the described copy.
-    pub(crate) fn own_domain(self) -> &'a str {
+    pub(super) fn own_domain(self) -> &'a str {
         self.key.arn.split(':').nth(3).unwrap_or_default()
     }
 
-    pub(crate) fn primary(self) -> &'a str {
+    pub(super) fn primary(self) -> &'a str {
         self.configuration.primary_key.as_ref().map_or("", |key| &key.region)
     }
 
-    pub(crate) fn replicas(self) -> Vec<&'a str> {
+    pub(super) fn replicas(self) -> Vec<&'a str> {
         self.configuration.replica_keys.iter().map(|key| key.region.as_str()).collect()
     }
 
