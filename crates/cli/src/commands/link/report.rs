@@ -109,7 +109,10 @@ impl Link {
         let reason = self.stored.reason.as_str();
         let findings = [&self.broken, &self.behind].into_iter().flatten().map(String::as_str);
         let mut problems = vec![reason];
-        problems.extend(findings.filter(|detail| *detail != reason));
+        for detail in findings {
+            let rest = detail.strip_prefix(reason).unwrap_or(detail);
+            problems.push(rest.trim_start_matches(". "));
+        }
         problems.extend((self.state() == "unknown").then_some(NO_LEADER));
         problems.retain(|problem| !problem.is_empty());
         problems
