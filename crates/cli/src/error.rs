@@ -180,7 +180,7 @@ impl CliError {
             {
                 None
             }
-            Self::Client(ClientError::Unreachable { .. }) => Some(UNREACHABLE_HINT.to_owned()),
+            Self::Client(ClientError::Unreachable { .. }) => Some(unreachable_hint()),
             Self::Client(ClientError::OutcomeUnknown { request_id, .. }) => Some(format!(
                 "Encrypting, decrypting and signing are safe to repeat. After a command that changes \
                  state, check the state, or repeat the command with --request-id {request_id}. \
@@ -199,8 +199,11 @@ impl CliError {
     }
 }
 
-const UNREACHABLE_HINT: &str =
-    "Check CONCLAVE_ENDPOINTS, and that a majority of the nodes is running and unsealed.";
+fn unreachable_hint() -> String {
+    let has_profiles = std::env::var_os("CONCLAVE_PROFILES").is_some_and(|path| !path.is_empty());
+    let source = if has_profiles { "the endpoints of this domain" } else { "CONCLAVE_ENDPOINTS" };
+    format!("Check {source}, and that a majority of the nodes is running and unsealed.")
+}
 
 /// The next step after an error from the service, whose AWS texts do not mention our commands.
 /// AWS uses one error name for several causes, so the hint also depends on the message.

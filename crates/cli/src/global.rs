@@ -1,9 +1,11 @@
 //! The options that every command accepts.
 
-use std::path::PathBuf;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
-use clap::Args;
-use conclave_client::RequestId;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use conclave_client::{Endpoint, EndpointError, RequestId};
 use conclave_pki::domain::DomainId;
 
 use crate::output::Format;
@@ -11,6 +13,16 @@ use crate::output::Format;
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct GlobalOptions {
+    // The first field, because clap removes each argument from the matches after parsing.
+    #[command(flatten)]
+    pub(crate) typed: TypedArguments,
+    /// The domain to call, from the file of profiles. By default, the domain in the key's ARN, or
+    /// else --endpoints.
+    #[arg(long, env = "CONCLAVE_PROFILE", global = true, value_name = "NAME")]
+    profile: Option<String>,
+    /// A TOML file with the endpoints, the id and the certificates of each domain.
+    #[arg(long, env = "CONCLAVE_PROFILES", global = true, value_name = "FILE")]
+    profiles: Option<OsString>,
     /// API addresses of the nodes, comma-separated (https://HOST:PORT).
     #[arg(long, env = "CONCLAVE_ENDPOINTS", global = true, value_name = "URL,…")]
     pub(crate) endpoints: Option<String>,
@@ -42,4 +54,80 @@ pub(crate) struct GlobalOptions {
     /// The request id, to repeat a request whose outcome is unknown; random by default.
     #[arg(long, global = true, value_name = "ID")]
     pub(crate) request_id: Option<RequestId>,
+}
+
+impl GlobalOptions {
+    /// An empty variable counts as absent. An empty flag does not, because a script has then lost
+    /// its domain.
+    pub(crate) fn profile_name(&self) -> Option<&str> {
+        self.profile.as_deref().filter(|name| !name.is_empty() || self.typed.has("profile"))
+    }
+
+    pub(crate) fn profiles_path(&self) -> Option<&Path> {
+        let is_given = |path: &&OsString| !path.is_empty() || self.typed.has("profiles");
+        self.profiles.as_ref().filter(is_given).map(Path::new)
+    }
+
+    pub(crate) fn parse_endpoints(&self) -> Result<Vec<Endpoint>, EndpointError> {
+        let text = self.endpoints.as_deref().unwrap_or_default();
+        text.split(',').filter(|part| !part.trim().is_empty()).map(str::parse).collect()
+    }
+}
+
+/// The flags that say how to reach a single domain.
+pub(crate) const CONNECTION_FLAGS: [&str; 5] =
+    ["endpoints", "domain-id", "ca-cert", "client-cert", "client-key"];
+/// The ids of the arguments that can name a key, in any command.
+const KEY_ARGUMENTS: [&str; 3] = ["key", "key_option", "to"];
+
+/// The parts of the whole command line that decide about the domain. Collecting the keys here
+/// spares each command the choice, so no command can forget the check of an ARN.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TypedArguments {
+    /// The first word of the command.
+    pub(crate) command: String,
+    pub(crate) keys: Vec<String>,
+    /// The global flags whose value does not come from a variable.
+    flags: Vec<&'static str>,
+}
+
+impl TypedArguments {
+    pub(crate) fn has(&self, flag: &str) -> bool {
+        self.flags.contains(&flag)
+    }
+}
+
+impl FromArgMatches for TypedArguments {
+    fn from_arg_matches(mut matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_typed = |flag: &&str| {
+            matches.value_source(&flag.replace('-', "_")) == Some(ValueSource::CommandLine)
+        };
+        let flags = CONNECTION_FLAGS.into_iter().chain(["audit-key", "profile", "profiles"]);
+        let flags = flags.filter(is_typed).collect();
+        let command = matches.subcommand_name().unwrap_or_default().to_owned();
+        let mut keys = Vec::new();
+        while let Some((_, inner)) = matches.subcommand() {
+            matches = inner;
+            for id in KEY_ARGUMENTS {
+                let values = inner.try_get_raw(id).ok().flatten().into_iter().flatten();
+                keys.extend(values.map(|value| value.to_string_lossy().into_owned()));
+            }
+        }
+        Ok(Self { command, keys, flags })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|typed| *self = typed)
+    }
+}
+
+/// Adds no argument.
+impl Args for TypedArguments {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }

@@ -1,10 +1,13 @@
 //! The services that all commands share: clients for the cluster, and output.
 
+mod destination;
+mod profiles;
+
 use std::{
     future::Future,
     io::{self, IsTerminal, Write},
-    path::PathBuf,
-    sync::Once,
+    path::{Path, PathBuf},
+    sync::{Once, OnceLock},
     time::{Duration, SystemTime},
 };
 
@@ -14,7 +17,10 @@ use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, domain::DomainId};
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
-use crate::{error::CliError, global::GlobalOptions, output::Format, recovery_file};
+use self::destination::{Destination, load_profiles};
+pub(crate) use self::profiles::{Profile, Profiles};
+use crate::global::{CONNECTION_FLAGS, GlobalOptions};
+use crate::{error::CliError, output::Format, recovery_file};
 
 /// Shorter waits show no spinner.
 const SPINNER_AFTER: Duration = Duration::from_millis(400);
@@ -22,12 +28,14 @@ const SPINNER_AFTER: Duration = Duration::from_millis(400);
 /// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
     global: GlobalOptions,
+    /// Chosen on first use, so that a command without a domain ignores the profiles.
+    destination: OnceLock<Result<Destination, String>>,
     spinners: MultiProgress,
 }
 
 impl App {
     pub(crate) fn new(global: GlobalOptions) -> Self {
-        Self { global, spinners: MultiProgress::new() }
+        Self { global, destination: OnceLock::new(), spinners: MultiProgress::new() }
     }
 
     pub(crate) fn output(&self) -> Format {
@@ -53,24 +61,69 @@ impl App {
         self.client_for(self.endpoints()?)
     }
 
+    fn destination(&self) -> Result<&Destination, CliError> {
+        let chosen = self.destination.get_or_init(|| Destination::choose(&self.global));
+        chosen.as_ref().map_err(|message| CliError::Usage(message.clone()))
+    }
+
+    fn profile(&self) -> Result<Option<&Profile>, CliError> {
+        Ok(match self.destination()? {
+            Destination::Profile(profile) => Some(profile),
+            _ => None,
+        })
+    }
+
     fn endpoints(&self) -> Result<Vec<Endpoint>, CliError> {
-        let text = self.global.endpoints.as_deref().unwrap_or_default();
-        let endpoints = text
-            .split(',')
-            .filter(|part| !part.trim().is_empty())
-            .map(str::parse)
-            .collect::<Result<Vec<Endpoint>, _>>()?;
-        Ok(endpoints)
+        if let Some(profile) = self.profile()? {
+            return Ok(profile.endpoints.clone());
+        }
+        let endpoints = self.global.parse_endpoints()?;
+        match self.destination()? {
+            Destination::Unprofiled { choices, .. } if endpoints.is_empty() => {
+                Err(CliError::Usage(format!(
+                    "no domain is chosen; set CONCLAVE_PROFILE or --profile to one of {choices}"
+                )))
+            }
+            _ => Ok(endpoints),
+        }
+    }
+
+    /// Moves the ARN of a multi-region key to the chosen domain, for `decrypt`. With profiles,
+    /// refuses the ARN of any other key of another domain.
+    pub(crate) fn localize_key(&self, key: &str) -> Result<String, CliError> {
+        self.destination()?.localize_key(key).map_err(CliError::Usage)
+    }
+
+    /// Whether a file of profiles is given.
+    pub(crate) fn has_profiles(&self) -> bool {
+        self.global.profiles_path().is_some()
+    }
+
+    /// All profiles and the name in `--profile`, for a command that serves every domain.
+    pub(crate) fn all_profiles(&self) -> Result<Option<(Profiles, Option<&str>)>, CliError> {
+        let Some(profiles) = load_profiles(&self.global).map_err(CliError::Usage)? else {
+            return Ok(None);
+        };
+        if let Some(flag) = CONNECTION_FLAGS.iter().find(|flag| self.global.typed.has(flag)) {
+            return Err(CliError::Usage(format!(
+                "--{flag} conflicts with the profiles, which are all served; leave the flag out, or unset CONCLAVE_PROFILES"
+            )));
+        }
+        let name = self.global.profile_name();
+        name.map(|name| profiles.find(name)).transpose().map_err(CliError::Usage)?;
+        Ok(Some((profiles, name)))
+    }
+
+    /// The options of a client that do not depend on the domain.
+    pub(crate) fn client_options(&self) -> ClientOptions<'_> {
+        let timeout = Duration::from_secs(self.global.timeout);
+        ClientOptions { timeout, recovery_file: self.global.recovery_file.as_deref() }
     }
 
     /// A client of other endpoints, with the configured certificate.
     pub(crate) fn client_for(&self, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
-        let domain = self.global.domain_id;
-        let timeout = Duration::from_secs(self.global.timeout);
-        let client = Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?;
-        if let Some(path) = &self.global.recovery_file {
-            recovery_file::attach(&client, path, domain)?;
-        }
+        let (options, tls) = (self.client_options(), self.tls()?);
+        let (client, timeout) = (options.create(endpoints, self.domain(), tls)?, options.timeout);
         if self.output() == Format::Json {
             // Scripts expect a single JSON object on stderr.
             return Ok(client);
@@ -79,15 +132,32 @@ impl App {
         Ok(client.on_retryable_failure(move |failure| warn_once(&spinners, failure, timeout)))
     }
 
-    /// The id of the *domain* (one Raft group with its keys) from `--domain-id`. If the id is set,
-    /// a node must prove to be unsealed and in the domain. Some calls, such as `status` and
+    /// The id of the *domain* (one Raft group with its keys) from the profile or from
+    /// `--domain-id`. If the id is set, a node must prove to be unsealed and in the domain. Some calls, such as `status` and
     /// `unseal`, also accept a sealed node.
     pub(crate) fn domain(&self) -> Option<DomainId> {
-        self.global.domain_id
+        match self.profile() {
+            Ok(profile) => profile.map(|profile| profile.domain_id).or(self.global.domain_id),
+            // Only a command without a client gets here. The variable's id may be of another domain.
+            Err(error) => {
+                self.print_warning(&format!("warning: no domain id, because {error}"));
+                None
+            }
+        }
     }
 
-    /// The public key that verifies the signature of the audit log, from `--audit-key`.
+    /// The public key that verifies the signature of the audit log, from `--audit-key` or the profile.
     pub(crate) fn audit_key(&self) -> Result<VerifierKey, CliError> {
+        if !self.global.typed.has("audit-key")
+            && let Some(Profile { name, audit_key, .. }) = self.profile()?
+        {
+            return audit_key.clone().ok_or_else(|| {
+                CliError::Usage(format!(
+                    "the profile {name} has no audit_key; add the verifier key that \
+                     `conclave operator init` printed, or give --audit-key"
+                ))
+            });
+        }
         let text = self.global.audit_key.as_deref().unwrap_or_default().trim();
         if text.is_empty() {
             return Err(CliError::Usage(
@@ -190,17 +260,55 @@ impl App {
 
     /// Loads the CA certificate, the client certificate and the client key.
     pub(crate) fn tls(&self) -> Result<TlsMaterial, CliError> {
+        load_tls(&self.tls_files()?)
+    }
+
+    pub(crate) fn tls_files(&self) -> Result<TlsFiles, CliError> {
+        if let Some(profile) = self.profile()? {
+            return Ok(profile.tls.clone());
+        }
         let given = |path: &Option<PathBuf>, variable: &str, flag: &str| {
             let missing = || CliError::Usage(format!("no {flag}; set {variable} or --{flag}"));
             path.clone().filter(|path| !path.as_os_str().is_empty()).ok_or_else(missing)
         };
-        let files = TlsFiles {
+        Ok(TlsFiles {
             ca: given(&self.global.ca_cert, "CONCLAVE_CA_CERT", "ca-cert")?,
             cert: given(&self.global.client_cert, "CONCLAVE_CLIENT_CERT", "client-cert")?,
             key: given(&self.global.client_key, "CONCLAVE_CLIENT_KEY", "client-key")?,
-        };
-        Ok(TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?)
+        })
     }
+}
+
+/// The settings that the clients of all domains share.
+pub(crate) struct ClientOptions<'a> {
+    pub(crate) timeout: Duration,
+    /// Each line of the file names its domain, so the domains can share the file.
+    pub(crate) recovery_file: Option<&'a Path>,
+}
+
+impl ClientOptions<'_> {
+    /// A client of the profile's domain, with a recovery time of its own.
+    pub(crate) fn client_of(&self, profile: &Profile) -> Result<Client, CliError> {
+        self.create(profile.endpoints.clone(), Some(profile.domain_id), load_tls(&profile.tls)?)
+    }
+
+    fn create(
+        &self,
+        endpoints: Vec<Endpoint>,
+        domain: Option<DomainId>,
+        tls: TlsMaterial,
+    ) -> Result<Client, CliError> {
+        let client = Client::new(ClientConfig { endpoints, domain, tls, timeout: self.timeout })?;
+        if let Some(path) = self.recovery_file {
+            recovery_file::attach(&client, path, domain)?;
+        }
+        Ok(client)
+    }
+}
+
+/// Loads and checks the files of a client.
+pub(crate) fn load_tls(files: &TlsFiles) -> Result<TlsMaterial, CliError> {
+    Ok(TlsMaterial::load(files, &[IdentityKind::Client], SystemTime::now())?)
 }
 
 /// Prints the first failed attempt of the process, so that the user does not wait in silence.

@@ -55,7 +55,11 @@ struct Decrypted<'a> {
 
 pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let (key_id, encryption_context) = (args.key.name(), context(args.context));
+    let encryption_context = context(args.context);
+    let key_id = match args.key.name() {
+        Some(key) if app.has_profiles() => Some(app.localize_key(&key)?),
+        key => key,
+    };
     let (ciphertext, rest) = files::read_start(args.input.as_deref(), CIPHERTEXT_BYTES_MAX + 1)?;
     if conclave_envelope::is_message(&ciphertext) {
         let all = ciphertext.as_slice().chain(rest);

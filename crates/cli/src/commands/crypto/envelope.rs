@@ -99,26 +99,36 @@ pub(super) async fn decrypt(
 }
 
 /// Tries the copies of the data key in turn. Some copies may belong to another KMS.
+///
+/// The message never chooses the domain, because anybody can write an ARN into a message.
 async fn decrypt_data_key(
     app: &App,
     client: &Client,
     key_id: Option<String>,
     decryptor: &Decryptor<impl Read>,
 ) -> Result<Reply<DecryptResponse>, CliError> {
-    let mut error = EnvelopeError::Unsupported("a message without a data key from a KMS").into();
+    let (mut refusal, mut foreign) = (None, None);
     for EncryptedDataKey { key_arn, ciphertext } in decryptor.data_keys() {
+        let key_id = match key_id.clone().map_or_else(|| app.localize_key(key_arn), Ok) {
+            Ok(key_id) => key_id,
+            Err(error) => {
+                foreign.get_or_insert(error);
+                continue;
+            }
+        };
         let request = DecryptRequest {
             ciphertext_blob: ciphertext.clone(),
             encryption_context: decryptor.context().clone(),
-            key_id: key_id.as_ref().unwrap_or(key_arn).clone(),
+            key_id,
             ..Default::default()
         };
         match app.wait("decrypting the data key", client.decrypt(request)).await {
-            Err(refused @ ClientError::Refused(_)) => error = refused.into(),
+            Err(refused @ ClientError::Refused(_)) => refusal = Some(refused.into()),
             decided => return Ok(decided?),
         }
     }
-    Err(error)
+    let unsupported = || EnvelopeError::Unsupported("a message without a data key from a KMS");
+    Err(refusal.or(foreign).unwrap_or_else(|| unsupported().into()))
 }
 
 fn take_data_key(plaintext: &mut Vec<u8>) -> Result<Key, CliError> {
