@@ -136,6 +136,11 @@ impl Drop for AtomicFile {
     }
 }
 
+/// The text of an AWS credentials file with one profile.
+pub(crate) fn credentials_file(id: &str, secret: &str) -> String {
+    format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n")
+}
+
 /// Creates a directory with mode 700, unless the directory exists.
 pub(crate) fn create_private_dir(path: &Path) -> Result<(), CliError> {
     use std::os::unix::fs::DirBuilderExt;

@@ -18,15 +18,16 @@ use hyper::StatusCode;
 use hyper::http::request::Parts;
 use zeroize::Zeroizing;
 
-use crate::{commands::access_key::credentials_file, error::CliError, files};
+use crate::error::CliError;
+use crate::files::{self, credentials_file};
 
 /// The id of the agent's key. The agent refuses files with other ids, so that it never takes over
 /// a file with credentials for AWS or for the cluster.
-const ID: &str = "CONCLAVEAGENTLOCAL00";
+pub(crate) const ID: &str = "CONCLAVEAGENTLOCAL00";
 const SECRET_CHARS_MIN: usize = 32;
 const FILE_BYTES_MAX: u64 = 4096;
 
-pub(super) struct LocalAccessKey {
+pub(crate) struct LocalAccessKey {
     secret: Secret,
     /// The Unix time of the oldest valid signature.
     valid_from_ms: u64,
@@ -39,7 +40,7 @@ impl LocalAccessKey {
     /// Call this function after binding the port. Another user may have had the port, and may have
     /// recorded signed requests. So the function waits for the next second, and only signatures
     /// from that second on are valid.
-    pub(super) async fn activate(path: &Path) -> Result<Self, CliError> {
+    pub(crate) async fn activate(path: &Path) -> Result<Self, CliError> {
         if !path.exists() {
             let secret = hex::encode(Key::generate(&mut SystemEntropy).expose());
             files::write_output(
@@ -53,6 +54,11 @@ impl LocalAccessKey {
         let valid_from_ms = (now_ms + 1).next_multiple_of(1000);
         tokio::time::sleep(Duration::from_millis(valid_from_ms - now_ms)).await;
         Ok(Self { secret, valid_from_ms })
+    }
+
+    /// The secret access key, for the environment of `conclave dev`.
+    pub(crate) fn expose_secret(&self) -> String {
+        String::from_utf8_lossy(self.secret.expose()).into_owned()
     }
 
     /// Checks that the request is signed with this key, within 15 minutes of the local clock.

@@ -1,10 +1,11 @@
-//! Forwards a request of a local client to the cluster.
+//! Forwards a request of a local client to its domain.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conclave_aws::{AwsError, Exchange};
-use conclave_client::{Client, ClientError};
+use conclave_client::ClientError;
 use conclave_proto::v1::AwsRequest;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -13,11 +14,12 @@ use hyper::{Request, Response, StatusCode};
 use tonic::Code;
 
 use super::credentials::LocalAccessKey;
+use super::routes::Routes;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Forwarder {
-    pub(super) client: Client,
+    pub(super) routes: Arc<Routes>,
     /// `None` on a Unix socket, where the kernel has checked the caller.
     pub(super) access_key: Option<LocalAccessKey>,
 }
@@ -31,22 +33,25 @@ impl Forwarder {
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
         let exchange = Exchange::new(&head);
-        let request = match self.read(&exchange, &head, body).await {
+        let mut request = match self.read(&exchange, &head, body).await {
             Ok(request) => request,
             Err(error) => return exchange.respond(Err(error), None),
         };
         is_authenticated.store(true, Ordering::Relaxed);
+        let client = match self.routes.select(&head, &mut request) {
+            Ok(client) => client,
+            Err(error) => return exchange.respond(Err(error), None),
+        };
         // The SDK's id is kept, so a retry by the SDK takes effect only once, like a retry by the
         // agent.
         let request_id = exchange.request_id.parse().expect("a UUID is a request id");
-        let (result, revision) =
-            match self.client.with_request_id(request_id).call_aws(request).await {
-                Ok(reply) => (Ok(reply.value.body), reply.revision),
-                Err(ClientError::Refused(refusal)) if refusal.code != Code::Unimplemented => {
-                    (Err(AwsError::refusal(&refusal.name, refusal.message)), refusal.revision)
-                }
-                Err(error) => (Err(server_error(&error)), None),
-            };
+        let (result, revision) = match client.with_request_id(request_id).call_aws(request).await {
+            Ok(reply) => (Ok(reply.value.body), reply.revision),
+            Err(ClientError::Refused(refusal)) if refusal.code != Code::Unimplemented => {
+                (Err(AwsError::refusal(&refusal.name, refusal.message)), refusal.revision)
+            }
+            Err(error) => (Err(server_error(&error)), None),
+        };
         exchange.respond(result, revision.map(|revision| revision.to_string()))
     }
 

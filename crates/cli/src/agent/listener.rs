@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, UnixListener, UnixSocket};
 use tokio::task::JoinHandle;
 
 use super::forward::Forwarder;
-use crate::{app::App, error::CliError};
+use crate::error::CliError;
 
 /// How long a connection may be idle. The pools of the AWS SDKs close their connections earlier.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,14 +37,14 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-pub(super) enum Listener {
+pub(crate) enum Listener {
     Port(TcpListener, SocketAddr),
     /// Dropping the listener removes the file.
     Socket(UnixListener, PathBuf),
 }
 
 impl Listener {
-    pub(super) async fn on_port(address: SocketAddr) -> Result<Self, CliError> {
+    pub(crate) async fn on_port(address: SocketAddr) -> Result<Self, CliError> {
         let failed = |error| {
             CliError::Usage(format!("cannot listen on {address}: {error}; choose another port"))
         };
@@ -60,7 +60,7 @@ impl Listener {
         }
     }
 
-    pub(super) fn endpoint(&self) -> String {
+    pub(crate) fn endpoint(&self) -> String {
         match self {
             Self::Port(_, address) => format!("http://{address}"),
             Self::Socket(_, path) => format!("unix://{}", path.display()),
@@ -68,7 +68,7 @@ impl Listener {
     }
 
     /// Waits for the next connection. Reports errors, and tries again.
-    pub(super) async fn accept(&self, app: &App) -> Box<dyn Stream> {
+    pub(super) async fn accept(&self, log: &dyn Fn(&str)) -> Box<dyn Stream> {
         loop {
             let accepted: io::Result<Box<dyn Stream>> = match self {
                 Self::Port(listener, _) => listener.accept().await.map(|(stream, _)| {
@@ -81,9 +81,7 @@ impl Listener {
             };
             match accepted {
                 Ok(stream) => return stream,
-                Err(error) => {
-                    app.print_note(&format!("warning: cannot accept a connection: {error}"))
-                }
+                Err(error) => log(&format!("warning: cannot accept a connection: {error}")),
             }
             tokio::time::sleep(ACCEPT_PAUSE).await;
         }

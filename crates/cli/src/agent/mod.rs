@@ -4,27 +4,30 @@
 //! The agent forwards each request with its own client certificate, so every local caller acts as
 //! the agent's principal. File permissions decide who may call: either of the Unix socket, or of
 //! the credentials file whose access key signs the requests to the port.
+//!
+//! With profiles, the agent serves several domains, and the region of a signature chooses among them.
 
 mod credentials;
 mod forward;
 mod listener;
+mod routes;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use conclave_client::Client;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::credentials::LocalAccessKey;
+pub(crate) use self::credentials::{ID as ACCESS_KEY_ID, LocalAccessKey};
 use self::forward::Forwarder;
-use self::listener::{Connections, Listener};
+use self::listener::Connections;
+pub(crate) use self::listener::Listener;
+pub(crate) use self::routes::Routes;
 use crate::{app::App, error::CliError};
 
-/// How often the agent reads its certificate again.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// How long running requests may take after a signal.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,7 +41,8 @@ pub(crate) struct AgentArgs {
     /// mode 600. Only this agent accepts the file's access key.
     #[arg(long, value_name = "FILE", conflicts_with = "socket")]
     credentials_file: Option<PathBuf>,
-    /// A Unix socket for HTTP, created with mode 600. Requests need no signature.
+    /// A Unix socket for HTTP, created with mode 600. Requests need no signature; with profiles,
+    /// an unsigned request goes to --profile.
     #[arg(long, value_name = "PATH", group = "address")]
     socket: Option<PathBuf>,
     /// Give the socket mode 660, so that its group can connect.
@@ -48,15 +52,21 @@ pub(crate) struct AgentArgs {
 
 /// Serves until SIGTERM or SIGINT.
 pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
-    if app.domain().is_none() {
-        return Err(CliError::Usage(
-            "no domain id, so the agent could not tell a node from a thief of its TLS key; set \
-             CONCLAVE_DOMAIN or --domain-id to the id that `conclave operator init` printed"
-                .to_owned(),
-        ));
-    }
-    // The health checks report failures, so calls report none.
-    let client = app.client_without_request_id()?.balanced().on_retryable_failure(|_| ());
+    let routes = match app.all_profiles()? {
+        Some((profiles, unsigned)) => {
+            Routes::by_region(&profiles, unsigned, &app.client_options())?
+        }
+        None if app.domain().is_some() => {
+            Routes::single(&app.client_without_request_id()?, app.tls_files()?)
+        }
+        None => {
+            return Err(CliError::Usage(
+                "no domain id, so the agent could not tell a node from a thief of its TLS key; set \
+                 CONCLAVE_DOMAIN or --domain-id to the id that `conclave operator init` printed"
+                    .to_owned(),
+            ));
+        }
+    };
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let listener = match (args.listen, args.socket) {
@@ -70,42 +80,51 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
         None => None,
     };
     let endpoint = listener.endpoint();
-    app.show(&json!({ "endpoint": endpoint }), |out| writeln!(out, "listening on {endpoint}"))?;
+    let mut json = json!({ "endpoint": endpoint });
+    let regions = routes.regions();
+    if !regions.is_empty() {
+        json["regions"] = json!(regions);
+    }
+    app.show(&json, |out| {
+        writeln!(out, "listening on {endpoint}")?;
+        match regions.is_empty() {
+            true => Ok(()),
+            false => writeln!(out, "regions: {}", regions.join(", ")),
+        }
+    })?;
 
-    let mut connections = Connections::new(Forwarder { client: client.clone(), access_key });
-    let accepting = async {
-        loop {
-            connections.serve(listener.accept(app).await);
+    let stop = async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
         }
     };
-    let checking = client.check_health(|endpoint, problem| match problem {
-        Some(problem) => app.print_note(&format!("warning: avoiding {endpoint}: {problem}")),
-        None => app.print_note(&format!("{endpoint} is ready again")),
-    });
-    tokio::select! {
-        () = accepting => {}
-        () = checking => {}
-        () = reload_certificate(app, &client) => {}
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-    drop(listener);
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, connections.drain()).await;
+    serve(listener, access_key, routes, &|line| app.print_note(line), stop).await;
     Ok(())
 }
 
-/// Picks up renewed TLS files for new connections. A node closes a connection when its certificate
-/// expires.
-async fn reload_certificate(app: &App, client: &Client) {
-    let mut was_usable = true;
-    loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
-        let reloaded = app.tls().and_then(|tls| Ok(client.replace_tls(&tls)?));
-        if let (Err(error), true) = (&reloaded, was_usable) {
-            app.print_note(&format!("warning: keeping the previous certificate: {error}"));
+/// Serves until `stop` completes, and then drains the connections. `log` gets the warnings.
+pub(crate) async fn serve(
+    listener: Listener,
+    access_key: Option<LocalAccessKey>,
+    routes: Routes,
+    log: &dyn Fn(&str),
+    stop: impl Future<Output = ()>,
+) {
+    let routes = Arc::new(routes);
+    let mut connections = Connections::new(Forwarder { routes: Arc::clone(&routes), access_key });
+    let accepting = async {
+        loop {
+            connections.serve(listener.accept(log).await);
         }
-        was_usable = reloaded.is_ok();
+    };
+    tokio::select! {
+        () = accepting => {}
+        () = routes.maintain(log) => {}
+        () = stop => {}
     }
+    drop(listener);
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, connections.drain()).await;
 }
 
 fn parse_loopback(text: &str) -> Result<SocketAddr, &'static str> {

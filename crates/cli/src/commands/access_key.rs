@@ -11,6 +11,7 @@ use crate::{
     app::App,
     commands::principal::all_principals,
     error::CliError,
+    files::credentials_file,
     output::{table, with_meta},
     time::utc,
 };
@@ -40,11 +41,6 @@ pub(crate) async fn run(app: &App, command: AccessKeyCommand) -> Result<(), CliE
         AccessKeyCommand::List { all } => list(app, all).await,
         AccessKeyCommand::Delete { id } => delete(app, id).await,
     }
-}
-
-/// The text of an AWS credentials file with one profile.
-pub(crate) fn credentials_file(id: &str, secret: &str) -> String {
-    format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n")
 }
 
 async fn create(app: &App) -> Result<(), CliError> {
