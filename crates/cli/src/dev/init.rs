@@ -10,16 +10,18 @@
 //! 6. Turn off the deletion protection.
 
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use conclave_client::{Client, ClientConfig, Endpoint};
-use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
+use conclave_pki::TlsFiles;
 use conclave_proto::v1;
 use conclave_seal::membership::Placement;
 use zeroize::Zeroizing;
 
 use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, ROLES};
 use super::nodes::Nodes;
+use super::topology::Topology;
+use crate::app::load_tls;
 use crate::error::CliError;
 use crate::start_codes::StartCodes;
 
@@ -29,12 +31,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OPERATOR_SHARES: u32 = 5;
 const OPERATOR_THRESHOLD: u32 = 3;
 
+/// The means to operate a new domain.
+pub(super) struct Operators {
+    /// A client with the role `operator`.
+    pub(super) client: Client,
+    pub(super) domain_id: Vec<u8>,
+    /// Enough operator shares for an approval.
+    pub(super) shares: Vec<Zeroizing<String>>,
+}
+
 /// Initializes the cluster, waits until all nodes are open, and creates the principals.
 pub(super) async fn initialize_cluster(
     layout: &Layout,
     nodes: &mut Nodes,
-    placement: Option<&Placement>,
-) -> Result<(), CliError> {
+    topology: &Topology,
+) -> Result<Operators, CliError> {
     let deadline = Instant::now() + START_TIMEOUT;
     let operator = client(layout, "operator")?;
     for endpoint in operator.endpoints() {
@@ -54,16 +65,16 @@ pub(super) async fn initialize_cluster(
     let first = operator.at_first();
     let plan = v1::InitPlan {
         members,
-        domain: "local".to_owned(),
+        domain: topology.domain.clone(),
         account: "000000000000".to_owned(),
         shares: OPERATOR_SHARES,
         threshold: OPERATOR_THRESHOLD,
         principal: "operator".to_owned(),
-        placement: placement.map(Placement::to_record),
+        placement: topology.placement.as_ref().map(Placement::to_record),
     };
     let start_key = start_codes.check(&first).await?;
     let prepared = start_key.prepare_init(&first, &plan).await?;
-    let shares: Vec<Zeroizing<String>> =
+    let mut shares: Vec<Zeroizing<String>> =
         prepared.operator_shares.into_iter().map(Zeroizing::new).collect();
     layout.write_shares(&shares)?;
     layout.set_identity(&prepared.domain_id, prepared.audit_verifier_key);
@@ -99,7 +110,8 @@ pub(super) async fn initialize_cluster(
     let settings =
         defaults.settings.map(|it| v1::AccessSettings { deletion_protection_days: 0, ..it });
     operator.put_access_settings(v1::PutAccessSettingsRequest { settings }).await?;
-    Ok(())
+    shares.truncate(OPERATOR_THRESHOLD as usize);
+    Ok(Operators { client: operator, domain_id: prepared.domain_id, shares })
 }
 
 fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {
@@ -114,7 +126,7 @@ fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {
         .iter()
         .map(|node| format!("https://{}", node.api).parse())
         .collect::<Result<Vec<Endpoint>, _>>()?;
-    let tls = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?;
+    let tls = load_tls(&files)?;
     Ok(Client::new(ClientConfig {
         endpoints,
         domain: None,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::SystemTime;
 
 use conclave_pki::{
@@ -14,7 +14,8 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::ports::Ports;
-use super::softhsm::{DevSeal, SoftHsm};
+use super::shell::{Environment, file_error};
+use super::softhsm::SoftHsm;
 use super::topology::Site;
 use crate::error::CliError;
 
@@ -27,6 +28,8 @@ pub(super) const ROLES: [&str; 5] =
     ["operator", "key-administrator", "key-importer", "key-user", "auditor"];
 /// The principal with all roles, used by `DIR/env`.
 pub(super) const DEV_PRINCIPAL: &str = "dev";
+/// The name in the certificate of a linked domain. The name is no principal.
+const LINK_CLIENT: &str = "link";
 
 /// The addresses and files of one node.
 pub(super) struct NodePlan {
@@ -48,46 +51,23 @@ pub(super) struct Layout {
     pub(super) nodes: Vec<NodePlan>,
     dir: PathBuf,
     staging: PathBuf,
+    issuer: CertificateAuthority,
+    ca_pem: String,
     /// The domain id and the audit key, known after init.
     identity: std::sync::OnceLock<(String, String)>,
     /// Keeps the ports reserved, even while a node is down.
     _ports: Ports,
-    /// Removes a temporary directory on drop.
-    _temporary: Option<tempfile::TempDir>,
 }
 
 impl Layout {
-    /// Writes the certificates and configurations into a new or empty directory.
+    /// Writes the certificates and configurations into `dir`, which is absolute.
     pub(super) fn create(
-        dir: Option<&Path>,
+        dir: PathBuf,
         sites: &[Site],
         snapshot_entries: Option<u64>,
-        seal: DevSeal,
+        softhsm: Option<&SoftHsm>,
         with_sigv4: bool,
     ) -> Result<Self, CliError> {
-        let softhsm = match seal {
-            DevSeal::Operator => None,
-            DevSeal::Pkcs11 => Some(SoftHsm::find()?),
-        };
-        let (dir, temporary) = match dir {
-            Some(dir) => (dir.to_owned(), None),
-            None => {
-                let temporary =
-                    tempfile::Builder::new().prefix("conclave-dev-").tempdir().map_err(
-                        |error| file_error("create", Path::new("a temporary directory"), error),
-                    )?;
-                (temporary.path().to_owned(), Some(temporary))
-            }
-        };
-        fs::create_dir_all(&dir).map_err(|error| file_error("create", &dir, error))?;
-        let dir = fs::canonicalize(&dir).map_err(|error| file_error("open", &dir, error))?;
-        let mut entries = fs::read_dir(&dir).map_err(|error| file_error("read", &dir, error))?;
-        if entries.next().is_some() {
-            return Err(CliError::Usage(format!(
-                "{} is not empty; give --dir a new directory, because `dev` never reuses an earlier cluster",
-                dir.display()
-            )));
-        }
         let staging = dir.join(".staging");
         let pki = staging.join("pki");
         fs::create_dir_all(&pki).map_err(|error| file_error("create", &pki, error))?;
@@ -133,7 +113,7 @@ impl Layout {
                 zone,
             };
             let mut text = configuration(&plan, snapshot_entries);
-            if let Some(softhsm) = &softhsm {
+            if let Some(softhsm) = softhsm {
                 let token = softhsm.create_token(&node_dir.join("hsm"), &plan.name)?;
                 text.push_str(&token.section);
                 plan.env.insert("SOFTHSM2_CONF", token.softhsm2_conf);
@@ -145,10 +125,40 @@ impl Layout {
             nodes: plans,
             dir,
             staging,
+            issuer,
+            ca_pem: ca.certificate_pem,
             identity: std::sync::OnceLock::new(),
             _ports: ports,
-            _temporary: temporary,
         })
+    }
+
+    /// Gives every node the TLS files for its link to the domain `name`, from that domain's CA.
+    pub(super) fn write_link_files(&self, name: &str, other: &Self) -> Result<(), CliError> {
+        let issued = other.issuer.issue_client(&LINK_CLIENT.parse()?, DAYS, SystemTime::now())?;
+        for node in &self.nodes {
+            let dir = node.config.with_file_name("links").join(name);
+            fs::create_dir_all(&dir).map_err(|error| file_error("create", &dir, error))?;
+            write_public(&dir.join("ca.pem"), other.ca_pem.as_bytes())?;
+            write_public(&dir.join("client.pem"), issued.certificate_pem.as_bytes())?;
+            write_private(&dir.join("client.key"), issued.key_pem.expose().as_bytes())?;
+        }
+        Ok(())
+    }
+
+    /// The URLs of the nodes' API.
+    pub(super) fn endpoints(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| format!("https://{}", node.api)).collect()
+    }
+
+    /// The table for a file of profiles in the parent directory.
+    pub(super) fn profile(&self, name: &str) -> String {
+        let (domain_id, audit_key) = self.identity.get().cloned().unwrap_or_default();
+        format!(
+            "[{name}]\nendpoints = {endpoints:?}\ndomain_id = {domain_id:?}\n\
+             ca_cert = \"{name}/pki/ca.pem\"\nclient_cert = \"{name}/pki/{DEV_PRINCIPAL}.pem\"\n\
+             client_key = \"{name}/pki/{DEV_PRINCIPAL}.key\"\naudit_key = {audit_key:?}\n",
+            endpoints = self.endpoints(),
+        )
     }
 
     /// The files to which the nodes write their *start codes*. A start code authenticates a node's
@@ -217,12 +227,7 @@ impl Layout {
             .collect();
         let cluster = format!("{:#}\n", json!({ "cluster": CLUSTER, "nodes": nodes }));
         write_public(&self.staging.join("cluster.json"), cluster.as_bytes())?;
-        let mut env = String::new();
-        for (key, value) in self.environment() {
-            let escaped = value.replace('\'', r"'\''");
-            let _ = writeln!(env, "export {key}='{escaped}'");
-        }
-        write_public(&self.staging.join("env"), env.as_bytes())?;
+        write_public(&self.staging.join("env"), self.environment().to_script().as_bytes())?;
         for name in ["pki", "operator-shares", "env", "cluster.json"] {
             let to = self.dir.join(name);
             fs::rename(self.staging.join(name), &to)
@@ -232,42 +237,29 @@ impl Layout {
     }
 
     /// The client environment for the principal with all roles.
-    fn environment(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn environment(&self) -> Environment {
         let pki = self.dir.join("pki");
         let path = |name: String| pki.join(name).display().to_string();
-        let endpoints: Vec<String> =
-            self.nodes.iter().map(|node| format!("https://{}", node.api)).collect();
         let start_codes: Vec<String> =
             self.start_code_files().iter().map(|file| file.display().to_string()).collect();
         let (domain_id, audit_key) = self.identity.get().cloned().unwrap_or_default();
         let mut variables = vec![
-            ("CONCLAVE_ENDPOINTS", endpoints.join(",")),
+            ("CONCLAVE_ENDPOINTS", self.endpoints().join(",")),
             ("CONCLAVE_START_CODES", start_codes.join(":")),
             ("CONCLAVE_CA_CERT", path("ca.pem".to_owned())),
             ("CONCLAVE_CLIENT_CERT", path(format!("{DEV_PRINCIPAL}.pem"))),
             ("CONCLAVE_CLIENT_KEY", path(format!("{DEV_PRINCIPAL}.key"))),
             ("CONCLAVE_DOMAIN", domain_id),
             ("CONCLAVE_AUDIT_KEY", audit_key),
+            // The user's own profiles would lead the commands to a real domain.
+            ("CONCLAVE_PROFILE", String::new()),
+            ("CONCLAVE_PROFILES", String::new()),
         ];
         let sigv4 = self.nodes.iter().map(|node| Some(format!("https://{}", node.sigv4.as_ref()?)));
         if let Some(endpoints) = sigv4.collect::<Option<Vec<_>>>() {
             variables.push(("CONCLAVE_SIGV4_ENDPOINTS", endpoints.join(",")));
         }
-        variables
-    }
-
-    /// Builds a shell command with the client environment, and with this binary on the PATH.
-    pub(super) fn shell(&self, command: &str) -> tokio::process::Command {
-        let mut shell = tokio::process::Command::new("sh");
-        shell.arg("-c").arg(command).envs(self.environment()).env("CONCLAVE_DEV_DIR", &self.dir);
-        if let Some(bin_dir) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
-            let old = std::env::var_os("PATH").unwrap_or_default();
-            let paths = std::iter::once(bin_dir.to_owned()).chain(std::env::split_paths(&old));
-            if let Ok(joined) = std::env::join_paths(paths) {
-                shell.env("PATH", joined);
-            }
-        }
-        shell
+        Environment { set: variables.into_iter().collect(), unset: &[] }
     }
 }
 
@@ -290,8 +282,4 @@ fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
         let _ = write!(text, "\n[raft]\nsnapshot_entries = {entries}\n");
     }
     text
-}
-
-fn file_error(verb: &'static str, path: &Path, source: std::io::Error) -> CliError {
-    CliError::File { verb, path: path.to_owned(), source }
 }

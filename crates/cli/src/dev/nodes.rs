@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
-use std::process::{ExitCode, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -59,7 +59,7 @@ impl Nodes {
     }
 
     /// Reaps exited nodes. Never returns.
-    pub(super) async fn reap(&mut self) -> Result<ExitCode, CliError> {
+    pub(super) async fn reap(&mut self) {
         loop {
             self.running.retain(|_, child| matches!(child.try_wait(), Ok(None)));
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,4 +1,4 @@
-//! The regions, zones and survival goal of a development cluster.
+//! The domains of `conclave dev`, with their regions, zones and survival goals.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,17 @@ use crate::error::CliError;
 
 const NODES_DEFAULT: usize = 3;
 const NODES_MAX: u16 = 9;
+const DOMAINS: std::ops::RangeInclusive<usize> = 2..=3;
+/// The name of a single domain, and the default region.
+const LOCAL: &str = "local";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct TopologyArgs {
-    /// The number of nodes. By default, the length of --regions or of --zones, or else 3.
+    /// Start 2 or 3 linked domains, such as eu,us, with profiles and an agent. Each domain has its
+    /// own CA and its own folder, and allows only the region with the domain's name.
+    #[arg(long, value_delimiter = ',', value_name = "NAME,...", conflicts_with_all = ["regions", "home"])]
+    domains: Vec<RegionName>,
+    /// The number of nodes in a domain. By default, the length of --regions or of --zones, or else 3.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
     /// The region of each node, such as eu,eu,us. By default, every node has the region local.
@@ -40,25 +47,38 @@ pub(super) struct Site {
     pub(super) zone: String,
 }
 
-/// The checked form of [`TopologyArgs`]. The nodes meet the goal of the placement.
+/// A domain from [`TopologyArgs`]. The nodes meet the goal of the placement.
 pub(super) struct Topology {
+    pub(super) domain: String,
     pub(super) sites: Vec<Site>,
     pub(super) placement: Option<Placement>,
 }
 
 impl Topology {
-    pub(super) fn parse(args: &TopologyArgs) -> Result<Self, CliError> {
-        let local: RegionName = "local".parse()?;
+    /// A single domain, or the domains of `--domains` in the given order.
+    pub(super) fn parse_all(args: &TopologyArgs) -> Result<Vec<Self>, CliError> {
+        if args.domains.is_empty() {
+            return Ok(vec![Self::parse(args, &LOCAL.parse()?)?]);
+        }
+        let distinct: BTreeSet<_> = args.domains.iter().collect();
+        if distinct.len() != args.domains.len() || !DOMAINS.contains(&distinct.len()) {
+            let problem = "--domains needs 2 or 3 different names, such as eu,us";
+            return Err(CliError::Usage(problem.to_owned()));
+        }
+        args.domains.iter().map(|domain| Self::parse(args, domain)).collect()
+    }
+
+    fn parse(args: &TopologyArgs, domain: &RegionName) -> Result<Self, CliError> {
         let mut sites = Vec::new();
         for index in 0..count_nodes(args)? {
             let name = format!("n{}", index + 1);
-            let region = args.regions.get(index).unwrap_or(&local).clone();
+            let region = args.regions.get(index).unwrap_or(domain).clone();
             let zone = args.zones.get(index).unwrap_or(&name).clone();
             sites.push(Site { name, region, zone });
         }
-        let is_placed = args.survive.is_some() || args.home.is_some();
+        let is_placed = args.survive.is_some() || args.home.is_some() || !args.domains.is_empty();
         let placement = is_placed.then(|| place(&sites, args));
-        Ok(Self { placement: placement.transpose()?, sites })
+        Ok(Self { domain: domain.to_string(), placement: placement.transpose()?, sites })
     }
 }
 
