@@ -53,6 +53,8 @@ pub(super) struct Layout {
     staging: PathBuf,
     issuer: CertificateAuthority,
     ca_pem: String,
+    /// The start of every certificate, so that no certificate outlives the CA.
+    created: SystemTime,
     /// The domain id and the audit key, known after init.
     identity: std::sync::OnceLock<(String, String)>,
     /// Keeps the ports reserved, even while a node is down.
@@ -127,6 +129,7 @@ impl Layout {
             staging,
             issuer,
             ca_pem: ca.certificate_pem,
+            created: now,
             identity: std::sync::OnceLock::new(),
             _ports: ports,
         })
@@ -134,7 +137,7 @@ impl Layout {
 
     /// Gives every node the TLS files for its link to the domain `name`, from that domain's CA.
     pub(super) fn write_link_files(&self, name: &str, other: &Self) -> Result<(), CliError> {
-        let issued = other.issuer.issue_client(&LINK_CLIENT.parse()?, DAYS, SystemTime::now())?;
+        let issued = other.issuer.issue_client(&LINK_CLIENT.parse()?, DAYS, other.created)?;
         for node in &self.nodes {
             let dir = node.config.with_file_name("links").join(name);
             fs::create_dir_all(&dir).map_err(|error| file_error("create", &dir, error))?;
