@@ -84,7 +84,10 @@ fn parse(bytes: &[u8], folder: &Path) -> Result<Vec<Profile>, String> {
     let tables: BTreeMap<String, Table> = toml::from_str(&text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
         let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
-        format!("line {line}: {}", error.message().trim_end())
+        // A typographic quote or a no-break space from a web page is hard to see.
+        let unusual = text.lines().nth(line - 1).and_then(|it| it.chars().find(|c| !c.is_ascii()));
+        let hint = unusual.map(|c| format!("; the line has the character U+{:04X}", u32::from(c)));
+        format!("line {line}: {}{}", error.message().trim_end(), hint.unwrap_or_default())
     })?;
     let mut list: Vec<Profile> = Vec::new();
     for (name, table) in tables {
