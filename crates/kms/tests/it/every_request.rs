@@ -199,6 +199,16 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::GetResidencyRulesRequest { keys: vec![key.clone(), alias_name.clone()] },
         v1::PutResidencyRulesRequest { residency: Some(Default::default()), approvals: Vec::new() },
         v1::ListResidencyViolationsRequest::default(),
+        v1::AddLinkRequest {
+            name: name(),
+            domain_id: id(),
+            regions: vec!["iad".to_owned()],
+            endpoints: vec!["https://new:7400".to_owned()],
+            approvals: Vec::new(),
+        },
+        v1::SuspendLinkRequest { name: name() },
+        v1::RemoveLinkRequest { name: name(), approvals: Vec::new() },
+        v1::ListLinksRequest {},
     ];
     add_names(&mut requests, &key, &alias_name);
     for export in [false, true] {
@@ -207,7 +217,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
     requests
 }
 
-/// Adds the requests for aliases, tags, descriptions and unsupported features.
+/// Adds the requests for aliases, tags, descriptions, replicas and custom key stores.
 fn add_names(requests: &mut Vec<Request>, key: &str, alias: &str) {
     let (key_id, alias_name) = (key.to_owned(), alias.to_owned());
     let store = "cks-1".to_owned();

@@ -16,6 +16,7 @@ mod life;
 mod matrix;
 mod names;
 mod policies;
+mod replication;
 mod residency;
 mod retries;
 mod scheduled;

@@ -58,6 +58,10 @@ const TABLE: &[(&str, &str)] = &[
     ("GetResidencyRules", "oax"),
     ("PutResidencyRules", "o"),
     ("ListResidencyViolations", "ox"),
+    ("AddLink", "o"),
+    ("SuspendLink", "o"),
+    ("RemoveLink", "o"),
+    ("ListLinks", "oax"),
     ("CreateKey", "a"),
     ("DescribeKey", "aiux"),
     ("ListKeys", "aux"),
@@ -129,14 +133,16 @@ fn role_by_action() {
     let ciphertext = service.encrypt(&key, b"x");
     let requests = every_request(&key, &key, &ciphertext);
     let names: BTreeSet<_> = requests.iter().map(|request| request.action().name()).collect();
-    // `scheduled.rs` tests the actions of the scheduler.
-    let scheduled = [
+    // `scheduled.rs` tests the actions of the scheduler, and `replication/` the steps of links.
+    let internal = [
+        Action::UpdateLink,
+        Action::SynchronizeMultiRegionKey,
         Action::RotateKey,
         Action::DeleteExpiredKeyMaterial,
         Action::DestroyKey,
         Action::DeleteGrantsOfDestroyedKey,
     ];
-    let requested = Action::ALL.iter().filter(|action| !scheduled.contains(action));
+    let requested = Action::ALL.iter().filter(|action| !internal.contains(action));
     assert_eq!(names, requested.map(|action| action.name()).collect());
     for request in &requests {
         let action = request.action().name();

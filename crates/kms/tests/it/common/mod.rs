@@ -49,7 +49,11 @@ pub(crate) struct CallResult {
 impl Service {
     /// A service without the deletion protection, so tests can use a key and then delete the key.
     pub(crate) fn new() -> Self {
-        let mut service = Self::with_default_settings();
+        Self::with_default_settings().without_deletion_protection()
+    }
+
+    pub(crate) fn without_deletion_protection(self) -> Self {
+        let mut service = self;
         let (mode, id) = ("strict".to_owned(), RecordId::singleton(Kind::AccessSettings));
         let stored =
             record::AccessSettings { mode, approval_lifetime_seconds: 1, ..Default::default() };
@@ -60,10 +64,15 @@ impl Service {
     }
 
     pub(crate) fn with_default_settings() -> Self {
-        let mut entropy = SeededEntropy::from_number(1);
+        Self::of_domain("eu", 1)
+    }
+
+    /// The `seed` determines the domain id.
+    pub(crate) fn of_domain(name: &str, seed: u64) -> Self {
+        let mut entropy = SeededEntropy::from_number(seed);
         let enrolment = HpkePrivateKey::generate(&mut entropy).public().as_bytes().to_vec();
         let input = DomainInitInput {
-            domain_name: "eu".to_owned(),
+            domain_name: name.to_owned(),
             account: ACCOUNT.to_owned(),
             cluster: "test".to_owned(),
             members: vec![(
@@ -88,7 +97,7 @@ impl Service {
             operator_shares: domain_init.operator_shares,
             cache: Cache::new(),
             entropy,
-            domain: DomainInfo { name: "eu".to_owned(), account: ACCOUNT.to_owned() },
+            domain: DomainInfo { name: name.to_owned(), account: ACCOUNT.to_owned() },
             now_ms: NOW_MS,
             keys_max: 1_000_000,
             requests: 0,

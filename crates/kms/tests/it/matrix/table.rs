@@ -87,9 +87,9 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("ListResourceTags", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("UpdateKeyDescription", [OK, OK, DEL, NONE, NONE], [OK, OK, DEL, OK, NONE]),
 
-    // The keys of this table are single-region keys.
+    // The keys of this table are single-region keys. `replication/` has the states of copies.
     ("ReplicateKey", [ONE, DIS, DEL, NONE, NONE], [ONE, DIS, DEL, ONE, NONE]),
-    ("UpdatePrimaryRegion", [ONE, DIS, DEL, NONE, NONE], [ONE, DIS, DEL, ONE, NONE]),
+    ("UpdatePrimaryRegion", [ONE, DIS, DEL, NONE, NONE], [ONE, DIS, DEL, IMP, NONE]),
 ];
 
 /// Operations that name no key.
@@ -123,6 +123,10 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "GetResidencyRules",
     "PutResidencyRules",
     "ListResidencyViolations",
+    "AddLink",
+    "SuspendLink",
+    "RemoveLink",
+    "ListLinks",
     "CreateCustomKeyStore",
     "DescribeCustomKeyStores",
     "ConnectCustomKeyStore",

@@ -1,11 +1,11 @@
-//! Unsupported features: replicas in other regions, and custom key stores.
+//! Unsupported features: replicas below the feature level of links, and custom key stores.
 
 use conclave_proto::v1;
 
 use super::{NO_KEY, arn, refused};
 use crate::common::{Service, created, tags};
 
-/// A cluster has a single domain and is the only key store.
+/// Without links, a domain stands alone. A domain is always the only key store.
 #[test]
 fn replicas_and_custom_key_stores_are_refused() {
     let mut service = Service::new();
@@ -15,7 +15,6 @@ fn replicas_and_custom_key_stores_are_refused() {
     let replicate = |key: &str, region: &str| v1::ReplicateKeyRequest {
         key_id: key.to_owned(),
         replica_region: region.to_owned(),
-        policy: "{}".to_owned(),
         description: "replica".to_owned(),
         tags: tags(&[("a", "b")]),
         ..Default::default()
@@ -30,6 +29,10 @@ fn replicas_and_custom_key_stores_are_refused() {
         "UnsupportedOperationException: {} is not a multi-region primary key.",
         arn(&format!("key/{single}"))
     );
+    let too_early =
+        "UnsupportedOperationException: links and replicas need feature level 4; first \
+                     run `conclave upgrade finalize`"
+            .to_owned();
     let not_offered = |what: &str| {
         format!(
             "UnsupportedOperationException: {what} is not supported, see docs/aws-compatibility.md"
@@ -38,16 +41,10 @@ fn replicas_and_custom_key_stores_are_refused() {
     for (result, expected) in [
         (refused(&mut service, replicate(NO_KEY, "us")), no_key.clone()),
         (refused(&mut service, replicate(&single, "us")), not_primary.clone()),
-        (
-            refused(&mut service, replicate(&multi, "us")),
-            not_offered("A replica in another domain"),
-        ),
+        (refused(&mut service, replicate(&multi, "us")), too_early.clone()),
         (refused(&mut service, move_to(NO_KEY, "us")), no_key),
         (refused(&mut service, move_to(&single, "us")), not_primary),
-        (
-            refused(&mut service, move_to(&multi, "us")),
-            not_offered("A primary key in another domain"),
-        ),
+        (refused(&mut service, move_to(&multi, "us")), too_early),
         (
             refused(
                 &mut service,
@@ -58,15 +55,15 @@ fn replicas_and_custom_key_stores_are_refused() {
     ] {
         assert_eq!(result, expected);
     }
-    let long = "r".repeat(33);
+    let long = "r".repeat(64);
     let mut policy = replicate(&multi, "us");
     policy.policy = "p".repeat(131_073);
+    assert!(refused(&mut service, policy).starts_with("LimitExceededException: "));
     for refused in [
         refused(&mut service, replicate(&multi, "")),
         refused(&mut service, replicate(&multi, &long)),
         refused(&mut service, move_to(&multi, "")),
         refused(&mut service, move_to(&multi, &long)),
-        refused(&mut service, policy),
         refused(&mut service, v1::CreateCustomKeyStoreRequest::default()),
         refused(&mut service, v1::ConnectCustomKeyStoreRequest::default()),
         refused(

@@ -11,6 +11,7 @@ use conclave_store::{Kind, RecordId, View, Write};
 use self::labels::{Labels, add_labels, lost, read_labels};
 use crate::common::{Service, pairs, tags, update_alias};
 use crate::import_helpers::{AES, ImportParams, create_key, import};
+use crate::replication::world::{EU, IE, US, World, pin, rotate};
 
 const KEY_POLICY: &str =
     r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
@@ -100,6 +101,22 @@ fn changes_of_rights_lose_only_the_fields_of_removed_messages() {
     test.check("olga", v1::RotateDomainKeyRequest {}, &[]);
 }
 
+#[test]
+fn links_tasks_and_copies_keep_their_fields() {
+    let (mut world, key) = World::with_key(&[IE, US]);
+    world.must(EU, rotate(&key));
+    let message = world.start(EU, US).remove(0).request;
+    let message = Request::receive_key(world[EU].peer.clone(), message).unwrap();
+    let [eu, _, us] = world.0;
+
+    let mut primary = MixedVersions { service: eu.service, given: Labels::new() };
+    primary.check("ada", pin(&key), &[]);
+    primary.check("ada", v1::EnableKeyRotationRequest { key_id: key, ..Default::default() }, &[]);
+    primary.check("olga", v1::SuspendLinkRequest { name: "us".to_owned() }, &[]);
+    let mut replica = MixedVersions { service: us.service, given: Labels::new() };
+    replica.check_request("node/node-1", &message, &[]);
+}
+
 /// The service is the older version, and the labels come from the newer version.
 struct MixedVersions {
     service: Service,
@@ -120,16 +137,21 @@ impl MixedVersions {
         request: impl TryInto<Request, Error = Refusal>,
         expected: &[&str],
     ) {
+        self.check_request(principal, &request.try_into().unwrap(), expected);
+    }
+
+    #[track_caller]
+    fn check_request(&mut self, principal: &str, request: &Request, expected: &[&str]) {
         self.label_all_records();
-        let (caller, request) = (self.service.caller(principal), request.try_into().unwrap());
-        let mut plan = self.service.decide(&caller, &request);
+        let caller = self.service.caller(principal);
+        let mut plan = self.service.decide(&caller, request);
         let puts = plan.body.writes.iter().filter(|write| write.blob().is_some());
         let mut rewritten: Vec<RecordId> = puts.map(|write| write.record).collect();
         rewritten.retain(|record| self.service.store.digest(record).is_some());
         let before = self.labels_in(&rewritten);
         let Service { store, keyring, entropy, .. } = &mut self.service;
         keep_unknown_fields(&mut plan.body, store, Some(&*keyring), entropy).unwrap();
-        self.service.commit(&caller, &request, plan).reply.unwrap();
+        self.service.commit(&caller, request, plan).reply.unwrap();
         assert!(!before.is_empty(), "the request has rewritten no record");
         assert_eq!(lost(&before, &self.labels_in(&rewritten)), expected);
     }
