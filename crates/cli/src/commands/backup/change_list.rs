@@ -45,7 +45,7 @@ impl ChangeList {
                 "\n{}, {} in total{}:\n",
                 printable(action),
                 changes.len(),
-                effect(action)
+                effect(action, changes.iter().any(|it| it.details.contains(":key/mrk-")))
             );
             for LostChange { time_ms, principal, details } in changes.iter().take(SHOWN_PER_ACTION)
             {
@@ -92,6 +92,9 @@ pub(super) fn is_change(entry: &Entry) -> bool {
         "RunDrill",
         "Unseal",
     ];
+    if matches!(entry.action.as_str(), "SynchronizeMultiRegionKey" | "UpdateLink") {
+        return entry.outcome() == Outcome::Success && is_change_by_a_link(entry);
+    }
     let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
     let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;
     // Only the steps between the first entry and the closing entry of a procedure change records.
@@ -103,14 +106,41 @@ pub(super) fn is_change(entry: &Entry) -> bool {
         && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
 }
 
+/// Most greetings and most steps of a synchronization change neither a link nor a copy.
+fn is_change_by_a_link(entry: &Entry) -> bool {
+    const CHANGES: [&str; 8] = [
+        "Suspended",
+        "Created",
+        "Relisted",
+        "MaterialStored",
+        "NewVersion",
+        "Dropped",
+        "PrimaryLost",
+        "DeletionDate",
+    ];
+    entry.parameters.iter().any(|it| CHANGES.contains(&it.name.as_str()))
+}
+
 /// The consequence of undoing an action, for the actions that need care after a restore.
-fn effect(action: &str) -> &'static str {
+fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
     match action {
+        "CreateKey" | "RotateKey" | "RotateKeyOnDemand" if has_multi_region_key => {
+            " (data under the new key material can never be decrypted, unless a linked domain has \
+             a copy)"
+        }
         "CreateKey" | "ImportKeyMaterial" | "RotateKey" | "RotateKeyOnDemand" => {
             " (data under the new key material can never be decrypted)"
         }
         "DisableKey" | "ScheduleKeyDeletion" | "DestroyKey" | "DeleteImportedKeyMaterial" => {
             " (the keys come back)"
+        }
+        "AddLink" => " (run `conclave link add` again)",
+        "RemoveLink" => " (the link comes back as suspended; run `conclave link remove` again)",
+        "SuspendLink" | "UpdateLink" => " (every link is suspended until `conclave link add`)",
+        "ReplicateKey" => " (the replicas keep working in the other domains)",
+        "UpdatePrimaryRegion" => " (check the primary after `conclave link add`)",
+        "SynchronizeMultiRegionKey" => {
+            " (versions return after `conclave link add`; replicate a lost replica again)"
         }
         "DealOperatorShares" => " (the old operator shares work again)",
         "CancelKeyDeletion" => " (cancel again within 7 days, or the keys are destroyed)",
