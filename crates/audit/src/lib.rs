@@ -43,7 +43,7 @@ pub use checkpoint::{Checkpoint, Origin};
 pub use entry::{EntryError, check_entry, commitment, decode_entry, encode_entry, new_entry};
 pub use note::{NoteError, VerifierKey};
 pub use utc::Utc;
-pub use verify::{Expectation, Finding, Report, Verifier};
+pub use verify::{Expectation, ExpectationError, Finding, Report, Verifier};
 
 /// A SHA-256 digest of a chain entry, a tree node or a ciphertext.
 pub type Hash = [u8; 32];

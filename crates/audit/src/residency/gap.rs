@@ -32,6 +32,10 @@ pub enum GapKind {
     Recovery,
     /// Operators have declared a node stolen.
     Theft,
+    /// Another domain has a copy, and the export of that domain was not given.
+    MissingExport,
+    /// The export of another domain ends before that domain got material.
+    OutdatedExport,
 }
 
 impl Gap {
@@ -49,6 +53,23 @@ impl Gap {
             "this version cannot interpret entry {index} ({action}); use the version that wrote the log"
         );
         Self { kind: GapKind::UnreadableEntry, message }
+    }
+
+    /// `id` tells the domain from another domain of the same name.
+    pub(super) fn missing_export(domain: &str, id: Option<&str>) -> Self {
+        let id = id.map(|id| format!(" with the domain id {id}")).unwrap_or_default();
+        let message = format!(
+            "incomplete without the export of {domain}{id}; give it with --history, and its audit key with --linked-audit-key"
+        );
+        Self { kind: GapKind::MissingExport, message }
+    }
+
+    pub(super) fn outdated_export(domain: &str, end_ms: u64) -> Self {
+        let message = format!(
+            "the export of {domain} ends at {}, and a key was sent there later; give a newer export",
+            Utc(end_ms)
+        );
+        Self { kind: GapKind::OutdatedExport, message }
     }
 
     /// The gap that `holding` causes for the keys in its reach, if any.

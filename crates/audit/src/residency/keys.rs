@@ -6,6 +6,7 @@ use std::sync::Arc;
 use conclave_proto::audit::Entry;
 
 use super::fields::{Moment, items, parameter};
+use super::links::Replication;
 
 /// The key that a caller has named is not in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -32,14 +33,18 @@ pub(super) struct Pin {
     pub(super) border: Arc<Border>,
     pub(super) since: Moment,
     pub(super) until: Option<Moment>,
+    /// Whether the key was the primary during the pin. A pin at a replica binds no other copy.
+    pub(super) binds_copies: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct KeyHistory {
-    /// `None` if the creation is among the missing entries.
+    /// `None` if the creation is among the missing entries. For a replica, the first message about
+    /// the key, even a refused message: the material was in the message.
     pub(super) created: Option<Moment>,
     pub(super) destroyed: Option<Moment>,
     pub(super) pins: Vec<Pin>,
+    pub(super) replication: Replication,
     tags: BTreeMap<String, String>,
 }
 
@@ -60,6 +65,8 @@ pub(super) struct Keys {
     rules: Vec<Rule>,
     /// The ARN of a key without `:key/ID`.
     arn_prefix: Option<String>,
+    /// The approved regions of each link.
+    links: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The id of the first key among the resources of `entry`.
@@ -101,6 +108,68 @@ impl Keys {
         self.by_id.entry(id.to_owned()).or_default().destroyed = Some(at);
         self.aliases.retain(|_, target| target != id);
         Some(())
+    }
+
+    pub(super) fn add_link(&mut self, entry: &Entry) -> Option<()> {
+        self.links.insert(parameter(entry, "Link")?.to_owned(), items(entry, "Regions"));
+        Some(())
+    }
+
+    pub(super) fn remove_link(&mut self, entry: &Entry, at: Moment) -> Option<()> {
+        let name = parameter(entry, "Link")?;
+        self.by_id.values_mut().for_each(|key| key.replication.remove_link(name, at));
+        Some(())
+    }
+
+    /// Takes a message of another domain, whatever the outcome. `is_whole_log`: no earlier entry is
+    /// missing, so an unknown key is new to this domain.
+    pub(super) fn receive(&mut self, entry: &Entry, at: Moment, is_whole_log: bool) -> Option<()> {
+        let ((prefix, id), sender) = (key_arn(entry)?, parameter(entry, "Link")?);
+        if parameter(entry, "Destroyed").is_some() && !self.by_id.contains_key(id) {
+            return Some(());
+        }
+        self.arn_prefix.get_or_insert_with(|| prefix.to_owned());
+        let key = self.by_id.entry(id.to_owned()).or_insert_with(|| KeyHistory {
+            created: is_whole_log.then_some(at),
+            replication: Replication { is_replica: true, is_received: true, ..Default::default() },
+            ..Default::default()
+        });
+        key.replication.add_contact(sender, self.links.get(sender), entry, at);
+        Some(())
+    }
+
+    /// Takes a successful entry about the copies of a key. `contact` is the other domain, if any.
+    pub(super) fn synchronize(
+        &mut self,
+        contact: Option<&str>,
+        entry: &Entry,
+        at: Moment,
+    ) -> Option<()> {
+        let (prefix, id) = key_arn(entry)?;
+        if parameter(entry, "Destroyed").is_some() && !self.by_id.contains_key(id) {
+            return Some(());
+        }
+        let key = self.by_id.entry(id.to_owned()).or_default();
+        if let Some(domain) = contact {
+            key.replication.add_contact(domain, self.links.get(domain), entry, at);
+        }
+        let own = prefix.split(':').nth(3).unwrap_or_default();
+        key.replication.set_state(own, |domain| self.links.get(domain), entry, at);
+        if parameter(entry, "Created").is_some() {
+            key.destroyed = None;
+            key.tags.clear();
+        }
+        // Only the creation of a replica has the tags of this copy.
+        if entry.action != "ReplicateKey" {
+            return self.change_tags(entry, at);
+        }
+        key.update_pins(id, &self.rules, at);
+        Some(())
+    }
+
+    /// The name of this domain, from the ARNs.
+    pub(super) fn domain_name(&self) -> &str {
+        self.arn_prefix.as_deref().and_then(|it| it.split(':').nth(3)).unwrap_or_default()
     }
 
     pub(super) fn set_alias(&mut self, entry: &Entry) -> Option<()> {
@@ -151,16 +220,23 @@ impl Keys {
 
 impl KeyHistory {
     fn update_pins(&mut self, id: &str, rules: &[Rule], at: Moment) {
-        let pinning = rules.iter().filter(|rule| rule.pins(id, &self.tags));
+        let Replication { rule_names, is_replica, .. } = &self.replication;
+        let binds =
+            |rule: &&Rule| rule_names.contains(&rule.border.rule) || rule.pins(id, &self.tags);
+        let pinning = rules.iter().filter(binds);
         let mut borders: Vec<&Arc<Border>> = pinning.map(|rule| &rule.border).collect();
         for pin in self.pins.iter_mut().filter(|pin| pin.until.is_none()) {
             match borders.iter().position(|border| **border == pin.border) {
-                Some(position) => _ = borders.remove(position),
+                Some(position) => {
+                    borders.remove(position);
+                    pin.binds_copies |= !is_replica;
+                }
                 None => pin.until = Some(at),
             }
         }
         for border in borders {
-            self.pins.push(Pin { border: Arc::clone(border), since: at, until: None });
+            let (border, binds_copies) = (Arc::clone(border), !is_replica);
+            self.pins.push(Pin { border, since: at, until: None, binds_copies });
         }
     }
 }

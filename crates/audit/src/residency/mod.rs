@@ -4,6 +4,7 @@
 //! A [`DomainHistory`] is a fold over the entries of one domain's log. The memory grows with the
 //! keys, the nodes and the backups, but not with the uses of keys. The fold verifies no hash, so
 //! show a report only after the [`Verifier`](crate::Verifier) has accepted the same entries.
+//! [`report_domains`] joins the histories of linked domains.
 //!
 //! The fold errs on one side: a report may name a machine that never saw the key, but either names
 //! every machine that could have, or has a [`Gap`].
@@ -13,24 +14,79 @@ use std::ops::Range;
 
 use conclave_proto::audit::{Entry, Outcome};
 
+mod copies;
 mod fields;
 mod gap;
 mod holdings;
 mod keys;
+mod links;
 mod report;
 
+pub use copies::CopyHolder;
+use copies::{LogFacts, find_copies};
 pub use fields::Moment;
 use fields::{items, members, number, parameter};
 pub use gap::{Gap, GapKind};
 use holdings::Holdings;
 pub use holdings::{Cause, Holding};
 pub use keys::UnknownKey;
-use keys::{KeyHistory, Keys, key_id};
+use keys::{Keys, key_id};
 pub use report::{
     AllowedRegions, BackupLocation, DomainReport, Import, KeyFacts, LIMITS, PinVerdict, Verdict,
     Violation,
 };
 use report::{find_violations, judge_pin, sum_backups};
+
+const SYNCHRONIZE: &str = "SynchronizeMultiRegionKey";
+
+/// The verified log of one of several linked domains.
+#[derive(Debug)]
+pub struct DomainLog {
+    /// The name of the domain.
+    pub name: String,
+    /// The permanent id of the domain, in hexadecimal digits.
+    pub id: String,
+    /// The time of the last checkpoint, in milliseconds since the Unix epoch.
+    pub end_ms: u64,
+    /// The fold over the entries.
+    pub history: DomainHistory,
+}
+
+/// Reports on the key `name` in each domain with a copy, or without a name on all keys of all
+/// `logs`. Returns each report with the position of its log. The worst verdict is the result.
+///
+/// An alias counts in the first log that has the alias, and the report of that log comes first.
+///
+/// # Errors
+/// If no log has the key.
+pub fn report_domains(
+    logs: &[DomainLog],
+    name: Option<&str>,
+) -> Result<Vec<(usize, DomainReport)>, UnknownKey> {
+    let facts: Vec<_> = logs.iter().map(DomainLog::to_facts).collect();
+    let report = |at: usize, id: Option<&str>| (at, logs[at].history.build_report(id, at, &facts));
+    let Some(name) = name else { return Ok((0..logs.len()).map(|at| report(at, None)).collect()) };
+    let mut first_error = None;
+    for (first, log) in logs.iter().enumerate() {
+        match log.history.resolve(name) {
+            Ok(id) => {
+                let others =
+                    (0..logs.len()).filter(|at| *at != first && facts[*at].has_copy(&id, &facts));
+                let positions = [first].into_iter().chain(others);
+                return Ok(positions.map(|at| report(at, Some(&id))).collect());
+            }
+            Err(error) => _ = first_error.get_or_insert(error),
+        }
+    }
+    Err(first_error.unwrap_or_else(|| UnknownKey::Id(name.to_owned())))
+}
+
+impl DomainLog {
+    fn to_facts(&self) -> LogFacts<'_> {
+        let (name, id) = (self.name.as_str(), Some(self.id.as_str()));
+        LogFacts { name, id, end_ms: self.end_ms, ..self.history.to_facts() }
+    }
+}
 
 /// The facts about residency in the log of one domain.
 #[derive(Debug, Default)]
@@ -64,7 +120,11 @@ impl DomainHistory {
         }
         // Only an open node can write an entry, whatever the outcome.
         self.holdings.observe(&entry.node, &entry.region, at);
-        if is_success && self.apply(entry, at).is_none() {
+        let is_message = entry.action == SYNCHRONIZE && parameter(entry, "Step") == Some("receive");
+        let is_whole_log = self.missing.is_empty();
+        if (is_message && self.keys.receive(entry, at, is_whole_log).is_none())
+            || (is_success && self.apply(entry, at).is_none())
+        {
             self.unreadable.entry(entry.action.clone()).or_insert(at.index);
         }
     }
@@ -77,28 +137,37 @@ impl DomainHistory {
         }
     }
 
-    /// The report on the whole domain.
+    /// The report on the whole domain, from this log alone.
     pub fn report(&self) -> DomainReport {
-        self.build_report(None, self.keys.by_id.iter())
+        self.build_report(None, 0, &[self.to_facts()])
     }
 
-    /// The report on the key `name`: an id, an alias with `alias/`, or the ARN of either.
+    /// The report on the key `name`, from this log alone. The name is an id, an alias with
+    /// `alias/`, or the ARN of either.
     ///
     /// # Errors
     /// If the log lacks the key. An unknown id is no error if entries are missing.
     pub fn report_key(&self, name: &str) -> Result<DomainReport, UnknownKey> {
+        Ok(self.build_report(Some(&self.resolve(name)?), 0, &[self.to_facts()]))
+    }
+
+    fn resolve(&self, name: &str) -> Result<String, UnknownKey> {
         let key_id = self.keys.resolve(name)?;
-        let key = self.keys.by_id.get_key_value(&key_id);
-        if key.is_none() && self.missing.is_empty() {
-            return Err(UnknownKey::Id(key_id));
+        match self.keys.by_id.contains_key(&key_id) || !self.missing.is_empty() {
+            true => Ok(key_id),
+            false => Err(UnknownKey::Id(key_id)),
         }
-        let facts = KeyFacts {
-            aliases: self.keys.aliases_of(&key_id),
-            created: key.and_then(|(_, key)| key.created),
-            destroyed: key.and_then(|(_, key)| key.destroyed),
-            key_id,
-        };
-        Ok(self.build_report(Some(facts), key.into_iter()))
+    }
+
+    fn to_facts(&self) -> LogFacts<'_> {
+        LogFacts {
+            name: self.keys.domain_name(),
+            id: None,
+            end_ms: u64::MAX,
+            keys: &self.keys,
+            holdings: self.holdings.to_list(),
+            has_log_gap: !self.missing.is_empty() || !self.unreadable.is_empty(),
+        }
     }
 
     fn add_founders(&mut self, entry: &Entry, at: Moment) {
@@ -160,8 +229,20 @@ impl DomainHistory {
             ("CreateAlias" | "UpdateAlias", _) => self.keys.set_alias(entry)?,
             ("DeleteAlias", _) => self.keys.delete_alias(entry)?,
             ("PutResidencyRules", _) => self.keys.put_rules(entry, at)?,
-            // This version refuses the operation, and cannot follow a key into another domain.
-            ("ReplicateKey", _) => return None,
+            ("AddLink", _) => self.keys.add_link(entry)?,
+            ("RemoveLink", _) => self.keys.remove_link(entry, at)?,
+            ("ReplicateKey", _) => {
+                self.keys.synchronize(Some(parameter(entry, "ReplicaRegion")?), entry, at)?;
+            }
+            ("UpdatePrimaryRegion", _) => self.keys.synchronize(None, entry, at)?,
+            (SYNCHRONIZE, _) => match parameter(entry, "Step")? {
+                "check" | "pass" => {}
+                "receive" | "settle" => self.keys.synchronize(None, entry, at)?,
+                "send" | "answer" => {
+                    self.keys.synchronize(Some(parameter(entry, "Link")?), entry, at)?;
+                }
+                _ => return None,
+            },
             _ => {}
         }
         Some(())
@@ -191,25 +272,46 @@ impl DomainHistory {
         self.allowed.push(AllowedRegions { regions, since: at, until: None });
     }
 
-    fn build_report<'a>(
+    fn describe_key(&self, key_id: &str) -> KeyFacts {
+        let key = self.keys.by_id.get(key_id);
+        KeyFacts {
+            key_id: key_id.to_owned(),
+            aliases: self.keys.aliases_of(key_id),
+            created: key.and_then(|key| key.created),
+            destroyed: key.and_then(|key| key.destroyed),
+            travelling_rules: key.map(|it| it.replication.rule_names.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// Reports on one key or on all keys. `logs[own]` has the facts of this log.
+    fn build_report(
         &self,
-        key: Option<KeyFacts>,
-        keys: impl Iterator<Item = (&'a String, &'a KeyHistory)>,
+        key_id: Option<&str>,
+        own: usize,
+        logs: &[LogFacts<'_>],
     ) -> DomainReport {
-        let first = key.as_ref().and_then(|key| key.created).map_or(0, |created| created.index);
-        let mut holders = self.holdings.to_list();
+        let key = key_id.map(|id| self.describe_key(id));
+        let first = key_id.map_or(0, |id| logs[own].first_index(id, logs));
+        let mut holders = logs[own].holdings.clone();
         holders.retain(|holding| holding.reaches(first));
 
         let mut gaps: Vec<Gap> = self.missing.iter().map(Gap::missing_entries).collect();
         gaps.extend(self.unreadable.iter().map(|(action, at)| Gap::unreadable_entry(*at, action)));
-        let mut pins = Vec::new();
-        for (id, key) in keys {
-            let created = key.created.map_or(0, |created| created.index);
-            for pin in &key.pins {
+        let (mut pins, mut copies) = (Vec::new(), Vec::new());
+        let all_ids = self.keys.by_id.keys().map(String::as_str).take_while(|_| key_id.is_none());
+        for id in key_id.into_iter().chain(all_ids) {
+            let others = find_copies(id, own, logs);
+            for pin in self.keys.by_id.get(id).into_iter().flat_map(|key| &key.pins) {
+                let created = logs[own].first_index(id, logs);
                 let reaching = holders.iter().filter(|holding| holding.reaches(created));
-                pins.push(judge_pin(id, pin, reaching, !gaps.is_empty()));
+                pins.push(judge_pin(id, pin, reaching, &others, logs[own].has_log_gap));
+            }
+            for copy in others {
+                gaps.extend(copy.gap.filter(|gap| !gaps.contains(gap)));
+                copy.holder.add_to(&mut copies);
             }
         }
+        copies.sort_by_key(|copy| copy.since_ms);
         // The missing entries explain such nodes.
         let is_news = |gap: &Gap| gap.kind != GapKind::UnexplainedNode || self.missing.is_empty();
         gaps.extend(holders.iter().filter_map(Gap::of).filter(is_news));
@@ -229,6 +331,7 @@ impl DomainHistory {
             backups_without_location: begun.saturating_sub(backups.iter().map(|it| it.count).sum()),
             key,
             holders,
+            copies,
             violations,
             pins,
             gaps,

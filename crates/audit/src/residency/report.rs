@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::copies::{CopyHolder, OtherCopy};
 use super::fields::Moment;
 use super::gap::Gap;
 use super::holdings::Holding;
@@ -29,6 +30,8 @@ pub struct DomainReport {
     pub regions: BTreeSet<String>,
     /// The nodes and the restore drills, oldest first.
     pub holders: Vec<Holding>,
+    /// The other domains with a copy, oldest first.
+    pub copies: Vec<CopyHolder>,
     /// Every list of allowed regions that the domain has had, oldest first.
     pub allowed_regions: Vec<AllowedRegions>,
     /// The holders outside the allowed regions.
@@ -68,6 +71,8 @@ pub struct KeyFacts {
     pub created: Option<Moment>,
     /// A destruction shortens no list, because logs and backups keep encrypted copies.
     pub destroyed: Option<Moment>,
+    /// The names of the rules that travel with a replicated key.
+    pub travelling_rules: BTreeSet<String>,
 }
 
 /// A list of allowed regions, and the period in which the list was in force.
@@ -173,12 +178,14 @@ pub(super) fn find_violations(holdings: &[Holding], lists: &[AllowedRegions]) ->
     violations
 }
 
-/// Judges a pin by the `holdings` that reach the key. A present pin covers the whole life of the
-/// key, because a new rule cannot recall material. A former pin covers only its own period.
+/// Judges a pin by the `holdings` that reach the key, and by the other `copies`. A present pin
+/// covers the whole life of the key, because a new rule cannot recall material. A former pin covers
+/// only its own period.
 pub(super) fn judge_pin<'a>(
     key_id: &str,
     pin: &Pin,
     holdings: impl Iterator<Item = &'a Holding>,
+    copies: &[OtherCopy<'_>],
     has_log_gap: bool,
 ) -> PinVerdict {
     let (mut outside, mut is_incomplete) = (BTreeSet::new(), has_log_gap);
@@ -189,6 +196,19 @@ pub(super) fn judge_pin<'a>(
             is_incomplete = is_incomplete || Gap::of(holding).is_some();
             let region = holding.known_region().filter(|it| !pin.border.regions.contains(*it));
             outside.extend(region.map(str::to_owned));
+        }
+    }
+    let is_in_time = |since_ms: u64| pin.until.is_none_or(|end| since_ms <= end.time_ms);
+    for copy in copies.iter().filter(|it| pin.binds_copies && is_in_time(it.holder.since_ms)) {
+        is_incomplete = is_incomplete || copy.gap.is_some() || copy.has_log_gap;
+        for holding in copy.holdings.iter().filter(|it| is_in_time(it.since.time_ms)) {
+            is_incomplete = is_incomplete || Gap::of(holding).is_some();
+            let region = holding.known_region().filter(|it| !pin.border.regions.contains(*it));
+            outside.extend(region.map(str::to_owned));
+        }
+        // Without the export, the copy is in at least one of the approved regions.
+        if !copy.holder.has_export && copy.holder.regions.is_disjoint(&pin.border.regions) {
+            outside.extend(copy.holder.regions.iter().cloned());
         }
     }
     PinVerdict {

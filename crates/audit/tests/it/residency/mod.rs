@@ -1,5 +1,6 @@
 //! The fold behind `conclave residency report`.
 
+mod copies;
 mod holders;
 mod model;
 mod pins;

@@ -39,10 +39,7 @@ impl HistoryReader {
         mut visit: impl FnMut(&Line, Option<&Head>),
     ) -> Result<(), CliError> {
         for path in paths {
-            if path.metadata().is_ok_and(|found| found.is_file() && found.len() == 0) {
-                return Err(CliError::Unproven(format!("the export {} is empty", path.display())));
-            }
-            for_each_line(path, open(path)?, |bytes| match Line::parse(bytes) {
+            read_export(path, |bytes| match Line::parse(bytes) {
                 Ok(line) => {
                     visit(&line, self.verifier.head());
                     self.push(&line)
@@ -70,7 +67,7 @@ impl HistoryReader {
         Ok(())
     }
 
-    pub(super) fn push(&mut self, line: &Line) -> Result<(), CliError> {
+    pub(crate) fn push(&mut self, line: &Line) -> Result<(), CliError> {
         self.verifier.push_line(line)?;
         match line {
             Line::Header(header) => self.approvals.domain = header.domain,
@@ -79,6 +76,17 @@ impl HistoryReader {
         }
         Ok(())
     }
+}
+
+/// Passes the lines of an export to `take`, without verifying the lines.
+pub(crate) fn read_export(
+    path: &Path,
+    take: impl FnMut(&[u8]) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    if path.metadata().is_ok_and(|found| found.is_file() && found.len() == 0) {
+        return Err(CliError::Unproven(format!("the export {} is empty", path.display())));
+    }
+    for_each_line(path, open(path)?, take)
 }
 
 pub(super) fn open(path: &Path) -> Result<File, CliError> {

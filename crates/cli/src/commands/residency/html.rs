@@ -74,7 +74,7 @@ mod tests {
             title: hostile(),
             verdict: Verdict::Ok,
             facts: vec![("regions", hostile())],
-            sections: bodies.map(|body| Section { heading: "Nodes", body }).into(),
+            sections: bodies.map(|body| Section { heading: "Nodes".to_owned(), body }).into(),
         };
         let html = render(&page);
         assert_eq!(html.matches("&lt;script&gt;&amp;").count(), 9, "{html}");

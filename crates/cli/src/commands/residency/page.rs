@@ -5,7 +5,9 @@ use std::io::{self, Write};
 
 use conclave_audit::{
     Checkpoint,
-    residency::{Cause, DomainReport, Holding, LIMITS, Moment, PinVerdict, Verdict},
+    residency::{
+        Cause, CopyHolder, DomainReport, Gap, GapKind, Holding, LIMITS, Moment, PinVerdict, Verdict,
+    },
 };
 
 use crate::{
@@ -22,7 +24,7 @@ pub(super) struct Page {
 }
 
 pub(super) struct Section {
-    pub(super) heading: &'static str,
+    pub(super) heading: String,
     pub(super) body: SectionBody,
 }
 
@@ -31,31 +33,60 @@ pub(super) enum SectionBody {
     List(Vec<String>),
 }
 
+/// The report on one domain, with the verification of its log.
+pub(super) struct Part<'a> {
+    pub(super) name: &'a str,
+    pub(super) report: &'a DomainReport,
+    pub(super) verified: &'a conclave_audit::Report,
+}
+
 impl Page {
-    pub(super) fn new(report: &DomainReport, verified: &conclave_audit::Report) -> Self {
-        let subject = match &report.key {
+    /// `parts` is not empty. The sections of all parts but the first have the domain in the heading.
+    pub(super) fn new(parts: &[Part<'_>]) -> Self {
+        let Part { report: first, verified, .. } = parts[0];
+        let subject = match &first.key {
             Some(key) => format!("the key {}", key.key_id),
             None => "all keys".to_owned(),
         };
-        let (nodes, drills): (Vec<_>, Vec<_>) =
-            report.holders.iter().partition(|holding| holding.cause.is_node());
-        let sections = [
-            holders("Nodes", "NODE", &nodes),
-            holders("Restore drills", "CALLER", &drills),
-            pins(&report.pins),
-            list("Violations", violations(report)),
-            list("Why the report is incomplete", report.gaps.iter().map(|it| it.message.clone())),
-            list("Machines that have left, and can still read new keys", lockouts(report)),
-            list("Allowed regions", allowed_regions(report)),
-            list("Imports", imports(report)),
-            list("Encrypted backups", backups(report)),
-            list("What the log cannot prove", LIMITS.map(str::to_owned)),
-        ];
+        let mut sections = Vec::new();
+        for (position, Part { name, report, verified }) in parts.iter().enumerate() {
+            // All reports on one key have the same copies, and the same missing exports.
+            let is_news = |gap: &&Gap| {
+                let is_shared =
+                    matches!(gap.kind, GapKind::MissingExport | GapKind::OutdatedExport);
+                !is_shared || parts[..position].iter().all(|it| !it.report.gaps.contains(gap))
+            };
+            let gaps = report.gaps.iter().filter(is_news).map(|it| it.message.clone());
+            let (nodes, drills): (Vec<_>, Vec<_>) =
+                report.holders.iter().partition(|holding| holding.cause.is_node());
+            let log = log_facts(verified).map(|(name, value)| format!("{name}: {value}"));
+            let own = [
+                list("Log", log).filter(|_| position > 0),
+                holders("Nodes", "NODE", &nodes),
+                holders("Restore drills", "CALLER", &drills),
+                copies(report).filter(|_| position == 0 || report.key.is_none()),
+                pins(&report.pins),
+                list("Violations", violations(report)),
+                list("Why the report is incomplete", gaps),
+                list("Machines that have left, and can still read new keys", lockouts(report)),
+                list("Allowed regions", allowed_regions(report)),
+                list("Imports", imports(report)),
+                list("Encrypted backups", backups(report)),
+            ];
+            for mut section in own.into_iter().flatten() {
+                if position > 0 {
+                    section.heading = format!("Domain {name}: {}", section.heading);
+                }
+                sections.push(section);
+            }
+        }
+        sections.extend(list("What the log cannot prove", LIMITS.map(str::to_owned)));
+        let verdict = parts.iter().map(|it| it.report.verdict).fold(Verdict::Ok, Verdict::max);
         Self {
             title: format!("Residency of {subject} in {}", verified.checkpoint.origin),
-            verdict: report.verdict,
-            facts: facts(report, verified),
-            sections: sections.into_iter().flatten().collect(),
+            verdict,
+            facts: facts(verdict, parts),
+            sections,
         }
     }
 
@@ -65,7 +96,7 @@ impl Page {
             writeln!(out, "{:12}{}", format!("{name}:"), printable(value))?;
         }
         for Section { heading, body } in &self.sections {
-            writeln!(out, "\n{heading}")?;
+            writeln!(out, "\n{}", printable(heading))?;
             match body {
                 SectionBody::Table { columns, rows } => {
                     writeln!(out, "{}", table(*columns, rows.iter().cloned()))?;
@@ -79,33 +110,85 @@ impl Page {
     }
 }
 
-fn facts(report: &DomainReport, verified: &conclave_audit::Report) -> Vec<(&'static str, String)> {
-    let Checkpoint { size, root, time_ms, .. } = &verified.checkpoint;
-    let verdict = match (report.verdict, report.gaps.is_empty()) {
+pub(super) fn is_complete(parts: &[Part<'_>]) -> bool {
+    parts.iter().all(|part| part.report.gaps.is_empty())
+}
+
+/// The regions of the holders and of the copies, in all domains.
+pub(super) fn all_regions(parts: &[Part<'_>]) -> BTreeSet<String> {
+    let of_copies = parts.iter().flat_map(|it| &it.report.copies).flat_map(|it| &it.regions);
+    parts.iter().flat_map(|it| &it.report.regions).chain(of_copies).cloned().collect()
+}
+
+fn facts(verdict: Verdict, parts: &[Part<'_>]) -> Vec<(&'static str, String)> {
+    let verdict = match (verdict, is_complete(parts)) {
         (Verdict::Ok, _) => "complete, no violation",
         (Verdict::Incomplete, _) => "INCOMPLETE, no violation found",
         (Verdict::Violated, true) => "VIOLATED",
         (Verdict::Violated, false) => "VIOLATED, and incomplete",
     };
-    let more = if report.gaps.is_empty() { "" } else { ", and possibly others" };
-    let regions = match report.regions.is_empty() {
-        true => "unknown".to_owned(),
-        false => join(&report.regions) + more,
+    let more = if is_complete(parts) { "" } else { ", and possibly others" };
+    let regions = match all_regions(parts) {
+        regions if regions.is_empty() => "unknown".to_owned(),
+        regions => join(&regions) + more,
     };
     let mut facts = vec![("verdict", verdict.to_owned()), ("regions", regions)];
-    if let Some(key) = &report.key {
+    if let Some(key) = &parts[0].report.key {
         facts.push(("aliases", or_dash(&key.aliases.join(", "))));
         facts.push(("created", key.created.map_or("not in these entries".to_owned(), time)));
         facts.extend(key.destroyed.map(|at| {
             ("destroyed", format!("{}; later nodes count, because old copies remain", time(at)))
         }));
     }
-    facts.extend([
+    let keys = parts.iter().filter_map(|part| part.report.key.as_ref());
+    let rules: BTreeSet<_> = keys.flat_map(|key| &key.travelling_rules).cloned().collect();
+    if !rules.is_empty() {
+        facts.push(("rules", format!("{}; the names travel with the key", join(&rules))));
+    }
+    facts.extend(log_facts(parts[0].verified));
+    facts
+}
+
+fn log_facts(verified: &conclave_audit::Report) -> [(&'static str, String); 3] {
+    let Checkpoint { size, root, time_ms, .. } = &verified.checkpoint;
+    [
         ("valid to", format!("{}, the signed checkpoint of {size} entries", utc(*time_ms))),
         ("checkpoint", format!("{size}:{}", hex::encode(root))),
         ("audit key", verified.signed_by.to_string()),
-    ]);
-    facts
+    ]
+}
+
+fn copies(report: &DomainReport) -> Option<Section> {
+    let row = |copy: &CopyHolder| {
+        let until = match (copy.destroyed_ms, copy.unlisted_ms) {
+            (Some(ms), _) => format!("{} (destroyed)", utc(ms)),
+            (None, Some(ms)) => format!("{} (no longer listed)", utc(ms)),
+            (None, None) => "now".to_owned(),
+        };
+        let evidence = if copy.has_export { "its export" } else { "NO EXPORT; approved regions" };
+        let mut evidence = evidence.to_owned();
+        evidence.extend(copy.link_removed_ms.map(|ms| format!("; link removed {}", utc(ms))));
+        if report.key.is_none() {
+            evidence += &format!("; keys: {}", copy.keys);
+        }
+        let is_ambiguous = report.copies.iter().filter(|it| it.domain == copy.domain).count() > 1;
+        let name = match copy.domain_id.as_ref().filter(|_| is_ambiguous) {
+            Some(id) => format!("{} ({id})", copy.domain),
+            None => copy.domain.clone(),
+        };
+        [name, or_dash(&join(&copy.regions)), utc(copy.since_ms), until, evidence]
+    };
+    let columns = ["DOMAIN", "REGIONS", "FROM", "UNTIL", "EVIDENCE"];
+    table_section("Copies in other domains", columns, report.copies.iter().map(row).collect())
+}
+
+fn table_section(
+    heading: &str,
+    columns: [&'static str; 5],
+    rows: Vec<[String; 5]>,
+) -> Option<Section> {
+    let heading = heading.to_owned();
+    (!rows.is_empty()).then_some(Section { heading, body: SectionBody::Table { columns, rows } })
 }
 
 fn holders(heading: &'static str, name: &'static str, holdings: &[&Holding]) -> Option<Section> {
@@ -127,8 +210,7 @@ fn holders(heading: &'static str, name: &'static str, holdings: &[&Holding]) -> 
         [name, region.to_owned(), cause.to_owned(), time(holding.since), end(holding.until)]
     };
     let columns = [name, "REGION", "THROUGH", "FROM", "UNTIL"];
-    let rows: Vec<_> = holdings.iter().map(row).collect();
-    (!rows.is_empty()).then_some(Section { heading, body: SectionBody::Table { columns, rows } })
+    table_section(heading, columns, holdings.iter().map(row).collect())
 }
 
 fn pins(pins: &[PinVerdict]) -> Option<Section> {
@@ -142,13 +224,13 @@ fn pins(pins: &[PinVerdict]) -> Option<Section> {
         [pin.key_id.clone(), rule, time(pin.since), end(pin.until), verdict]
     };
     let columns = ["KEY", "RULE", "FROM", "UNTIL", "VERDICT"];
-    let body = SectionBody::Table { columns, rows: pins.iter().map(row).collect() };
-    (!pins.is_empty()).then_some(Section { heading: "Pinned keys", body })
+    table_section("Pinned keys", columns, pins.iter().map(row).collect())
 }
 
 fn list(heading: &'static str, items: impl IntoIterator<Item = String>) -> Option<Section> {
     let items: Vec<String> = items.into_iter().collect();
-    (!items.is_empty()).then_some(Section { heading, body: SectionBody::List(items) })
+    (!items.is_empty())
+        .then_some(Section { heading: heading.to_owned(), body: SectionBody::List(items) })
 }
 
 fn violations(report: &DomainReport) -> impl Iterator<Item = String> {

@@ -4,16 +4,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_audit::{
-    Checkpoint, Expectation, Head, Verifier,
-    export::Line,
-    residency::{DomainHistory, DomainReport, LIMITS, Moment, Verdict},
+    Checkpoint, VerifierKey,
+    residency::{LIMITS, Verdict, report_domains},
 };
 use serde_json::{Value, json};
 
-use super::{html, page::Page};
+use super::html;
+use super::logs::{DomainExpectation, LogReaders};
+use super::page::{Page, Part, all_regions, is_complete};
 use crate::{
     app::App,
-    commands::audit::history::HistoryReader,
     error::CliError,
     files::{SECRET, write_output},
     key_arg::OptionalKeyArg,
@@ -25,16 +25,19 @@ pub(crate) struct ReportArgs {
     #[command(flatten)]
     key: OptionalKeyArg,
     /// Exports of the audit log, oldest first. The cluster's log continues the exports, unless
-    /// --offline is given.
+    /// --offline is given. Also the exports of linked domains, each domain's oldest first.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     history: Vec<PathBuf>,
+    /// The audit key of a linked domain whose exports are in --history; repeat for each domain.
+    #[arg(long = "linked-audit-key", value_name = "KEY", requires = "history")]
+    linked_audit_keys: Vec<VerifierKey>,
     /// Read only the exports, and call no node.
     #[arg(long, requires = "history")]
     offline: bool,
     /// The size and root hash from an earlier report or verification. The log must extend that
-    /// earlier log.
+    /// earlier log. For a linked domain, write NAME=SIZE:HASH.
     #[arg(long, value_name = "SIZE:HASH")]
-    expect: Vec<Expectation>,
+    expect: Vec<DomainExpectation>,
     /// Also write the report to this file, as a self-contained web page with mode 600.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -42,18 +45,25 @@ pub(crate) struct ReportArgs {
 
 pub(super) async fn run(app: &App, args: ReportArgs) -> Result<(), CliError> {
     check_html_path(&args)?;
-    let (history, verified) = read_log(app, &args).await?;
-    let report = match args.key.name() {
-        Some(key) => history.report_key(&key),
-        None => Ok(history.report()),
-    };
-    let report = report.map_err(|error| CliError::NotDone(printable(&error.to_string())))?;
-    let page = Page::new(&report, &verified);
+    let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
+    let client = if args.offline { None } else { Some(app.client()?) };
+    readers.read_files(&args.history)?;
+    if let Some(client) = client {
+        app.wait("reading the audit log", readers.read_cluster(&client)).await?;
+    }
+    let (logs, verified) = readers.finish()?;
+    let reports = report_domains(&logs, args.key.name().as_deref());
+    let reports = reports.map_err(|error| CliError::NotDone(printable(&error.to_string())))?;
+    let parts: Vec<_> = reports
+        .iter()
+        .map(|(at, report)| Part { name: &logs[*at].name, report, verified: &verified[*at] })
+        .collect();
+    let page = Page::new(&parts);
     if let Some(path) = &args.html {
         write_output(Some(path), html::render(&page).as_bytes(), SECRET)?;
     }
-    app.show(&to_json(&report, &verified), |out| page.write_text(out))?;
-    let problem = match report.verdict {
+    app.show(&to_json(&page, &parts), |out| page.write_text(out))?;
+    let problem = match page.verdict {
         Verdict::Ok => return Ok(()),
         Verdict::Incomplete => "the report is incomplete, so a key may have been in other places",
         Verdict::Violated => "the report shows a violation of the allowed regions or of a rule",
@@ -72,44 +82,26 @@ fn check_html_path(args: &ReportArgs) -> Result<(), CliError> {
     }
 }
 
-/// Returns the history only if all entries are verified.
-async fn read_log(
-    app: &App,
-    args: &ReportArgs,
-) -> Result<(DomainHistory, conclave_audit::Report), CliError> {
-    let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
-    let client = if args.offline { None } else { Some(app.client()?) };
-    let mut reader = HistoryReader::new(verifier.with_gaps());
-    let mut history = DomainHistory::default();
-    let mut visit = |line: &Line, _: Option<&Head>| match line {
-        Line::Header(header) => history.skip_to(header.start.size),
-        Line::Entry(it) => {
-            history.push(Moment { index: it.index, time_ms: it.data.time_ms }, &it.entry);
-        }
-        Line::Checkpoint(_) => {}
-    };
-    reader.read_files(&args.history, &mut visit)?;
-    if let Some(client) = client {
-        app.wait("reading the audit log", reader.read_cluster(&client, visit)).await?;
-    }
-    Ok((history, reader.verifier.finish()?))
-}
-
 /// The result has a list of domains, because each domain has its own log and checkpoint.
-fn to_json(report: &DomainReport, verified: &conclave_audit::Report) -> Value {
-    let Checkpoint { origin, size, root, time_ms, .. } = &verified.checkpoint;
-    let mut domain = json!(report);
-    domain["origin"] = json!(origin.as_str());
-    domain["checkpoint"] = json!({
-        "size": size,
-        "time_ms": time_ms,
-        "expect": format!("{size}:{}", hex::encode(root)),
-        "audit_key": verified.signed_by.to_string(),
-    });
+fn to_json(page: &Page, parts: &[Part<'_>]) -> Value {
+    let describe = |Part { name, report, verified }: &Part<'_>| {
+        let Checkpoint { origin, size, root, time_ms, .. } = &verified.checkpoint;
+        let mut domain = json!(report);
+        domain["name"] = json!(name);
+        domain["origin"] = json!(origin.as_str());
+        domain["checkpoint"] = json!({
+            "size": size,
+            "time_ms": time_ms,
+            "expect": format!("{size}:{}", hex::encode(root)),
+            "audit_key": verified.signed_by.to_string(),
+        });
+        domain
+    };
     json!({
-        "verdict": report.verdict,
-        "complete": report.gaps.is_empty(),
-        "domains": [domain],
+        "verdict": page.verdict,
+        "complete": is_complete(parts),
+        "regions": all_regions(parts),
+        "domains": parts.iter().map(describe).collect::<Vec<_>>(),
         "limits": LIMITS,
     })
 }

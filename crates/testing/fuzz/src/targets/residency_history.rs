@@ -18,6 +18,10 @@ const HISTORY: &str = "\
 n1 a Init n1 n2 members=n1=a,n2=b regions=a,b
 n1 a CreateKey arn:key/k Alias=alias/k Tag.data=eu
 n1 a PutResidencyRules Rules=r Rule.r.Regions=a,b Rule.r.TagKey=data Rule.r.TagValue=eu
+n1 a AddLink Link=us Regions=u
+n1 a ReplicateKey arn:key/k ReplicaRegion=us PermanentId=1 Copies=eu,us Primary=eu Pins=r
+n1 a SynchronizeMultiRegionKey arn:key/m Step=receive Link=us Created=true Copies=ap,us Primary=us
+n1 a RemoveLink Link=us
 n1 a AddNodes n3 step=admit region=b
 n3 b Open memberRegion=a
 n1 a RemoveNode n1 n3 step=commit epoch=2 threshold=2
