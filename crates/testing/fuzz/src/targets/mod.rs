@@ -4,8 +4,10 @@ use crate::Target;
 
 mod aws;
 mod disk;
+mod domain_proof;
 mod export;
 mod json;
+mod link;
 mod policy;
 mod raft;
 mod records;
@@ -22,6 +24,10 @@ pub const TARGETS: &[Target] = &[
     wire::CLUSTER_REQUEST,
     wire::PEER_REQUEST,
     wire::PEER_RESPONSE,
+    domain_proof::DOMAIN_PROOF,
+    link::LINK_REQUEST,
+    link::LINK_RESPONSE,
+    link::LINK_GREETING,
     raft::STORE_COMMAND,
     raft::RAFT_ENTRY,
     raft::LOG_RECORD,
