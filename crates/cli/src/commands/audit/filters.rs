@@ -265,6 +265,9 @@ mod tests {
         for (filters, found_nothing, cause) in [
             (action("kms:decrypt"), true, None),
             (action("unseal"), true, None),
+            (action("conclave:AddLink"), true, None),
+            (action("update-link"), true, None),
+            (action("kms:SynchronizeMultiRegionKey"), true, None),
             (action("Decrpyt"), true, Some("no such action")),
             (action("OfANewerVersion"), false, None),
             (principal("alice"), false, None),
