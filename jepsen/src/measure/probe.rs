@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use conclave_client::Client;
 use conclave_proto::v1::{CreateKeyRequest, EncryptRequest};
 use tokio::task::JoinSet;
@@ -98,6 +98,14 @@ impl Probes {
         self.is_stopping.store(true, Relaxed);
         block_on(self.tasks.join_all()).into_iter().flatten().collect()
     }
+
+    /// Stops the clients, and demands that every call has succeeded.
+    pub(crate) fn finish(self) -> Result<Vec<Sample>> {
+        let samples = self.stop();
+        let failed = samples.iter().filter(|sample| !sample.is_ok).count();
+        ensure!(failed == 0 && !samples.is_empty(), "{failed} of {} calls failed", samples.len());
+        Ok(samples)
+    }
 }
 
 /// The percentile by the nearest-rank method. Without values, the result exceeds every limit.
@@ -106,6 +114,10 @@ pub(crate) fn percentile(values: impl IntoIterator<Item = u128>, percent: usize)
     values.sort_unstable();
     let rank = (values.len() * percent).div_ceil(100);
     rank.checked_sub(1).map_or(u128::MAX, |index| values[index])
+}
+
+pub(crate) fn percentile_ms(samples: &[Sample], percent: usize) -> f64 {
+    percentile(samples.iter().map(|it| (it.ended - it.began).as_micros()), percent) as f64 / 1e3
 }
 
 /// A Markdown table whose rows are checked against limits.
@@ -126,7 +138,7 @@ impl Table {
     }
 
     pub(crate) fn finish(self) -> Result<()> {
-        anyhow::ensure!(self.missed == 0, "{} rows missed their limits", self.missed);
+        ensure!(self.missed == 0, "{} rows missed their limits", self.missed);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use conclave_client::Client;
 use super::job::{AWAY, CLIENTS, FAR, Job, NEAR, wait_for_leader_at_home};
 use crate::cluster::topology::{HOME, Topology};
 use crate::cluster::{ADMIN, Cluster};
-use crate::measure::probe::{Probes, Sample, percentile};
+use crate::measure::probe::{Probes, Sample, percentile_ms};
 use crate::system::block_on;
 
 /// The limit for the median of the pairs' ratios.
@@ -43,7 +43,7 @@ pub(super) fn compare_with_local(job: &mut Job) -> Result<()> {
         for side in [pair % 2, 1 - pair % 2] {
             let probes = start_probes(clusters[side], HOME, &clients[side]);
             sleep(TURN);
-            let turn = stop_probes(probes)?;
+            let turn = probes.finish()?;
             medians[side] = percentile_ms(&turn, 50);
             samples[side].extend(turn);
         }
@@ -96,7 +96,7 @@ pub(super) fn measure_topologies(job: &mut Job) -> Result<()> {
                 .collect();
             sleep(Duration::from_secs(job.count.into()));
             for (row, probes) in rows.iter_mut().zip(probes) {
-                *row += &format!(" | {}", cell(&stop_probes(probes)?));
+                *row += &format!(" | {}", cell(&probes.finish()?));
             }
         }
         job.rows.extend(rows.into_iter().map(|row| (row, true)));
@@ -123,17 +123,6 @@ fn connect(cluster: &Cluster, region: usize, nodes: &[usize], count: usize) -> R
 fn start_probes(cluster: &Cluster, region: usize, clients: &[Client]) -> Probes {
     let _in_region = cluster.network.enter(region);
     Probes::start(clients.to_vec())
-}
-
-fn stop_probes(probes: Probes) -> Result<Vec<Sample>> {
-    let samples = probes.stop();
-    let failed = samples.iter().filter(|sample| !sample.is_ok).count();
-    ensure!(failed == 0 && !samples.is_empty(), "{failed} of {} calls failed", samples.len());
-    Ok(samples)
-}
-
-fn percentile_ms(samples: &[Sample], percent: usize) -> f64 {
-    percentile(samples.iter().map(|it| (it.ended - it.began).as_micros()), percent) as f64 / 1e3
 }
 
 fn cell(samples: &[Sample]) -> String {
