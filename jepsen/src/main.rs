@@ -9,6 +9,7 @@ mod cluster;
 mod fault;
 mod history;
 mod judge;
+mod links;
 mod measure;
 mod model;
 mod plan;
@@ -69,6 +70,8 @@ enum Command {
     Measure(Measurement),
     /// Lose regions, promote standbys, and measure the cost of distance.
     Regions(regions::Selection),
+    /// Measure Encrypt, rotations and a full pass between two linked domains, 150 ms apart.
+    Links(links::Options),
 }
 
 fn main() -> Result<()> {
@@ -90,6 +93,7 @@ fn main() -> Result<()> {
         }
         Command::Simulate { seed, count } => simulation::run(seed..seed.saturating_add(count)),
         Command::Regions(selection) => selection.run(&prepare()?, &out.join("regions")),
+        Command::Links(options) => options.run(&prepare()?, &out.join("links")),
         Command::Report => report::print(&out),
         Command::Measure(measurement) => measurement.run(&prepare()?, &out.join("measure")),
     }

@@ -43,6 +43,8 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
     let setup = Setup {
         conclave,
         logs: dir,
+        domain: "test",
+        ca_from: None,
         nodes,
         placement: topology.map(Topology::placement),
         disk_gib: 1,

@@ -55,9 +55,7 @@ impl Cluster {
     pub(crate) fn start(setup: Setup) -> Result<Self> {
         std::fs::create_dir_all(setup.logs)?;
         let root = tempfile::Builder::new().prefix("jepsen-").tempdir()?;
-        let ca = conclave_pki::create_ca(&"jepsen".parse()?, 30, yesterday())?;
-        save(root.path(), "ca", &ca)?;
-        let ca = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        let ca = provide_ca(root.path(), setup.ca_from)?;
         let topology = setup.placement.map(|placement| placement.topology);
         let network = Network::create(setup.nodes, topology, setup.ipv6)?;
         let mut nodes = Vec::new();
@@ -75,13 +73,18 @@ impl Cluster {
         let (conclave, members, seal) = (setup.conclave.to_owned(), setup.nodes, setup.seal);
         let mut cluster =
             Self { nodes, members, network, topology, conclave, seal, ca, identity: None, root };
-        cluster.initialize(setup.placement)?;
+        cluster.initialize(setup.domain, setup.placement)?;
         Ok(cluster)
     }
 
     /// The working directory of the operator's commands.
     pub(crate) fn dir(&self) -> &Path {
         self.root.path()
+    }
+
+    /// The domain id.
+    pub(crate) fn domain_id(&self) -> Result<DomainId> {
+        Ok(self.identity.as_ref().context("the cluster is not initialized")?.0)
     }
 
     /// The indexes of the nodes in `region`. Empty without a topology.
@@ -227,11 +230,11 @@ impl Cluster {
         Ok(())
     }
 
-    fn initialize(&mut self, placement: Option<Placement>) -> Result<()> {
+    fn initialize(&mut self, domain: &str, placement: Option<Placement>) -> Result<()> {
         self.tls(OPERATOR)?;
-        let mut init = self.command(
-            "operator init --output json --domain test --account 000000000000 --shares 2-of-3 --shares-out shares",
-        );
+        let mut init = self.command(&format!(
+            "operator init --output json --domain {domain} --account 000000000000 --shares 2-of-3 --shares-out shares",
+        ));
         init.args(self.nodes.iter().map(|node| format!("--member={}={}", node.name, node.peer)));
         init.args(placement.map(Placement::options).unwrap_or_default().split_whitespace());
         let result: Value = serde_json::from_str(&output(&mut init)?)?;
@@ -248,6 +251,21 @@ impl Cluster {
 pub(crate) fn pinned(client: &Client, node: usize) -> Client {
     let endpoint = client.endpoints().nth(node).expect("a client has the endpoints of all nodes");
     client.at(endpoint).expect("the endpoint comes from the client")
+}
+
+/// Writes a new CA into `root`, or copies the CA of another cluster's directory.
+fn provide_ca(root: &Path, from: Option<&Path>) -> Result<CertificateAuthority> {
+    const FILES: [&str; 2] = ["ca.pem", "ca.key"];
+    match from {
+        Some(from) => {
+            for file in FILES {
+                std::fs::copy(from.join(file), root.join(file))?;
+            }
+        }
+        None => save(root, "ca", &conclave_pki::create_ca(&"jepsen".parse()?, 30, yesterday())?)?,
+    }
+    let [certificate, key] = FILES.map(|file| std::fs::read_to_string(root.join(file)));
+    Ok(CertificateAuthority::load(&certificate?, &key?)?)
 }
 
 /// Certificates begin a day early, for nodes whose clocks are set back.

@@ -135,11 +135,34 @@ impl Network {
         if round_trip.is_zero() || far.is_empty() {
             return Ok(());
         }
+        let action = self.start_distance_queue(round_trip)?;
+        self.set_rules(DISTANCE, &far, &action)?;
+        self.check_distance(self.address(self.client_host(HOME + 1)), round_trip)
+    }
+
+    /// Puts all hosts of `other` `round_trip` away, in place of a distance between regions, and checks the effect. Both
+    /// networks need a topology.
+    pub(crate) fn set_distance_to(&mut self, other: &Self, round_trip: Duration) -> Result<()> {
+        self.set_distance(Duration::ZERO)?;
+        let (chain, action) = (self.chain(), self.start_distance_queue(round_trip)?);
+        // To iptables, `+` stands for any end of an interface's name.
+        let [own, far] = [self.number, other.number].map(|number| format!("net{number}host+"));
+        let rules = [(&own, &far), (&far, &own)]
+            .map(|(from, to)| format!("-A {chain} -i {from} -o {to} -p tcp {action}\n"));
+        self.change_table(DISTANCE, &rules.concat())?;
+        self.check_distance(other.address(0), round_trip)
+    }
+
+    /// Returns the action of the rules that delay a packet.
+    fn start_distance_queue(&mut self, round_trip: Duration) -> Result<String> {
         let queue = 2 * u16::from(self.number) + 1;
         self.distance = Some(DelayQueue::start(queue, move || round_trip / 2)?);
-        self.set_rules(DISTANCE, &far, &format!("-j NFQUEUE --queue-num {queue}"))?;
+        Ok(format!("-j NFQUEUE --queue-num {queue}"))
+    }
+
+    fn check_distance(&self, far: IpAddr, round_trip: Duration) -> Result<()> {
         // The refusal of a connection to a closed port takes one round trip.
-        let closed_port = (self.address(self.client_host(HOME + 1)), 1);
+        let closed_port = (far, 1);
         let runtime = &self.client_runtimes[HOME];
         let took = runtime.block_on(runtime.spawn_blocking(move || {
             let began = Instant::now();

@@ -37,6 +37,10 @@ pub(crate) struct Setup<'a> {
     pub(crate) conclave: &'a Path,
     /// The directory for the logs of the nodes.
     pub(crate) logs: &'a Path,
+    /// The name of the domain.
+    pub(crate) domain: &'a str,
+    /// The directory of a cluster whose CA this cluster shares. `None`: a new CA.
+    pub(crate) ca_from: Option<&'a Path>,
     pub(crate) nodes: usize,
     /// The regions of the `nodes`. `None`: the nodes have neither regions nor zones.
     pub(crate) placement: Option<Placement>,

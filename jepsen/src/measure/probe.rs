@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use crate::cluster::{ADMIN, Cluster, Seal, Setup};
 use crate::system::block_on;
 
-const KEY: &str = "alias/probe";
+/// The key of the probes.
+pub(crate) const KEY: &str = "alias/probe";
 
 /// Starts a cluster with default settings and the key of the probes.
 pub(super) fn start_cluster(conclave: &Path, logs: &Path, nodes: usize) -> Result<Cluster> {
@@ -26,6 +27,8 @@ pub(crate) fn default_setup<'a>(conclave: &'a Path, logs: &'a Path) -> Setup<'a>
     Setup {
         conclave,
         logs,
+        domain: "test",
+        ca_from: None,
         nodes: 3,
         placement: None,
         disk_gib: 1,
