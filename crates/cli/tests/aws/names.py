@@ -1,4 +1,4 @@
-"""Aliases, tags and descriptions, and the unsupported features: replicas and custom key stores."""
+"""Aliases, tags and descriptions, a domain without links, and the unsupported custom key stores."""
 
 import datetime
 import uuid
@@ -193,7 +193,10 @@ def there_is_one_region():
         refused(what, call, NOT_FOUND, message, KeyId=unknown, **arguments)
         message = f"{single} is not a multi-region primary key."
         refused(what, call, UNSUPPORTED, message, KeyId=single, **arguments)
-        refused(what, call, UNSUPPORTED, lambda actual: "not supported" in actual, KeyId=multi, **arguments)
+    no_link = "local has no link to a domain named eu-west-1; see `conclave link add --help`"
+    refused("ReplicateKey", replicate, UNSUPPORTED, no_link, KeyId=multi, ReplicaRegion="eu-west-1")
+    no_replica = f"{multi} has no replica in eu-west-1"
+    refused("UpdatePrimaryRegion", move, NOT_FOUND, no_replica, KeyId=multi, PrimaryRegion="eu-west-1")
 
 
 def there_are_no_custom_key_stores():

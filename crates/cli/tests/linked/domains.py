@@ -1,0 +1,116 @@
+"""Two linked domains, and one agent for both. The SDKs know only the agent's address and its access key."""
+
+import contextlib
+import json
+import os
+import subprocess
+import time
+import tomllib
+from pathlib import Path
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import ClientError
+from wire import NODES_GID, Wire
+
+CONCLAVE = os.environ["CONCLAVE_BIN"]
+ACCOUNT = "000000000000"
+# Ends a wait that would never end.
+WAIT_SECS_MAX = 120
+
+
+def expect(what, got, wanted):
+    assert got == wanted, f"{what}: got {got!r}, wanted {wanted!r}"
+
+
+def wait_for(what, observe, wanted=True):
+    deadline = time.monotonic() + WAIT_SECS_MAX
+    while (got := observe()) != wanted and time.monotonic() < deadline:
+        time.sleep(0.1)
+    expect(what, got, wanted)
+
+
+def refused(code, text, call, **arguments):
+    """Expects the exception `code`, with `text` in its message."""
+    try:
+        answer = call(**arguments)
+    except ClientError as error:
+        expect(str(error), (error.response["Error"]["Code"], text in str(error)), (code, True))
+    else:
+        raise AssertionError(f"got {answer!r}, wanted {code}: {text}")
+
+
+class Domains(contextlib.ExitStack):
+    def start(self, directory, names, nodes, is_silent, has_fake_clock):
+        self.directory, self.names = directory, names
+        self._days = 0
+        dev = ["dev", "--domains", ",".join(names), "--nodes", str(nodes), "--dir", directory / "dev"]
+        clock = self._fake_clock() if has_fake_clock else {}
+        expect("conclave dev", self._spawn(dev, group=NODES_GID, env=os.environ | clock), "ready")
+
+        os.environ["CONCLAVE_PROFILES"] = str(directory / "dev/profiles.toml")
+        self._profiles = tomllib.loads(Path(os.environ["CONCLAVE_PROFILES"]).read_text())
+        endpoints = [url for profile in self._profiles.values() for url in profile["endpoints"]]
+        self.wire = Wire([int(url.rsplit(":", 1)[1]) for url in endpoints], is_silent)
+
+        # The agent of `dev` has the group id of the nodes, and so would share the cuts.
+        credentials = str(directory / "credentials")
+        address = self._spawn(["agent", "--listen", "127.0.0.1:0", "--credentials-file", credentials]).split()[-1]
+        os.environ.update(
+            AWS_ENDPOINT_URL_KMS=address, AWS_ENDPOINT_URL_STS=address, AWS_SHARED_CREDENTIALS_FILE=credentials
+        )
+        # A retry would hide a failure of a cryptographic operation.
+        config = Config(retries={"total_max_attempts": 1})
+        self.kms = {name: boto3.client("kms", region_name=name, config=config) for name in names}
+
+    def other(self, name):
+        return self.names[1 - self.names.index(name)]
+
+    def conclave(self, name, *words):
+        done = subprocess.run([CONCLAVE, "--profile", name, *words], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, f"conclave {words[:3]} in {name}: {done.stderr}"
+        return done.stdout
+
+    def add_link(self, name):
+        other = self.other(name)
+        urls, domain_id = ",".join(self._profiles[other]["endpoints"]), self._profiles[other]["domain_id"]
+        self.conclave(
+            name, "link", "add", other, "--to", urls, "--id", domain_id, "--regions", other, *self._shares(name)
+        )
+
+    def remove_link(self, name):
+        self.conclave(name, "link", "remove", self.other(name), *self._shares(name))
+
+    def wait_until_idle(self):
+        def status(name):
+            (link,) = json.loads(self.conclave(name, "link", "status", "--output", "json"))["links"]
+            return link["state"], link["waiting_changes"]
+
+        wait_for("the links", lambda: [status(name) for name in self.names], [("active", 0)] * 2)
+
+    def pass_days(self, days):
+        """Advances the clocks of all nodes."""
+        self._days += days
+        (self.directory / "clock.next").write_text(f"+{self._days}d\n")
+        (self.directory / "clock.next").rename(self.directory / "clock")
+
+    def _fake_clock(self):
+        self.pass_days(0)
+        return {
+            "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
+            "FAKETIME_TIMESTAMP_FILE": str(self.directory / "clock"),
+            "FAKETIME_CACHE_DURATION": "1",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        }
+
+    def _shares(self, name):
+        shares = sorted((self.directory / "dev" / name / "operator-shares").iterdir())
+        return [f"--share-file={share}" for share in shares[:3]]
+
+    def _spawn(self, words, **options):
+        """Starts a command that runs until the end of the test, and returns its first line."""
+        log = self.enter_context((self.directory / f"{words[0]}.log").open("w"))
+        process = subprocess.Popen([CONCLAVE, *words], stdout=subprocess.PIPE, stderr=log, text=True, **options)
+        self.enter_context(process)
+        self.callback(process.terminate)
+        return process.stdout.readline().strip()

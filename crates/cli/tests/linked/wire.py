@@ -1,0 +1,81 @@
+"""The network between the domains: a relay that carries every connection of a link, and that a test can cut.
+
+The nodes run under a group id of their own. The firewall of the test's network namespace sends their connections to
+any API port through the relay, and refuses the rest. So a link cannot evade a cut with an endpoint that it has learned.
+"""
+
+import contextlib
+import socket
+import subprocess
+import threading
+
+NODES_GID = 4242
+
+
+class Wire:
+    def __init__(self, api_ports, is_silent):
+        """A silent cut holds all bytes, and delivers them after the healing. Any other cut ends the connections."""
+        self.is_silent = is_silent
+        self._lock = threading.RLock()
+        self._open = threading.Event()
+        self._open.set()
+        self._sockets = set()
+        self._trigger = None
+        for port in api_ports:
+            listener = socket.create_server(("127.0.0.1", 0))
+            threading.Thread(target=self._accept, args=(listener, port), daemon=True).start()
+            rule = f"-A OUTPUT -p tcp -m owner --gid-owner {NODES_GID} --dport {port} -j"
+            for command in (
+                f"iptables -t nat {rule} REDIRECT --to-ports {listener.getsockname()[1]}",
+                f"iptables {rule} REJECT --reject-with tcp-reset",
+            ):
+                subprocess.run(command.split(), check=True)
+
+    @property
+    def is_cut(self):
+        return not self._open.is_set()
+
+    def cut(self):
+        with self._lock:
+            self._trigger = None
+            self._open.clear()
+            if not self.is_silent:
+                end(*self._sockets)
+
+    def cut_when(self, trigger):
+        """Asks `trigger` before each piece of data passes. So no data passes that was sent after it became true."""
+        with self._lock:
+            self._trigger = trigger
+
+    def heal(self):
+        self._open.set()
+
+    def _accept(self, listener, port):
+        while True:
+            caller, _ = listener.accept()
+            callee = socket.create_connection(("127.0.0.1", port))
+            for source, sink in ((caller, callee), (callee, caller)):
+                source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                threading.Thread(target=self._carry, args=(source, sink), daemon=True).start()
+
+    def _carry(self, source, sink):
+        with self._lock:
+            self._sockets.add(source)
+        with contextlib.suppress(OSError):
+            while (data := source.recv(1 << 16)) and self._may_pass():
+                sink.sendall(data)
+        end(source, sink)
+        with self._lock:
+            self._sockets.remove(source)
+
+    def _may_pass(self):
+        with self._lock:
+            if self._trigger and self._trigger():
+                self.cut()
+        return self._open.wait() if self.is_silent else self._open.is_set()
+
+
+def end(*connections):
+    for connection in connections:
+        with contextlib.suppress(OSError):
+            connection.shutdown(socket.SHUT_RDWR)
