@@ -8,7 +8,7 @@ import enum
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from domains import expect, refused, wait_for
+from domains import expect, refused, wait_for, when_reachable
 from ledger import Ledger
 
 INVALID_STATE = "KMSInvalidStateException"
@@ -54,7 +54,7 @@ class Copies:
     def check(self, what, wanted):
         """Expects these views now, and that every ciphertext so far decrypts."""
         expect(what, self.views(), wanted)
-        self.ledger.check({name: view.split()[0] for name, view in wanted.items()})
+        self.ledger.check(wanted)
         expect(f"{what}, after the use", self.views(), wanted)
 
     def settle(self, what, wanted):
@@ -77,11 +77,11 @@ class Copies:
         here, there = ((views, views) if isinstance(views, str) else views for views in (here, there))
         if self.cut is Cut.BEFORE and has_dry_run:
             self._fail_dry_run(what, call)
-            result = self._call_when_reachable(call)
+            result = when_reachable(call)
         else:
             with ThreadPoolExecutor() as threads:
                 try:
-                    running = self.interrupt(what, at, lambda: threads.submit(call), here[0], there[0])
+                    running = self.interrupt(what, at, lambda: threads.submit(when_reachable, call), here[0], there[0])
                     if self.cut is not Cut.NEVER and while_cut:
                         while_cut()
                     if not self.is_hurried:
@@ -116,17 +116,3 @@ class Copies:
         refused(INVALID_STATE, "Nothing has changed", call)
         self.check(f"{what}, refused", before)
         self.domains.wire.heal()
-
-    def _call_when_reachable(self, call):
-        results = []
-
-        def attempt():
-            try:
-                results.append(call())
-            except self.kms[self.domains.names[0]].exceptions.KMSInvalidStateException as error:
-                if "does not answer" not in str(error):
-                    raise
-            return bool(results)
-
-        wait_for("the healed link", attempt)
-        return results[0]

@@ -16,7 +16,7 @@ from wire import NODES_GID, Wire
 CONCLAVE = os.environ["CONCLAVE_BIN"]
 ACCOUNT = "000000000000"
 # Ends a wait that would never end.
-WAIT_SECS_MAX = 120
+WAIT_SECS_MAX = 60
 
 
 def expect(what, got, wanted):
@@ -40,6 +40,18 @@ def refused(code, text, call, **arguments):
         raise AssertionError(f"got {answer!r}, wanted {code}: {text}")
 
 
+def when_reachable(call, **arguments):
+    """Repeats a call whose dry run gets no answer. A link needs a moment after the wire has changed."""
+    deadline = time.monotonic() + WAIT_SECS_MAX
+    while True:
+        try:
+            return call(**arguments)
+        except (ClientError, RuntimeError) as error:
+            if "Nothing has changed" not in " ".join(str(error).split()) or time.monotonic() > deadline:
+                raise
+        time.sleep(0.1)
+
+
 class Domains(contextlib.ExitStack):
     def start(self, directory, names, nodes, is_silent, has_fake_clock):
         self.directory, self.names = directory, names
@@ -59,6 +71,8 @@ class Domains(contextlib.ExitStack):
         os.environ.update(
             AWS_ENDPOINT_URL_KMS=address, AWS_ENDPOINT_URL_STS=address, AWS_SHARED_CREDENTIALS_FILE=credentials
         )
+        # The multi-keyrings demand a default region. The agent refuses this region, so no call can stray into a domain.
+        os.environ["AWS_DEFAULT_REGION"] = "nowhere"
         # A retry would hide a failure of a cryptographic operation.
         config = Config(retries={"total_max_attempts": 1})
         self.kms = {name: boto3.client("kms", region_name=name, config=config) for name in names}

@@ -2,13 +2,18 @@
 
 import logging
 import os
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 
 import aws_encryption_sdk
+import boto3
 from aws_cryptographic_material_providers.mpl import AwsCryptographicMaterialProviders, models
 from aws_cryptographic_material_providers.mpl.config import MaterialProvidersConfig
+from aws_cryptographic_material_providers.mpl.references import IClientSupplier
 from domains import ACCOUNT, expect, refused
 
+THREADS = 8
 CONTEXT = {"tenant": "a"}
 SDK = aws_encryption_sdk.EncryptionSDKClient()
 # A signature adds nothing for the KMS, and costs time.
@@ -33,6 +38,13 @@ class Entry:
     only_in: str | None
 
 
+class Supplier(IClientSupplier):
+    """For a name that is no region of AWS, the SDK's own supplier returns a client of the default region."""
+
+    def get_client(self, param):
+        return boto3.client("kms", region_name=param.region)
+
+
 def arn(name, key_id):
     return f"arn:aws:kms:{name}:{ACCOUNT}:key/{key_id}"
 
@@ -40,14 +52,19 @@ def arn(name, key_id):
 def keyrings(client, name, key_id):
     """The four multi-region keyrings, each confined to one domain. The first two also encrypt."""
     key, account = arn(name, key_id), models.DiscoveryFilter(account_ids=[ACCOUNT], partition="aws")
+    supplier = None if name in boto3.Session().get_available_regions("kms") else Supplier()
     return [
         PROVIDERS.create_aws_kms_mrk_keyring(models.CreateAwsKmsMrkKeyringInput(kms_key_id=key, kms_client=client)),
-        PROVIDERS.create_aws_kms_mrk_multi_keyring(models.CreateAwsKmsMrkMultiKeyringInput(generator=key)),
+        PROVIDERS.create_aws_kms_mrk_multi_keyring(
+            models.CreateAwsKmsMrkMultiKeyringInput(generator=key, client_supplier=supplier)
+        ),
         PROVIDERS.create_aws_kms_mrk_discovery_keyring(
             models.CreateAwsKmsMrkDiscoveryKeyringInput(kms_client=client, region=name, discovery_filter=account)
         ),
         PROVIDERS.create_aws_kms_mrk_discovery_multi_keyring(
-            models.CreateAwsKmsMrkDiscoveryMultiKeyringInput(regions=[name], discovery_filter=account)
+            models.CreateAwsKmsMrkDiscoveryMultiKeyringInput(
+                regions=[name], discovery_filter=account, client_supplier=supplier
+            )
         ),
     ]
 
@@ -58,15 +75,17 @@ class Ledger:
         self.keyrings = {name: keyrings(client, name, key_id) for name, client in self.kms.items()}
         # The ciphertexts of Encrypt, and the messages of the Encryption SDK.
         self.blobs, self.messages = [], []
+        self.used_versions = set()
         self.is_split = False
         self.checks = self.decryptions = 0
 
-    def check(self, states):
+    def check(self, views):
         """Each usable copy encrypts, and decrypts everything so far. Each other copy refuses both."""
         self.checks += 1
+        states = {name: view.split()[0] for name, view in views.items()}
         usable = [name for name, state in states.items() if state not in REFUSALS]
         for name in usable:
-            self._encrypt(name)
+            self._encrypt(name, views[name].split()[2])
         if self.terraform and usable:
             self._use_terraform(usable)
         for name, state in states.items():
@@ -86,24 +105,30 @@ class Ledger:
     def _entry(self, name, plaintext, ciphertext):
         return Entry(plaintext, ciphertext, name if self.is_split else None)
 
-    def _encrypt(self, name):
+    def _encrypt(self, name, version):
         text = os.urandom(16).hex()
         answer = self.kms[name].encrypt(KeyId=self.key_id, Plaintext=text, EncryptionContext=CONTEXT)
         self.blobs.append(self._entry(name, text, answer["CiphertextBlob"]))
-        keyring = self.keyrings[name][self.checks % 2]
-        message, _ = SDK.encrypt(source=text, keyring=keyring, encryption_context=CONTEXT, algorithm=SUITE)
-        self.messages.append(self._entry(name, text, message))
+        # The Encryption SDK is slow, so each copy makes one message with each version.
+        if (name, version) not in self.used_versions:
+            self.used_versions.add((name, version))
+            keyring = self.keyrings[name][int(version[1:]) % 2]
+            message, _ = SDK.encrypt(source=text, keyring=keyring, encryption_context=CONTEXT, algorithm=SUITE)
+            self.messages.append(self._entry(name, text, message))
+
+    def _decrypt_blob(self, name, entry):
+        arguments = {"CiphertextBlob": entry.ciphertext, "EncryptionContext": CONTEXT}
+        if entry.only_in not in (None, name):
+            refused("InvalidCiphertextException", "", self.kms[name].decrypt, **arguments)
+            return False
+        answer = self.kms[name].decrypt(**arguments)
+        wanted = entry.plaintext, arn(name, self.key_id)
+        expect(f"a ciphertext in {name}", (answer["Plaintext"].decode(), answer["KeyId"]), wanted)
+        return True
 
     def _decrypt(self, name):
-        for number, entry in enumerate(self.blobs):
-            arguments = {"CiphertextBlob": entry.ciphertext, "EncryptionContext": CONTEXT}
-            if entry.only_in not in (None, name):
-                refused("InvalidCiphertextException", "", self.kms[name].decrypt, **arguments)
-                continue
-            answer = self.kms[name].decrypt(**arguments)
-            wanted = entry.plaintext, arn(name, self.key_id)
-            expect(f"ciphertext {number} in {name}", (answer["Plaintext"].decode(), answer["KeyId"]), wanted)
-            self.decryptions += 1
+        with ThreadPoolExecutor(THREADS) as threads:
+            self.decryptions += sum(threads.map(partial(self._decrypt_blob, name), self.blobs))
         for number, entry in enumerate(self.messages):
             if entry.only_in in (None, name):
                 # A message meets another keyring in each check.

@@ -2,7 +2,7 @@
 
 import json
 
-from domains import ACCOUNT, expect, refused
+from domains import ACCOUNT, expect, refused, when_reachable
 from ledger import arn
 
 
@@ -39,7 +39,7 @@ def check(domains):
         }
         expect(f"the key in {name}", metadata, wanted)
 
-    answer = domains.kms[home].replicate_key(KeyId=created["Arn"], ReplicaRegion=away)
+    answer = when_reachable(domains.kms[home].replicate_key, KeyId=created["Arn"], ReplicaRegion=away)
     expect("the fields", sorted(answer), ["ReplicaKeyMetadata", "ReplicaPolicy", "ResponseMetadata"])
     expect_metadata(answer["ReplicaKeyMetadata"], away, "REPLICA", "")
     policy = domains.kms[away].get_key_policy(KeyId=key_id)["Policy"]

@@ -37,12 +37,12 @@ def change_and_lose_the_primary(key):
 
 
 def full(domains, cut):
-    stories.import_and_rotate(create_key(domains, cut, "EXTERNAL"))
     key = create_key(domains, cut)
     stories.replicate(key)
     version = change_and_lose_the_primary(key)
     stories.schedule_deletion(key, version)
     stories.destroy(key, version)
+    stories.import_and_rotate(create_key(domains, cut, "EXTERNAL"))
 
 
 def with_terraform(domains, cut):
@@ -78,18 +78,18 @@ class Lane:
     cut: Cut
     nodes: int = 1
     is_silent: bool = False
-    names: tuple = ("eu", "us")
+    # The AWS provider refuses an ARN whose region does not look like a region of AWS.
+    names: tuple = ("eu-central-1", "us-east-1")
 
 
 LANES = {
     "short": Lane(short, Cut.COMMITTED),
-    "uncut": Lane(full, Cut.NEVER),
+    "uncut": Lane(full, Cut.NEVER, names=("eu", "us")),
     "before": Lane(full, Cut.BEFORE),
     "committed": Lane(full, Cut.COMMITTED, nodes=3),
     "delivered": Lane(full, Cut.DELIVERED),
     "silent": Lane(full, Cut.COMMITTED, is_silent=True),
-    # The provider refuses an ARN whose region does not look like a region of AWS.
-    "terraform": Lane(with_terraform, Cut.COMMITTED, names=("eu-central-1", "us-east-1")),
+    "terraform": Lane(with_terraform, Cut.COMMITTED),
 }
 
 if __name__ == "__main__":

@@ -164,7 +164,7 @@ def import_and_rotate(key):
     import_new(second)
     is_not_imported()
     call = partial(import_material, key, away, second, ImportType="EXISTING_KEY_MATERIAL")
-    here, there = f"{replica} {waiting} IMPORTED", f"{primary} v1 PENDING_ROTATION IMPORTED"
+    here, there = (f"{role} v1 PENDING_ROTATION IMPORTED" for role in (replica, primary))
     key.step("New material at the replica", away, call, here, there)
     key.step("Rotation to imported material", home, rotation, f"{primary} v2", f"{replica} v2")
 

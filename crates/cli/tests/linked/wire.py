@@ -8,8 +8,11 @@ import contextlib
 import socket
 import subprocess
 import threading
+import time
 
 NODES_GID = 4242
+# A connection's first turns have the TLS handshake and the domain proof, and no key. A slow trigger would time them out.
+HANDSHAKE_TURNS = 4
 
 
 class Wire:
@@ -21,6 +24,7 @@ class Wire:
         self._open.set()
         self._sockets = set()
         self._trigger = None
+        self._asked_at = 0.0
         for port in api_ports:
             listener = socket.create_server(("127.0.0.1", 0))
             threading.Thread(target=self._accept, args=(listener, port), daemon=True).start()
@@ -40,7 +44,7 @@ class Wire:
             self._trigger = None
             self._open.clear()
             if not self.is_silent:
-                end(*self._sockets)
+                end(*self._sockets.copy())
 
     def cut_when(self, trigger):
         """Asks `trigger` before each piece of data passes. So no data passes that was sent after it became true."""
@@ -48,31 +52,41 @@ class Wire:
             self._trigger = trigger
 
     def heal(self):
+        self._trigger = None
         self._open.set()
 
     def _accept(self, listener, port):
         while True:
             caller, _ = listener.accept()
             callee = socket.create_connection(("127.0.0.1", port))
+            turns = []
             for source, sink in ((caller, callee), (callee, caller)):
                 source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                threading.Thread(target=self._carry, args=(source, sink), daemon=True).start()
+                threading.Thread(target=self._carry, args=(source, sink, turns), daemon=True).start()
 
-    def _carry(self, source, sink):
-        with self._lock:
-            self._sockets.add(source)
+    def _carry(self, source, sink, turns):
+        """`turns` lists the senders of a connection's handshake, and is shared by both directions."""
+        self._sockets.add(source)
         with contextlib.suppress(OSError):
-            while (data := source.recv(1 << 16)) and self._may_pass():
+            while data := source.recv(1 << 16):
+                if len(turns) <= HANDSHAKE_TURNS and turns[-1:] != [source]:
+                    turns.append(source)
+                if len(turns) > HANDSHAKE_TURNS:
+                    self._ask_trigger()
+                if not (self._open.wait() if self.is_silent else self._open.is_set()):
+                    break
                 sink.sendall(data)
         end(source, sink)
-        with self._lock:
-            self._sockets.remove(source)
+        self._sockets.remove(source)
 
-    def _may_pass(self):
+    def _ask_trigger(self):
+        received_at = time.monotonic()
         with self._lock:
-            if self._trigger and self._trigger():
-                self.cut()
-        return self._open.wait() if self.is_silent else self._open.is_set()
+            # One answer serves all data that was received before the question.
+            if (trigger := self._trigger) and self._asked_at <= received_at:
+                self._asked_at = time.monotonic()
+                if trigger():
+                    self.cut()
 
 
 def end(*connections):
