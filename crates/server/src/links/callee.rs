@@ -12,7 +12,7 @@ use conclave_kms::{Caller, Refusal, Request, Response};
 use conclave_pki::RegionName;
 use conclave_pki::domain::{EXPORTER_LABEL, UnverifiedProof, link_message};
 use conclave_proto::link::{
-    CheckKeyRequest, CheckKeyResponse, HelloRequest, HelloResponse, Sender, SyncKeyRequest,
+    CheckKeyRequest, CheckKeyResponse, GreetRequest, GreetResponse, Sender, SyncKeyRequest,
     SyncKeyResponse,
 };
 use conclave_seal::DomainId;
@@ -85,19 +85,19 @@ impl ProvenCaller {
         node.hosted().is_some_and(|hosted| self.check_current(&hosted).is_ok())
     }
 
-    pub(crate) async fn hello(
+    pub(crate) async fn greet(
         &self,
         node: &Node,
         connection: &Connection,
-        request: HelloRequest,
-    ) -> Result<HelloResponse, RequestError> {
+        request: GreetRequest,
+    ) -> Result<GreetResponse, RequestError> {
         let (hosted, _request_guard) = (node.require_quorum()?, node.gate.enter()?);
         // An old greeting would undo a newer one in the other domain.
         read_barrier(&hosted, Instant::now() + COMMIT_TIMEOUT).await?;
         self.check_request(&hosted, request.sender.as_ref())?;
-        let greeting = request.greeting.ok_or_else(|| invalid("a Hello needs a greeting"))?;
+        let greeting = request.greeting.ok_or_else(|| invalid("the request lacks a greeting"))?;
         hear_greeting((node, &hosted), &self.caller(connection), &self.peer, &greeting).await?;
-        Ok(HelloResponse { greeting: Some(own_greeting(&hosted, &self.peer.name)?) })
+        Ok(GreetResponse { greeting: Some(own_greeting(&hosted, &self.peer.name)?) })
     }
 
     pub(crate) async fn sync_key(

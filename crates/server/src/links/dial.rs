@@ -1,4 +1,4 @@
-//! Opens one connection to a linked domain: TLS, both proofs, and the first Hello.
+//! Opens one connection to a linked domain: TLS, both proofs, and the first greeting.
 //!
 //! An error is a reason for operators. The reason becomes a finding, which every client can read.
 
@@ -11,7 +11,7 @@ use conclave_kms::links::LinkPeer;
 use conclave_pki::domain::{LINK_ALPN, UnverifiedProof, link_message, proof_message};
 use conclave_pki::{TlsMaterial, api_client_config};
 use conclave_proto::link::links_client::LinksClient;
-use conclave_proto::link::{Greeting, HelloRequest, Sender};
+use conclave_proto::link::{GreetRequest, Greeting, Sender};
 use conclave_transport::{IsolatableStream, lazy_channel, wait_while_isolated};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
@@ -124,8 +124,8 @@ async fn send_greeting(
     read_barrier(hosted, Instant::now() + COMMIT_TIMEOUT).await.map_err(|error| error.message)?;
     let greeting = own_greeting(hosted, &connection.peer.name).map_err(|error| error.message)?;
     let request =
-        HelloRequest { sender: Some(connection.sender.clone()), greeting: Some(greeting) };
-    Ok(call(connection.client.clone().hello(request)).await?.greeting.unwrap_or_default())
+        GreetRequest { sender: Some(connection.sender.clone()), greeting: Some(greeting) };
+    Ok(call(connection.client.clone().greet(request)).await?.greeting.unwrap_or_default())
 }
 
 async fn take_greeting(

@@ -24,7 +24,7 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 /// How often the greeter looks for news, and for a lost connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The facts whose change needs a Hello at once.
+/// The facts whose change needs a greeting at once.
 #[derive(PartialEq)]
 struct News {
     /// Without the number of tasks.
@@ -62,7 +62,7 @@ pub(super) async fn keep_greeting(
                 true => (HELLO_INTERVAL, RETRY_MIN),
                 false => (retry, (retry * 2).min(RETRY_MAX)),
             };
-            // The Hello may have changed the link.
+            // The greeting may have changed the link.
             report.update(find_link(&hosted, &name).as_ref().unwrap_or(&news.link), failure);
         }
         let due = Instant::now() + pause;
@@ -99,7 +99,7 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// `failure` is the reason why the last Hello has failed.
+    /// `failure` is the reason why the last greeting has failed.
     fn update(&mut self, link: &LinkInfo, failure: Option<String>) {
         let problem = match (link.is_usable, failure) {
             (true, failure) => failure,

@@ -19,7 +19,7 @@ use crate::tasks::Tasks;
 
 /// The interval on a follower, and in a domain without links.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
-/// A follower sends no further Hello, so its connections last only for a burst of dry runs.
+/// A follower sends no further greeting, so its connections last only for a burst of dry runs.
 const FOLLOWER_CONNECTION_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The loops of one link, which end when the value is dropped.

@@ -4,7 +4,7 @@
 //! | module | job |
 //! |---|---|
 //! | `leader` | runs `greeter` and `synchronizer` for each link, on the leader |
-//! | `greeter` | keeps a connection, sends Hello, and reports a broken link |
+//! | `greeter` | keeps a connection, sends a greeting, and reports a broken link |
 //! | `synchronizer`, `schedule` | completes the tasks; chooses the next tasks |
 //! | `question` | the dry run of a client's request, on any node |
 //! | `callee` | the side of the callee |

@@ -13,7 +13,7 @@ use crate::execute::decide::look_up;
 use crate::hosted::HostedDomain;
 
 const PAGE_TASKS_MAX: usize = 512;
-/// Below the 256 streams of a connection, so a Hello or a dry run never waits for a stream.
+/// Below the 256 streams of a connection, so a greeting or a dry run never waits for a stream.
 const RUNNING_MAX: usize = 192;
 /// A step of a pass adds up to 48 tasks to these, which leaves room for new changes.
 const RUNNING_MAX_FOR_PASS: usize = 96;

@@ -36,7 +36,7 @@ pub(crate) struct ConnectionTerms {
 /// The state of a link that only the leader knows.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LinkHealth {
-    /// Whether both sides are active, and the last Hello has worked.
+    /// Whether both sides are active, and the last greeting has worked.
     pub(crate) is_up: bool,
     pub(crate) waiting_changes: u32,
     pub(crate) oldest_change: Duration,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conclave_proto::link::links_server::Links;
 use conclave_proto::link::{
-    CheckKeyRequest, CheckKeyResponse, HelloRequest, HelloResponse, SyncKeyRequest, SyncKeyResponse,
+    CheckKeyRequest, CheckKeyResponse, GreetRequest, GreetResponse, SyncKeyRequest, SyncKeyResponse,
 };
 use conclave_transport::Connection;
 use tonic::{Request, Response, Status};
@@ -18,12 +18,12 @@ pub(super) struct LinksApi(pub(super) Arc<Node>);
 
 #[tonic::async_trait]
 impl Links for LinksApi {
-    async fn hello(
+    async fn greet(
         &self,
-        request: Request<HelloRequest>,
-    ) -> Result<Response<HelloResponse>, Status> {
+        request: Request<GreetRequest>,
+    ) -> Result<Response<GreetResponse>, Status> {
         let (caller, connection) = caller_of(&request)?;
-        Ok(Response::new(caller.hello(&self.0, &connection, request.into_inner()).await?))
+        Ok(Response::new(caller.greet(&self.0, &connection, request.into_inner()).await?))
     }
 
     async fn sync_key(

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use conclave_client::{ProofStream, connect_for_proof};
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_client_config};
 use conclave_proto::link::links_client::LinksClient;
-use conclave_proto::link::{HelloRequest, Sender, SyncKeyRequest};
+use conclave_proto::link::{GreetRequest, Sender, SyncKeyRequest};
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
@@ -133,7 +133,7 @@ fn refuse_strangers(eu: &Domain, us: &Domain) {
             });
             let channel = tonic::transport::Endpoint::from_static("http://127.0.0.1");
             let mut client = LinksClient::new(channel.connect_with_connector_lazy(connector));
-            let refused = client.hello(HelloRequest { sender: Some(sender), greeting: None }).await;
+            let refused = client.greet(GreetRequest { sender: Some(sender), greeting: None }).await;
             let refused = refused.unwrap_err();
             assert!(refused.message().contains(reason), "{refused}");
         }
