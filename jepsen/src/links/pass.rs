@@ -1,9 +1,11 @@
 //! The time of a full pass over all replicated keys.
 
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::domains::{Domains, create_replicated_key};
@@ -20,26 +22,32 @@ const PASS_WAIT_MAX: Duration = Duration::from_secs(150);
 const QUIET: Duration = Duration::from_secs(6);
 const POLL: Duration = Duration::from_millis(250);
 
-/// Creates `keys` keys, each with a replica.
+/// Creates at least `keys` keys with a replica.
 pub(super) fn fill(domains: &Domains, keys: u32) -> Result<()> {
     let cluster = &domains.clusters[0];
     let (leader, fillers) = (cluster.leader()?, CONNECTIONS * FILLERS_PER_CONNECTION);
     let mut tasks = JoinSet::new();
+    let last_error = Arc::new(Mutex::new(None::<anyhow::Error>));
     for connection in 0..CONNECTIONS {
         let client = cluster.client_of(ADMIN, [leader])?;
         for filler in (connection..fillers).step_by(CONNECTIONS as usize) {
-            let client = client.clone();
+            let (client, last_error) = (client.clone(), last_error.clone());
             tasks.spawn(async move {
                 for _ in (filler..keys).step_by(fillers as usize) {
-                    create_replicated_key(&client).await?;
+                    // The fill is no measurement, and its load can time out a dry run.
+                    while let Err(error) = create_replicated_key(&client).await {
+                        last_error.lock().await.replace(error);
+                        tokio::time::sleep(POLL).await;
+                    }
                 }
-                anyhow::Ok(())
             });
         }
     }
-    let results = block_on(async { tokio::time::timeout(FILL_MAX, tasks.join_all()).await })
-        .with_context(|| format!("{keys} keys are not replicated after {FILL_MAX:?}"))?;
-    results.into_iter().collect::<Result<()>>()?;
+    let filled = block_on(async { tokio::time::timeout(FILL_MAX, tasks.join_all()).await });
+    if let Some(error) = block_on(last_error.lock()).take() {
+        println!("Some calls of the fill were repeated, the last after: {error:#}");
+    }
+    ensure!(filled.is_ok(), "{keys} keys are not replicated after {FILL_MAX:?}");
     domains.wait_until_idle()
 }
 
