@@ -6,7 +6,7 @@ the number of replicas, the number of the current version, and pending material.
 
 import enum
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 
 from domains import expect, refused, wait_for, when_reachable
 from ledger import Ledger
@@ -102,11 +102,19 @@ class Copies:
             wire.cut()
         else:
             watched = at if self.cut is Cut.COMMITTED else other
-            wire.cut_when(lambda: self.view(watched) != before[watched])
+            wire.cut_when(watched, lambda: self.view(watched) != before[watched])
         result = start()
         wanted = {at: committed, other: delivered if self.cut is Cut.DELIVERED else before[other]}
         what = f"{what}, {self.cut.value}"
-        wait_for(what, lambda: (wire.is_cut, self.views()), (True, wanted))
+
+        def is_cut():
+            if isinstance(result, Future) and result.done():
+                # Raises the exception of a failed call.
+                result.result()
+            return wire.is_cut
+
+        wait_for(f"{what}: the cut", is_cut)
+        wait_for(what, self.views, wanted)
         self.check(what, wanted)
         return result
 

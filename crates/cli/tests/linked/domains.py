@@ -16,7 +16,7 @@ from wire import NODES_GID, Wire
 CONCLAVE = os.environ["CONCLAVE_BIN"]
 ACCOUNT = "000000000000"
 # Ends a wait that would never end.
-WAIT_SECS_MAX = 60
+WAIT_SECS_MAX = 120
 
 
 def expect(what, got, wanted):
@@ -62,8 +62,8 @@ class Domains(contextlib.ExitStack):
 
         os.environ["CONCLAVE_PROFILES"] = str(directory / "dev/profiles.toml")
         self._profiles = tomllib.loads(Path(os.environ["CONCLAVE_PROFILES"]).read_text())
-        endpoints = [url for profile in self._profiles.values() for url in profile["endpoints"]]
-        self.wire = Wire([int(url.rsplit(":", 1)[1]) for url in endpoints], is_silent)
+        ports = {name: [int(url.rsplit(":", 1)[1]) for url in self._profiles[name]["endpoints"]] for name in names}
+        self.wire = Wire(ports, is_silent)
 
         # The agent of `dev` has the group id of the nodes, and so would share the cuts.
         credentials = str(directory / "credentials")

@@ -1,4 +1,4 @@
-"""Terraform's AWS provider. scripts/aws-links names the command and the provider's folder."""
+"""Terraform's AWS provider. scripts/checks/aws-links names the command and the provider's folder."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""Runs one lane in a network namespace that scripts/aws-links has made. Usage: run.py LANE DIRECTORY"""
+"""Runs one lane in a network namespace that scripts/checks/aws-links has made. Usage: run.py LANE DIRECTORY"""
 
 import sys
 from dataclasses import dataclass

@@ -17,15 +17,20 @@ HANDSHAKE_TURNS = 4
 
 class Wire:
     def __init__(self, api_ports, is_silent):
-        """A silent cut holds all bytes, and delivers them after the healing. Any other cut ends the connections."""
+        """`api_ports` has the ports of each of the two domains.
+
+        A silent cut holds all bytes, and delivers them after the healing. Any other cut ends the connections.
+        """
         self.is_silent = is_silent
         self._lock = threading.RLock()
         self._open = threading.Event()
         self._open.set()
         self._sockets = set()
         self._trigger = None
+        self._watched = None
         self._asked_at = 0.0
-        for port in api_ports:
+        self._owners = {port: name for name, ports in api_ports.items() for port in ports}
+        for port in self._owners:
             listener = socket.create_server(("127.0.0.1", 0))
             threading.Thread(target=self._accept, args=(listener, port), daemon=True).start()
             rule = f"-A OUTPUT -p tcp -m owner --gid-owner {NODES_GID} --dport {port} -j"
@@ -46,9 +51,10 @@ class Wire:
             if not self.is_silent:
                 end(*self._sockets.copy())
 
-    def cut_when(self, trigger):
-        """Asks `trigger` before each piece of data passes. So no data passes that was sent after it became true."""
+    def cut_when(self, watched, trigger):
+        """Asks `trigger` before any data of the domain `watched` passes. So no news of the event gets out."""
         with self._lock:
+            self._watched = watched
             self._trigger = trigger
 
     def heal(self):
@@ -62,16 +68,18 @@ class Wire:
             turns = []
             for source, sink in ((caller, callee), (callee, caller)):
                 source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                threading.Thread(target=self._carry, args=(source, sink, turns), daemon=True).start()
+                threading.Thread(
+                    target=self._carry, args=(source, sink, turns, port, source is callee), daemon=True
+                ).start()
 
-    def _carry(self, source, sink, turns):
+    def _carry(self, source, sink, turns, port, is_answer):
         """`turns` lists the senders of a connection's handshake, and is shared by both directions."""
         self._sockets.add(source)
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 16):
                 if len(turns) <= HANDSHAKE_TURNS and turns[-1:] != [source]:
                     turns.append(source)
-                if len(turns) > HANDSHAKE_TURNS:
+                if len(turns) > HANDSHAKE_TURNS and (self._owners[port] == self._watched) == is_answer:
                     self._ask_trigger()
                 if not (self._open.wait() if self.is_silent else self._open.is_set()):
                     break

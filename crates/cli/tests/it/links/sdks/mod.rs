@@ -1,4 +1,4 @@
-//! `scripts/aws-links`: real AWS clients use two linked domains, while the link is cut.
+//! `scripts/checks/aws-links`: real AWS clients use two linked domains, while the link is cut.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +19,7 @@ fn run_lanes(lanes: &[&str]) {
     if !faults::ready() {
         return;
     }
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/aws-links");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/checks/aws-links");
     let output = Command::new(script).args(lanes).env("CONCLAVE_BIN", binary()).output().unwrap();
     println!("{}", String::from_utf8_lossy(&output.stdout));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
