@@ -222,7 +222,13 @@ fn service_hint(ServiceError { name, message, .. }: &ServiceError) -> Option<&'s
         "DisabledException" => "A key administrator can run `conclave key enable KEY`.",
         "InvalidCiphertextException" => {
             "The ciphertext is damaged or from another cluster, or the encryption context differs. \
-             Give each --context NAME=VALUE that was used to encrypt."
+             Give each --context NAME=VALUE that was used to encrypt. A copy of a multi-region key \
+             may also lack the version; see `conclave link status`."
+        }
+        "UnsupportedOperationException"
+            if message.ends_with("is not a multi-region primary key.") =>
+        {
+            "Only a key from `conclave key create --multi-region` can have replicas."
         }
         _ => return None,
     })

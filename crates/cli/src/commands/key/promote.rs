@@ -163,7 +163,10 @@ fn write_keys(out: &mut dyn Write, keys: &[KeyOutcome]) -> io::Result<()> {
         _ => None,
     });
     for name in primaries.collect::<BTreeSet<_>>() {
-        writeln!(out, "If {name} is lost, first run `conclave link remove {name}`.")?;
+        writeln!(
+            out,
+            "The skipped keys have their primary in {name}. Only if {name} is lost, run `conclave link remove {name}`, and promote again."
+        )?;
     }
     Ok(())
 }

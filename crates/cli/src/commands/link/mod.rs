@@ -99,6 +99,17 @@ async fn add(app: &App, args: &AddArgs) -> Result<(), CliError> {
         endpoints: args.to.iter().map(ToString::to_string).collect(),
         approvals: args.approvals.collect_for(&[action])?,
     };
+    // A removed link keeps its row for good, so catch a mistyped name first.
+    let client = app.client_without_request_id()?;
+    let links =
+        app.wait("waiting for the cluster", Report::fetch(&client)).await.map(|it| it.links);
+    let is_twin = |link: &&Link| link.name() != name && link.is_to(args.id);
+    if let Some(twin) = links.iter().flatten().find(is_twin) {
+        return Err(CliError::NotDone(printable(&format!(
+            "the link {} has this domain id already, and a link has its domain's name. Nothing was changed",
+            twin.name()
+        ))));
+    }
     let reply = app.wait("adding the link", app.client()?.add_link(request)).await?;
     // The change is committed, so a failed look at the link must not fail the command.
     let report = app.wait("waiting for the other domain", wait_for_greeting(app, &name)).await.ok();
@@ -107,6 +118,11 @@ async fn add(app: &App, args: &AddArgs) -> Result<(), CliError> {
         let text = "added, but its state could not be read; run `conclave link status`";
         return show_change(app, &reply, &name, "unknown", text);
     };
+    if let Some(problem) = link.find_wrong_id() {
+        return Err(CliError::NotDone(printable(&format!(
+            "the link to {name} is stored, but carries no keys: {problem}"
+        ))));
+    }
     let mut json = link.to_json();
     let command = (link.state() == "waiting").then(|| other_sides_command(app, &report.status));
     json["next_command"] = json!(command);

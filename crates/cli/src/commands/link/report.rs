@@ -4,6 +4,7 @@
 use std::io::{self, Write};
 
 use conclave_client::Client;
+use conclave_pki::domain::DomainId;
 use conclave_proto::v1::{
     FailedChange, FindingKind, LinkStatus, ListLinksRequest, NodeStatus, StatusRequest,
     StatusResponse,
@@ -93,6 +94,21 @@ impl Link {
         };
         let (broken, behind) = (detail(FindingKind::LinkBroken), detail(FindingKind::LinkBehind));
         Self { stored, broken, behind, is_observed: leader.is_some() }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.stored.name
+    }
+
+    /// Whether the link is not removed, and has the approved domain id `id`.
+    pub(super) fn is_to(&self, id: DomainId) -> bool {
+        self.stored.state != "removed" && self.stored.domain_id == id.to_string()
+    }
+
+    /// The leader's report that the endpoints answer with another id than the link's present id.
+    pub(super) fn find_wrong_id(&self) -> Option<&str> {
+        let marker = format!("but the link has {}", self.stored.domain_id);
+        self.problems().into_iter().find(|problem| problem.contains(&marker))
     }
 
     /// The stored state, except that a link is `active` only while the other domain answers.

@@ -85,6 +85,8 @@ pub enum LinkRefusal {
     CopyLimit { max: usize },
     #[error("{arn} has no replica in {name}")]
     NoReplica { arn: String, name: String },
+    #[error("{arn} is not a multi-region primary key. Make the change at the primary in {name}.")]
+    Replica { arn: String, name: String },
     #[error("{arn} is updating its primary region.")]
     Updating { arn: String },
     #[error("{arn} is pending replica deletion.")]
@@ -102,8 +104,8 @@ pub enum LinkRefusal {
     #[error("{arn} is a replica; first import this key material into the primary key in {name}")]
     ImportAtPrimary { arn: String, name: String },
     #[error(
-        "the primary key of {arn} is in {name}. Call UpdatePrimaryRegion there, or, if {name} is \
-         lost, first run `conclave link remove {name}`"
+        "the primary key of {arn} is in {name}. Call UpdatePrimaryRegion (`conclave key \
+         set-primary`) there, or, if {name} is lost, first run `conclave link remove {name}`"
     )]
     PrimaryNotLost { arn: String, name: String },
 }
@@ -111,7 +113,9 @@ pub enum LinkRefusal {
 impl LinkRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
-            Self::TooEarly | Self::NoLink { .. } => Exception::UnsupportedOperation,
+            Self::TooEarly | Self::NoLink { .. } | Self::Replica { .. } => {
+                Exception::UnsupportedOperation
+            }
             Self::Name { .. }
             | Self::DomainId { .. }
             | Self::Endpoint { .. }

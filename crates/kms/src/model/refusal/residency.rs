@@ -58,8 +58,8 @@ pub enum ResidencyRefusal {
     )]
     RegionOutside { rule: String, regions: String, outside: String },
     #[error(
-        "residency rule {rule} pins the key to {regions}, but the domain {domain} may be in \
-         {outside}"
+        "residency rule {rule} pins the key to {regions}, but the domain {domain} may have \
+         nodes in {outside}"
     )]
     BeyondBorder { rule: String, regions: String, domain: String, outside: String },
     #[error(

@@ -130,8 +130,9 @@ pub(crate) fn check_changeable(
     key: &KeyRecord,
 ) -> Result<Vec<(KeyCopy, Link)>, Abort> {
     check_not_updating(txn, key)?;
-    if !key.is_primary() {
-        return Err(Refusal::NotPrimary { arn: txn.domain.key_arn(key.id) }.into());
+    if let Some(copies) = key.copies.as_ref().filter(|copies| !copies.is_primary()) {
+        let (arn, name) = (txn.domain.key_arn(key.id), copies.header.primary_copy().domain.clone());
+        return Err(LinkRefusal::Replica { arn, name }.into());
     }
     let mut counting = Vec::new();
     for copy in key.copies.iter().flat_map(|copies| copies.other_copies()) {

@@ -18,7 +18,7 @@ fn the_other_domain_needs_the_regions_and_a_rule_that_is_no_wider() {
     let (mut world, key) = World::with_key(&[]);
     world.add_rule(EU, BORDER);
     world.must(EU, pin(&key));
-    world.refuse(EU, replicate(&key, US), INVALID_STATE, "the domain us may be in iad");
+    world.refuse(EU, replicate(&key, US), INVALID_STATE, "the domain us may have nodes in iad");
     world.refuse(EU, replicate(&key, IE), INVALID_STATE, "ie needs a rule of that name");
     world.add_rule(IE, &["dub", "fra", "iad"]);
     world.refuse(EU, replicate(&key, IE), INVALID_STATE, "ie needs a rule of that name");
@@ -48,7 +48,7 @@ fn a_replicas_domain_can_neither_grow_nor_pass_the_key_on() {
         }
         world.drain();
         world.must(IE, set_primary(&key, IE));
-        world.refuse(IE, replicate(&key, US), INVALID_STATE, "the domain us may be in iad");
+        world.refuse(IE, replicate(&key, US), INVALID_STATE, "the domain us may have nodes in iad");
         assert_eq!(world[US].material_received, 0);
     }
 }
@@ -57,10 +57,10 @@ fn a_replicas_domain_can_neither_grow_nor_pass_the_key_on() {
 fn a_tag_cannot_pin_a_key_with_a_copy_outside_even_behind_a_removed_link() {
     let (mut world, key) = World::with_key(&[US]);
     world.add_rule(EU, BORDER);
-    world.refuse(EU, pin(&key), "TagException", "the domain us may be in iad");
+    world.refuse(EU, pin(&key), "TagException", "the domain us may have nodes in iad");
     world.remove_link(EU, US);
     world.drain();
-    world.refuse(EU, pin(&key), "TagException", "the domain us may be in iad");
+    world.refuse(EU, pin(&key), "TagException", "the domain us may have nodes in iad");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_new_rule_recalls_nothing_but_no_new_version_crosses() {
         world.get(EU, v1::ListResidencyViolationsRequest { rules, marker });
     assert_eq!(listed.violations[0].key_id, key);
 
-    world.refuse(EU, rotate(&key), INVALID_STATE, "the domain us may be in iad");
+    world.refuse(EU, rotate(&key), INVALID_STATE, "the domain us may have nodes in iad");
     world.run_scheduler(EU, 91);
     world.drain();
     assert_eq!(world[US].material_received, before);

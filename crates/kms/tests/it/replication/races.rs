@@ -68,7 +68,7 @@ fn no_race_of_a_tag_against_a_replication_puts_a_pinned_key_across_the_border() 
         assert_eq!(world.line(US, key) != "absent", has_crossed, "seed {seed}");
         let (winner, loser) = if is_pinned { (tag, replication) } else { (replication, tag) };
         assert_eq!(winner.reason(), "ok", "seed {seed}");
-        assert!(loser.reason().contains("the domain us may be in iad"), "seed {seed}");
+        assert!(loser.reason().contains("the domain us may have nodes in iad"), "seed {seed}");
         let guard = if loser.conflicts > 0 { "after a conflict" } else { "at once" };
         *counts.entry(format!("{:?} refused {guard}", loser.request.action())).or_default() += 1;
     }

@@ -45,6 +45,15 @@ fn operators_add_watch_suspend_and_remove_a_link() {
     assert_eq!(wait_state(&eu, "active")["healthy"], true);
     assert_contains(&eu.text(0, "link status us"), &[&us_id, "ohio, virginia"]);
 
+    let to_us = format!("--to {} --regions virginia {SHARES}", eu_domain.prepare_link(&us_domain));
+    let typo = eu.text(1, &format!("link add uss --id {us_id} {to_us}"));
+    assert_contains(&typo, &["the link us has this domain id already"]);
+    let wrong_id = eu.text(1, &format!("link add us --id {} {to_us}", "01".repeat(16)));
+    assert_contains(&wrong_id, &["carries no keys", "the node claims the domain id"]);
+    eu.run(0, &format!("link add us --id {us_id} {to_us}"));
+    eu_domain.wait_link("us", "active");
+    us_domain.wait_link("eu", "active");
+
     // The records still call the link active.
     let key = eu.replicated_key("orders", "us");
     cut(&eu_domain, &us_domain);
