@@ -188,8 +188,9 @@ impl World {
             assert!(round < 40, "the tasks do not come to an end");
             let mut has_news = false;
             for (at, other) in PAIRS {
-                let tasks = self.tasks(at, other);
-                if tasks.into_iter().fold(false, |is_new, task| seen.insert(task) || is_new) {
+                let seen_before = seen.len();
+                seen.extend(self.tasks(at, other));
+                if seen.len() > seen_before {
                     has_news = true;
                     self.start_tasks(at, other);
                 }
