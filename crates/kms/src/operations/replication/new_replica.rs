@@ -14,6 +14,7 @@ use crate::model::refusal::residency::ResidencyRefusal;
 use crate::model::replication::{
     CopyId, KeyCopy, Offer, Replication, adopt, check_borders, is_related,
 };
+use crate::model::residency::Rule;
 use crate::operations::policies::put_policy;
 use crate::operations::prelude::*;
 use crate::params::{Description, PolicyDocument, Tags};
@@ -151,6 +152,20 @@ impl NewReplica {
         Ok(OwnCopy::new_replica(kind, stored))
     }
 
+    /// The rules in the message count too, because they may be newer than the last greeting.
+    fn check_sender_covered(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        rule: &Rule,
+        sender: &KeyCopy,
+    ) -> Result<(), Abort> {
+        let mut link = txn.reads.link(&sender.domain)?.ok_or(Refusal::Conflict)?;
+        if let Some(peer) = &mut link.stored.peer {
+            peer.rules.extend(self.rules.iter().cloned());
+        }
+        Ok(link.check_covered_by(rule).map_err(Refusal::from)?)
+    }
+
     fn check_rules(
         &self,
         txn: &mut TxnBuilder<'_>,
@@ -158,7 +173,7 @@ impl NewReplica {
         offer: &Offer,
     ) -> Result<(), Abort> {
         let (rules, regions) = (txn.reads.residency()?, txn.reads.allowed_regions()?);
-        let (own, shared) = (txn.domain, &offer.state.shared);
+        let (own, shared, sender) = (txn.domain, &offer.state.shared, &offer.state.holder);
         // The sender has checked our rules as of our last greeting.
         for border in &self.rules {
             let rule = rules.get(&border.name);
@@ -175,7 +190,9 @@ impl NewReplica {
                 return Err(Refusal::from(refusal).into());
             }
             if rule.pins(key, tags) {
-                check_copies_covered(txn, rule, &shared.header.copies)?.map_err(Refusal::from)?;
+                self.check_sender_covered(txn, rule, sender)?;
+                let others = shared.header.copies.iter().filter(|it| it.domain != sender.domain);
+                check_copies_covered(txn, rule, others)?.map_err(Refusal::from)?;
             }
         }
         Ok(())

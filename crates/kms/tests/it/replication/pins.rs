@@ -72,6 +72,25 @@ fn the_tags_of_a_new_replica_obey_the_rules_of_its_domain() {
     assert_eq!(world[IE].material_received, 0);
 }
 
+/// `apply` stores a rule and replicates at once, which can overtake the greeting with the rule.
+#[test]
+fn a_replica_with_a_pinning_tag_need_not_wait_for_the_senders_greeting() {
+    let (mut world, key) = World::with_key(&[]);
+    let tagged =
+        || v1::ReplicateKeyRequest { tags: tags(&[("data", "eu")]), ..replicate(&key, IE) };
+    world.add_rule(IE, BORDER);
+    world.must(EU, pin(&key));
+    world.refuse(EU, tagged(), INVALID_STATE, "eu needs a rule of that name");
+
+    let (eu, without_rule) = (world[EU].peer.clone(), world.greeting(EU, IE));
+    world.add_rule(EU, BORDER);
+    world[IE].hear(&eu, &without_rule);
+    assert!(world.link_status(IE, EU).rules.is_empty());
+    world.must(EU, tagged());
+    world.drain();
+    assert_eq!(world.line(IE, &key), "REPLICA Enabled v1 eu>ie");
+}
+
 #[test]
 fn a_pin_at_a_replica_does_not_bind_the_primary() {
     let (mut world, key) = World::with_key(&[IE]);
