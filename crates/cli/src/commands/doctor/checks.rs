@@ -407,13 +407,14 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_finding_is_a_problem_of_its_node() {
+    fn each_kind_of_finding_is_a_problem_of_its_node_or_its_link() {
         let unknown = (99, "unspecified".to_owned());
         let kinds = conclave_proto::v1::FindingKind::all().map(|kind| (kind.into(), kind.code()));
         for (kind, code) in kinds.chain([unknown]) {
             let finding = conclave_proto::v1::Finding { kind, ..Default::default() };
             let problems = problems_after(|seen| seen.status.nodes[1].findings.push(finding));
-            assert_eq!(problems, [format!("{code} n2")]);
+            let owner = if code.starts_with("link-") { "link" } else { "n2" };
+            assert_eq!(problems, [format!("{code} {owner}")]);
         }
     }
 
