@@ -140,7 +140,8 @@ async fn alone(dir: &std::path::Path) -> Replica {
 async fn child() {
     let Some(dir) = std::env::var_os(CHILD) else { return };
     let node = alone(dir.as_ref()).await;
-    let base = node.own_clock_ms() * 1_000;
+    // A millisecond has room for the numbers of all clients, so two children share no number.
+    let base = node.own_clock_ms() * 1_000_000;
     let mut clients = Vec::new();
     for client in 0..4 {
         let node = node.clone();
