@@ -26,7 +26,7 @@ use prost::Message;
 
 use crate::admin::dealing::{DealingChange, TheftDealing};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
-use crate::error::{RequestError, precondition, unavailable};
+use crate::error::{RequestError, outcome_unknown, precondition, unavailable};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::read_with_guard;
 use crate::hosted::status_texts::REMOVED;
@@ -102,14 +102,30 @@ impl AdminProcedure<'_> {
         // threshold.
         let change =
             DealingChange { theft, keeps_threshold: is_replacement, is_last_step, ..change };
-        let epoch = self.deal(change).await?;
-        if leaving.raft_id == self.hosted.raft_id().0 {
+        let is_own_removal = leaving.raft_id == self.hosted.raft_id().0;
+        let epoch = tokio::select! {
+            dealt = self.deal(change) => dealt?,
+            // The leader stops talking to a removed node, and its answer may never come. The client
+            // needs the rest of its time to ask another node.
+            () = self.wait_until_long_wiped(), if is_own_removal => {
+                return Err(outcome_unknown("this node has wiped its keys; retry on another node"));
+            }
+        };
+        if is_own_removal {
             // Replication to a removed node stops, so the node may never get the log entry of its
             // own removal.
             self.hosted.wipe();
             self.hosted.set_detail(REMOVED);
         }
         Ok(epoch)
+    }
+
+    /// Returns a while after this node has wiped its keys, which leaves time for a late answer.
+    async fn wait_until_long_wiped(&self) {
+        while self.hosted.is_open() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        tokio::time::sleep(Duration::from_secs(2)).await;
     }
 
     /// Ends all approvals and join tokens for the removed node `name`.
