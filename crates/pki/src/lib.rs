@@ -13,7 +13,6 @@
 //! Issuing and loading take the time as an argument; only the handshake reads the system clock.
 
 mod bundle;
-mod config;
 mod connection_clock;
 mod dates;
 pub mod domain;
@@ -25,13 +24,9 @@ mod issue;
 mod material;
 mod name;
 mod provider;
-mod verify;
+mod tls;
 
 pub use bundle::{BundleError, bundle_cas};
-pub use config::{
-    ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
-    peer_server_name, sigv4_server_config,
-};
 pub use connection_clock::{ConnectionClock, SENT_HEADER};
 pub use expiry::Expiry;
 pub use files::{FileError, write_private, write_public};
@@ -45,4 +40,8 @@ pub use issue::{
 };
 pub use material::{MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem};
 pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
-pub use verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};
+pub use tls::config::{
+    ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
+    peer_server_name, sigv4_server_config,
+};
+pub use tls::verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

@@ -23,7 +23,7 @@ use crate::{
     material::TlsMaterial,
     name::ClusterName,
     provider::provider,
-    verify::{
+    tls::verify::{
         AllowedPeers, ClientVerifier, ExpectedPeer, HostCheck, IdentityPolicy, ServerVerifier,
     },
 };

@@ -4,6 +4,8 @@
 //! identity has the right kind, and the chain is currently valid. To reload without a restart, read
 //! the files again ([`TlsPem`]), check them together, and build new configurations.
 
+mod error;
+
 use std::{fmt, path::PathBuf, sync::Arc, time::SystemTime};
 
 use rustls::{
@@ -14,14 +16,14 @@ use rustls::{
     sign::CertifiedKey,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject};
-use thiserror::Error;
 use zeroize::Zeroizing;
 
+pub use self::error::{MaterialError, TlsFileKind};
 use crate::{
     dates::{day, unix_secs},
     expiry::Expiry,
     files::{self, FileError},
-    identity::{Identity, IdentityError, IdentityKind, peer_identity},
+    identity::{Identity, IdentityKind, peer_identity},
     provider::provider,
 };
 
@@ -239,110 +241,6 @@ impl fmt::Debug for TlsMaterial {
             .field("ca_not_after", &day(self.issuer_expiry.not_after))
             .finish_non_exhaustive()
     }
-}
-
-/// Why TLS material cannot be used.
-#[derive(Debug, Error)]
-#[expect(missing_docs, reason = "the messages explain the fields")]
-pub enum MaterialError {
-    /// A file could not be read.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// A file holds no readable certificate.
-    #[error("the {0} file holds no intact PEM certificate; copy it again from where it was issued")]
-    Certificates(TlsFileKind),
-    /// The key is missing or has an unknown type.
-    #[error(
-        "the key file holds no usable PEM private key; give the file issued with the certificate"
-    )]
-    Key,
-    /// The key does not match the certificate.
-    #[error("the key does not match the certificate; give the two files issued together")]
-    KeyMismatch,
-    /// The key cannot sign a message.
-    #[error(
-        "the certificate's key cannot sign; use a certificate with a P-256, P-384, Ed25519 or \
-         RSA key"
-    )]
-    Signing,
-    /// The certificate has no valid identity.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// A client certificate was given where a node certificate is required, or vice versa.
-    #[error(
-        "the certificate of {identity} is a {} certificate, which cannot be used here; \
-         issue one with `conclave pki issue {} NAME`",
-        identity.kind(), opposite_kind(identity.kind())
-    )]
-    Kind { identity: Box<Identity> },
-    /// A reloaded certificate names a different node or client.
-    #[error(
-        "the new certificate names {found}, but this is {wanted}; \
-         a name changes only with a restart: put {wanted}'s certificate back"
-    )]
-    IdentityChanged { found: Box<Identity>, wanted: Box<Identity> },
-    /// A reloaded certificate names a different region.
-    #[error(
-        "the new certificate of {found} has the region {}, but this node has the region {}; {}",
-        region_text(found),
-        region_text(wanted),
-        reissue_hint(wanted)
-    )]
-    RegionChanged { found: Box<Identity>, wanted: Box<Identity> },
-    /// The certificate has expired.
-    #[error("the certificate of {identity} expired on {day}; {}", reissue_hint(identity))]
-    Expired { identity: Box<Identity>, day: String },
-    /// The certificate is not valid yet, or the local clock is behind.
-    #[error(
-        "the certificate of {identity} is valid only from {day}; check this machine's clock, or {}",
-        reissue_hint(identity)
-    )]
-    NotYetValid { identity: Box<Identity>, day: String },
-    /// The chain does not lead to a trusted CA, or is not valid for the intended use.
-    #[error(
-        "the certificate of {identity} does not verify against the CA file ({source}); \
-         use the CA that issued it, or {}",
-        reissue_hint(identity)
-    )]
-    Chain { identity: Box<Identity>, source: Box<rustls::Error> },
-    /// A clock before 1970 or after 9999.
-    #[error("the clock is outside 1970 to 9999; set this machine's clock")]
-    Clock,
-}
-
-/// The file that an error refers to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TlsFileKind {
-    /// The trusted CAs.
-    Ca,
-    /// The local certificate.
-    Certificate,
-}
-
-impl fmt::Display for TlsFileKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            TlsFileKind::Ca => "CA",
-            TlsFileKind::Certificate => "certificate",
-        })
-    }
-}
-
-fn opposite_kind(kind: IdentityKind) -> IdentityKind {
-    match kind {
-        IdentityKind::Client => IdentityKind::Node,
-        IdentityKind::Node => IdentityKind::Client,
-    }
-}
-
-fn region_text(identity: &Identity) -> &str {
-    identity.region().map_or("(none)", AsRef::as_ref)
-}
-
-fn reissue_hint(identity: &Identity) -> String {
-    let (kind, name) = (identity.kind(), identity.name());
-    let region = identity.region().map(|region| format!(" --region {region}")).unwrap_or_default();
-    format!("issue a new one with `conclave pki issue {kind} {name}{region}`")
 }
 
 fn certificates(

@@ -1,0 +1,4 @@
+//! The TLS configurations, and their verifiers.
+
+pub(crate) mod config;
+pub(crate) mod verify;
