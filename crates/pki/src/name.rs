@@ -28,7 +28,7 @@ pub(crate) fn truncated(text: &str) -> String {
 const NAME_BYTES_MAX: usize = 63;
 
 macro_rules! name {
-    ($(#[$doc:meta])* $name:ident, $what:literal, $others:literal, $rule:literal) => {
+    ($(#[$doc:meta])* $name:ident, $what:literal, $is_valid:expr, $rule:literal) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(Box<str>);
@@ -37,7 +37,7 @@ macro_rules! name {
             type Err = NameError;
 
             fn from_str(text: &str) -> Result<Self, NameError> {
-                if follows_rule(text, $others) {
+                if $is_valid(text) {
                     return Ok(Self(text.into()));
                 }
                 Err(NameError { what: $what, rule: $rule, found: truncated(text) })
@@ -62,30 +62,44 @@ name!(
     /// The name of a cluster: the trust domain of its certificates.
     ClusterName,
     "cluster name",
-    b"-",
-    "1 to 63 of a-z, 0-9 and '-', beginning with a letter or digit"
+    is_trust_domain,
+    "1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit, with no '.' at the \
+     end or after another '.'"
 );
 name!(
     /// The stable name of a node.
     NodeName,
     "node name",
-    b"._-",
+    is_name,
     "1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit"
 );
 name!(
     /// The name of a principal: the subject of a client certificate.
     PrincipalName,
     "principal name",
-    b"._-",
+    is_name,
     "1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit"
 );
 name!(
     /// The region of a node, as the node's certificate states the region.
     RegionName,
     "region name",
-    b"-",
+    is_region,
     "1 to 63 of a-z, 0-9 and '-', beginning with a letter or digit"
 );
+
+/// An empty label would give a second spelling, which escapes a name constraint.
+fn is_trust_domain(text: &str) -> bool {
+    is_name(text) && !text.split('.').any(str::is_empty)
+}
+
+fn is_name(text: &str) -> bool {
+    follows_rule(text, b"._-")
+}
+
+fn is_region(text: &str) -> bool {
+    follows_rule(text, b"-")
+}
 
 fn follows_rule(text: &str, others: &[u8]) -> bool {
     let alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
@@ -113,7 +127,9 @@ mod tests {
             assert!(bad.parse::<PrincipalName>().is_err(), "{bad}");
         }
         assert!("a.b_c".parse::<PrincipalName>().is_ok());
-        assert!("a.b".parse::<ClusterName>().is_err());
+        assert!("kms.eu_1.example.org".parse::<ClusterName>().is_ok());
+        assert!("a.".parse::<ClusterName>().is_err() && "a..b".parse::<ClusterName>().is_err());
+        assert!("a.b".parse::<RegionName>().is_err());
     }
 
     #[test]

@@ -23,7 +23,9 @@ fn keys_cross_only_a_link_that_both_sides_have_approved() {
     let (eu, us) = std::thread::scope(|scope| {
         let eu = scope.spawn(|| Domain::start("eu", "frankfurt", 1));
         let (us, pki) = (Cluster::start(1), tempfile::tempdir().unwrap());
-        run(conclave().args(["pki", "init", "--cluster", "america", "--dir"]).arg(pki.path()));
+        run(conclave()
+            .args(["pki", "init", "--cluster", "us.example.org", "--dir"])
+            .arg(pki.path()));
         us.adopt_ca(pki.path());
         let us = Domain::from_cluster(us, "us", "virginia");
         (eu.join().unwrap(), us)
