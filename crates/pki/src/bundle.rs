@@ -7,6 +7,7 @@ use crate::{
     identity::{self, IdentityError},
     inspect::{PEM_ADVICE, count_unread_certificates},
     name::ClusterName,
+    pem_text::pem_text,
 };
 
 /// The maximum size of a bundle. Every handshake may try every CA.
@@ -22,7 +23,7 @@ pub fn bundle_cas<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
     let mut cluster: Option<ClusterName> = None;
     for (number, pem) in (1..).zip(pems) {
         let mut is_empty = true;
-        for certificate in CertificateDer::pem_slice_iter(pem.as_ref().as_bytes()) {
+        for certificate in CertificateDer::pem_slice_iter(&pem_text(pem.as_ref().as_bytes())) {
             let certificate = certificate.map_err(|_| BundleError::Pem)?;
             let parsed = identity::parse(&certificate).map_err(BundleError::Certificate)?;
             if !parsed.is_ca() {

@@ -1,12 +1,12 @@
 //! Human-readable certificate summaries for `conclave pki inspect`.
 
-use std::net::IpAddr;
-
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
-use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
-use crate::identity::{self, Identity, IdentityError};
+use crate::{
+    identity::{self, Identity, IdentityError, hosts, printable, sha256},
+    pem_text::pem_text,
+};
 
 /// The unverified contents of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct CertificateSummary {
 /// # Errors
 /// If the text holds no certificate, or a certificate is malformed.
 pub fn inspect(pem: &str) -> Result<Vec<CertificateSummary>, InspectError> {
-    let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem_text(pem.as_bytes()))
         .collect::<Result<_, _>>()
         .map_err(|_| InspectError::Pem)?;
     if certificates.is_empty() {
@@ -51,17 +51,18 @@ pub fn inspect(pem: &str) -> Result<Vec<CertificateSummary>, InspectError> {
 
 /// The next step after [`count_unread_certificates`] has found any.
 pub const PEM_ADVICE: &str = "each line -----BEGIN CERTIFICATE----- must stand alone, without \
-    indentation, a byte order mark or another label";
+    indentation or another label";
 
 /// The number of certificates that a person sees in a PEM text, but that the parser skips. The
 /// parser takes a section for a comment unless the first line is exact.
 pub fn count_unread_certificates(pem: &[u8]) -> usize {
-    let text = String::from_utf8_lossy(pem);
+    let pem = pem_text(pem);
+    let text = String::from_utf8_lossy(&pem);
     let count_lines = |start: &str| {
         let labels = text.split(start).skip(1).filter_map(|rest| rest.split('-').next());
         labels.filter(|label| label.ends_with("CERTIFICATE")).count()
     };
-    let read = CertificateDer::pem_slice_iter(pem).map_while(Result::ok).count();
+    let read = CertificateDer::pem_slice_iter(&pem).map_while(Result::ok).count();
     count_lines("-BEGIN ").max(count_lines("-END ")).saturating_sub(read)
 }
 
@@ -86,7 +87,6 @@ pub enum InspectError {
 
 fn summary(der: &CertificateDer<'_>) -> Result<CertificateSummary, IdentityError> {
     let certificate = identity::parse(der)?;
-    let fingerprint = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, der);
     Ok(CertificateSummary {
         subject: printable(&certificate.subject().to_string()),
         identity: Identity::from_parsed(&certificate).ok(),
@@ -95,29 +95,6 @@ fn summary(der: &CertificateDer<'_>) -> Result<CertificateSummary, IdentityError
         not_after: certificate.validity().not_after.timestamp(),
         hosts: hosts(&certificate)?,
         is_ca: certificate.is_ca(),
-        sha256_fingerprint: hex::encode(fingerprint),
+        sha256_fingerprint: hex::encode(sha256(der)),
     })
-}
-
-fn hosts(certificate: &X509Certificate<'_>) -> Result<Vec<String>, IdentityError> {
-    let names = certificate.subject_alternative_name().map_err(|_| IdentityError::Unreadable)?;
-    let names = names.iter().flat_map(|extension| &extension.value.general_names);
-    Ok(names
-        .filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some(printable(name)),
-            GeneralName::IPAddress(bytes) => address(bytes).map(|address| address.to_string()),
-            _ => None,
-        })
-        .collect())
-}
-
-fn address(bytes: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from).ok();
-    v4.or_else(|| <[u8; 16]>::try_from(bytes).map(IpAddr::from).ok())
-}
-
-/// Replaces control characters, so a foreign certificate cannot send escape sequences to the
-/// terminal.
-fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }

@@ -21,8 +21,12 @@ mod files;
 mod identity;
 mod inspect;
 mod issue;
+pub mod issuing;
+pub mod lineage;
 mod material;
 mod name;
+mod path;
+mod pem_text;
 mod provider;
 mod tls;
 
@@ -40,6 +44,8 @@ pub use issue::{
 };
 pub use material::{MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem};
 pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
+pub use path::{CaChainError, ChainError, Flaw, check_ca_chain, mask_certificate};
+pub use pem_text::pem_text;
 pub use tls::config::{
     ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
     peer_server_name, sigv4_server_config,

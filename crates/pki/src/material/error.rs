@@ -7,6 +7,7 @@ use thiserror::Error;
 use crate::{
     files::FileError,
     identity::{Identity, IdentityError, IdentityKind},
+    path::ChainError,
 };
 
 /// Why TLS material cannot be used.
@@ -67,12 +68,8 @@ pub enum MaterialError {
     )]
     NotYetValid { identity: Box<Identity>, day: String },
     /// The chain does not lead to a trusted CA, or is not valid for the intended use.
-    #[error(
-        "the certificate of {identity} does not verify against the CA file ({source}); \
-         use the CA that issued it, or {}",
-        reissue_hint(identity)
-    )]
-    Chain { identity: Box<Identity>, source: Box<rustls::Error> },
+    #[error("the certificate of {identity} does not verify against the CA file: {reason}")]
+    Chain { identity: Box<Identity>, reason: Box<ChainError> },
     /// A clock before 1970 or after 9999.
     #[error("the clock is outside 1970 to 9999; set this machine's clock")]
     Clock,

@@ -9,11 +9,7 @@ mod error;
 use std::{fmt, path::PathBuf, sync::Arc, time::SystemTime};
 
 use rustls::{
-    CertificateError, RootCertStore, SignatureScheme,
-    client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
-    crypto::CryptoProvider,
-    server::{ParsedCertificate, WebPkiClientVerifier},
-    sign::CertifiedKey,
+    SignatureScheme, client::verify_server_name, server::ParsedCertificate, sign::CertifiedKey,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject};
 use zeroize::Zeroizing;
@@ -24,6 +20,8 @@ use crate::{
     expiry::Expiry,
     files::{self, FileError},
     identity::{Identity, IdentityKind, peer_identity},
+    path::{ChainError, Flaw, Trust, Usage, mask_certificate, secs},
+    pem_text::pem_text,
     provider::provider,
 };
 
@@ -104,7 +102,11 @@ pub struct TlsMaterial {
     identity: Identity,
     expiry: Expiry,
     issuer_expiry: Expiry,
-    pub(crate) roots: Arc<RootCertStore>,
+    /// The flaws of all certificates in the certificate file, even of those that no path needs.
+    flaws: Vec<Flaw>,
+    /// Why the local certificate would be invalid if no flaw were tolerated.
+    strict_error: Option<ChainError>,
+    pub(crate) trust: Arc<Trust>,
     pub(crate) own: Arc<CertifiedKey>,
 }
 
@@ -121,7 +123,8 @@ impl TlsMaterial {
         TlsPem::read(files)?.check(kinds, now)
     }
 
-    /// Parses and checks material from memory.
+    /// Parses and checks material from memory. A flaw that earlier releases accepted is no error;
+    /// see [`TlsMaterial::warning`] and [`TlsMaterial::check_flawless`].
     ///
     /// # Errors
     /// If an input is malformed, the key does not match the certificate, the certificate's kind is
@@ -134,22 +137,47 @@ impl TlsMaterial {
         now: SystemTime,
     ) -> Result<Self, MaterialError> {
         let cas = certificates(ca, TlsFileKind::Ca)?;
-        let roots = Arc::new(roots(&cas)?);
         let chain = certificates(cert, TlsFileKind::Certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| MaterialError::Key)?;
+        let key = PrivateKeyDer::from_pem_slice(&pem_text(key)).map_err(|_| MaterialError::Key)?;
         let identity = peer_identity(&chain)?;
         if !kinds.contains(&identity.kind()) {
             return Err(MaterialError::Kind { identity: Box::new(identity) });
         }
-        let provider = provider();
-        check_chain(&identity, &chain, &roots, &provider, now)?;
+        let now = unix_time(now).ok_or(MaterialError::Clock)?;
+        let untrusted = chain.iter().filter(|certificate| !cas.contains(certificate));
+        let flaws: Vec<_> = untrusted.flat_map(|certificate| Flaw::find_in(certificate)).collect();
+        let trust = Arc::new(trust_cas(&cas, &flaws)?);
+        check_chain(&identity, &chain, &trust, now).map_err(|it| chain_error(&identity, it))?;
+        let strict_error = match flaws.is_empty() {
+            true => None,
+            false => check_chain(&identity, &chain, &trust_cas(&cas, &[])?, now).err(),
+        };
         let expiry = expiry_of(&chain[0])?;
-        let issuer_expiry = issuer_expiry(&identity, &chain, &cas, now)?;
-        let own = CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => MaterialError::KeyMismatch,
-            _ => MaterialError::Key,
-        })?;
-        Ok(Self { identity, expiry, issuer_expiry, roots, own: Arc::new(own) })
+        let issuer_expiry = issuer_expiry(&identity, &chain, &cas, &flaws, now)?;
+        let own = Arc::new(certified_key(chain, key)?);
+        Ok(Self { identity, expiry, issuer_expiry, flaws, strict_error, trust, own })
+    }
+
+    /// A warning, if the certificate file has a flaw: a violation of RFC 5280 that earlier releases
+    /// accepted. The same kind of flaw is then accepted from the other side of a connection too, so
+    /// that a cluster with a flawed CA survives an upgrade.
+    pub fn warning(&self) -> Option<String> {
+        let flaws: Vec<_> = self.flaws.iter().map(Flaw::to_string).collect();
+        (!flaws.is_empty()).then(|| {
+            format!(
+                "{}. Only parties with the same flaw in their own certificate file accept such a \
+                 certificate; see \"Replace a flawed certificate\" in docs/guides/company-ca.md",
+                flaws.join(", and ")
+            )
+        })
+    }
+
+    /// Checks that the local certificate depends on no flaw, as a new cluster demands.
+    ///
+    /// # Errors
+    /// [`MaterialError::Chain`] with the flaw.
+    pub fn check_flawless(&self) -> Result<(), MaterialError> {
+        self.strict_error.clone().map_or(Ok(()), |reason| Err(chain_error(&self.identity, reason)))
     }
 
     /// The identity in the local certificate.
@@ -170,16 +198,16 @@ impl TlsMaterial {
 
     /// Whether the local certificate is valid for `host`.
     pub fn is_for_host(&self, host: &str) -> bool {
-        let certificate =
-            self.own.cert.first().and_then(|own| ParsedCertificate::try_from(own).ok());
+        let masked = mask_certificate(self.identity.certificate());
+        let certificate = ParsedCertificate::try_from(&masked);
         let name = ServerName::try_from(host);
-        matches!((certificate, name), (Some(certificate), Ok(name))
+        matches!((certificate, name), (Ok(certificate), Ok(name))
             if verify_server_name(&certificate, &name).is_ok())
     }
 
     /// The number of trusted CAs: two during a rotation.
     pub fn ca_count(&self) -> usize {
-        self.roots.len()
+        self.trust.ca_count()
     }
 
     /// Signs `message` with the certificate's private key: ECDSA (P-256 with SHA-256 or P-384 with
@@ -197,7 +225,7 @@ impl TlsMaterial {
     /// Checks that the material may replace `old` in a reload.
     ///
     /// # Errors
-    /// If the certificate names a different node, client or region.
+    /// If the certificate names a different node, client or region, or brings a new kind of flaw.
     pub fn check_replaces(&self, old: &Self) -> Result<(), MaterialError> {
         let subject =
             |name: &Identity| (name.cluster().clone(), name.kind(), name.name().to_owned());
@@ -208,7 +236,10 @@ impl TlsMaterial {
         if found.region() != wanted.region() {
             return Err(MaterialError::RegionChanged { found, wanted });
         }
-        Ok(())
+        match self.flaws.iter().all(|flaw| old.trust.tolerates(flaw)) {
+            true => Ok(()),
+            false => self.check_flawless(),
+        }
     }
 
     /// Verifies a previously accepted chain again at `now`.
@@ -223,13 +254,8 @@ impl TlsMaterial {
         let [end_entity, intermediates @ ..] = chain else {
             return Err(rustls::Error::NoCertificatesPresented);
         };
-        let secs = unix_secs(now).ok_or(rustls::Error::FailedToGetCurrentTime)?.unsigned_abs();
-        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(secs));
-        WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider())
-            .build()
-            .map_err(|error| rustls::Error::General(error.to_string()))?
-            .verify_client_cert(end_entity, intermediates, now)
-            .map(drop)
+        let now = unix_time(now).ok_or(rustls::Error::FailedToGetCurrentTime)?;
+        Ok(self.trust.verify(end_entity, intermediates, Usage::Client, now)?)
     }
 }
 
@@ -247,7 +273,7 @@ fn certificates(
     pem: &[u8],
     part: TlsFileKind,
 ) -> Result<Vec<CertificateDer<'static>>, MaterialError> {
-    let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem)
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem_text(pem))
         .collect::<Result<_, _>>()
         .map_err(|_| MaterialError::Certificates(part))?;
     if certificates.is_empty() {
@@ -256,12 +282,26 @@ fn certificates(
     Ok(certificates)
 }
 
-fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, MaterialError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in cas {
-        roots.add(certificate.clone()).map_err(|_| MaterialError::Certificates(TlsFileKind::Ca))?;
+fn trust_cas(cas: &[CertificateDer<'static>], tolerated: &[Flaw]) -> Result<Trust, MaterialError> {
+    Trust::new(cas, tolerated).ok_or(MaterialError::Certificates(TlsFileKind::Ca))
+}
+
+/// Pairs a chain with the key of its first certificate.
+fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<CertifiedKey, MaterialError> {
+    let masked = vec![mask_certificate(&chain[0]).into_owned()];
+    match CertifiedKey::from_der(masked, key, &provider()) {
+        Ok(checked) => Ok(CertifiedKey::new(chain, checked.key)),
+        Err(rustls::Error::InconsistentKeys(_)) => Err(MaterialError::KeyMismatch),
+        Err(_) => Err(MaterialError::Key),
     }
-    Ok(roots)
+}
+
+fn unix_time(now: SystemTime) -> Option<UnixTime> {
+    let secs = unix_secs(now)?.unsigned_abs();
+    Some(UnixTime::since_unix_epoch(std::time::Duration::from_secs(secs)))
 }
 
 fn expiry_of(certificate: &CertificateDer<'_>) -> Result<Expiry, MaterialError> {
@@ -270,20 +310,21 @@ fn expiry_of(certificate: &CertificateDer<'_>) -> Result<Expiry, MaterialError> 
     Ok(Expiry::new(validity.not_before.timestamp(), validity.not_after.timestamp()))
 }
 
-/// See [`TlsMaterial::issuer_expiry`]. rustls does not reveal the verified path. So this function
+/// See [`TlsMaterial::issuer_expiry`]. webpki stops at the first valid path. So this function
 /// leaves out each intermediate, the earliest expiry first, and keeps those that the path needs.
 fn issuer_expiry(
     identity: &Identity,
     chain: &[CertificateDer<'static>],
     cas: &[CertificateDer<'static>],
-    now: SystemTime,
+    tolerated: &[Flaw],
+    now: UnixTime,
 ) -> Result<Expiry, MaterialError> {
     let mut sorted = chain.to_vec();
     sorted[1..].sort_by_cached_key(|intermediate| expiry_of(intermediate).ok());
     let mut latest = None;
     for ca in cas {
-        let root = Arc::new(roots(std::slice::from_ref(ca))?);
-        let verifies = |path: &[_]| check_chain(identity, path, &root, &provider(), now).is_ok();
+        let root = trust_cas(std::slice::from_ref(ca), tolerated)?;
+        let verifies = |path: &[_]| check_chain(identity, path, &root, now).is_ok();
         if !verifies(&sorted) {
             continue;
         }
@@ -306,40 +347,26 @@ fn issuer_expiry(
 fn check_chain(
     identity: &Identity,
     chain: &[CertificateDer<'static>],
-    roots: &Arc<RootCertStore>,
-    provider: &Arc<CryptoProvider>,
-    now: SystemTime,
-) -> Result<(), MaterialError> {
-    let secs = unix_secs(now).ok_or(MaterialError::Clock)?.unsigned_abs();
-    let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(secs));
-    let refused = |source| chain_error(Box::new(identity.clone()), source);
-    let [own, intermediates @ ..] = chain else {
-        return Err(MaterialError::Certificates(TlsFileKind::Certificate));
-    };
-    WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-        .build()
-        .map_err(|_| MaterialError::Certificates(TlsFileKind::Ca))?
-        .verify_client_cert(own, intermediates, now)
-        .map_err(refused)?;
-    if identity.kind() == IdentityKind::Node {
-        let parsed = ParsedCertificate::try_from(own).map_err(refused)?;
-        let algorithms = provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)
-            .map_err(refused)?;
+    trust: &Trust,
+    now: UnixTime,
+) -> Result<(), ChainError> {
+    let [own, intermediates @ ..] = chain else { return Err(ChainError::Malformed) };
+    trust.verify(own, intermediates, Usage::Client, now)?;
+    match identity.kind() {
+        IdentityKind::Client => Ok(()),
+        IdentityKind::Node => trust.verify(own, intermediates, Usage::Server, now),
     }
-    Ok(())
 }
 
-fn chain_error(identity: Box<Identity>, source: rustls::Error) -> MaterialError {
-    let secs = |time: UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    match source {
-        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
-            not_after, ..
-        }) => MaterialError::Expired { identity, day: day(secs(not_after)) },
-        rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext {
-            not_before,
-            ..
-        }) => MaterialError::NotYetValid { identity, day: day(secs(not_before)) },
-        source => MaterialError::Chain { identity, source: Box::new(source) },
+fn chain_error(identity: &Identity, reason: ChainError) -> MaterialError {
+    let identity = Box::new(identity.clone());
+    match reason {
+        ChainError::Expired { not_after, .. } => {
+            MaterialError::Expired { identity, day: day(secs(not_after)) }
+        }
+        ChainError::NotYetValid { not_before, .. } => {
+            MaterialError::NotYetValid { identity, day: day(secs(not_before)) }
+        }
+        reason => MaterialError::Chain { identity, reason: Box::new(reason) },
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rustls::{
     ClientConfig, ServerConfig,
-    client::{Resumption, VerifierBuilderError, WebPkiServerVerifier},
+    client::Resumption,
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::SingleCertAndKey,
     version::TLS13,
@@ -79,10 +79,9 @@ pub fn peer_client_config(
     expected: ExpectedPeer,
 ) -> Result<Arc<ClientConfig>, ConfigError> {
     check_local_identity(material, cluster)?;
-    let host = HostCheck::None { roots: material.roots.clone(), provider: provider() };
     let mut config = client_config(
         material,
-        host,
+        HostCheck::None,
         IdentityPolicy { cluster: cluster.clone(), allowed: AllowedPeers::Node(expected) },
     )?;
     // The server name is a placeholder, so do not send it.
@@ -94,7 +93,7 @@ pub fn peer_client_config(
 /// name a node in the cluster of the local certificate.
 ///
 /// # Errors
-/// If rustls rejects the CAs in `material`.
+/// If rustls lacks TLS 1.3.
 pub fn api_client_config(material: &TlsMaterial) -> Result<Arc<ClientConfig>, ConfigError> {
     let cluster = material.identity().cluster().clone();
     let policy = IdentityPolicy { cluster, allowed: AllowedPeers::Node(ExpectedPeer::AnyNode) };
@@ -122,9 +121,6 @@ pub enum ConfigError {
         "{own} is not a node certificate; issue a certificate with `conclave pki issue node NAME`"
     )]
     NotNode { own: Identity },
-    /// rustls rejected the CA certificates.
-    #[error("the CA file cannot be used ({0}); give the cluster's CA file")]
-    CaFile(#[from] VerifierBuilderError),
     /// rustls refused the protocol version.
     #[error("TLS cannot be set up: {0}; this build lacks an algorithm, use a released one")]
     Tls(#[from] rustls::Error),
@@ -148,10 +144,8 @@ fn server_config(
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, ConfigError> {
     check_local_identity(material, cluster)?;
-    let chain =
-        WebPkiClientVerifier::builder_with_provider(material.roots.clone(), provider()).build()?;
-    let verifier =
-        ClientVerifier { chain, policy: IdentityPolicy { cluster: cluster.clone(), allowed } };
+    let policy = IdentityPolicy { cluster: cluster.clone(), allowed };
+    let verifier = ClientVerifier::new(material.trust.clone(), policy);
     server_config_with(material, Arc::new(verifier), protocols)
 }
 
@@ -176,12 +170,11 @@ fn client_config(
     host: HostCheck,
     policy: IdentityPolicy,
 ) -> Result<ClientConfig, ConfigError> {
-    let chain =
-        WebPkiServerVerifier::builder_with_provider(material.roots.clone(), provider()).build()?;
+    let verifier = ServerVerifier::new(material.trust.clone(), host, policy);
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ServerVerifier { chain, host, policy }))
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(material.own.clone())));
     config.alpn_protocols = vec![H2.to_vec()];
     config.resumption = Resumption::disabled();

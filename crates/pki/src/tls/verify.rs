@@ -1,4 +1,4 @@
-//! The TLS verifiers: rustls verifies the chain, then we check the identity.
+//! The TLS verifiers: first the chain, then the identity.
 //!
 //! Both checks run during the handshake, so a rejected party gets an alert before any request is
 //! read. Only API clients check host names. Peers are dialed by address and identified by node
@@ -8,13 +8,12 @@ use std::sync::Arc;
 
 use rustls::{
     AlertDescription, CertificateError, DigitallySignedStruct, DistinguishedName, Error,
-    OtherError, RootCertStore, SignatureScheme,
+    OtherError, SignatureScheme,
     client::{
-        WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor,
+        verify_server_name,
     },
-    crypto::CryptoProvider,
+    crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
     server::{
         ParsedCertificate,
         danger::{ClientCertVerified, ClientCertVerifier},
@@ -26,6 +25,8 @@ use crate::{
     dates::day,
     identity::{Identity, IdentityError, IdentityKind},
     name::{ClusterName, NodeName},
+    path::{ChainError, Trust, Usage, mask_certificate, secs},
+    provider::provider,
 };
 
 /// The node that a peer connection must reach.
@@ -89,11 +90,11 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
         CertificateError::ExpiredContext { not_after, .. } => format!(
             "the other side's certificate expired on {}; \
              issue a new one with `conclave pki issue` and reload it there",
-            day(i64::try_from(not_after.as_secs()).unwrap_or(i64::MAX))
+            day(secs(*not_after))
         ),
         CertificateError::NotValidYetContext { not_before, .. } => format!(
             "the other side's certificate is valid only from {}; check both machines' clocks",
-            day(i64::try_from(not_before.as_secs()).unwrap_or(i64::MAX))
+            day(secs(*not_before))
         ),
         // A different CA with the same name shows up as a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -105,9 +106,11 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
             "{error}; dial the node by a name in its certificate, or issue it one with that name"
         ),
         CertificateError::Other(OtherError(other)) => {
-            match other.downcast_ref::<CertificateRejection>() {
-                Some(rejection) => rejection.to_string(),
-                None => error.to_string(),
+            match (other.downcast_ref::<CertificateRejection>(), other.downcast_ref::<ChainError>())
+            {
+                (Some(rejection), _) => rejection.to_string(),
+                (_, Some(reason)) => format!("the other side's chain is invalid: {reason}"),
+                _ => error.to_string(),
             }
         }
         _ => error.to_string(),
@@ -128,24 +131,27 @@ pub(crate) enum AllowedPeers {
 }
 
 impl IdentityPolicy {
-    fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    fn check(&self, certificate: &CertificateDer<'_>) -> Result<IdentityKind, Error> {
         self.check_identity(certificate)
             .map_err(|rejection| CertificateError::Other(OtherError(Arc::new(rejection))).into())
     }
 
-    fn check_identity(&self, certificate: &CertificateDer<'_>) -> Result<(), CertificateRejection> {
+    fn check_identity(
+        &self,
+        certificate: &CertificateDer<'_>,
+    ) -> Result<IdentityKind, CertificateRejection> {
         let found = Identity::from_der(certificate)?;
         if *found.cluster() != self.cluster {
             return Err(CertificateRejection::Cluster { found, wanted: self.cluster.clone() });
         }
         match &self.allowed {
-            AllowedPeers::ClientOrNode => Ok(()),
+            AllowedPeers::ClientOrNode => Ok(found.kind()),
             AllowedPeers::Node(_) if found.kind() != IdentityKind::Node => {
                 Err(CertificateRejection::NotNode { found })
             }
-            AllowedPeers::Node(ExpectedPeer::AnyNode) => Ok(()),
+            AllowedPeers::Node(ExpectedPeer::AnyNode) => Ok(found.kind()),
             AllowedPeers::Node(ExpectedPeer::Named(wanted)) if found.node() == Some(wanted) => {
-                Ok(())
+                Ok(found.kind())
             }
             AllowedPeers::Node(ExpectedPeer::Named(wanted)) => {
                 Err(CertificateRejection::OtherNode { found, wanted: wanted.clone() })
@@ -157,8 +163,17 @@ impl IdentityPolicy {
 /// Verifies the certificate of an incoming connection.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
-    pub(crate) chain: Arc<dyn ClientCertVerifier>,
-    pub(crate) policy: IdentityPolicy,
+    trust: Arc<Trust>,
+    subjects: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
+    policy: IdentityPolicy,
+}
+
+impl ClientVerifier {
+    pub(crate) fn new(trust: Arc<Trust>, policy: IdentityPolicy) -> Self {
+        let algorithms = provider().signature_verification_algorithms;
+        Self { subjects: trust.subjects(), trust, algorithms, policy }
+    }
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -168,9 +183,12 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
-        self.policy.check(end_entity)?;
-        Ok(verified)
+        self.trust.verify(end_entity, intermediates, Usage::Client, now)?;
+        // A CA that may certify only clients must not create a node, not even a node that only dials.
+        if self.policy.check(end_entity)? == IdentityKind::Node {
+            self.trust.verify(end_entity, intermediates, Usage::Server, now)?;
+        }
+        Ok(ClientCertVerified::assertion())
     }
 
     fn offer_client_auth(&self) -> bool {
@@ -182,7 +200,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chain.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_tls12_signature(
@@ -191,7 +209,7 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls12_signature(message, cert, dss)
+        verify_tls12_signature(message, &mask_certificate(cert), dss, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -200,20 +218,27 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls13_signature(message, cert, dss)
+        verify_tls13_signature(message, &mask_certificate(cert), dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 
 /// Verifies the certificate of a dialed server.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
-    pub(crate) chain: Arc<WebPkiServerVerifier>,
-    pub(crate) host: HostCheck,
-    pub(crate) policy: IdentityPolicy,
+    trust: Arc<Trust>,
+    algorithms: WebPkiSupportedAlgorithms,
+    host: HostCheck,
+    policy: IdentityPolicy,
+}
+
+impl ServerVerifier {
+    pub(crate) fn new(trust: Arc<Trust>, host: HostCheck, policy: IdentityPolicy) -> Self {
+        Self { trust, algorithms: provider().signature_verification_algorithms, host, policy }
+    }
 }
 
 /// Whether the certificate must cover the dialed host.
@@ -221,8 +246,8 @@ pub(crate) struct ServerVerifier {
 pub(crate) enum HostCheck {
     /// The host name is checked.
     Dialed,
-    /// The policy checks the node name instead. The fields serve to verify the chain.
-    None { roots: Arc<RootCertStore>, provider: Arc<CryptoProvider> },
+    /// The policy checks the node name instead.
+    None,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -231,26 +256,13 @@ impl ServerCertVerifier for ServerVerifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match &self.host {
-            HostCheck::Dialed => {
-                self.chain.verify_server_cert(
-                    end_entity,
-                    intermediates,
-                    server_name,
-                    ocsp_response,
-                    now,
-                )?;
-            }
-            HostCheck::None { roots, provider } => verify_server_cert_signed_by_trust_anchor(
-                &ParsedCertificate::try_from(end_entity)?,
-                roots,
-                intermediates,
-                now,
-                provider.signature_verification_algorithms.all,
-            )?,
+        self.trust.verify(end_entity, intermediates, Usage::Server, now)?;
+        if matches!(self.host, HostCheck::Dialed) {
+            let masked = mask_certificate(end_entity);
+            verify_server_name(&ParsedCertificate::try_from(&masked)?, server_name)?;
         }
         self.policy.check(end_entity)?;
         Ok(ServerCertVerified::assertion())
@@ -262,7 +274,7 @@ impl ServerCertVerifier for ServerVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls12_signature(message, cert, dss)
+        verify_tls12_signature(message, &mask_certificate(cert), dss, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -271,10 +283,10 @@ impl ServerCertVerifier for ServerVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls13_signature(message, cert, dss)
+        verify_tls13_signature(message, &mask_certificate(cert), dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

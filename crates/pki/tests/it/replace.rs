@@ -43,7 +43,7 @@ fn two_authorities_stand_in_one_bundle_once_each() {
         (vec![&old_pem[..100]], "not intact PEM"),
         (vec![&new_pem, ""], "file 2 holds no PEM certificate"),
         (vec![old.issued.key_pem.expose(), &new_pem], "file 1 holds no PEM certificate"),
-        (vec![&format!("\u{feff}{old_pem}"), &new_pem], "file 1 has a certificate that cannot"),
+        (vec![&format!("  {old_pem}"), &new_pem], "file 1 has a certificate that cannot"),
         (vec![&format!("{new_pem}  {old_pem}")], "cannot be read"),
         (vec![&format!("{new_pem}{}", &old_pem[20..])], "cannot be read"),
         (

@@ -21,7 +21,7 @@ fn a_node_under_hostile_limits_serves_and_names_each_problem() {
     cluster.terminate("n1");
     let changed = good.replace("zone = \"n1\"", "zone = \"b\"") + "[log]\nlevel = \"none\"\n";
     fs::write(&config, changed).unwrap();
-    fs::write(&ca, format!("{one_ca}\u{feff}{one_ca}")).unwrap();
+    fs::write(&ca, format!("{one_ca}  {one_ca}")).unwrap();
     let limits = "--memlock=0 --fsize=1000000000 --nofile=1000";
     restart_under(&mut cluster, limits, "");
     wait_for_findings(
