@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod common;
+mod company_ca;
 mod expiry;
 mod handshake;
 mod issue;

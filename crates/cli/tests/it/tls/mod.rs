@@ -2,6 +2,7 @@
 
 mod authentication;
 mod fairness;
+mod flawed_chain;
 mod rapid_reset;
 mod rotation;
 mod slow_connections;

@@ -1,0 +1,7 @@
+//! Chains as the CAs of companies issue them.
+
+mod draft;
+mod openssl;
+mod rules;
+mod upgrade;
+mod verifiers;
