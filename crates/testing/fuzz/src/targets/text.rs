@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use conclave_client::{Endpoint, RequestId, Revision};
 use conclave_kms::params::PrincipalName;
 use conclave_kms::{AliasName, KeyId, KeyRef};
@@ -17,6 +19,9 @@ pub(super) const CONFIG_TOML: Target =
 
 pub(super) const CERTIFICATE: Target =
     Target { name: "certificate", run: certificate, valid: certificates, smoke_cases: 12_000 };
+
+pub(super) const CERTIFICATE_PATH: Target =
+    Target { name: "certificate_path", run: path, valid: valid_paths, smoke_cases: 3_000 };
 
 pub(super) const NAMES_AND_ADDRESSES: Target =
     Target { name: "names_and_addresses", run: names, valid: valid_names, smoke_cases: 36_000 };
@@ -85,6 +90,35 @@ fn certificates() -> Vec<Vec<u8>> {
         with_selector(2, NODE),
         with_selector(3, CA),
     ]
+}
+
+/// A root, an intermediate CA and a client with [`NODE_KEY`], with name constraints and critical
+/// policies.
+const PATH: [&[u8]; 3] = [
+    include_bytes!("../../certificates/company-root.pem"),
+    include_bytes!("../../certificates/company-sub.pem"),
+    include_bytes!("../../certificates/company-app.pem"),
+];
+
+/// Validates [`PATH`] with one certificate replaced. Nothing signs the root, so its changed
+/// constraints reach the comparison of names. Any change of another certificate must be refused.
+fn path(input: &[u8]) -> bool {
+    let (selector, der) = split_selector(input);
+    let position = usize::from(selector) % PATH.len();
+    let text = STANDARD.encode(der);
+    let pem = format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
+    let mut path = PATH;
+    path[position] = pem.as_bytes();
+    let chain = [path[2], path[1]].concat();
+    let is_valid =
+        TlsMaterial::from_pem(path[0], &chain, NODE_KEY, &[IdentityKind::Client], now()).is_ok();
+    assert!(!is_valid || position == 0 || valid_paths()[position][1..] == *der);
+    is_valid
+}
+
+fn valid_paths() -> Vec<Vec<u8>> {
+    let der = |pem: &[u8]| CertificateDer::from_pem_slice(pem).expect("a certificate");
+    (0..).zip(PATH).map(|(position, pem)| with_selector(position, &der(pem))).collect()
 }
 
 /// Runs all name and address parsers on the input. Accepted values must survive a round trip.
