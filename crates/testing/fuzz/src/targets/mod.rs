@@ -20,6 +20,7 @@ mod wire;
 /// Every target.
 pub const TARGETS: &[Target] = &[
     wire::KMS_REQUEST,
+    wire::CERTIFICATE_REQUEST,
     json::JSON_REQUEST,
     wire::CLUSTER_REQUEST,
     wire::PEER_REQUEST,
@@ -56,4 +57,5 @@ pub const TARGETS: &[Target] = &[
     aws::SIGNED_REQUEST,
     aws::ENVELOPE,
     aws::BER_KEY,
+    aws::KMS_SEAL,
 ];

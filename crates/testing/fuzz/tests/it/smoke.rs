@@ -1,5 +1,5 @@
 //! Runs every target on a deterministic sequence of inputs for a second or two. Past failures from
-//! `regressions/` run first.
+//! `regressions/` run first. The short tier runs fewer cases, with `CONCLAVE_FUZZ_PERCENT=25`.
 
 use conclave_fuzz::{TARGETS, Target, check, mutate};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -18,8 +18,10 @@ fn run(name: &str) {
     for seed in &seeds {
         check(target, seed);
     }
-    let config =
-        Config { cases: target.smoke_cases, failure_persistence: None, ..Config::default() };
+    let percent: u32 = std::env::var("CONCLAVE_FUZZ_PERCENT")
+        .map_or(100, |text| text.parse().expect("CONCLAVE_FUZZ_PERCENT is a number"));
+    let cases = target.smoke_cases * percent / 100;
+    let config = Config { cases, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let outcome = TestRunner::new_with_rng(config, rng).run(&mutate::inputs(seeds), |input| {
         check(target, &input);
@@ -52,6 +54,7 @@ macro_rules! each {
 
 each![
     kms_request,
+    certificate_request,
     json_request,
     cluster_request,
     peer_request,
@@ -88,4 +91,5 @@ each![
     signed_request,
     envelope,
     ber_key,
+    kms_seal,
 ];
