@@ -85,7 +85,10 @@ pub(crate) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
 
 /// Reads a private key, and rejects a file accessible to every user. Group access is allowed,
 /// because orchestrators use groups to mount secrets.
-pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
+///
+/// # Errors
+/// If the file cannot be read, is too large, or is accessible to every user.
+pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let file = File::open(path).map_err(|error| io_error("read", path, error))?;
     let metadata = file.metadata().map_err(|error| io_error("read", path, error))?;
     let mode = metadata.permissions().mode() & 0o777;

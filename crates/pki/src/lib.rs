@@ -33,7 +33,7 @@ mod tls;
 pub use bundle::{BundleError, bundle_cas};
 pub use connection_clock::{ConnectionClock, SENT_HEADER};
 pub use expiry::Expiry;
-pub use files::{FileError, write_private, write_public};
+pub use files::{FileError, read_private, write_private, write_public};
 pub use identity::{Identity, IdentityError, IdentityKind, peer_identity};
 pub use inspect::{
     CertificateSummary, InspectError, PEM_ADVICE, count_unread_certificates, inspect,

@@ -88,6 +88,27 @@ impl TlsPem {
     ) -> Result<TlsMaterial, MaterialError> {
         TlsMaterial::from_pem(&self.ca, &self.cert, &self.key, kinds, now)
     }
+
+    /// Like [`TlsPem::check`], with `key_and_chain` in place of the certificate and the key.
+    ///
+    /// # Errors
+    /// See [`TlsMaterial::from_pem`].
+    pub fn check_other(
+        &self,
+        key_and_chain: &[u8],
+        kinds: &[IdentityKind],
+        now: SystemTime,
+    ) -> Result<TlsMaterial, MaterialError> {
+        TlsMaterial::from_pem(&self.ca, key_and_chain, key_and_chain, kinds, now)
+    }
+
+    /// The identity in the certificate file, unverified and possibly expired.
+    ///
+    /// # Errors
+    /// If the file has no certificate, or the first certificate names no client or node.
+    pub fn identity(&self) -> Result<Identity, MaterialError> {
+        Ok(peer_identity(&certificates(&self.cert, TlsFileKind::Certificate)?)?)
+    }
 }
 
 impl fmt::Debug for TlsPem {
@@ -152,7 +173,11 @@ impl TlsMaterial {
             true => None,
             false => check_chain(&identity, &chain, &trust_cas(&cas, &[])?, now).err(),
         };
-        let expiry = expiry_of(&chain[0])?;
+        // The issuing CA backdates, which would make every short certificate look overdue.
+        let expiry = match identity.is_from_issuing_ca() {
+            true => Expiry::new(crate::issuing::issue_time(&identity), identity.not_after()),
+            false => expiry_of(&chain[0])?,
+        };
         let issuer_expiry = issuer_expiry(&identity, &chain, &cas, &flaws, now)?;
         let own = Arc::new(certified_key(chain, key)?);
         Ok(Self { identity, expiry, issuer_expiry, flaws, strict_error, trust, own })
