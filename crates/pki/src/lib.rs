@@ -50,4 +50,5 @@ pub use tls::config::{
     ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
     peer_server_name, sigv4_server_config,
 };
+pub use tls::expired::watch_for_expired;
 pub use tls::verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

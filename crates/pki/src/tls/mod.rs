@@ -1,4 +1,5 @@
 //! The TLS configurations, and their verifiers.
 
 pub(crate) mod config;
+pub(crate) mod expired;
 pub(crate) mod verify;

@@ -183,7 +183,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(end_entity, intermediates, Usage::Client, now)?;
+        let chain = (end_entity, intermediates);
+        super::expired::verify_client_chain(&self.trust, &self.policy.cluster, chain, now)?;
         // A CA that may certify only clients must not create a node, not even a node that only dials.
         if self.policy.check(end_entity)? == IdentityKind::Node {
             self.trust.verify(end_entity, intermediates, Usage::Server, now)?;
