@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustls::{CertificateError, OtherError};
+use rustls::{CertificateError, ExtendedKeyPurpose, OtherError};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use thiserror::Error;
 use x509_parser::certificate::X509Certificate;
@@ -175,6 +175,13 @@ impl From<ChainError> for rustls::Error {
             }
             ChainError::UnknownIssuer { .. } => CertificateError::UnknownIssuer,
             ChainError::BadSignature => CertificateError::BadSignature,
+            ChainError::ExtendedKeyUsage { usage, .. } => {
+                let required = match usage == Usage::Client.name() {
+                    true => ExtendedKeyPurpose::ClientAuth,
+                    false => ExtendedKeyPurpose::ServerAuth,
+                };
+                CertificateError::InvalidPurposeContext { required, presented: Vec::new() }
+            }
             error => CertificateError::Other(OtherError(Arc::new(error))),
         })
     }

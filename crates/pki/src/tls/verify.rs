@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rustls::{
     AlertDescription, CertificateError, DigitallySignedStruct, DistinguishedName, Error,
-    OtherError, SignatureScheme,
+    ExtendedKeyPurpose, OtherError, SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
@@ -104,6 +104,11 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
         }
         CertificateError::NotValidForNameContext { .. } => format!(
             "{error}; dial the node by a name in its certificate, or issue it one with that name"
+        ),
+        CertificateError::InvalidPurposeContext { required, .. } => format!(
+            "the extended key usage of the other side's certificate, or of an intermediate CA, \
+             lacks {}; see docs/guides/company-ca.md",
+            if *required == ExtendedKeyPurpose::ClientAuth { "clientAuth" } else { "serverAuth" }
         ),
         CertificateError::Other(OtherError(other)) => {
             match (other.downcast_ref::<CertificateRejection>(), other.downcast_ref::<ChainError>())

@@ -174,7 +174,7 @@ fn each_refusal_names_its_cause() {
         (n1().basic_constraints(true, None), "has CA:TRUE"),
         (n1().unknown_extension(true), "CN=n1\" has the unsupported critical extension 1.2.3.4"),
         (n1().unknown_extension(false).unknown_extension(false), "the same extension twice"),
-        (n1().extended_key_usage(&[CLIENT_AUTH]), "CN=n1\" lacks serverAuth"),
+        (n1().extended_key_usage(&[CLIENT_AUTH]), "lacks serverAuth"),
     ] {
         company.refuses(&[sub(), leaf], words);
     }
@@ -189,7 +189,10 @@ fn an_issuing_ca_is_bound_by_its_path_length_and_its_extended_key_usage() {
     let issuing = |usages: &[u8]| sub().basic_constraints(true, Some(0)).extended_key_usage(usages);
     company.accepts(&[issuing(&[CLIENT_AUTH, SERVER_AUTH]), n1()]);
     company.refuses(&[issuing(&[CLIENT_AUTH, SERVER_AUTH]), Draft::ca("low"), n1()], "pathlen");
-    company.refuses(&[issuing(&[CLIENT_AUTH]), n1()], "CN=sub\" lacks serverAuth");
+    company.refuses(&[issuing(&[CLIENT_AUTH]), n1()], "lacks serverAuth");
+    // Only an error at load can name the certificate: the error of a handshake decides the alert.
+    let refusal = company.issue(&[issuing(&[CLIENT_AUTH]), n1()]).refusal(&company.root);
+    assert!(refusal.unwrap().contains("CN=sub\" lacks serverAuth"));
 
     let client = company.issue(&[issuing(&[CLIENT_AUTH]), Draft::client("app")]);
     assert_eq!(client.refusal(&company.root), None);
