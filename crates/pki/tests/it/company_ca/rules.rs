@@ -18,12 +18,12 @@ const OUTSIDE: &str = "is outside the name constraints of the CA \"O=Example Ban
 const EXCLUDED: &str = "which the name constraints of the CA \"O=Example Bank, CN=sub\" exclude";
 
 /// A root, and a flawless node that judges other chains.
-struct Company {
+struct TestPki {
     root: Issued,
     judge: TlsMaterial,
 }
 
-impl Company {
+impl TestPki {
     fn new() -> Self {
         // The roots of earlier releases have the path length 0, and must allow an issuing CA.
         let root = Draft::ca("root").basic_constraints(true, Some(0)).self_signed();
@@ -72,37 +72,37 @@ fn excludes(base: Vec<u8>) -> Draft {
 
 #[test]
 fn constraints_on_uris_apply_to_the_trust_domain() {
-    let company = Company::new();
+    let pki = TestPki::new();
     for inside in [CLUSTER, "KMS.Example.ORG", ".example.org", ".org"] {
-        company.accepts(&[permits(uri(inside)), n1()]);
-        company.refuses(&[excludes(uri(inside)), n1()], EXCLUDED);
+        pki.accepts(&[permits(uri(inside)), n1()]);
+        pki.refuses(&[excludes(uri(inside)), n1()], EXCLUDED);
     }
     for outside in ["example.org", ".kms.example.org", "ms.example.org", ".xample.org", "kms"] {
-        company.refuses(&[permits(uri(outside)), n1()], OUTSIDE);
-        company.accepts(&[excludes(uri(outside)), n1()]);
+        pki.refuses(&[permits(uri(outside)), n1()], OUTSIDE);
+        pki.accepts(&[excludes(uri(outside)), n1()]);
     }
     for malformed in ["", ".", "spiffe://kms.example.org", "kms.example.org."] {
-        company.refuses(&[permits(uri(malformed)), n1()], OUTSIDE);
-        company.refuses(&[excludes(uri(malformed)), n1()], EXCLUDED);
+        pki.refuses(&[permits(uri(malformed)), n1()], OUTSIDE);
+        pki.refuses(&[excludes(uri(malformed)), n1()], EXCLUDED);
     }
-    company.accepts(&[sub().constraints(&[uri("other"), uri(CLUSTER)], &[]), n1()]);
-    company.refuses(&[sub().constraints(&[uri(".org")], &[uri(CLUSTER)]), n1()], EXCLUDED);
+    pki.accepts(&[sub().constraints(&[uri("other"), uri(CLUSTER)], &[]), n1()]);
+    pki.refuses(&[sub().constraints(&[uri(".org")], &[uri(CLUSTER)]), n1()], EXCLUDED);
     // A lower CA cannot widen the constraints, and its own names are bound too.
     let wider = Draft::ca("low").constraints(&[uri(CLUSTER)], &[]);
-    company.refuses(&[permits(uri("other")), wider, n1()], OUTSIDE);
+    pki.refuses(&[permits(uri("other")), wider, n1()], OUTSIDE);
     let low = |name| Draft::ca("low").names(&[uri(name)]);
-    company.accepts(&[permits(uri(CLUSTER)), low("https://kms.example.org:443/ca"), n1()]);
+    pki.accepts(&[permits(uri(CLUSTER)), low("https://kms.example.org:443/ca"), n1()]);
     for hostless in ["urn:ca", "https://10.0.0.1/", "https://a@b.org/", "https://b.org./"] {
-        company.refuses(&[excludes(uri("b.org")), low(hostless), n1()], EXCLUDED);
+        pki.refuses(&[excludes(uri("b.org")), low(hostless), n1()], EXCLUDED);
     }
     // The parser of identities also reads a URI with a constructed tag.
     let disguised = n1().names(&[der(0xa6, b"spiffe://kms.example.org/node/n1"), dns(HOST)]);
-    company.refuses(&[excludes(uri(CLUSTER)), disguised], "not well-formed");
+    pki.refuses(&[excludes(uri(CLUSTER)), disguised], "not well-formed");
 }
 
 #[test]
 fn constraints_on_directory_names_apply_to_the_start_of_the_subject() {
-    let company = Company::new();
+    let pki = TestPki::new();
     let text = |text: &str| der(0x13, text.as_bytes());
     let bank = (10, text("Example Bank"));
     for inside in [
@@ -111,8 +111,8 @@ fn constraints_on_directory_names_apply_to_the_start_of_the_subject() {
         directory_of(&[]),
         directory_of(&[bank.clone(), (3, text("n1"))]),
     ] {
-        company.accepts(&[permits(inside.clone()), n1()]);
-        company.refuses(&[excludes(inside), n1()], EXCLUDED);
+        pki.accepts(&[permits(inside.clone()), n1()]);
+        pki.refuses(&[excludes(inside), n1()], EXCLUDED);
     }
     for outside in [
         directory("Example"),
@@ -121,17 +121,17 @@ fn constraints_on_directory_names_apply_to_the_start_of_the_subject() {
         directory_of(&[(11, text("Example Bank"))]),
         directory_of(&[bank, (3, text("n1")), (11, text("more"))]),
     ] {
-        company.refuses(&[permits(outside.clone()), n1()], OUTSIDE);
-        company.accepts(&[excludes(outside), n1()]);
+        pki.refuses(&[permits(outside.clone()), n1()], OUTSIDE);
+        pki.accepts(&[excludes(outside), n1()]);
     }
     // Text outside ASCII matches only byte by byte, and escapes no exclusion.
-    company.accepts(&[permits(directory("Zürich")), n1().organization("Zürich")]);
-    company.refuses(&[permits(directory("Zürich")), n1().organization("ZÜRICH")], OUTSIDE);
-    company.refuses(&[excludes(directory("Evil")), n1().organization("E\u{ad}vil")], EXCLUDED);
+    pki.accepts(&[permits(directory("Zürich")), n1().organization("Zürich")]);
+    pki.refuses(&[permits(directory("Zürich")), n1().organization("ZÜRICH")], OUTSIDE);
+    pki.refuses(&[excludes(directory("Evil")), n1().organization("E\u{ad}vil")], EXCLUDED);
 
-    company.accepts(&[permits(directory("Other")), n1().without_subject()]);
+    pki.accepts(&[permits(directory("Other")), n1().without_subject()]);
     let names = [uri("spiffe://kms.example.org/node/n1"), dns(HOST), directory("Other")];
-    company.refuses(&[permits(directory("Example Bank")), n1().names(&names)], OUTSIDE);
+    pki.refuses(&[permits(directory("Example Bank")), n1().names(&names)], OUTSIDE);
 }
 
 #[test]
@@ -146,19 +146,19 @@ fn the_constraints_of_a_trusted_ca_apply() {
 
 #[test]
 fn policies_may_be_critical_but_not_required() {
-    let company = Company::new();
+    let pki = TestPki::new();
     let inhibiting = sub().critical_policy().set(54, true, der(0x02, &[0]));
-    company.accepts(&[inhibiting, n1().critical_policy()]);
+    pki.accepts(&[inhibiting, n1().critical_policy()]);
     let requiring = |is_critical| sub().set(36, is_critical, sequence(&[der(0x80, &[0])]));
-    company.refuses(&[requiring(true), n1()], "unsupported critical extension 2.5.29.36");
-    company.refuses(&[requiring(false), n1()], "has requireExplicitPolicy");
+    pki.refuses(&[requiring(true), n1()], "unsupported critical extension 2.5.29.36");
+    pki.refuses(&[requiring(false), n1()], "has requireExplicitPolicy");
 }
 
 #[test]
 fn each_refusal_names_its_cause() {
-    let company = Company::new();
-    company.accepts(&[sub().key_usage(CERT_SIGN), n1().key_usage(DIGITAL_SIGNATURE)]);
-    company.accepts(&[sub().unknown_extension(false), n1().unknown_extension(false)]);
+    let pki = TestPki::new();
+    pki.accepts(&[sub().key_usage(CERT_SIGN), n1().key_usage(DIGITAL_SIGNATURE)]);
+    pki.accepts(&[sub().unknown_extension(false), n1().unknown_extension(false)]);
     for (ca, words) in [
         (sub().key_usage(CRL_SIGN), "CN=sub\" is a CA, but its key usage lacks keyCertSign"),
         (sub().basic_constraints(false, None), "CN=sub\" lacks CA:TRUE"),
@@ -166,7 +166,7 @@ fn each_refusal_names_its_cause() {
         (sub().expired(), "the intermediate CA \"O=Example Bank, CN=sub\" expired on"),
         (sub().constraints(&[uri(CLUSTER), dns("other")], &[]), "a DNS name, an IP address"),
     ] {
-        company.refuses(&[ca, n1()], words);
+        pki.refuses(&[ca, n1()], words);
     }
     for (leaf, words) in [
         (n1().key_usage(KEY_ENCIPHERMENT), "CN=n1\" has a key usage without digitalSignature"),
@@ -176,47 +176,47 @@ fn each_refusal_names_its_cause() {
         (n1().unknown_extension(false).unknown_extension(false), "the same extension twice"),
         (n1().extended_key_usage(&[CLIENT_AUTH]), "lacks serverAuth"),
     ] {
-        company.refuses(&[sub(), leaf], words);
+        pki.refuses(&[sub(), leaf], words);
     }
-    let mut alone = company.issue(&[sub(), n1()]);
+    let mut alone = pki.issue(&[sub(), n1()]);
     alone.chain.truncate(1);
-    assert!(alone.refusal(&company.root).unwrap().contains("CN=sub\" is unknown"));
+    assert!(alone.refusal(&pki.root).unwrap().contains("CN=sub\" is unknown"));
 }
 
 #[test]
 fn an_issuing_ca_is_bound_by_its_path_length_and_its_extended_key_usage() {
-    let company = Company::new();
+    let pki = TestPki::new();
     let issuing = |usages: &[u8]| sub().basic_constraints(true, Some(0)).extended_key_usage(usages);
-    company.accepts(&[issuing(&[CLIENT_AUTH, SERVER_AUTH]), n1()]);
-    company.refuses(&[issuing(&[CLIENT_AUTH, SERVER_AUTH]), Draft::ca("low"), n1()], "pathlen");
-    company.refuses(&[issuing(&[CLIENT_AUTH]), n1()], "lacks serverAuth");
+    pki.accepts(&[issuing(&[CLIENT_AUTH, SERVER_AUTH]), n1()]);
+    pki.refuses(&[issuing(&[CLIENT_AUTH, SERVER_AUTH]), Draft::ca("low"), n1()], "pathlen");
+    pki.refuses(&[issuing(&[CLIENT_AUTH]), n1()], "lacks serverAuth");
     // Only an error at load can name the certificate: the error of a handshake decides the alert.
-    let refusal = company.issue(&[issuing(&[CLIENT_AUTH]), n1()]).refusal(&company.root);
+    let refusal = pki.issue(&[issuing(&[CLIENT_AUTH]), n1()]).refusal(&pki.root);
     assert!(refusal.unwrap().contains("CN=sub\" lacks serverAuth"));
 
-    let client = company.issue(&[issuing(&[CLIENT_AUTH]), Draft::client("app")]);
-    assert_eq!(client.refusal(&company.root), None);
-    assert_eq!(refusals(&company.judge, &client)[0], None);
-    let client = company.issue(&[issuing(&[SERVER_AUTH]), Draft::client("app")]);
-    assert!(refusals(&company.judge, &client)[0].as_ref().unwrap().contains("lacks clientAuth"));
+    let client = pki.issue(&[issuing(&[CLIENT_AUTH]), Draft::client("app")]);
+    assert_eq!(client.refusal(&pki.root), None);
+    assert_eq!(refusals(&pki.judge, &client)[0], None);
+    let client = pki.issue(&[issuing(&[SERVER_AUTH]), Draft::client("app")]);
+    assert!(refusals(&pki.judge, &client)[0].as_ref().unwrap().contains("lacks clientAuth"));
 }
 
 #[test]
 fn a_second_path_counts_if_the_first_violates_a_constraint() {
-    let company = Company::new();
-    let narrow = company.issue(&[permits(uri("other"))]);
+    let pki = TestPki::new();
+    let narrow = pki.issue(&[permits(uri("other"))]);
     let key = KeyPair::from_pem(&narrow.key.serialize_pem()).unwrap();
-    let wide = company.root.issue_for(permits(uri(CLUSTER)), key);
+    let wide = pki.root.issue_for(permits(uri(CLUSTER)), key);
     let mut node = narrow.issue(n1());
     node.chain.extend(wide.chain);
-    assert_accepts(&company.judge, &node);
+    assert_accepts(&pki.judge, &node);
 }
 
 /// webpki sees a copy of a CA without its constraints. That copy must be worthless to a forger.
 #[test]
 fn a_masked_copy_removes_no_constraint() {
-    let company = Company::new();
-    let mut node = company.issue(&[permits(uri("other")), n1()]);
+    let pki = TestPki::new();
+    let mut node = pki.issue(&[permits(uri("other")), n1()]);
     let (leaf, original) = (node.chain[0].clone(), node.chain[1].clone());
     let copy = mask_certificate(&original).into_owned();
     assert_ne!(copy, original);
@@ -226,19 +226,19 @@ fn a_masked_copy_removes_no_constraint() {
         (vec![original, copy], OUTSIDE),
     ] {
         node.chain = [vec![leaf.clone()], intermediates].concat();
-        assert_refuses(&company.judge, &node, words);
+        assert_refuses(&pki.judge, &node, words);
     }
 }
 
 #[test]
 fn files_from_windows_read_like_clean_files() {
-    let company = Company::new();
-    let node = company.issue(&[sub(), n1()]);
+    let pki = TestPki::new();
+    let node = pki.issue(&[sub(), n1()]);
     let with_marks = |text: &str| text.replace("-----BEGIN", "\u{feff}-----BEGIN").into_bytes();
     let utf_16 = |text: &str| {
         format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()
     };
-    let files = [encode(&company.root.chain), encode(&node.chain), node.key.serialize_pem()];
+    let files = [encode(&pki.root.chain), encode(&node.chain), node.key.serialize_pem()];
     let texts = files.each_ref().map(String::as_str);
     for [ca, chain, key] in [texts.map(with_marks), texts.map(utf_16)] {
         TlsMaterial::from_pem(&ca, &chain, &key, &[IdentityKind::Node], SystemTime::now()).unwrap();
