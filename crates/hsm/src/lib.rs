@@ -17,7 +17,6 @@ mod connector;
 mod description;
 mod error;
 mod handle;
-mod keys;
 mod label;
 mod module;
 mod pin;
@@ -26,6 +25,7 @@ mod settings;
 mod status;
 mod worker;
 mod wrapped;
+mod wrapping;
 
 pub use connector::Connector;
 pub use description::TokenDescription;
