@@ -209,6 +209,7 @@ fn is_transient(code: RvError) -> bool {
             | RvError::AttributeSensitive
             | RvError::AttributeTypeInvalid
             | RvError::AttributeValueInvalid
+            | RvError::BufferTooSmall
             | RvError::CantLock
             | RvError::DeviceMemory
             | RvError::FipsSelfTestFailed

@@ -8,6 +8,7 @@ use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::types::Ulong;
+use cryptoki_sys::CKR_AEAD_DECRYPT_FAILED;
 
 use crate::error::{HsmError, classify_error};
 use crate::label::KeyLabel;
@@ -126,9 +127,6 @@ impl AesGcm<'_> {
     }
 }
 
-/// `CKR_AEAD_DECRYPT_FAILED` of PKCS#11 3.0. `cryptoki` has no name for the code.
-const AEAD_DECRYPT_FAILED: u64 = 0x35;
-
 /// Whether the code says that the ciphertext is wrong.
 fn means_not_authentic(error: &Error) -> bool {
     matches!(
@@ -136,7 +134,7 @@ fn means_not_authentic(error: &Error) -> bool {
         Error::Pkcs11(
             RvError::EncryptedDataInvalid
                 | RvError::EncryptedDataLenRange
-                | RvError::UnknownErrorCode(AEAD_DECRYPT_FAILED),
+                | RvError::UnknownErrorCode(CKR_AEAD_DECRYPT_FAILED),
             _
         )
     )

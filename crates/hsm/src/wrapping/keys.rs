@@ -4,6 +4,8 @@
 //! `C_WrapKey`, so the keys have `CKA_ENCRYPT` and lack `CKA_WRAP`. Each key gets a random
 //! `CKA_ID`, which is stored with the ciphertext and selects the key for decryption.
 
+use std::num::NonZeroUsize;
+
 use conclave_crypto::{Entropy, SystemEntropy};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -91,7 +93,15 @@ impl Keys<'_> {
     fn find(&self, attributes: &[Attribute]) -> Result<Vec<ObjectHandle>, HsmError> {
         let mut template = vec![Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(true)];
         template.extend_from_slice(attributes);
-        self.clock.call(|| self.session.find_objects(&template))
+        // `cryptoki` ends a search at the first short page, but PKCS#11 at an empty page. With a
+        // page of one object, both rules agree.
+        let start = || self.session.iter_objects_with_cache_size(&template, NonZeroUsize::MIN);
+        let mut search = self.clock.call(start)?;
+        let handles =
+            std::iter::from_fn(|| self.clock.call(|| search.next().transpose()).transpose())
+                .collect();
+        self.clock.time(|| drop(search));
+        handles
     }
 
     fn generate(&self, label: &KeyLabel) -> Result<TokenKey, HsmError> {

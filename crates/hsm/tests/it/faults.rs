@@ -96,6 +96,27 @@ fn a_lost_login_is_no_lost_key_and_no_empty_token() {
 }
 
 #[test]
+fn codes_and_pages_mean_what_the_standard_says() {
+    isolated("faults::codes_and_pages_mean_what_the_standard_says", |sandbox| {
+        let fixture = Fixture::new(sandbox);
+        // CKR_AEAD_DECRYPT_FAILED
+        fixture.set(&["C_Decrypt"], Faults { fail_always: Some(0x42), ..Faults::default() });
+        let not_authentic = HsmError::NotAuthentic { label: fixture.label.clone() };
+        assert_eq!(block_on(fixture.try_unwrap()), Err(not_authentic));
+        // CKR_BUFFER_TOO_SMALL
+        fixture.set(&["C_Decrypt"], Faults { fail_always: Some(0x150), ..Faults::default() });
+        assert_eq!(block_on(fixture.try_unwrap()).unwrap_err().remedy(), Remedy::NeedsOperator);
+
+        fixture.set(&[], Faults { short_pages: true, ..Faults::default() });
+        let second = label("conclave/d/n1/2");
+        block_on(fixture.hsm.wrap(second.clone(), Vec::new(), Secret::copy_from(b"s"))).unwrap();
+        let labels = block_on(fixture.hsm.list(String::new()));
+        assert_eq!(labels, Ok(vec![fixture.label.clone(), second]));
+        assert_eq!(sandbox.control.count("C_Login"), 1);
+    });
+}
+
+#[test]
 fn an_error_while_connecting_is_tried_again() {
     isolated("faults::an_error_while_connecting_is_tried_again", |sandbox| {
         for function in [

@@ -21,6 +21,10 @@ pub struct Faults {
     pub token_flags: u64,
     /// Lets the token choose the IV, and refuse an IV from the caller.
     pub iv_by_token: bool,
+    /// Lets `C_FindObjects` return at most one object.
+    pub short_pages: bool,
+    /// The `CKM_…` codes that `C_GetMechanismInfo` denies.
+    pub hidden_mechanisms: Vec<u64>,
 }
 
 /// The writer of a control file.
@@ -52,7 +56,8 @@ impl Control {
         let hex = |code: Option<u64>| code.map_or("none".to_owned(), |code| format!("{code:#x}"));
         let text = format!(
             "write = {}\nfunctions = {}\ndelay_ms = {}\nfail_always = {}\nfail_once = {}\nhang = {}\n\
-             token_flags = {:#x}\niv_by_token = {}\nlog_out_once = {}\n",
+             token_flags = {:#x}\niv_by_token = {}\nlog_out_once = {}\nshort_pages = {}\n\
+             hidden_mechanisms = {}\n",
             self.version.get(),
             faults.functions.join(","),
             faults.delay_ms,
@@ -62,6 +67,8 @@ impl Control {
             faults.token_flags,
             faults.iv_by_token,
             faults.log_out_once,
+            faults.short_pages,
+            faults.hidden_mechanisms.iter().map(u64::to_string).collect::<Vec<_>>().join(","),
         );
         let temporary = self.path.with_extension("new");
         std::fs::write(&temporary, text).expect("the control file can be written");
@@ -106,6 +113,11 @@ pub(crate) fn read(path: &Path) -> (u64, Faults) {
             "token_flags" => faults.token_flags = code.unwrap_or(0),
             "iv_by_token" => faults.iv_by_token = value == "true",
             "log_out_once" => faults.log_out_once = value == "true",
+            "short_pages" => faults.short_pages = value == "true",
+            "hidden_mechanisms" => {
+                faults.hidden_mechanisms =
+                    value.split(',').filter_map(|code| code.parse().ok()).collect();
+            }
             _ => {}
         }
     }

@@ -101,19 +101,22 @@ forwarded! {
     C_Finalize(reserved: CK_VOID_PTR);
     C_GetSlotList(present: CK_BBOOL, slots: CK_SLOT_ID_PTR, count: CK_ULONG_PTR);
     C_GetMechanismList(slot: CK_SLOT_ID, list: CK_MECHANISM_TYPE_PTR, count: CK_ULONG_PTR);
-    C_GetMechanismInfo(slot: CK_SLOT_ID, kind: CK_MECHANISM_TYPE, info: CK_MECHANISM_INFO_PTR);
     C_OpenSession(slot: CK_SLOT_ID, flags: CK_FLAGS, application: CK_VOID_PTR, notify: CK_NOTIFY,
         session: CK_SESSION_HANDLE_PTR);
     C_CloseSession(session: CK_SESSION_HANDLE);
     C_GetSessionInfo(session: CK_SESSION_HANDLE, info: CK_SESSION_INFO_PTR);
     C_Login(session: CK_SESSION_HANDLE, user: CK_USER_TYPE, pin: CK_UTF8CHAR_PTR, len: CK_ULONG);
-    C_FindObjects(session: CK_SESSION_HANDLE, objects: CK_OBJECT_HANDLE_PTR, max: CK_ULONG,
-        count: CK_ULONG_PTR);
     C_FindObjectsFinal(session: CK_SESSION_HANDLE);
     C_GetAttributeValue(session: CK_SESSION_HANDLE, object: CK_OBJECT_HANDLE,
         template: CK_ATTRIBUTE_PTR, count: CK_ULONG);
     C_GenerateKey(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR,
         template: CK_ATTRIBUTE_PTR, count: CK_ULONG, key: CK_OBJECT_HANDLE_PTR);
+    C_GenerateKeyPair(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR,
+        public: CK_ATTRIBUTE_PTR, public_count: CK_ULONG, private: CK_ATTRIBUTE_PTR,
+        private_count: CK_ULONG, public_key: CK_OBJECT_HANDLE_PTR, private_key: CK_OBJECT_HANDLE_PTR);
+    C_SignInit(session: CK_SESSION_HANDLE, mechanism: CK_MECHANISM_PTR, key: CK_OBJECT_HANDLE);
+    C_Sign(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
+        out_len: CK_ULONG_PTR);
     C_DestroyObject(session: CK_SESSION_HANDLE, object: CK_OBJECT_HANDLE);
     C_Encrypt(session: CK_SESSION_HANDLE, data: CK_BYTE_PTR, len: CK_ULONG, out: CK_BYTE_PTR,
         out_len: CK_ULONG_PTR);
@@ -141,6 +144,41 @@ unsafe extern "C" fn C_FindObjectsInit(
     }
     // SAFETY: the caller's arguments are passed on unchanged.
     unsafe { function(session, template, count) }
+}
+
+/// Returns a single object if `short_pages` is set.
+unsafe extern "C" fn C_FindObjects(
+    session: CK_SESSION_HANDLE,
+    objects: CK_OBJECT_HANDLE_PTR,
+    max: CK_ULONG,
+    count: CK_ULONG_PTR,
+) -> CK_RV {
+    if let Some(code) = inject_faults("C_FindObjects") {
+        return code;
+    }
+    let Some(function) = real().C_FindObjects else { return CKR_FUNCTION_NOT_SUPPORTED };
+    let (_, faults) = control::read(&control_file());
+    let max = if faults.short_pages { max.min(1) } else { max };
+    // SAFETY: the caller's arguments are passed on, and `max` has not grown.
+    unsafe { function(session, objects, max, count) }
+}
+
+/// Denies the `hidden_mechanisms`.
+unsafe extern "C" fn C_GetMechanismInfo(
+    slot: CK_SLOT_ID,
+    kind: CK_MECHANISM_TYPE,
+    info: CK_MECHANISM_INFO_PTR,
+) -> CK_RV {
+    if let Some(code) = inject_faults("C_GetMechanismInfo") {
+        return code;
+    }
+    let Some(function) = real().C_GetMechanismInfo else { return CKR_FUNCTION_NOT_SUPPORTED };
+    let (_, faults) = control::read(&control_file());
+    if faults.hidden_mechanisms.iter().any(|hidden| *hidden as CK_MECHANISM_TYPE == kind) {
+        return CKR_MECHANISM_INVALID;
+    }
+    // SAFETY: the caller's arguments are passed on unchanged.
+    unsafe { function(slot, kind, info) }
 }
 
 /// Reports PIN flags that SoftHSM never sets.
@@ -207,6 +245,8 @@ fn load() -> Option<FunctionLists> {
     let mut proxy = install_wrappers(real);
     proxy.C_GetTokenInfo = Some(C_GetTokenInfo);
     proxy.C_FindObjectsInit = Some(C_FindObjectsInit);
+    proxy.C_FindObjects = Some(C_FindObjects);
+    proxy.C_GetMechanismInfo = Some(C_GetMechanismInfo);
     proxy.C_EncryptInit = Some(C_EncryptInit);
     Some(FunctionLists { _library: library, real, proxy: Mutex::new(proxy) })
 }
