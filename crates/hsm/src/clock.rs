@@ -1,16 +1,26 @@
 //! Records the start of every call into the module, so other threads can detect a call that hangs.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cryptoki::error::Error;
 
 use crate::error::{HsmError, classify_error};
 
-/// The start time of the call in progress, if any.
+/// The extra time for the generation of an RSA key, which takes a TPM or a smart card up to minutes.
+const SLOW_CALL_GRACE: Duration = Duration::from_secs(180);
+
+/// The call in progress, if any.
 #[derive(Debug, Default)]
 pub(crate) struct CallClock {
-    started: Mutex<Option<Instant>>,
+    current: Mutex<Option<Call>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Call {
+    started: Instant,
+    /// The time that the call may take beyond the usual timeout.
+    grace: Duration,
 }
 
 impl CallClock {
@@ -19,20 +29,38 @@ impl CallClock {
         self.time(call).map_err(|error| classify_error(&error))
     }
 
+    /// Like [`CallClock::call`], with [`SLOW_CALL_GRACE`].
+    pub(crate) fn call_slow<T>(
+        &self,
+        call: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, HsmError> {
+        self.time_with(SLOW_CALL_GRACE, call).map_err(|error| classify_error(&error))
+    }
+
     /// Runs a timed call, and returns the result unchanged.
     pub(crate) fn time<T>(&self, call: impl FnOnce() -> T) -> T {
-        self.set(Some(Instant::now()));
+        self.time_with(Duration::ZERO, call)
+    }
+
+    /// The duration of the call in progress, if the call has used up `timeout` and its grace.
+    pub(crate) fn overdue(&self, timeout: Duration) -> Option<Duration> {
+        let Call { started, grace } = (*self.lock())?;
+        Some(started.elapsed()).filter(|elapsed| *elapsed >= timeout + grace)
+    }
+
+    /// Whether a call of [`CallClock::call_slow`] is in progress.
+    pub(crate) fn is_in_slow_call(&self) -> bool {
+        self.lock().is_some_and(|call| !call.grace.is_zero())
+    }
+
+    fn time_with<T>(&self, grace: Duration, call: impl FnOnce() -> T) -> T {
+        *self.lock() = Some(Call { started: Instant::now(), grace });
         let result = call();
-        self.set(None);
+        *self.lock() = None;
         result
     }
 
-    /// The duration so far of the call in progress.
-    pub(crate) fn elapsed(&self) -> Option<Duration> {
-        self.started.lock().unwrap_or_else(PoisonError::into_inner).map(|started| started.elapsed())
-    }
-
-    fn set(&self, started: Option<Instant>) {
-        *self.started.lock().unwrap_or_else(PoisonError::into_inner) = started;
+    fn lock(&self) -> MutexGuard<'_, Option<Call>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -17,6 +17,7 @@ use crate::error::{HsmError, classify_error};
 use crate::module::Module;
 use crate::session::TokenSession;
 use crate::settings::Settings;
+use crate::wrapping::WrapMechanism;
 
 /// Opens sessions with a token, one at a time.
 pub struct Connector {
@@ -36,7 +37,7 @@ impl Connector {
         Self { settings, clock, refused: None }
     }
 
-    /// Loads and initializes the module, finds the token, checks the mechanisms and logs in. Reads
+    /// Loads and initializes the module, finds the token, chooses the mechanism and logs in. Reads
     /// the PIN again on every call, and attempts at most one login.
     ///
     /// # Errors
@@ -50,7 +51,7 @@ impl Connector {
         let (slot, info) = module.find(&self.settings.token)?;
         let description = describe(&info);
         self.check_pin_state(&info, &description)?;
-        self.check_mechanisms(&module, slot)?;
+        let mechanism = WrapMechanism::choose(|kind| self.query_mechanism(&module, slot, kind))?;
         let session = self.clock.call(|| module.library().open_rw_session(slot))?;
         self.log_in(&session, pin)?;
         Ok(TokenSession::new(
@@ -58,6 +59,7 @@ impl Connector {
             module,
             slot,
             description,
+            mechanism,
             self.settings.iv,
             Arc::clone(&self.clock),
         ))
@@ -84,31 +86,17 @@ impl Connector {
         Ok(())
     }
 
-    fn check_mechanisms(&self, module: &Module, slot: Slot) -> Result<(), HsmError> {
-        self.mechanism(module, slot, MechanismType::AES_KEY_GEN, "CKM_AES_KEY_GEN")?;
-        let gcm = self.mechanism(module, slot, MechanismType::AES_GCM, "CKM_AES_GCM")?;
-        if !gcm.encrypt() || !gcm.decrypt() {
-            return Err(HsmError::MechanismMissing {
-                mechanism: "CKM_AES_GCM for C_Encrypt and C_Decrypt",
-            });
-        }
-        Ok(())
-    }
-
     /// Queries a single mechanism. Listing all mechanisms would make `cryptoki` log an error for
     /// every unknown entry.
-    fn mechanism(
+    fn query_mechanism(
         &self,
         module: &Module,
         slot: Slot,
         kind: MechanismType,
-        name: &'static str,
-    ) -> Result<MechanismInfo, HsmError> {
+    ) -> Result<Option<MechanismInfo>, HsmError> {
         match self.clock.time(|| module.library().get_mechanism_info(slot, kind)) {
-            Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => {
-                Err(HsmError::MechanismMissing { mechanism: name })
-            }
-            other => other.map_err(|error| classify_error(&error)),
+            Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => Ok(None),
+            other => other.map(Some).map_err(|error| classify_error(&error)),
         }
     }
 

@@ -10,7 +10,7 @@ use cryptoki::error::{Error, RvError};
 use crate::label::KeyLabel;
 use crate::pin::{PinError, PinSource};
 use crate::settings::TokenSelector;
-use crate::wrapped::{AAD_LEN_MAX, PLAINTEXT_LEN_MAX};
+use crate::wrapped::{AAD_LEN_MAX, PLAINTEXT_LEN_MAX, RSA_PLAINTEXT_LEN_MAX};
 
 /// The action that resolves an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,9 +36,9 @@ pub enum HsmError {
     #[error("{found} tokens {selector} are present; select one with seal.pkcs11.token_serial")]
     TokenAmbiguous { selector: TokenSelector, found: usize },
     #[error(
-        "the token does not support {mechanism}; see `pkcs11-tool --module … --list-mechanisms` and docs/guides/hsm.md"
+        "the token does not support {} for AES-GCM, nor {} for RSA-OAEP; enable one of the two sets in the token's policy, or choose an HSM from docs/reference/hsms.md", aes_gcm.join(" and "), rsa_oaep.join(" and ")
     )]
-    MechanismMissing { mechanism: &'static str },
+    MechanismMissing { aes_gcm: Vec<&'static str>, rsa_oaep: Vec<&'static str> },
     #[error(transparent)]
     Pin(#[from] PinError),
     #[error(
@@ -49,7 +49,9 @@ pub enum HsmError {
         "one more wrong PIN locks the token, so the node does not log in; reset the counter with a manual login (`pkcs11-tool --module … --login --list-objects`), and check {pin_source}"
     )]
     PinLastTry { pin_source: PinSource },
-    #[error("the token's user PIN is locked; unlock it with the security officer's PIN")]
+    #[error(
+        "the token's user PIN is locked; unlock it with the security officer's PIN. A TPM also locks after several power losses: wait, or run `tpm2_dictionarylockout --clear-lockout`"
+    )]
     PinLocked,
     #[error(
         "the token's user PIN is not set or has expired; initialize the token and set the PIN with the vendor's tool"
@@ -80,7 +82,7 @@ pub enum HsmError {
     )]
     Malformed { bytes: usize },
     #[error(
-        "cannot wrap {bytes} bytes: the limits are {PLAINTEXT_LEN_MAX} bytes of plaintext and {AAD_LEN_MAX} bytes of associated data"
+        "cannot wrap {bytes} bytes: the limits are {PLAINTEXT_LEN_MAX} bytes of plaintext ({RSA_PLAINTEXT_LEN_MAX} with RSA-OAEP) and {AAD_LEN_MAX} bytes of associated data"
     )]
     TooLong { bytes: usize },
     #[error(

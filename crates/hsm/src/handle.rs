@@ -121,7 +121,7 @@ impl Hsm {
     /// Sends a request to the worker. Fails immediately if the HSM is known to be disconnected or
     /// unresponsive. Otherwise waits, up to the timeout, for the first connection and for earlier
     /// requests.
-    async fn submit<T: Send + 'static>(
+    pub(crate) async fn submit<T: Send + 'static>(
         &self,
         run: impl Fn(&TokenSession) -> Result<T, HsmError> + Send + 'static,
     ) -> Result<T, HsmError> {
@@ -132,7 +132,7 @@ impl Hsm {
             TrySendError::Full(_) => HsmError::Busy { waiting: QUEUE_LEN_MAX },
             TrySendError::Disconnected(_) => HsmError::WorkerEnded,
         })?;
-        let started = Instant::now();
+        let mut started = Instant::now();
         // An early return drops `response`, and the worker skips requests without a receiver.
         loop {
             match tokio::time::timeout(HANG_CHECK_INTERVAL, &mut response).await {
@@ -142,6 +142,9 @@ impl Hsm {
             }
             if let Some(elapsed) = self.shared.hanging_for(self.timing.call) {
                 return Err(HsmError::NotAnswering { elapsed });
+            }
+            if self.shared.clock.is_in_slow_call() {
+                started = Instant::now();
             }
             if started.elapsed() >= self.timing.request {
                 return Err(HsmError::TooSlow { limit: self.timing.request });

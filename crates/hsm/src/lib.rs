@@ -1,5 +1,6 @@
-//! A PKCS#11 client that wraps a node's Shamir shares of the root key with non-extractable AES-256
-//! keys in an HSM token. A node can then unwrap its share after a start, without operators.
+//! A PKCS#11 client that wraps a node's Shamir shares of the root key with non-extractable keys
+//! in an HSM token. A node can then unwrap its share after a start, without operators. The token's
+//! mechanisms decide between AES-GCM and RSA-OAEP ([`WrapMechanism`]).
 //!
 //! [`Connector`] and [`TokenSession`] are the blocking core. Every failure is an [`HsmError`] with
 //! a [`Remedy`].
@@ -36,4 +37,5 @@ pub use pin::{PIN_LEN_MAX, PinError, PinSource};
 pub use session::TokenSession;
 pub use settings::{IvSource, Settings, Timing, TokenSelector};
 pub use status::{HsmState, HsmStatus};
-pub use wrapped::{AAD_LEN_MAX, OVERHEAD, PLAINTEXT_LEN_MAX};
+pub use wrapped::{AAD_LEN_MAX, OVERHEAD, PLAINTEXT_LEN_MAX, reencode_wrapped};
+pub use wrapping::WrapMechanism;

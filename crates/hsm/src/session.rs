@@ -3,6 +3,7 @@
 //! To *wrap* is to encrypt a small secret, such as a node's share of the root key, under a key in
 //! the token. All calls block, so a node makes the calls on its HSM worker thread.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use conclave_crypto::Secret;
@@ -15,8 +16,8 @@ use crate::error::HsmError;
 use crate::label::KeyLabel;
 use crate::module::Module;
 use crate::settings::{IvSource, TokenSelector};
-use crate::wrapped::{self, AAD_LEN_MAX, PLAINTEXT_LEN_MAX};
-use crate::wrapping::{AesGcm, Keys};
+use crate::wrapped::{self, AAD_LEN_MAX, PLAINTEXT_LEN_MAX, RSA_PLAINTEXT_LEN_MAX};
+use crate::wrapping::{AesGcm, Keys, RsaOaep, WrapMechanism};
 
 /// A logged-in session. Dropping the value closes the session and finalizes the module.
 pub struct TokenSession {
@@ -25,8 +26,10 @@ pub struct TokenSession {
     module: Module,
     slot: Slot,
     description: TokenDescription,
+    mechanism: WrapMechanism,
     iv: IvSource,
     clock: Arc<CallClock>,
+    has_used_rsa_key: Cell<bool>,
 }
 
 impl TokenSession {
@@ -35,15 +38,28 @@ impl TokenSession {
         module: Module,
         slot: Slot,
         description: TokenDescription,
+        mechanism: WrapMechanism,
         iv: IvSource,
         clock: Arc<CallClock>,
     ) -> Self {
-        Self { session: Some(session), module, slot, description, iv, clock }
+        let (session, has_used_rsa_key) = (Some(session), Cell::new(false));
+        Self { session, module, slot, description, mechanism, iv, clock, has_used_rsa_key }
     }
 
     /// The description of the token at the time of the login.
     pub fn description(&self) -> &TokenDescription {
         &self.description
+    }
+
+    /// The mechanism of [`TokenSession::wrap`]. Unwrapping follows the format of the input.
+    pub fn mechanism(&self) -> WrapMechanism {
+        self.mechanism
+    }
+
+    /// Whether the next request needs a new session. tpm2-pkcs11 keeps every used key in the TPM
+    /// until the session ends, and a TPM then has no room to generate the next key.
+    pub(crate) fn is_spent(&self) -> bool {
+        self.has_used_rsa_key.get()
     }
 
     /// Encrypts `plaintext` under the key with `label`, bound to `aad`. Generates the key if
@@ -57,10 +73,17 @@ impl TokenSession {
         aad: &[u8],
         plaintext: &[u8],
     ) -> Result<Vec<u8>, HsmError> {
-        if plaintext.len() > PLAINTEXT_LEN_MAX || aad.len() > AAD_LEN_MAX {
+        let plaintext_len_max = match self.mechanism {
+            WrapMechanism::AesGcm => PLAINTEXT_LEN_MAX,
+            WrapMechanism::RsaOaep => RSA_PLAINTEXT_LEN_MAX,
+        };
+        if plaintext.len() > plaintext_len_max || aad.len() > AAD_LEN_MAX {
             return Err(HsmError::TooLong { bytes: plaintext.len().max(aad.len()) });
         }
-        self.aes_gcm().wrap(label, aad, plaintext)
+        match self.mechanism {
+            WrapMechanism::AesGcm => self.aes_gcm().wrap(label, aad, plaintext),
+            WrapMechanism::RsaOaep => self.rsa_oaep().wrap(label, aad, plaintext),
+        }
     }
 
     /// Decrypts the output of [`TokenSession::wrap`] for `label` and `aad`.
@@ -71,6 +94,9 @@ impl TokenSession {
     pub fn unwrap(&self, label: &KeyLabel, aad: &[u8], wrapped: &[u8]) -> Result<Secret, HsmError> {
         if aad.len() > AAD_LEN_MAX {
             return Err(HsmError::TooLong { bytes: aad.len() });
+        }
+        if let Some(parts) = wrapped::split_rsa(wrapped) {
+            return self.rsa_oaep().unwrap(label, aad, &parts);
         }
         let parts = wrapped::split(wrapped).ok_or(HsmError::Malformed { bytes: wrapped.len() })?;
         self.aes_gcm().unwrap(label, aad, &parts)
@@ -86,7 +112,7 @@ impl TokenSession {
         Ok(existed)
     }
 
-    /// The sorted labels of the token's AES keys that start with `prefix`.
+    /// The sorted labels of the token's AES and RSA keys that start with `prefix`.
     ///
     /// # Errors
     /// The error of a failed call.
@@ -121,6 +147,11 @@ impl TokenSession {
 
     fn session(&self) -> &Session {
         self.session.as_ref().expect("only `drop` takes the session")
+    }
+
+    fn rsa_oaep(&self) -> RsaOaep<'_> {
+        self.has_used_rsa_key.set(true);
+        RsaOaep { keys: self.keys() }
     }
 
     fn aes_gcm(&self) -> AesGcm<'_> {

@@ -57,7 +57,8 @@ pub struct Timing {
     /// The timeout of a step with up to four calls into the module. After the timeout, the HSM
     /// counts as unresponsive. An HSM that takes 2 s per call is slow, not dead.
     pub call: Duration,
-    /// The timeout of a whole request, including the time in the queue.
+    /// The timeout of a whole request, including the time in the queue. The timeout starts again
+    /// after the generation of an RSA key.
     pub request: Duration,
     /// The first delay between connection attempts.
     pub backoff_min: Duration,

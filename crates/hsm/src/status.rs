@@ -101,11 +101,13 @@ impl WorkerState {
 
     /// The duration of the call in progress, if the call has reached `call_timeout`.
     pub(crate) fn hanging_for(&self, call_timeout: Duration) -> Option<Duration> {
-        self.clock.elapsed().filter(|elapsed| *elapsed >= call_timeout)
+        self.clock.overdue(call_timeout)
     }
 
-    pub(crate) fn set_ready(&self, token: TokenDescription) {
-        *self.lock() = HsmStatus { token: Some(token), state: HsmState::Ready };
+    /// Records a connection. Returns whether the status changed.
+    pub(crate) fn set_ready(&self, token: TokenDescription) -> bool {
+        let ready = HsmStatus { token: Some(token), state: HsmState::Ready };
+        std::mem::replace(&mut *self.lock(), ready.clone()) != ready
     }
 
     /// Records a disconnect. Returns whether the state changed.

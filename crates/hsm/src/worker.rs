@@ -3,8 +3,9 @@
 //!
 //! `Hsm::start` spawns the thread, and the `Hsm` handles queue the requests. The thread loops:
 //! 1. Connect and log in.
-//! 2. Serve requests until the connection fails. Keep an interrupted request for a single retry.
-//! 3. Wait for the backoff delay, and refuse the requests that arrive meanwhile.
+//! 2. Serve requests until the connection fails or the session is spent. Keep an interrupted
+//!    request for a single retry.
+//! 3. After a failure, wait for the backoff delay, and refuse the requests that arrive meanwhile.
 //!
 //! All calls that may hang run on this thread, so the thread is never joined.
 
@@ -79,6 +80,8 @@ impl Job for WakeUp {
 enum Disconnect {
     /// The last handle was dropped, or a stop was requested.
     Stopped,
+    /// The session works, but the next request needs a new session.
+    Spent,
     /// The connection failed. Holds the interrupted job, which the next connection retries.
     Lost(HsmError, Option<Box<dyn Job>>),
 }
@@ -92,14 +95,17 @@ pub(crate) fn run(
 ) {
     let mut backoff = Backoff { timing, next: Duration::ZERO };
     let mut retry = None;
-    loop {
+    while !shared.is_stopping() {
         match connector.connect() {
             Ok(session) => {
                 let token = session.description().clone();
-                info!(%token, "the HSM is ready");
-                shared.set_ready(token);
+                if shared.set_ready(token.clone()) {
+                    info!(%token, mechanism = %session.mechanism(), "the HSM is ready");
+                }
                 match serve(&session, requests, shared, retry.take(), &mut backoff) {
                     Disconnect::Stopped => return,
+                    // The status stays ready, and requests wait in the queue.
+                    Disconnect::Spent => continue,
                     Disconnect::Lost(error, job) => {
                         retry = job;
                         report_not_ready(shared, &error, backoff.next);
@@ -154,6 +160,9 @@ fn serve(
         let mut error = match job.attempt(session) {
             Ok(()) => {
                 backoff.reset();
+                if session.is_spent() {
+                    return Disconnect::Spent;
+                }
                 continue;
             }
             Err(error) => error,

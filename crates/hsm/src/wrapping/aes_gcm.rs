@@ -15,6 +15,7 @@ use crate::label::KeyLabel;
 use crate::settings::IvSource;
 use crate::wrapped::{self, IV_LEN, TAG_LEN, WrappedParts};
 use crate::wrapping::keys::{Keys, TokenKey};
+use crate::wrapping::mechanism::WrapMechanism;
 
 /// The length of the GCM tag. PKCS#11 counts in bits.
 const TAG_BITS: Ulong = Ulong::new(128);
@@ -32,7 +33,7 @@ impl AesGcm<'_> {
         aad: &[u8],
         plaintext: &[u8],
     ) -> Result<Vec<u8>, HsmError> {
-        let key = self.keys.find_or_generate(label)?;
+        let key = self.keys.find_or_generate(WrapMechanism::AesGcm, label)?;
         let (iv, ciphertext) = self.encrypt(&key, aad, plaintext)?;
         let decrypted =
             self.decrypt(&key, &iv, aad, &ciphertext).map_err(|error| classify_error(&error))?;
@@ -51,7 +52,7 @@ impl AesGcm<'_> {
         aad: &[u8],
         parts: &WrappedParts<'_>,
     ) -> Result<Secret, HsmError> {
-        let key = self.keys.find_by_id(label, parts.key_id)?;
+        let key = self.keys.find_by_id(WrapMechanism::AesGcm, label, parts.key_id)?;
         let decrypt = || self.decrypt(&key, &parts.iv, aad, parts.ciphertext);
         let error = match decrypt() {
             Ok(secret) => return Ok(secret),

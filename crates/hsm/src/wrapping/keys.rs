@@ -1,8 +1,8 @@
 //! The wrapping keys in the token: found by label, generated on demand, and validated before use.
 //!
-//! The keys are AES-256 keys that encrypt a node's shares. Wrapping uses `C_Encrypt` and not
-//! `C_WrapKey`, so the keys have `CKA_ENCRYPT` and lack `CKA_WRAP`. Each key gets a random
-//! `CKA_ID`, which is stored with the ciphertext and selects the key for decryption.
+//! A key is an AES-256 key or an RSA-2048 key pair. Wrapping never uses `C_WrapKey`, so the keys
+//! lack `CKA_WRAP`. Each key gets a random `CKA_ID`, which is stored with the ciphertext and selects
+//! the key for decryption.
 
 use std::num::NonZeroUsize;
 
@@ -16,9 +16,13 @@ use crate::clock::CallClock;
 use crate::error::HsmError;
 use crate::label::KeyLabel;
 use crate::wrapped::{KEY_ID_LEN, KeyId};
+use crate::wrapping::mechanism::WrapMechanism;
 
-/// The length of a key, in bytes.
+/// The length of an AES key, in bytes.
 const KEY_LEN: Ulong = Ulong::new(32);
+/// The size of an RSA key. Every TPM has this size, and small tokens need minutes for larger keys.
+const RSA_BITS: Ulong = Ulong::new(2048);
+const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
 /// A key in the token.
 pub(crate) struct TokenKey {
@@ -27,6 +31,7 @@ pub(crate) struct TokenKey {
 }
 
 /// The key operations of a session.
+#[derive(Clone, Copy)]
 pub(crate) struct Keys<'a> {
     pub(crate) session: &'a Session,
     pub(crate) clock: &'a CallClock,
@@ -34,22 +39,29 @@ pub(crate) struct Keys<'a> {
 
 impl Keys<'_> {
     /// Finds or generates the key with `label`, and validates all attributes.
-    pub(crate) fn find_or_generate(&self, label: &KeyLabel) -> Result<TokenKey, HsmError> {
-        let handles = self.find(&[Attribute::Label(label.as_str().as_bytes().to_vec())])?;
+    pub(crate) fn find_or_generate(
+        &self,
+        mechanism: WrapMechanism,
+        label: &KeyLabel,
+    ) -> Result<TokenKey, HsmError> {
+        let handles = self.find(class_of(mechanism), &[label_attribute(label)])?;
         match handles.as_slice() {
-            [] => self.generate(label),
-            [only] => self.validate(label, *only),
+            [] => self.generate(mechanism, label),
+            [only] => self.validate(mechanism, label, *only),
             several => Err(HsmError::DuplicateKeys { label: label.clone(), found: several.len() }),
         }
     }
 
     /// Finds the key with `label` and `id`, for decryption. The attributes were validated at
     /// encryption. Validating again could only lock a node out of its share.
-    pub(crate) fn find_by_id(&self, label: &KeyLabel, id: KeyId) -> Result<TokenKey, HsmError> {
-        let handles = self.find(&[
-            Attribute::Label(label.as_str().as_bytes().to_vec()),
-            Attribute::Id(id.0.to_vec()),
-        ])?;
+    pub(crate) fn find_by_id(
+        &self,
+        mechanism: WrapMechanism,
+        label: &KeyLabel,
+        id: KeyId,
+    ) -> Result<TokenKey, HsmError> {
+        let handles = self
+            .find(class_of(mechanism), &[label_attribute(label), Attribute::Id(id.0.to_vec())])?;
         match handles.as_slice() {
             [] => Err(HsmError::KeyAbsent { label: label.clone() }),
             [only] => Ok(TokenKey { handle: *only, id }),
@@ -57,21 +69,35 @@ impl Keys<'_> {
         }
     }
 
+    /// Destroys the keys of both mechanisms, because new firmware can change a token's mechanism.
     pub(crate) fn destroy(&self, label: &KeyLabel) -> Result<bool, HsmError> {
-        let template = [Attribute::Label(label.as_str().as_bytes().to_vec())];
-        let handles = self.find(&template)?;
-        for handle in &handles {
-            self.clock.call(|| self.session.destroy_object(*handle))?;
+        let template = [label_attribute(label)];
+        let mut classes_found = Vec::new();
+        // The public key goes first: after a crash, `list` finds only a remaining private key.
+        for class in [ObjectClass::PUBLIC_KEY, ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY] {
+            for handle in self.find(class, &template)? {
+                let destroyed = self.clock.call(|| self.session.destroy_object(handle));
+                // Some tokens remove a public key only together with the private key.
+                if class != ObjectClass::PUBLIC_KEY {
+                    destroyed?;
+                }
+                classes_found.push(class);
+            }
         }
-        if !handles.is_empty() && !self.find(&template)?.is_empty() {
-            return Err(HsmError::NotDestroyed { label: label.clone() });
+        for class in &classes_found {
+            if !self.find(*class, &template)?.is_empty() {
+                return Err(HsmError::NotDestroyed { label: label.clone() });
+            }
         }
-        Ok(!handles.is_empty())
+        Ok(!classes_found.is_empty())
     }
 
     pub(crate) fn list(&self, prefix: &str) -> Result<Vec<KeyLabel>, HsmError> {
+        let mut handles =
+            self.find(ObjectClass::SECRET_KEY, &[Attribute::KeyType(KeyType::AES)])?;
+        handles.extend(self.find(ObjectClass::PRIVATE_KEY, &[Attribute::KeyType(KeyType::RSA)])?);
         let mut labels = Vec::new();
-        for handle in self.find(&[Attribute::KeyType(KeyType::AES)])? {
+        for handle in handles {
             let wanted = [AttributeType::Label];
             for attribute in self.clock.call(|| self.session.get_attributes(handle, &wanted))? {
                 // Keys of other applications may have labels that are not a valid `KeyLabel`.
@@ -89,9 +115,17 @@ impl Keys<'_> {
         Ok(labels)
     }
 
-    /// Finds the persistent secret keys that match `attributes`.
-    fn find(&self, attributes: &[Attribute]) -> Result<Vec<ObjectHandle>, HsmError> {
-        let mut template = vec![Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(true)];
+    /// Finds the persistent keys that match `attributes`.
+    fn find(
+        &self,
+        class: ObjectClass,
+        attributes: &[Attribute],
+    ) -> Result<Vec<ObjectHandle>, HsmError> {
+        let mut template = vec![Attribute::Class(class), Attribute::Token(true)];
+        if class == ObjectClass::PRIVATE_KEY {
+            // Some tokens accept a key without `CKA_PRIVATE` from somebody who lacks the PIN.
+            template.push(Attribute::Private(true));
+        }
         template.extend_from_slice(attributes);
         // `cryptoki` ends a search at the first short page, but PKCS#11 at an empty page. With a
         // page of one object, both rules agree.
@@ -104,27 +138,36 @@ impl Keys<'_> {
         handles
     }
 
-    fn generate(&self, label: &KeyLabel) -> Result<TokenKey, HsmError> {
+    fn generate(&self, mechanism: WrapMechanism, label: &KeyLabel) -> Result<TokenKey, HsmError> {
         let mut id = [0; KEY_ID_LEN];
         SystemEntropy.fill(&mut id);
-        let template = [
-            Attribute::Class(ObjectClass::SECRET_KEY),
-            Attribute::KeyType(KeyType::AES),
-            Attribute::ValueLen(KEY_LEN),
+        let names = [label_attribute(label), Attribute::Id(id.to_vec())];
+        let mut template = vec![
+            Attribute::Class(class_of(mechanism)),
+            Attribute::KeyType(key_type_of(mechanism)),
             Attribute::Token(true),
             Attribute::Private(true),
             Attribute::Sensitive(true),
             Attribute::Extractable(false),
-            Attribute::Encrypt(true),
             Attribute::Decrypt(true),
-            Attribute::Wrap(false),
             Attribute::Unwrap(false),
-            Attribute::Label(label.as_str().as_bytes().to_vec()),
-            Attribute::Id(id.to_vec()),
         ];
-        let handle =
-            self.clock.call(|| self.session.generate_key(&Mechanism::AesKeyGen, &template))?;
-        let unsuitable = match self.validate(label, handle) {
+        template.extend_from_slice(&names);
+        let handle = match mechanism {
+            WrapMechanism::AesGcm => {
+                template.extend([
+                    Attribute::ValueLen(KEY_LEN),
+                    Attribute::Encrypt(true),
+                    Attribute::Wrap(false),
+                ]);
+                self.clock.call(|| self.session.generate_key(&Mechanism::AesKeyGen, &template))?
+            }
+            WrapMechanism::RsaOaep => {
+                template.push(Attribute::Sign(true));
+                self.generate_pair(&names, &template)?
+            }
+        };
+        let unsuitable = match self.validate(mechanism, label, handle) {
             Ok(found) if found.id == KeyId(id) => return Ok(found),
             Ok(_) => HsmError::KeyUnsuitable {
                 label: label.clone(),
@@ -136,27 +179,64 @@ impl Keys<'_> {
             // A later call must not find the unfit key. If the removal fails, later calls refuse
             // the key.
             let _ = self.clock.call(|| self.session.destroy_object(handle));
+            if mechanism == WrapMechanism::RsaOaep {
+                let _ = self.destroy(label); // The public key.
+            }
         }
         Err(unsuitable)
     }
 
+    /// Generates an RSA key pair, and returns the private key.
+    fn generate_pair(
+        &self,
+        names: &[Attribute],
+        private: &[Attribute],
+    ) -> Result<ObjectHandle, HsmError> {
+        let mut public = vec![
+            Attribute::Class(ObjectClass::PUBLIC_KEY),
+            Attribute::KeyType(KeyType::RSA),
+            Attribute::Token(true),
+            Attribute::ModulusBits(RSA_BITS),
+            Attribute::PublicExponent(RSA_EXPONENT.to_vec()),
+            Attribute::Encrypt(true),
+            Attribute::Verify(true),
+            Attribute::Wrap(false),
+        ];
+        public.extend_from_slice(names);
+        let generate =
+            || self.session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, private);
+        let (_public, private) = self.clock.call_slow(generate)?;
+        Ok(private)
+    }
+
     /// Reads the attributes of a key, and refuses a key that is unsafe to use.
-    fn validate(&self, label: &KeyLabel, handle: ObjectHandle) -> Result<TokenKey, HsmError> {
-        let wanted = [
+    fn validate(
+        &self,
+        mechanism: WrapMechanism,
+        label: &KeyLabel,
+        handle: ObjectHandle,
+    ) -> Result<TokenKey, HsmError> {
+        let mut wanted = vec![
             AttributeType::KeyType,
-            AttributeType::ValueLen,
             AttributeType::Token,
             AttributeType::Private,
             AttributeType::Sensitive,
             AttributeType::AlwaysSensitive,
             AttributeType::Extractable,
             AttributeType::NeverExtractable,
-            AttributeType::Encrypt,
             AttributeType::Decrypt,
-            AttributeType::Wrap,
-            AttributeType::Unwrap,
             AttributeType::Id,
         ];
+        match mechanism {
+            WrapMechanism::AesGcm => wanted.extend([
+                AttributeType::ValueLen,
+                AttributeType::Encrypt,
+                AttributeType::Wrap,
+                AttributeType::Unwrap,
+            ]),
+            // With a public key, `CKA_UNWRAP` allows nothing that `CKA_DECRYPT` does not.
+            WrapMechanism::RsaOaep => wanted.push(AttributeType::Sign),
+        }
         let attributes = self.clock.call(|| self.session.get_attributes(handle, &wanted))?;
         let mut id = None;
         for attribute in &attributes {
@@ -165,7 +245,7 @@ impl Keys<'_> {
             }
         }
         let unsuitable = |cause| Err(HsmError::KeyUnsuitable { label: label.clone(), cause });
-        match (find_defect(&attributes), id) {
+        match (find_defect(key_type_of(mechanism), &attributes), id) {
             (Some(cause), _) => unsuitable(cause),
             (None, None) => unsuitable("the CKA_ID was not generated by Conclave"),
             (None, Some(id)) => Ok(TokenKey { handle, id: KeyId(id) }),
@@ -173,12 +253,31 @@ impl Keys<'_> {
     }
 }
 
+fn label_attribute(label: &KeyLabel) -> Attribute {
+    Attribute::Label(label.as_str().as_bytes().to_vec())
+}
+
+/// The class of the object that decrypts.
+fn class_of(mechanism: WrapMechanism) -> ObjectClass {
+    match mechanism {
+        WrapMechanism::AesGcm => ObjectClass::SECRET_KEY,
+        WrapMechanism::RsaOaep => ObjectClass::PRIVATE_KEY,
+    }
+}
+
+fn key_type_of(mechanism: WrapMechanism) -> KeyType {
+    match mechanism {
+        WrapMechanism::AesGcm => KeyType::AES,
+        WrapMechanism::RsaOaep => KeyType::RSA,
+    }
+}
+
 /// The reason to refuse a key, if any. A missing attribute is a defect only if the attribute is
 /// essential: some tokens do not report `CKA_NEVER_EXTRACTABLE` for secret keys.
-fn find_defect(attributes: &[Attribute]) -> Option<&'static str> {
+fn find_defect(key_type: KeyType, attributes: &[Attribute]) -> Option<&'static str> {
     for attribute in attributes {
         let wrong = match attribute {
-            Attribute::KeyType(kind) if *kind != KeyType::AES => "not an AES key",
+            Attribute::KeyType(kind) if *kind != key_type => "the key type is wrong",
             Attribute::ValueLen(length) if *length != KEY_LEN => "not a 256-bit key",
             Attribute::Token(false) => "not persistent (CKA_TOKEN is false)",
             Attribute::Private(false) => "usable without the PIN (CKA_PRIVATE is false)",
@@ -193,6 +292,7 @@ fn find_defect(attributes: &[Attribute]) -> Option<&'static str> {
             Attribute::Encrypt(false) | Attribute::Decrypt(false) => {
                 "CKA_ENCRYPT or CKA_DECRYPT is false"
             }
+            Attribute::Sign(false) => "CKA_SIGN is false",
             Attribute::Wrap(true) | Attribute::Unwrap(true) => "CKA_WRAP or CKA_UNWRAP is true",
             _ => continue,
         };
@@ -209,5 +309,5 @@ fn find_defect(attributes: &[Attribute]) -> Option<&'static str> {
     if essential.into_iter().all(is_reported) {
         return None;
     }
-    Some("the token does not report whether the key is a non-extractable AES key")
+    Some("the token does not report whether the key is non-extractable")
 }

@@ -2,6 +2,10 @@
 
 mod aes_gcm;
 mod keys;
+mod mechanism;
+mod rsa_oaep;
 
 pub(crate) use aes_gcm::AesGcm;
 pub(crate) use keys::Keys;
+pub use mechanism::WrapMechanism;
+pub(crate) use rsa_oaep::RsaOaep;

@@ -175,7 +175,10 @@ fn a_token_without_the_mechanism_is_refused() {
         let functions = vec!["C_GetMechanismInfo".to_owned()];
         sandbox.control.set(&Faults { functions, fail_always: Some(0x70), ..Faults::default() });
         let error = Connector::new(sandbox.faulty("n1")).connect().err().unwrap();
-        assert_eq!(error, HsmError::MechanismMissing { mechanism: "CKM_AES_KEY_GEN" });
+        let aes_gcm = vec!["CKM_AES_KEY_GEN", "CKM_AES_GCM"];
+        let rsa_oaep =
+            vec!["CKM_RSA_PKCS_KEY_PAIR_GEN", "CKM_RSA_PKCS_OAEP", "CKM_SHA256_RSA_PKCS"];
+        assert_eq!(error, HsmError::MechanismMissing { aes_gcm, rsa_oaep });
         assert_eq!(error.remedy(), Remedy::NeedsOperator);
         assert_eq!(sandbox.control.count("C_Login"), 0);
     });

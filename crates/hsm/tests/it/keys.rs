@@ -309,7 +309,7 @@ fn golden_bytes_unwrap() {
 }
 
 /// Logs in directly, as a different program would. Dropping the guard finalizes the module.
-fn logged_in(token: &str) -> (ModuleGuard, Session) {
+pub(crate) fn logged_in(token: &str) -> (ModuleGuard, Session) {
     let library = Pkcs11::new(conclave_hsm_faults::softhsm::module()).unwrap();
     library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();
     let slots = library.get_slots_with_token().unwrap();
@@ -322,7 +322,7 @@ fn logged_in(token: &str) -> (ModuleGuard, Session) {
     (ModuleGuard(library), session)
 }
 
-struct ModuleGuard(Pkcs11);
+pub(crate) struct ModuleGuard(Pkcs11);
 
 impl Drop for ModuleGuard {
     fn drop(&mut self) {

@@ -8,5 +8,6 @@
 mod faults;
 mod keys;
 mod pin;
+mod rsa;
 mod sandbox;
 mod worker;

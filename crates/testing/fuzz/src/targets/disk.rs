@@ -28,6 +28,21 @@ pub(super) const DATA_DIRECTORY: Target = Target {
     smoke_cases: 4_000,
 };
 
+pub(super) const HSM_WRAPPED: Target =
+    Target { name: "hsm_wrapped", run: hsm_wrapped, valid: hsm_formats, smoke_cases: 3_000 };
+
+/// The input is the part of a share file that an HSM's token has wrapped.
+fn hsm_wrapped(input: &[u8]) -> bool {
+    let Some(encoded) = conclave_hsm::reencode_wrapped(input) else { return false };
+    assert_eq!(encoded, input, "a byte belongs to no field");
+    true
+}
+
+fn hsm_formats() -> Vec<Vec<u8>> {
+    let with_header = |header: &[u8], rest: usize| [header.to_vec(), vec![7; rest]].concat();
+    vec![with_header(&[1], 76), with_header(&[2, 1], 304), with_header(&[2, 2], 304)]
+}
+
 /// The input is a whole snapshot file, or bare items that get frames with valid checksums.
 fn snapshot_file(input: &[u8]) -> bool {
     let (selector, bytes) = split_selector(input);
