@@ -52,6 +52,7 @@ impl Hsm {
         if let Err(error) = spawned {
             // The receiver was dropped with the closure, so every request fails with `WorkerEnded`.
             error!(%error, "cannot start the HSM worker thread: restart the node");
+            shared.ended.send_replace(true);
         }
         Self { requests, shared, timing }
     }

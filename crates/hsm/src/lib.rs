@@ -13,6 +13,7 @@
 //! associated data. The crate stores no key or PIN. Operators create tokens with the vendor's tools
 //! (`docs/guides/hsm.md`).
 
+mod check;
 mod clock;
 mod connector;
 mod description;
@@ -28,6 +29,7 @@ mod worker;
 mod wrapped;
 mod wrapping;
 
+pub use check::{TokenCheck, check_token};
 pub use connector::Connector;
 pub use description::TokenDescription;
 pub use error::{HsmError, Remedy};
