@@ -1,6 +1,9 @@
 //! Nodes with an HSM seal (SoftHSM) unseal automatically, wait for a missing token, and survive a
 //! misbehaving HSM.
 
+mod check;
+mod tpm;
+
 use std::time::{Duration, Instant};
 
 use crate::harness::traffic::{Traffic, encrypt_often};
