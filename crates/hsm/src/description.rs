@@ -25,7 +25,13 @@ pub(crate) fn describe(info: &TokenInfo) -> TokenDescription {
     TokenDescription {
         label: info.label().to_owned(),
         serial: info.serial_number().to_owned(),
-        manufacturer: info.manufacturer_id().to_owned(),
-        model: info.model().to_owned(),
+        manufacturer: clean(info.manufacturer_id()),
+        model: clean(info.model()),
     }
+}
+
+/// The words of a vendor's text. tpm2-pkcs11 pads the model with zero bytes.
+fn clean(text: &str) -> String {
+    let words = text.split(|c: char| c.is_control() || c == ' ').filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(" ")
 }
