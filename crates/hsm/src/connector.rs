@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use conclave_crypto::Secret;
 use cryptoki::error::{Error, RvError};
-use cryptoki::mechanism::{MechanismInfo, MechanismType};
 use cryptoki::session::{Session, UserType};
 use cryptoki::slot::{Slot, TokenInfo};
 use cryptoki::types::RawAuthPin;
+use tracing::dispatcher::{Dispatch, with_default};
 use tracing::warn;
 
 use crate::clock::CallClock;
@@ -51,7 +51,7 @@ impl Connector {
         let (slot, info) = module.find(&self.settings.token)?;
         let description = describe(&info);
         self.check_pin_state(&info, &description)?;
-        let mechanism = WrapMechanism::choose(|kind| self.query_mechanism(&module, slot, kind))?;
+        let mechanism = self.choose_mechanism(&module, slot)?;
         let session = self.clock.call(|| module.library().open_rw_session(slot))?;
         self.log_in(&session, pin)?;
         Ok(TokenSession::new(
@@ -86,18 +86,21 @@ impl Connector {
         Ok(())
     }
 
-    /// Queries a single mechanism. Listing all mechanisms would make `cryptoki` log an error for
-    /// every unknown entry.
-    fn query_mechanism(
-        &self,
-        module: &Module,
-        slot: Slot,
-        kind: MechanismType,
-    ) -> Result<Option<MechanismInfo>, HsmError> {
-        match self.clock.time(|| module.library().get_mechanism_info(slot, kind)) {
-            Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => Ok(None),
-            other => other.map(Some).map_err(|error| classify_error(&error)),
-        }
+    /// Asks for the flags of listed mechanisms only, because tpm2-pkcs11 prints an error for others.
+    fn choose_mechanism(&self, module: &Module, slot: Slot) -> Result<WrapMechanism, HsmError> {
+        let library = module.library();
+        // `cryptoki` logs an error for every mechanism that it does not know.
+        let list = || with_default(&Dispatch::none(), || library.get_mechanism_list(slot));
+        let listed = self.clock.call(list)?;
+        WrapMechanism::choose(|kind| {
+            if !listed.contains(&kind) {
+                return Ok(None);
+            }
+            match self.clock.time(|| library.get_mechanism_info(slot, kind)) {
+                Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => Ok(None),
+                other => other.map(Some).map_err(|error| classify_error(&error)),
+            }
+        })
     }
 
     fn log_in(&mut self, session: &Session, pin: Secret) -> Result<(), HsmError> {

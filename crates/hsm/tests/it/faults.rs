@@ -103,6 +103,8 @@ fn codes_and_pages_mean_what_the_standard_says() {
         fixture.set(&["C_Decrypt"], Faults { fail_always: Some(0x42), ..Faults::default() });
         let not_authentic = HsmError::NotAuthentic { label: fixture.label.clone() };
         assert_eq!(block_on(fixture.try_unwrap()), Err(not_authentic));
+        // Later requests do log in again, because an injected error leaves the operation active.
+        assert_eq!(sandbox.control.count("C_Login"), 1);
         // CKR_BUFFER_TOO_SMALL
         fixture.set(&["C_Decrypt"], Faults { fail_always: Some(0x150), ..Faults::default() });
         assert_eq!(block_on(fixture.try_unwrap()).unwrap_err().remedy(), Remedy::NeedsOperator);
@@ -112,7 +114,6 @@ fn codes_and_pages_mean_what_the_standard_says() {
         block_on(fixture.hsm.wrap(second.clone(), Vec::new(), Secret::copy_from(b"s"))).unwrap();
         let labels = block_on(fixture.hsm.list(String::new()));
         assert_eq!(labels, Ok(vec![fixture.label.clone(), second]));
-        assert_eq!(sandbox.control.count("C_Login"), 1);
     });
 }
 
@@ -123,6 +124,7 @@ fn an_error_while_connecting_is_tried_again() {
             "C_Initialize",
             "C_GetSlotList",
             "C_GetTokenInfo",
+            "C_GetMechanismList",
             "C_GetMechanismInfo",
             "C_OpenSession",
             "C_Login",
@@ -192,7 +194,7 @@ fn a_slow_hsm_is_waited_for() {
         let wrapped =
             block_on(hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"))).unwrap();
         assert!(block_on(hsm.stop()));
-        // Connecting and unwrapping take about twenty calls, and every call is delayed.
+        // Connecting and unwrapping take over twenty calls, and every call is delayed.
         sandbox.control.set(&Faults { delay_ms: 2_000, ..Faults::default() });
         let hsm = RunningHsm::start(sandbox.faulty("n1"), Timing::default());
         let share = block_on(hsm.unwrap(label, Vec::new(), wrapped)).unwrap();

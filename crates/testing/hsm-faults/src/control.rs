@@ -23,7 +23,7 @@ pub struct Faults {
     pub iv_by_token: bool,
     /// Lets `C_FindObjects` return at most one object.
     pub short_pages: bool,
-    /// The `CKM_…` codes that `C_GetMechanismInfo` denies.
+    /// The `CKM_…` codes that `C_GetMechanismList` leaves out.
     pub hidden_mechanisms: Vec<u64>,
 }
 

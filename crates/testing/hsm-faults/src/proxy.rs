@@ -100,7 +100,7 @@ forwarded! {
     C_Initialize(args: CK_VOID_PTR);
     C_Finalize(reserved: CK_VOID_PTR);
     C_GetSlotList(present: CK_BBOOL, slots: CK_SLOT_ID_PTR, count: CK_ULONG_PTR);
-    C_GetMechanismList(slot: CK_SLOT_ID, list: CK_MECHANISM_TYPE_PTR, count: CK_ULONG_PTR);
+    C_GetMechanismInfo(slot: CK_SLOT_ID, kind: CK_MECHANISM_TYPE, info: CK_MECHANISM_INFO_PTR);
     C_OpenSession(slot: CK_SLOT_ID, flags: CK_FLAGS, application: CK_VOID_PTR, notify: CK_NOTIFY,
         session: CK_SESSION_HANDLE_PTR);
     C_CloseSession(session: CK_SESSION_HANDLE);
@@ -163,22 +163,28 @@ unsafe extern "C" fn C_FindObjects(
     unsafe { function(session, objects, max, count) }
 }
 
-/// Denies the `hidden_mechanisms`.
-unsafe extern "C" fn C_GetMechanismInfo(
+/// Lists a vendor's mechanism in place of each of the `hidden_mechanisms`.
+unsafe extern "C" fn C_GetMechanismList(
     slot: CK_SLOT_ID,
-    kind: CK_MECHANISM_TYPE,
-    info: CK_MECHANISM_INFO_PTR,
+    list: CK_MECHANISM_TYPE_PTR,
+    count: CK_ULONG_PTR,
 ) -> CK_RV {
-    if let Some(code) = inject_faults("C_GetMechanismInfo") {
+    if let Some(code) = inject_faults("C_GetMechanismList") {
         return code;
     }
-    let Some(function) = real().C_GetMechanismInfo else { return CKR_FUNCTION_NOT_SUPPORTED };
-    let (_, faults) = control::read(&control_file());
-    if faults.hidden_mechanisms.iter().any(|hidden| *hidden as CK_MECHANISM_TYPE == kind) {
-        return CKR_MECHANISM_INVALID;
-    }
+    let Some(function) = real().C_GetMechanismList else { return CKR_FUNCTION_NOT_SUPPORTED };
     // SAFETY: the caller's arguments are passed on unchanged.
-    unsafe { function(slot, kind, info) }
+    let code = unsafe { function(slot, list, count) };
+    if code == CKR_OK && !list.is_null() {
+        let (_, faults) = control::read(&control_file());
+        // SAFETY: the real module has just written `count` entries to `list`.
+        for kind in unsafe { std::slice::from_raw_parts_mut(list, *count as usize) } {
+            if faults.hidden_mechanisms.iter().any(|hidden| *hidden as CK_MECHANISM_TYPE == *kind) {
+                *kind = CKM_VENDOR_DEFINED;
+            }
+        }
+    }
+    code
 }
 
 /// Reports PIN flags that SoftHSM never sets.
@@ -246,7 +252,7 @@ fn load() -> Option<FunctionLists> {
     proxy.C_GetTokenInfo = Some(C_GetTokenInfo);
     proxy.C_FindObjectsInit = Some(C_FindObjectsInit);
     proxy.C_FindObjects = Some(C_FindObjects);
-    proxy.C_GetMechanismInfo = Some(C_GetMechanismInfo);
+    proxy.C_GetMechanismList = Some(C_GetMechanismList);
     proxy.C_EncryptInit = Some(C_EncryptInit);
     Some(FunctionLists { _library: library, real, proxy: Mutex::new(proxy) })
 }

@@ -120,7 +120,10 @@ fn a_tpm_passes_the_check_until_power_losses_lock_it() {
         command.args(["--token-label", "n1", "--pin-env", "PIN", "--module"]).arg(swtpm::module());
         finish(command.envs(tpm.env()), code)
     };
-    assert_eq!(check_tpm(&tpm, 0).0["mechanism"], "RSA-OAEP");
+    let (result, error) = check_tpm(&tpm, 0);
+    assert_eq!(result["mechanism"], "RSA-OAEP");
+    assert_eq!(result["token"]["model"], "SW TPM");
+    assert!(!error.contains("Mechanism"), "{error}");
     for _ in 0..3 {
         assert!(tpm.labels().is_empty());
         tpm.lose_power();
