@@ -1,7 +1,7 @@
 //! The node's PKCS#11 token, which wraps the node's Shamir share of the root key. Each *share
 //! epoch* (one numbered sharing of a root key) has a separate wrapping key in the token, so the
-//! destruction of the key makes all copies of the share file useless. `unseal::own_share` is the
-//! caller.
+//! destruction of the key makes all copies of the share file useless, unless a copy of the key
+//! survives (`docs/reference/hsms.md`). `unseal::own_share` is the caller.
 //!
 //! Key labels have the form `conclave/<domain>/<Raft id>/<epoch>`, so several nodes can share an
 //! HSM token.
