@@ -24,7 +24,7 @@ mod schema;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -35,6 +35,7 @@ const FILES: [&str; 14] = [
     "conclave/v1/backup.proto",
     "conclave/v1/aws.proto",
     "conclave/record/v1/drill.proto",
+    "conclave/record/v1/certificate.proto",
     "conclave/v1/drill.proto",
     "conclave/v1/standby.proto",
     "conclave/seal/v1/seal.proto",
@@ -82,9 +83,11 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
 
 /// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    // The AWS API has no operation on roles, residency or links.
+    // The AWS API has no operation on roles, residency, links or certificates.
     let is_own = |name: &str| {
-        ["_roles.proto", "_residency.proto", "_links.proto"].iter().any(|end| name.ends_with(end))
+        ["_roles.proto", "_residency.proto", "_links.proto", "_certificates.proto"]
+            .iter()
+            .any(|end| name.ends_with(end))
     };
     let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
@@ -162,6 +165,8 @@ fn redacted_debug() -> String {
 /// Messages that can hold a secret, and therefore get a redacted `Debug`.
 const SECRET_BEARING: &[&str] = &[
     ".conclave.record.v1.Totp",
+    ".conclave.record.v1.IssuingCa",
+    ".conclave.v1.CreateEnrolmentTokenResponse",
     ".conclave.v1.EnrollMfaResponse",
     ".conclave.v1.VerifyMfaRequest",
     ".conclave.record.v1.AccessKey",

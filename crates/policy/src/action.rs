@@ -111,6 +111,14 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:SuspendLink",
     "conclave:RemoveLink",
     "conclave:ListLinks",
+    "conclave:ListCertificates",
+    "conclave:RevokeCertificate",
+    "conclave:RenewCertificate",
+    "conclave:CreateEnrolmentToken",
+    "conclave:CreateIssuingCa",
+    "conclave:EnableIssuingCa",
+    "conclave:RetireIssuingCa",
+    "conclave:GetIssuingCa",
 ];
 
 /// The actions that take an encryption context.

@@ -185,7 +185,8 @@ condition_keys! {
             Only(&[&["kms:DisableKey", "kms:ScheduleKeyDeletion", "kms:DeleteImportedKeyMaterial"]]),
             "Whole days since the last use of the key. Absent if the key was never used.";
         Roles: "conclave:Roles", Text, LIST,
-            Only(&[&["conclave:CreatePrincipal", "conclave:SetPrincipalRoles", "conclave:RequestRole"]]),
+            Only(&[&["conclave:CreatePrincipal", "conclave:SetPrincipalRoles", "conclave:RequestRole"],
+                   &["conclave:CreateEnrolmentToken"]]),
             "The roles that the request names.";
     }
     with_parameter {

@@ -13,7 +13,7 @@
 use std::fmt;
 use std::ops::Bound;
 
-/// The type of a record. Kinds below 32 are public: stored unencrypted under fixed ids, so that
+/// The type of a record. Kinds below 32 are public: stored unencrypted, so that
 /// sealed nodes can read them. For the remaining kinds, the node that proposes a write encrypts the
 /// blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,6 +49,8 @@ pub enum Kind {
     Placement = 14,
     /// Keeps all clients but operators out, after a recovery.
     ClientHold = 15,
+    /// The renewals and revocations that descend from one certificate.
+    CertificateFamily = 16,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -81,11 +83,15 @@ pub enum Kind {
     Link = 75,
     /// A change of a multi-region key that another domain must hear about, a child of the link.
     SyncTask = 76,
+    /// An entry of the inventory of certificates.
+    CertificateEntry = 77,
+    /// The issuing CA with its key, a singleton.
+    IssuingCa = 78,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 31] = [
+    pub const ALL: [Kind; 34] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -101,6 +107,7 @@ impl Kind {
         Kind::FeatureLevel,
         Kind::Placement,
         Kind::ClientHold,
+        Kind::CertificateFamily,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,
@@ -117,6 +124,8 @@ impl Kind {
         Kind::Residency,
         Kind::Link,
         Kind::SyncTask,
+        Kind::CertificateEntry,
+        Kind::IssuingCa,
     ];
 
     /// Whether records of this kind are stored unencrypted.

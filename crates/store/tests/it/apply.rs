@@ -332,7 +332,7 @@ fn commands_of_a_newer_version_are_fatal() {
         change(&mut batch);
         command(NOW, Op::Batch(batch))
     };
-    let kind = corrupt(|batch| batch.txns[1].writes[0].record[0] = 77);
+    let kind = corrupt(|batch| batch.txns[1].writes[0].record[0] = 250);
     let guard = corrupt(|batch| batch.guards[0].record[0] = 78);
     let write = corrupt(|batch| batch.txns[1].writes[0].op = None);
     let mut store = store();
@@ -340,7 +340,7 @@ fn commands_of_a_newer_version_are_fatal() {
     for (command, expected) in [
         (&newer, Fatal::FeatureLevel { needed }),
         (&nothing, Fatal::UnknownOperation),
-        (&kind, Fatal::UnknownKind { kind: 77 }),
+        (&kind, Fatal::UnknownKind { kind: 250 }),
         (&guard, Fatal::UnknownKind { kind: 78 }),
         (&write, Fatal::UnknownWrite),
     ] {

@@ -215,7 +215,7 @@ fn a_use_guard_is_encoded_and_checked_like_other_guards() {
     assert_eq!(wide.body.validate(), Err(BodyError::TooManyGuards { count: 65 }));
     for (record, effect) in [
         (vec![64; 16], "txn 1/1 rejected Malformed"),
-        (vec![77; 17], "fatal UnknownKind { kind: 77 }"),
+        (vec![250; 17], "fatal UnknownKind { kind: 250 }"),
     ] {
         let mut batch = good.clone();
         let unchanged = proto::UseUnchanged { record, audit_index: None };
@@ -335,20 +335,20 @@ fn unknown_kinds_in_sets_parents_and_uses_are_fatal() {
             let Some(Condition::CountBelow(quota_guard)) = &mut b.guards[0].condition else {
                 panic!()
             };
-            quota_guard.child_set.as_mut().unwrap().kind = 77;
+            quota_guard.child_set.as_mut().unwrap().kind = 250;
         },
         |b| {
             let Some(Condition::CountBelow(quota_guard)) = &mut b.guards[0].condition else {
                 panic!()
             };
-            quota_guard.child_set.as_mut().unwrap().parent[0] = 77;
+            quota_guard.child_set.as_mut().unwrap().parent[0] = 250;
         },
-        |b| b.txns[0].writes[0].parent[0] = 77,
-        |b| b.txns[0].uses[0].record[0] = 77,
+        |b| b.txns[0].writes[0].parent[0] = 250,
+        |b| b.txns[0].uses[0].record[0] = 250,
         // Fatal even after a malformed write.
         |b| {
             b.txns[0].writes[0].record.truncate(3);
-            b.txns[0].uses[0].record[0] = 77;
+            b.txns[0].uses[0].record[0] = 250;
         },
     ];
     let good =
@@ -357,7 +357,7 @@ fn unknown_kinds_in_sets_parents_and_uses_are_fatal() {
         let mut batch = batch_of(std::slice::from_ref(&good));
         corrupt(&mut batch);
         let fatal = check_command(&command(NOW, Op::Batch(batch)));
-        assert_eq!(fatal, Err(Fatal::UnknownKind { kind: 77 }));
+        assert_eq!(fatal, Err(Fatal::UnknownKind { kind: 250 }));
     }
 }
 
