@@ -36,16 +36,25 @@ pub fn create_ca(
     days: u32,
     now: SystemTime,
 ) -> Result<IssuedCertificate, IssueError> {
-    let mut params = params(format!("{cluster} Conclave CA"), &Validity::new(days, now)?)?;
-    params.subject_alt_names = vec![uri_name(identity::ca_uri(cluster))?];
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let params = root_params(cluster, &Validity::new(days, now)?)?;
     let key = new_key()?;
     let certificate = params.self_signed(&*key).map_err(IssueError::Certificate)?;
     Ok(IssuedCertificate {
         certificate_pem: certificate.pem(),
         key_pem: PrivateKeyPem::from_key(&key),
     })
+}
+
+/// The path length of 1 leaves room for an issuing CA.
+fn root_params(
+    cluster: &ClusterName,
+    validity: &Validity,
+) -> Result<CertificateParams, IssueError> {
+    let mut params = params(format!("{cluster} Conclave CA"), validity)?;
+    params.subject_alt_names = vec![uri_name(identity::ca_uri(cluster))?];
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(params)
 }
 
 /// Generates a private key and a certificate signing request (PKCS #10), so the key never has to
@@ -75,7 +84,7 @@ pub struct GeneratedRequest {
 /// The public key of a verified request. The request's signature proves possession of the private
 /// key.
 #[derive(Debug)]
-pub struct CertificateRequest(rcgen::PublicKey);
+pub struct CertificateRequest(pub(crate) rcgen::PublicKey);
 
 impl CertificateRequest {
     /// Parses a request and verifies the signature. Names and extensions in the request are
@@ -96,6 +105,7 @@ pub struct CertificateAuthority {
     cluster: ClusterName,
     not_before: i64,
     not_after: i64,
+    allows_intermediates: bool,
     key: Zeroizing<KeyPair>,
 }
 
@@ -125,7 +135,32 @@ impl CertificateAuthority {
         }
         let not_before = parsed.validity().not_before.timestamp();
         let not_after = parsed.validity().not_after.timestamp();
-        Ok(Self { certificate, cluster, not_before, not_after, key })
+        let constraints = parsed.basic_constraints().ok().flatten();
+        let allows_intermediates =
+            constraints.is_some_and(|it| it.value.path_len_constraint != Some(0));
+        Ok(Self { certificate, cluster, not_before, not_after, allows_intermediates, key })
+    }
+
+    /// Whether the path length allows an intermediate CA. Conclave ignores the path length of a
+    /// root, but OpenSSL and Go do not.
+    pub fn allows_intermediates(&self) -> bool {
+        self.allows_intermediates
+    }
+
+    /// The certificate of this CA with room for an issuing CA, in PEM. The key, the name and the
+    /// dates stay, so all issued certificates are valid under both.
+    ///
+    /// # Errors
+    /// [`IssueError::ForeignRoot`] unless [`create_ca`] has made the CA.
+    pub fn reissue(&self) -> Result<String, IssueError> {
+        let validity = Validity { not_before: self.not_before, not_after: self.not_after };
+        let params = root_params(&self.cluster, &validity)?;
+        let certificate = params.self_signed(&*self.key).map_err(IssueError::Certificate)?;
+        let subject = |der| identity::parse(der).map(|it| it.subject().as_raw().to_vec());
+        if subject(certificate.der()) != subject(&self.certificate) {
+            return Err(IssueError::ForeignRoot);
+        }
+        Ok(certificate.pem())
     }
 
     /// The cluster that the CA issues for.
@@ -247,7 +282,7 @@ impl CertificateAuthority {
         Ok(params)
     }
 
-    fn certify(
+    pub(crate) fn certify(
         &self,
         params: CertificateParams,
         key: &impl PublicKeyData,
@@ -260,7 +295,7 @@ impl CertificateAuthority {
 
     /// Computes a validity period within the validity of the CA. A certificate that outlived the CA
     /// would stop working before its own expiry date, without warning.
-    fn validity(&self, days: u32, now: SystemTime) -> Result<Validity, IssueError> {
+    pub(crate) fn validity(&self, days: u32, now: SystemTime) -> Result<Validity, IssueError> {
         let now_secs = unix_secs(now).ok_or(IssueError::Clock)?;
         let mut validity = Validity::new(days, now)?;
         if self.not_after < now_secs {
@@ -300,7 +335,7 @@ pub struct IssuedCertificate {
 pub struct PrivateKeyPem(Zeroizing<String>);
 
 impl PrivateKeyPem {
-    fn from_key(key: &KeyPair) -> Self {
+    pub(crate) fn from_key(key: &KeyPair) -> Self {
         Self(Zeroizing::new(key.serialize_pem()))
     }
 
@@ -356,6 +391,15 @@ pub enum IssueError {
     /// The certificate would expire after the CA.
     #[error("the CA expires on {day}; ask for at most {days_left} days or create a new CA")]
     OutlivesCa { day: String, days_left: i64 },
+    /// OpenSSL and Go would refuse the node certificates of an issuing CA under this root.
+    #[error(
+        "the root has a path length of 0, so most clients would refuse renewed node certificates; \
+         run `conclave pki reissue-ca`, and give all clients the new CA file first"
+    )]
+    NoIntermediates,
+    /// Another tool has made the root.
+    #[error("`conclave pki` has not made this CA; reissue it with the tool that has")]
+    ForeignRoot,
     /// The operating system gave no randomness.
     #[error("the operating system gave no randomness; nothing was issued, try again")]
     Randomness,
@@ -368,12 +412,12 @@ pub enum IssueError {
 }
 
 /// Certificates are backdated to tolerate clock skew between machines.
-const BACKDATED_SECS: i64 = 5 * 60;
+pub(crate) const BACKDATED_SECS: i64 = 5 * 60;
 
 /// A validity period, in Unix seconds.
-struct Validity {
-    not_before: i64,
-    not_after: i64,
+pub(crate) struct Validity {
+    pub(crate) not_before: i64,
+    pub(crate) not_after: i64,
 }
 
 impl Validity {
@@ -387,7 +431,10 @@ impl Validity {
     }
 }
 
-fn params(common_name: String, validity: &Validity) -> Result<CertificateParams, IssueError> {
+pub(crate) fn params(
+    common_name: String,
+    validity: &Validity,
+) -> Result<CertificateParams, IssueError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
@@ -406,12 +453,12 @@ fn new_serial() -> Result<SerialNumber, IssueError> {
     Ok(SerialNumber::from_slice(&bytes))
 }
 
-fn new_key() -> Result<Zeroizing<KeyPair>, IssueError> {
+pub(crate) fn new_key() -> Result<Zeroizing<KeyPair>, IssueError> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
     key.map(Zeroizing::new).map_err(IssueError::Certificate)
 }
 
-fn uri_name(uri: String) -> Result<SanType, IssueError> {
+pub(crate) fn uri_name(uri: String) -> Result<SanType, IssueError> {
     uri.try_into().map(SanType::URI).map_err(IssueError::Certificate)
 }
 

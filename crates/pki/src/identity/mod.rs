@@ -5,12 +5,15 @@
 //! A parsed identity is trustworthy only after the chain is verified. The TLS verifiers do both
 //! steps.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, net::IpAddr, sync::Arc};
 
 use rustls_pki_types::CertificateDer;
 use thiserror::Error;
-use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
+use x509_parser::{
+    certificate::X509Certificate, extensions::GeneralName, prelude::FromDer, x509::X509Name,
+};
 
+use crate::lineage::Lineage;
 use crate::name::{ClusterName, NameError, NodeName, PrincipalName, RegionName, truncated};
 
 /// Whether a certificate belongs to a client or a node.
@@ -45,6 +48,18 @@ pub struct Identity {
     region: Option<RegionName>,
     serial: String,
     certificate: Arc<[u8]>,
+    /// Shared, because errors carry an identity.
+    facts: Arc<IssuanceFacts>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct IssuanceFacts {
+    lineage: Lineage,
+    issuer: String,
+    is_from_issuing_ca: bool,
+    tbs_sha256: [u8; 32],
+    not_before: i64,
+    not_after: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -70,11 +85,26 @@ impl Identity {
             Subject::Node(_) => region(certificate)?,
             Subject::Client(_) => None,
         };
+        let serial = serial(certificate)?;
+        let owner = match &subject {
+            Subject::Client(name) => format!("client/{name}"),
+            Subject::Node(name) => format!("node/{name}"),
+        };
+        let issuer = certificate.issuer().to_string();
+        let facts = IssuanceFacts {
+            lineage: Lineage::new(&owner, &serial),
+            issuer: printable(&issuer).chars().take(ISSUER_CHARS_MAX).collect(),
+            is_from_issuing_ca: is_issuing_ca(certificate.issuer()),
+            tbs_sha256: sha256(certificate.tbs_certificate.as_ref()),
+            not_before: certificate.validity().not_before.timestamp(),
+            not_after: certificate.validity().not_after.timestamp(),
+        };
         Ok(Self {
             region,
             cluster,
             subject,
-            serial: serial(certificate)?,
+            serial,
+            facts: Arc::new(facts),
             certificate: certificate.as_raw().into(),
         })
     }
@@ -129,6 +159,37 @@ impl Identity {
     /// The end-entity certificate, in DER.
     pub fn certificate(&self) -> &Arc<[u8]> {
         &self.certificate
+    }
+
+    /// The certificate's place among its renewals.
+    pub fn lineage(&self) -> &Lineage {
+        &self.facts.lineage
+    }
+
+    /// The issuer's distinguished name for people: printable, and at most 200 characters.
+    pub fn issuer(&self) -> &str {
+        &self.facts.issuer
+    }
+
+    /// Whether a domain's issuing CA has signed the certificate, which then needs a record.
+    pub fn is_from_issuing_ca(&self) -> bool {
+        self.facts.is_from_issuing_ca
+    }
+
+    /// The SHA-256 of the signed part. Anybody can change an ECDSA signature and keep it valid, so a
+    /// hash of the whole certificate would not identify the certificate.
+    pub fn tbs_sha256(&self) -> &[u8; 32] {
+        &self.facts.tbs_sha256
+    }
+
+    /// The first second of validity, in Unix time.
+    pub fn not_before(&self) -> i64 {
+        self.facts.not_before
+    }
+
+    /// The last second of validity, in Unix time.
+    pub fn not_after(&self) -> i64 {
+        self.facts.not_after
     }
 }
 
@@ -197,6 +258,11 @@ pub(crate) const ISSUE_HINT: &str =
 
 const SCHEME: &str = "spiffe://";
 
+/// The organizational unit in the subject of every issuing CA.
+pub(crate) const ISSUING_CA_UNIT: &str = "Conclave issuing CA";
+
+const ISSUER_CHARS_MAX: usize = 200;
+
 /// Longest serial number, in bytes (RFC 5280 section 4.1.2.2).
 const SERIAL_BYTES_MAX: usize = 20;
 
@@ -234,6 +300,39 @@ pub(crate) fn serial(certificate: &X509Certificate<'_>) -> Result<String, Identi
         return Err(IdentityError::Serial);
     }
     Ok(hex::encode(number))
+}
+
+pub(crate) fn is_issuing_ca(name: &X509Name<'_>) -> bool {
+    name.iter_organizational_unit().any(|unit| unit.as_str().ok() == Some(ISSUING_CA_UNIT))
+}
+
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes);
+    *digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+/// The DNS names and IP addresses of a certificate.
+pub(crate) fn hosts(certificate: &X509Certificate<'_>) -> Result<Vec<String>, IdentityError> {
+    let names = certificate.subject_alternative_name().map_err(|_| IdentityError::Unreadable)?;
+    let names = names.iter().flat_map(|extension| &extension.value.general_names);
+    Ok(names
+        .filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(printable(name)),
+            GeneralName::IPAddress(bytes) => address(bytes).map(|address| address.to_string()),
+            _ => None,
+        })
+        .collect())
+}
+
+fn address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from).ok();
+    v4.or_else(|| <[u8; 16]>::try_from(bytes).map(IpAddr::from).ok())
+}
+
+/// Replaces control characters, so a foreign certificate cannot send escape sequences to the
+/// terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
 /// Reads the region of a node. An invalid region is an error, because a node without a region
@@ -283,129 +382,4 @@ fn parse_uri(uri: &str) -> Result<(ClusterName, Subject), IdentityError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use rcgen::{CertificateParams, KeyPair, SanType, SerialNumber};
-
-    use super::*;
-
-    fn certificate(uris: &[&str], serial: &[u8]) -> CertificateDer<'static> {
-        let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
-        params.serial_number = Some(SerialNumber::from_slice(serial));
-        for uri in uris {
-            params.subject_alt_names.push(SanType::URI((*uri).try_into().unwrap()));
-        }
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
-    }
-
-    fn read(uris: &[&str]) -> Result<Identity, IdentityError> {
-        Identity::from_der(&certificate(uris, &[0x0a, 1]))
-    }
-
-    #[test]
-    fn the_two_shapes_are_read() {
-        let client = read(&["spiffe://prod-1/client/billing.eu_1"]).unwrap();
-        assert_eq!(client.kind(), IdentityKind::Client);
-        assert_eq!(client.cluster().as_ref(), "prod-1");
-        assert_eq!(client.name(), "billing.eu_1");
-        assert_eq!(client.principal().map(AsRef::as_ref), Some("billing.eu_1"));
-        assert_eq!(client.node(), None);
-        assert_eq!(client.serial(), "0a01");
-        assert_eq!(client.to_string(), "spiffe://prod-1/client/billing.eu_1");
-
-        let node = read(&["spiffe://prod-1/node/n1"]).unwrap();
-        assert_eq!(node.kind(), IdentityKind::Node);
-        assert_eq!(node.node().map(AsRef::as_ref), Some("n1"));
-        assert_eq!(node.principal(), None);
-    }
-
-    #[test]
-    fn everything_else_is_refused() {
-        for uri in [
-            "spiffe://c",
-            "spiffe://c/",
-            "spiffe://c/node",
-            "spiffe://c/node/",
-            "spiffe://c/node/n1/",
-            "spiffe://c/node/n1/x",
-            "spiffe://c//node/n1",
-            "spiffe://c/node//n1",
-            "spiffe:///node/n1",
-            "spiffe://c/admin/n1",
-            "spiffe://c/Node/n1",
-            "spiffe://c/node/N1",
-            "spiffe://C/node/n1",
-            "SPIFFE://c/node/n1",
-            "Spiffe://c/node/n1",
-            "https://c/node/n1",
-            "spiffe:c/node/n1",
-            " spiffe://c/node/n1",
-            "spiffe://c/node/n1 ",
-            "spiffe://c/node/n%31",
-            "spiffe://c/%6eode/n1",
-            "spiffe://c/node/n1?x=1",
-            "spiffe://c/node/n1#x",
-            "spiffe://c:443/node/n1",
-            "spiffe://u@c/node/n1",
-            "spiffe://c/client/../node/n1",
-            "spiffe://c/node/..",
-            "spiffe://c/node/n1\0",
-            "",
-        ] {
-            let found = read(&[uri]);
-            assert!(
-                matches!(found, Err(IdentityError::Shape(_) | IdentityError::Name(_))),
-                "{uri:?}: {found:?}"
-            );
-        }
-    }
-
-    /// With two URIs, two parsers could disagree about the identity.
-    #[test]
-    fn one_uri_and_no_more() {
-        let node = "spiffe://c/node/n1";
-        assert_eq!(read(&[]), Err(IdentityError::UriCount(0)));
-        for second in ["spiffe://c/client/a", node, "SPIFFE://c/node/n2", "https://c.example/"] {
-            assert_eq!(read(&[node, second]), Err(IdentityError::UriCount(2)));
-            assert_eq!(read(&[second, node]), Err(IdentityError::UriCount(2)));
-        }
-    }
-
-    #[test]
-    fn only_a_node_has_a_region() {
-        let region = |kind: &str, state: &str| {
-            let mut params = CertificateParams::default();
-            params.distinguished_name.push(rcgen::DnType::StateOrProvinceName, state);
-            let uri = format!("spiffe://c/{kind}/a");
-            params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
-            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-            Identity::from_der(certificate.der()).map(|identity| identity.region().cloned())
-        };
-        assert_eq!(region("node", "eu-west"), Ok("eu-west".parse().ok()));
-        assert_eq!(region("node", "New York"), Err(IdentityError::Region));
-        assert_eq!(region("client", "eu-west"), Ok(None));
-        assert_eq!(region("client", "New York"), Ok(None));
-    }
-
-    #[test]
-    fn serials_are_positive_numbers_of_at_most_20_bytes() {
-        let read = |serial: &[u8]| {
-            let certificate = certificate(&["spiffe://c/node/n1"], serial);
-            Identity::from_der(&certificate).map(|identity| identity.serial().to_owned())
-        };
-        assert_eq!(read(&[0xff, 0]), Ok("ff00".to_owned()));
-        assert_eq!(read(&[0x7f; 20]), Ok("7f".repeat(20)));
-        assert_eq!(read(&[0x7f; 21]), Err(IdentityError::Serial));
-        assert_eq!(read(&[0]), Err(IdentityError::Serial));
-    }
-
-    #[test]
-    fn bytes_that_are_no_certificate_are_refused() {
-        let good = certificate(&["spiffe://c/node/n1"], &[1]);
-        let trailing = [good.as_ref(), b"x"].concat();
-        for bad in [b"".as_slice(), b"junk", &good[..good.len() - 1], &trailing] {
-            let found = Identity::from_der(&CertificateDer::from(bad));
-            assert_eq!(found, Err(IdentityError::Unreadable));
-        }
-        assert_eq!(peer_identity(&[]), Err(IdentityError::NoCertificate));
-    }
-}
+mod tests;
