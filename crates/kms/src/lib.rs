@@ -61,6 +61,15 @@ pub mod links {
     pub use crate::operations::replication::{FollowUp, check_response, sync_response};
 }
 
+/// Revocation, the inventory and the issuing CA, for the parts of a node outside a decision.
+pub mod certificates {
+    pub use crate::model::certificate_family::{CERTIFICATES_LEVEL, Standing};
+    pub use crate::model::refusal::certificate::CertificateRefusal;
+    pub use crate::operations::certificates::{
+        certificate_standing, find_expiring_certificates, read_certificates, read_issuing_ca,
+    };
+}
+
 pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;

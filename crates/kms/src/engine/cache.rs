@@ -15,6 +15,7 @@ use conclave_store::{BlobDigest, Kind, RecordId};
 use prost::Message;
 
 use crate::model::access::{Role, Settings, default_key_policy};
+use crate::model::certificate_family::Family;
 use crate::model::key_ref::DomainInfo;
 use crate::model::records::{
     AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
@@ -51,6 +52,8 @@ pub(crate) enum CachedRecord {
     Role(Arc<Role>),
     Settings(Arc<Settings>),
     Residency(Arc<Rules>),
+    CertificateFamily(Arc<Family>),
+    CertificateEntry(Arc<record::CertificateEntry>),
     /// The record of a deleted principal or role, which only keeps the name taken.
     Deleted,
 }
@@ -79,6 +82,12 @@ impl CachedRecord {
                 let record::Residency { version, rules } = Message::decode(plaintext.expose())?;
                 let rules = Rules::parse(version, &rules).map_err(|error| invalid(error.into()))?;
                 Self::Residency(rules.into())
+            }
+            Kind::CertificateFamily => {
+                Self::CertificateFamily(Family(Message::decode(plaintext.expose())?).into())
+            }
+            Kind::CertificateEntry => {
+                Self::CertificateEntry(Arc::new(Message::decode(plaintext.expose())?))
             }
             _ => return Err(RecordError::Misplaced),
         })

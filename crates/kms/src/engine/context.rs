@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use conclave_crypto::Entropy;
+use conclave_pki::Identity;
 use conclave_proto::audit;
 use conclave_seal::Keyring;
 use conclave_store::View;
@@ -50,8 +51,8 @@ pub struct Caller {
     pub principal: String,
     /// The serial number of the client certificate, in lower-case hex. Empty with an access key.
     pub certificate_serial: String,
-    /// The client certificate in DER, for approvals and second factors. `None` with an access key.
-    pub certificate: Option<Arc<[u8]>>,
+    /// The verified certificate of the connection. `None` with an access key.
+    pub certificate: Option<Arc<Identity>>,
     /// The access key that has signed the request. The decision checks that the key still exists.
     pub access_key_id: Option<AccessKeyId>,
     /// The remote `host:port` of the connection.

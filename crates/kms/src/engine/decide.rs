@@ -11,7 +11,7 @@
 
 use conclave_crypto::Secret;
 
-use super::authorize::authorize;
+use super::authorize::{authorize, check_certificate};
 use super::computation::Computation;
 use super::context::RequestContext;
 use super::link_question::LinkQuestion;
@@ -19,6 +19,7 @@ use super::plan::{DecideError, Plan};
 use super::request::{Request, RequestKind};
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
 use crate::model::access_key::AccessKeyId;
+use crate::model::action::Action;
 
 /// The result of [`decide`].
 #[derive(Debug)]
@@ -98,10 +99,14 @@ pub fn find_access_key(
 /// Describes the request in the audit entry, and authorizes the request.
 fn admit(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<(), Abort> {
     let targets = txn.describe(request.action(), request.audit_fields(txn.domain));
+    if !matches!(request.kind, RequestKind::Scheduled(_) | RequestKind::Linked(_)) {
+        check_certificate(txn, request)?;
+    }
     let reason = match request.kind {
         RequestKind::Scheduled(_) => "schedule",
         RequestKind::Linked(_) => "link",
         RequestKind::Approved(_) => "approval:operators",
+        _ if request.action() == Action::EnrolClient => "enrolment-token",
         _ => return authorize(txn, request, targets),
     };
     txn.entry.decided_by = vec![reason.to_owned()];

@@ -2,6 +2,7 @@
 //!
 //! The engine knows operations only through the traits in `request.rs`. Start at `decide.rs`.
 
+mod abort;
 pub(crate) mod audit_fields;
 pub(crate) mod authorize;
 pub(crate) mod cache;

@@ -48,8 +48,8 @@ pub(crate) trait Operation: fmt::Debug + Send + Sync {
 
 /// An operation without an idempotency record: a retry runs the operation again.
 ///
-/// API operations of this kind write no records. Scheduled actions and administrative steps may
-/// write, and rely on guards to take effect only once.
+/// Scheduled actions and administrative steps may write, and rely on guards to take effect only
+/// once. Among the API operations of this kind, only those on certificates write records.
 pub(crate) trait ReadOperation: Operation {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort>;
 }

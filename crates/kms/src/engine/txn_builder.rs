@@ -17,15 +17,15 @@ use conclave_audit::new_entry;
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{audit, record};
 use conclave_seal::Keyring;
+use conclave_store::limits::MAX_WRITES_PER_TXN;
 use conclave_store::{RecordId, RecordUse, TxnBody, Write, newest_key_version};
 use prost::Message;
 
+pub(crate) use super::abort::Abort;
 use super::audit_fields::{AccessTargets, AuditFields};
 use super::cache::Cache;
-use super::computation::Computation;
 use super::context::{Caller, RequestContext};
 use super::idempotency::{IdempotencyRecord, WriteOutcome};
-use super::link_question::LinkQuestion;
 use super::plan::{DecideError, Plan};
 use super::reads::{DOMAIN, Reads, RecordGuards, key_record_id, scheduled_action_record_id};
 use super::response::Response;
@@ -36,8 +36,6 @@ use crate::model::key_state::check_usable;
 use crate::model::material::{KeyPair, Material};
 use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord, StoredKey};
 use crate::model::refusal::Refusal;
-use crate::model::refusal::invalid::Invalid;
-use crate::model::refusal::link::LinkRefusal;
 use crate::model::spec::KeyUsage;
 
 /// The transaction of a request, under construction. Operations read through `reads` and write
@@ -56,6 +54,8 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) entry: audit::Entry,
     /// The keys whose policies have allowed the request.
     pub(crate) authorized_keys: Vec<KeyId>,
+    /// The new entry of the caller's certificate in the inventory. Even a refusal writes the entry.
+    pub(crate) certificate_use: Option<(RecordId, Box<record::CertificateEntry>)>,
     is_principal_unknown: bool,
     /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
     /// in the request.
@@ -83,6 +83,7 @@ impl<'a> TxnBuilder<'a> {
             cache: ctx.cache,
             entry: ctx.caller.new_audit_entry("", (ctx.node, ctx.region), ctx.now_ms),
             authorized_keys: Vec::new(),
+            certificate_use: None,
             is_principal_unknown: false,
             resources: Vec::new(),
             writes: Vec::new(),
@@ -351,6 +352,12 @@ impl<'a> TxnBuilder<'a> {
             self.key_uses.clear();
             self.returns_import_token = false;
         }
+        if let Some((record, entry)) = self.certificate_use.take()
+            && self.writes.len() < MAX_WRITES_PER_TXN
+            && self.writes.iter().all(|write| write.record != record)
+        {
+            self.put_message(record, &*entry);
+        }
         let (idempotency_key, idempotency_record) = match fingerprint {
             None => (None, Vec::new()),
             Some(_) if self.is_principal_unknown || matches!(reply, Err(Refusal::ClientsHeld)) => {
@@ -399,48 +406,6 @@ impl<'a> TxnBuilder<'a> {
 
 fn is_encrypted_write(write: &Write) -> bool {
     write.blob().is_some() && !write.record.kind().is_public()
-}
-
-/// The reason why an operation ends without a response.
-pub(crate) enum Abort {
-    /// An expected outcome. The plan has an audit entry, but no writes.
-    Refused(Refusal),
-    /// An internal error, without a plan.
-    Failed(DecideError),
-    /// A slow computation must run first.
-    NeedsComputation(Computation),
-    /// Another domain must answer first.
-    NeedsAnswer(Box<LinkQuestion>),
-}
-
-impl From<LinkRefusal> for Abort {
-    fn from(refusal: LinkRefusal) -> Self {
-        Self::Refused(refusal.into())
-    }
-}
-
-impl From<Computation> for Abort {
-    fn from(computation: Computation) -> Self {
-        Self::NeedsComputation(computation)
-    }
-}
-
-impl From<Refusal> for Abort {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
-    }
-}
-
-impl From<Invalid> for Abort {
-    fn from(invalid: Invalid) -> Self {
-        Self::Refused(invalid.into())
-    }
-}
-
-impl From<DecideError> for Abort {
-    fn from(error: DecideError) -> Self {
-        Self::Failed(error)
-    }
 }
 
 /// A response and, for a mutation, the outcome to store for retries.

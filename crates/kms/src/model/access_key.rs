@@ -46,6 +46,8 @@ pub(crate) struct AccessKey {
     /// ASCII text.
     pub(crate) secret: Secret,
     pub(crate) created_ms: u64,
+    /// The certificate that has made the key. Empty for a key from before feature level 5.
+    pub(crate) certificate_serial: String,
 }
 
 impl AccessKey {
@@ -56,6 +58,6 @@ impl AccessKey {
         let mut random = Secret::zeroed(SECRET_RANDOM_BYTES);
         entropy.fill(random.expose_mut());
         let secret = Secret::from_vec(URL_SAFE.encode(random.expose()).into_bytes());
-        Self { id: AccessKeyId(id), secret, created_ms: now_ms }
+        Self { id: AccessKeyId(id), secret, created_ms: now_ms, certificate_serial: String::new() }
     }
 }

@@ -11,6 +11,7 @@
 mod access;
 pub(crate) mod admin;
 mod aliases;
+pub(crate) mod certificates;
 mod encryption;
 pub(crate) mod environment;
 mod grants;

@@ -88,6 +88,22 @@ macro_rules! operation_table {
             /// The news in a greeting of the other domain.
             conclave UpdateLink: internal, roles [];
 
+            // Certificates. The domain's settings let every principal renew its own.
+            conclave ListCertificates: list(certificates::ListCertificates::parse), roles [Operator, Auditor], level 5;
+            conclave RevokeCertificate: read(certificates::RevokeCertificate::parse), roles [Operator], level 5;
+            conclave RenewCertificate: read(certificates::RenewCertificate::parse), roles [], costly, level 5;
+            conclave CreateEnrolmentToken: read(certificates::CreateEnrolmentToken::parse),
+                roles [Operator], costly, level 5;
+            /// The token authorizes the action, without a policy.
+            conclave EnrolClient: read(certificates::EnrolClient::parse), roles [], costly, level 5;
+            conclave CreateIssuingCa: read(certificates::CreateIssuingCa::parse), roles [Operator], costly, level 5;
+            conclave EnableIssuingCa: write(certificates::EnableIssuingCa::parse), roles [Operator], costly, level 5;
+            conclave RetireIssuingCa: write(certificates::RetireIssuingCa::parse), roles [Operator], level 5;
+            conclave GetIssuingCa: read(certificates::GetIssuingCa::parse), roles [Operator, Auditor], level 5;
+            /// The uses of certificates in calls without an audit entry.
+            conclave RecordCertificateUses: internal, roles [];
+            conclave PruneCertificates: internal, roles [];
+
             // The audit log.
             conclave ListAudit: internal, roles [Auditor];
             conclave ExportAudit: internal, roles [Auditor];

@@ -51,7 +51,7 @@ pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
     Caller {
         principal: connection.identity.name().to_owned(),
         certificate_serial: connection.identity.serial().to_owned(),
-        certificate: Some(Arc::clone(connection.identity.certificate())),
+        certificate: Some(Arc::clone(&connection.identity)),
         access_key_id: None,
         source_address: connection.remote.to_string(),
         request_id: meta.request_id.clone(),

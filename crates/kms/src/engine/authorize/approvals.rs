@@ -14,6 +14,7 @@ use conclave_proto::audit::{Approval, ApprovalStatement, Pair};
 use conclave_store::{Kind, RecordId};
 use prost::Message;
 
+use super::certificate::is_revoked;
 use super::check::{Check, Evaluation, evaluate_all};
 use super::subject::Subject;
 use crate::engine::plan::DecideError;
@@ -150,7 +151,8 @@ fn new_statement(
     (id, statement)
 }
 
-/// Keeps only the signatures that count now. An approver may have been deleted since signing.
+/// Keeps only the signatures that count now. Since the signing, the approver may have been deleted,
+/// or the certificate revoked.
 fn valid_signatures(
     txn: &mut TxnBuilder<'_>,
     subject: &Subject,
@@ -162,6 +164,7 @@ fn valid_signatures(
             && signed.approver != subject.principal.name
             && txn.reads.principal(&signed.approver)?.is_some()
             && verify_approval(&statement, &signed)
+            && !is_revoked(txn, &signed.certificate)?
         {
             signatures.push(signed);
         }

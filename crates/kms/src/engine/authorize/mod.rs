@@ -1,6 +1,6 @@
 //! Authorization: the key policy and the caller's identity policies must allow a request.
 //!
-//! `decide` calls [`authorize`] before an operation runs. The steps are:
+//! `decide` calls [`authorize`] after [`check_certificate`], before an operation runs. The steps are:
 //!
 //! 1. `subject.rs` reads the caller's principal, the caller's roles and the domain's settings.
 //! 2. `check.rs` turns each resource of the request into a *check*, and evaluates the check.
@@ -11,17 +11,21 @@
 //! request's transaction conflicts, and the server decides the request again.
 
 mod approvals;
+mod certificate;
 mod check;
 mod denial;
 mod level_changes;
+mod operators;
 mod subject;
 
 use conclave_proto::audit::AccessCheck;
 
 pub(crate) use self::approvals::APPROVALS_MAX;
+pub(crate) use self::certificate::check_certificate;
 pub(crate) use self::check::allows_policy_change;
 use self::check::{Check, evaluate_all};
 pub use self::level_changes::find_policy_changes;
+pub(crate) use self::operators::use_operator_approvals;
 pub(crate) use self::subject::MFA_SESSION_MS;
 use self::subject::Subject;
 use super::audit_fields::AccessTargets;

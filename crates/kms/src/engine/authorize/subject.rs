@@ -82,7 +82,7 @@ impl Subject {
 /// The time since the caller proved a TOTP code with the certificate of this request.
 fn mfa_age_seconds(txn: &TxnBuilder<'_>, principal: &PrincipalRecord) -> Option<u64> {
     let (_, totp) = principal.totp.as_ref()?;
-    let certificate = sha256(&[txn.caller.certificate.as_ref()?]);
+    let certificate = sha256(&[txn.caller.certificate.as_ref()?.certificate()]);
     let session = totp.sessions.iter().find(|it| it.certificate_sha256 == certificate)?;
     let age_ms = txn.now_ms.saturating_sub(session.verified_ms);
     (age_ms < MFA_SESSION_MS).then_some(age_ms / 1000)

@@ -18,19 +18,21 @@
 //! The *keyring* holds the *domain keys*, which encrypt the records and are numbered by *epoch*.
 
 mod access;
+mod certificates;
 mod links;
 mod residency;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_crypto::Entropy;
+use conclave_crypto::{Entropy, Secret};
 use conclave_proto::record;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainKeyError};
 use conclave_store::{ChildSet, GuardDigest, Kind, LastUse, RecordId, TimeMs, TxnBody, View};
 use prost::Message;
 
+pub(crate) use self::certificates::ISSUING_CA;
 pub use self::links::LINKS_LEVEL;
 pub(crate) use self::links::LINKS_MAX;
 use super::cache::{Cache, CachedRecord};
@@ -405,7 +407,10 @@ impl<'a> Reads<'a> {
         let Some(blob) = self.view.blob(&record)? else {
             return Err(DecideError::Vanished { record });
         };
-        let plaintext = self.keyring.decrypt_record(&record, &blob)?;
+        let plaintext = match record.kind().is_public() {
+            true => Secret::copy_from(&blob),
+            false => self.keyring.decrypt_record(&record, &blob)?,
+        };
         let decoded = CachedRecord::decode(record.kind(), &plaintext);
         decoded.map_err(|source| DecideError::Record { record, source })
     }

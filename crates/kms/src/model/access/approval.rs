@@ -1,5 +1,6 @@
 //! The signatures of approvers.
 
+use conclave_pki::mask_certificate;
 use conclave_proto::audit::ApprovalSignature;
 use webpki::EndEntityCert;
 use webpki::aws_lc_rs::{
@@ -14,7 +15,7 @@ pub fn approval_message(statement: &[u8]) -> Vec<u8> {
 /// Whether the key of the approver's certificate has signed `statement`. Checks neither the issuer
 /// nor the name of the certificate.
 pub fn verify_approval(statement: &[u8], signed: &ApprovalSignature) -> bool {
-    let (der, message) = (signed.certificate.as_slice().into(), approval_message(statement));
+    let (der, message) = (mask_certificate(&signed.certificate), approval_message(statement));
     let Ok(certificate) = EndEntityCert::try_from(&der) else { return false };
     [ECDSA_P256_SHA256, ECDSA_P384_SHA384, ED25519, RSA_PSS_2048_8192_SHA256_LEGACY_KEY]
         .into_iter()

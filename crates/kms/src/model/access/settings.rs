@@ -150,12 +150,14 @@ fn policy_text(settings: &v1::AccessSettings) -> String {
                "conclave:Approve", "conclave:DeleteApproval"]}},
   {{"Sid": "OwnPrincipal", "Effect": "Allow", "Resource": "arn:aws:iam::*:user/${{aws:username}}",
     "Action": ["conclave:CreateAccessKey", "conclave:DeleteAccessKey", "conclave:EnrollMfa",
-               "conclave:VerifyMfa", "conclave:EndRole"]}},
+               "conclave:VerifyMfa", "conclave:EndRole", "conclave:RenewCertificate"]}},
   {{"Sid": "DeletionProtection", "Effect": "Deny", "Resource": "*",
     "Action": ["kms:ScheduleKeyDeletion", "kms:DeleteImportedKeyMaterial"],
     "Condition": {{"NumericLessThan": {{"conclave:DaysSinceLastUse": {days}}}}}}},
   {{"Sid": "ApproveTemporaryRoles", "Effect": "Deny", "Action": "conclave:RequestRole", "Resource": "*",
     "Condition": {{"NumericLessThan": {{"conclave:Approvals": {role_threshold}}}}}}},
+  {{"Sid": "ApproveEnrolment", "Effect": "Deny", "Action": "conclave:CreateEnrolmentToken", "Resource": "*",
+    "Condition": {{"NumericLessThan": {{"conclave:Approvals": {threshold}}}}}}},
   {{"Sid": "ApproveSettings", "Effect": "Deny", "Action": "conclave:PutAccessSettings", "Resource": "*",
     "Condition": {{"NumericLessThan": {{"conclave:Approvals": {threshold}}}}}}}
 ]}}"#

@@ -5,6 +5,7 @@
 
 mod alias;
 mod approval;
+mod certificate_entry;
 mod encoding;
 mod grant;
 mod key;
@@ -15,6 +16,9 @@ mod shared_key;
 
 pub(crate) use alias::AliasRecord;
 pub(crate) use approval::ApprovalRecord;
+pub(crate) use certificate_entry::{
+    entry_after_use, entry_kind, entry_lineage, entry_record_id, new_certificate_entry,
+};
 pub use encoding::RecordError;
 pub(crate) use encoding::{stored_tags, tag_pairs};
 pub(crate) use grant::GrantRecord;

@@ -31,9 +31,10 @@ impl PrincipalRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Option<Self>, RecordError> {
         let stored = record::Principal::decode(plaintext.expose())?;
         let mut access_keys = Vec::new();
-        for record::AccessKey { id, secret, created_ms } in stored.access_keys {
+        for record::AccessKey { id, secret, created_ms, certificate_serial } in stored.access_keys {
             let id = AccessKeyId(id.try_into().map_err(|_| RecordError::Id)?);
-            access_keys.push(AccessKey { id, secret: Secret::from_vec(secret), created_ms });
+            let secret = Secret::from_vec(secret);
+            access_keys.push(AccessKey { id, secret, created_ms, certificate_serial });
         }
         let split =
             |mut totp: record::Totp| (Secret::from_vec(std::mem::take(&mut totp.secret)), totp);
@@ -110,7 +111,8 @@ impl PrincipalRecord {
 
 pub(crate) fn stored_access_key(key: &AccessKey) -> record::AccessKey {
     let (id, secret) = (key.id.0.to_vec(), key.secret.expose().to_vec());
-    record::AccessKey { id, secret, created_ms: key.created_ms }
+    let certificate_serial = key.certificate_serial.clone();
+    record::AccessKey { id, secret, created_ms: key.created_ms, certificate_serial }
 }
 
 /// Encodes the record of a new principal. Initialization writes this format too.

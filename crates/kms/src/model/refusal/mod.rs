@@ -4,14 +4,17 @@
 //! sees the message.
 
 pub(crate) mod bounds;
+pub(crate) mod certificate;
 pub(crate) mod exception;
 pub(crate) mod invalid;
 pub(crate) mod link;
 pub(crate) mod residency;
 
+use conclave_pki::issuing::IssuingError;
 use conclave_policy::PolicyError;
 use conclave_proto::audit;
 
+use self::certificate::CertificateRefusal;
 use self::exception::{Exception, GrpcCode, RefusalClass};
 use self::invalid::{Invalid, InvalidTags, MaterialError};
 use self::link::LinkRefusal;
@@ -32,6 +35,8 @@ pub enum Refusal {
     Residency(#[from] ResidencyRefusal),
     #[error(transparent)]
     Link(#[from] LinkRefusal),
+    #[error(transparent)]
+    Certificate(#[from] CertificateRefusal),
     #[error("Alias names beginning with alias/aws/ are reserved")]
     AliasReserved,
     #[error("Invalid marker: pass the NextMarker of the previous page, or list from the start")]
@@ -275,6 +280,12 @@ pub enum Refusal {
     Replayed { exception: Exception, message: String },
 }
 
+impl From<IssuingError> for Refusal {
+    fn from(error: IssuingError) -> Self {
+        Self::Certificate(error.into())
+    }
+}
+
 impl Refusal {
     pub(crate) fn unsupported(feature: impl Into<String>) -> Self {
         Self::Unsupported { feature: feature.into() }
@@ -287,6 +298,7 @@ impl Refusal {
             Self::Tags(_) => Exception::Tag,
             Self::Residency(refusal) => refusal.exception(),
             Self::Link(refusal) => refusal.exception(),
+            Self::Certificate(refusal) => refusal.exception(),
             Self::AliasReserved => Exception::NotAuthorized,
             Self::InvalidMarker => Exception::InvalidMarker,
             Self::InvalidKeyRef { .. }

@@ -111,7 +111,8 @@ impl WriteOperation for Approve {
             }
             .into());
         }
-        let certificate = txn.caller.certificate.as_deref().unwrap_or_default().to_vec();
+        let certificate = txn.caller.certificate.as_ref();
+        let certificate = certificate.map(|it| it.certificate().to_vec()).unwrap_or_default();
         check_len("certificate", certificate.len(), 1, CERTIFICATE_BYTES_MAX, "")?;
         let signed = ApprovalSignature { approver, certificate, signature: self.signature.clone() };
         if !verify_approval(&open.approval.statement, &signed) {

@@ -110,7 +110,7 @@ impl WriteOperation for VerifyMfa {
             return Err(Refusal::WrongMfaCode.into());
         };
         (state.last_step, state.failures) = (step, 0);
-        let certificate_sha256 = sha256(&[certificate]).to_vec();
+        let certificate_sha256 = sha256(&[certificate.certificate()]).to_vec();
         state.sessions.retain(|it| {
             it.certificate_sha256 != certificate_sha256 && now_ms < it.verified_ms + MFA_SESSION_MS
         });

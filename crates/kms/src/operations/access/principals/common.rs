@@ -32,7 +32,7 @@ pub(crate) fn find_other_principal(
     find_principal(txn, name.as_str())
 }
 
-pub(super) fn check_roles_exist(txn: &mut TxnBuilder<'_>, roles: &Roles) -> Result<(), Abort> {
+pub(crate) fn check_roles_exist(txn: &mut TxnBuilder<'_>, roles: &Roles) -> Result<(), Abort> {
     for name in roles.names() {
         txn.reads.role(name)?.ok_or_else(|| Refusal::UnknownRole { name: name.clone() })?;
     }

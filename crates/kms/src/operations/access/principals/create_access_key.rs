@@ -41,7 +41,10 @@ impl WriteOperation for CreateAccessKey {
             return Err(Refusal::AccessKeyLimit.into());
         }
         let record = txn.reads.principal_record_id(&principal.name);
-        let key = AccessKey::generate(record, txn.now_ms, txn.entropy);
+        let mut key = AccessKey::generate(record, txn.now_ms, txn.entropy);
+        if txn.reads.has_certificates_level()? {
+            key.certificate_serial.clone_from(&txn.caller.certificate_serial);
+        }
         txn.add_parameter("AccessKeyId", key.id.to_string());
         let mut stored = principal.to_stored();
         stored.access_keys.push(stored_access_key(&key));

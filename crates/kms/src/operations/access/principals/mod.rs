@@ -1,6 +1,6 @@
 //! Principals: the names in client certificates, with roles and access keys.
 
-pub(super) mod common;
+pub(crate) mod common;
 mod create_access_key;
 mod create_principal;
 mod delete_access_key;

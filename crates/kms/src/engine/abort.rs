@@ -1,0 +1,65 @@
+//! The early end of an operation.
+
+use conclave_pki::issuing::IssuingError;
+
+use super::computation::Computation;
+use super::link_question::LinkQuestion;
+use super::plan::DecideError;
+use crate::model::refusal::Refusal;
+use crate::model::refusal::certificate::CertificateRefusal;
+use crate::model::refusal::invalid::Invalid;
+use crate::model::refusal::link::LinkRefusal;
+
+/// The reason why an operation ends without a response.
+pub(crate) enum Abort {
+    /// An expected outcome. The plan has an audit entry, but no writes.
+    Refused(Refusal),
+    /// An internal error, without a plan.
+    Failed(DecideError),
+    /// A slow computation must run first.
+    NeedsComputation(Computation),
+    /// Another domain must answer first.
+    NeedsAnswer(Box<LinkQuestion>),
+}
+
+impl From<LinkRefusal> for Abort {
+    fn from(refusal: LinkRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<Computation> for Abort {
+    fn from(computation: Computation) -> Self {
+        Self::NeedsComputation(computation)
+    }
+}
+
+impl From<Refusal> for Abort {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Invalid> for Abort {
+    fn from(invalid: Invalid) -> Self {
+        Self::Refused(invalid.into())
+    }
+}
+
+impl From<DecideError> for Abort {
+    fn from(error: DecideError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<CertificateRefusal> for Abort {
+    fn from(refusal: CertificateRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<IssuingError> for Abort {
+    fn from(error: IssuingError) -> Self {
+        Self::Refused(error.into())
+    }
+}

@@ -1,0 +1,72 @@
+//! The check of the caller's certificate, before any policy: the certificate is not revoked, and the
+//! domain has a record of it if the issuing CA has signed it.
+
+use conclave_pki::{Identity, IdentityKind};
+
+use crate::engine::plan::DecideError;
+use crate::engine::request::Request;
+use crate::engine::txn_builder::{Abort, TxnBuilder};
+use crate::model::action::Action;
+use crate::model::certificate_family::{Family, Standing};
+use crate::model::records::{entry_after_use, entry_record_id};
+use crate::model::refusal::certificate::CertificateRefusal;
+
+/// A request updates the last use of its certificate only if the inventory is further behind. All
+/// other requests write nothing.
+const USE_PRECISION_MS: u64 = 10 * 60_000;
+
+/// Checks the certificate of the caller, if any, and notes its use.
+pub(crate) fn check_certificate(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<(), Abort> {
+    let caller = txn.caller;
+    let Some(certificate) = caller.certificate.as_deref() else { return Ok(()) };
+    let record = entry_record_id(certificate.lineage());
+    let entry = txn.reads.unguarded_certificate_entry(record)?;
+    // An entry proves the level, which saves nearly every request a read and a guard.
+    let has_level = entry.is_some() || txn.reads.has_certificates_level()?;
+    let family = if has_level { txn.reads.family(certificate.lineage())? } else { None };
+    let standing = family.as_deref().unwrap_or(&Family::default()).standing(certificate);
+    let checked = match standing {
+        Standing::Token if request.action() == Action::EnrolClient => Ok(()),
+        Standing::Good if certificate.kind() == IdentityKind::Node => {
+            Err(CertificateRefusal::NodeKeyAlone)
+        }
+        standing => standing.require_good(certificate),
+    };
+    if let Err(refusal) = checked {
+        txn.mark_principal_unknown();
+        txn.entry.decided_by = vec!["certificate:refused".to_owned()];
+        return Err(refusal.into());
+    }
+    // A step of a procedure may go into a membership entry, which takes only the step's writes.
+    if has_level && request.digest.is_some() {
+        let used = entry_after_use(entry.as_deref(), certificate, txn.now_ms, USE_PRECISION_MS);
+        txn.certificate_use = used.map(|used| (record, Box::new(used)));
+    }
+    Ok(())
+}
+
+impl Standing {
+    /// The refusal for every standing but [`Standing::Good`].
+    ///
+    /// # Errors
+    /// The reason, in words for the holder of `certificate`.
+    pub fn require_good(self, certificate: &Identity) -> Result<(), CertificateRefusal> {
+        let serial = || certificate.serial().to_owned();
+        match self {
+            Self::Good => Ok(()),
+            Self::Token => Err(CertificateRefusal::OnlyToken),
+            Self::Revoked => Err(CertificateRefusal::Revoked { serial: serial() }),
+            Self::Unrecorded => Err(CertificateRefusal::Unrecorded { serial: serial() }),
+        }
+    }
+}
+
+/// Whether the certificate with which an approver has signed is revoked by now.
+pub(super) fn is_revoked(txn: &mut TxnBuilder<'_>, der: &[u8]) -> Result<bool, DecideError> {
+    let Ok(certificate) = Identity::from_der(&der.into()) else { return Ok(false) };
+    if !txn.reads.has_certificates_level()? {
+        return Ok(false);
+    }
+    let family = txn.reads.family(certificate.lineage())?;
+    Ok(family.is_some_and(|family| family.standing(&certificate) == Standing::Revoked))
+}

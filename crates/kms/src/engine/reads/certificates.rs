@@ -1,0 +1,82 @@
+//! Reads of the records about certificates. An older node stops at a guard on these records, so a
+//! caller checks the feature level first, or has found such a record.
+
+use std::sync::Arc;
+
+use conclave_pki::lineage::Lineage;
+use conclave_proto::record;
+use conclave_store::{Kind, RecordId};
+use prost::Message;
+
+use super::{Reads, misplaced};
+use crate::engine::cache::CachedRecord;
+use crate::engine::plan::DecideError;
+use crate::model::certificate_family::{CERTIFICATES_LEVEL, Family};
+
+pub(crate) const ISSUING_CA: RecordId = RecordId::singleton(Kind::IssuingCa);
+
+impl Reads<'_> {
+    pub(crate) fn has_certificates_level(&mut self) -> Result<bool, DecideError> {
+        Ok(self.feature_level()? >= CERTIFICATES_LEVEL)
+    }
+
+    /// `None` stands for a family without members.
+    pub(crate) fn family(&mut self, lineage: &Lineage) -> Result<Option<Arc<Family>>, DecideError> {
+        let record = Family::record_id(lineage);
+        as_family(record, self.read_cached(record)?)
+    }
+
+    pub(crate) fn unguarded_family(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<Arc<Family>>, DecideError> {
+        as_family(record, self.unguarded(record)?.map(|(_, decoded)| decoded))
+    }
+
+    /// A guard would make all requests of a certificate conflict with each update of its last use.
+    /// Whoever changes another part of an entry also writes the family, which requests do guard.
+    pub(crate) fn unguarded_certificate_entry(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<Arc<record::CertificateEntry>>, DecideError> {
+        match self.unguarded(record)? {
+            None => Ok(None),
+            Some((_, CachedRecord::CertificateEntry(entry))) => Ok(Some(entry)),
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    /// Never adds the entry to the cache, since a scan would evict all other records.
+    pub(crate) fn unguarded_listed_entry(
+        &self,
+        record: RecordId,
+    ) -> Result<record::CertificateEntry, DecideError> {
+        self.unguarded_message(record)?.ok_or(DecideError::Vanished { record })
+    }
+
+    pub(crate) fn issuing_ca(&mut self) -> Result<record::IssuingCa, DecideError> {
+        if !self.has_certificates_level()? {
+            return Ok(record::IssuingCa::default());
+        }
+        Ok(self.read_uncached(ISSUING_CA)?.unwrap_or_default())
+    }
+
+    pub(crate) fn has_member_named(&mut self, name: &str) -> Result<bool, DecideError> {
+        let record = RecordId::singleton(Kind::Members);
+        self.guard(record);
+        let Some(blob) = self.view.blob(&record)? else { return Ok(false) };
+        let stored = record::Members::decode(&blob[..]).map_err(|_| misplaced(record))?;
+        Ok(stored.members.iter().any(|member| member.name == name))
+    }
+}
+
+fn as_family(
+    record: RecordId,
+    decoded: Option<CachedRecord>,
+) -> Result<Option<Arc<Family>>, DecideError> {
+    match decoded {
+        None => Ok(None),
+        Some(CachedRecord::CertificateFamily(family)) => Ok(Some(family)),
+        Some(_) => Err(misplaced(record)),
+    }
+}

@@ -1,0 +1,158 @@
+//! A *family*: a certificate with all certificates that were renewed from it.
+//!
+//! One record holds a whole family, and every request guards the family of its certificate. So a
+//! revocation is a single write, and a concurrent renewal either conflicts or is revoked too.
+//! A certificate that was neither renewed nor revoked has no record.
+
+use conclave_pki::Identity;
+use conclave_pki::lineage::Lineage;
+use conclave_proto::record::{CertificateFamily, FamilyMember};
+use conclave_store::{Kind, RecordId};
+
+/// The feature level of revocation, the inventory and the issuing CA.
+pub const CERTIFICATES_LEVEL: u32 = 5;
+/// From this size on, a renewal forgets expired members.
+const MEMBERS_KEPT: usize = 32;
+/// The members that one renewal forgets. Each takes a write.
+const FORGOTTEN_MAX: usize = 16;
+/// The size at which a family refuses renewals.
+pub(crate) const MEMBERS_MAX: usize = 256;
+/// Revocations of forgotten members may add this many members, within the size limit of a record.
+const LATE_REVOCATIONS_MAX: usize = 64;
+
+/// What the records say about a certificate with a valid chain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// The certificate proves its name.
+    Good,
+    /// An enrolment token, which proves nothing but the right to enrol.
+    Token,
+    /// The certificate or an ancestor is revoked.
+    Revoked,
+    /// The key of an issuing CA has signed the certificate, but the domain has not issued it.
+    Unrecorded,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Family(pub(crate) CertificateFamily);
+
+impl Family {
+    pub(crate) fn record_id(lineage: &Lineage) -> RecordId {
+        RecordId::new(Kind::CertificateFamily, lineage.family_id())
+    }
+
+    pub(crate) fn members(&self) -> &[FamilyMember] {
+        &self.0.members
+    }
+
+    /// Searches from the end, because the certificates in use are the newest.
+    pub(crate) fn member(&self, serial: &str) -> Option<&FamilyMember> {
+        self.members().iter().rfind(|member| member.serial == serial)
+    }
+
+    pub(crate) fn standing(&self, certificate: &Identity) -> Standing {
+        if self.is_revoked(certificate.lineage(), certificate.serial()) {
+            return Standing::Revoked;
+        }
+        if !certificate.is_from_issuing_ca() {
+            return Standing::Good;
+        }
+        let member = self.member(certificate.serial());
+        match member.filter(|member| member.tbs_sha256 == certificate.tbs_sha256()) {
+            None => Standing::Unrecorded,
+            Some(member) if member.is_token => Standing::Token,
+            Some(_) => Standing::Good,
+        }
+    }
+
+    /// A forgotten certificate counts as revoked if it may descend from a revoked member.
+    pub(crate) fn is_revoked(&self, lineage: &Lineage, serial: &str) -> bool {
+        if let Some(member) = self.member(serial) {
+            return member.revoked_ms != 0;
+        }
+        let mut revoked = self.members().iter().filter(|member| member.revoked_ms != 0);
+        revoked.any(|member| lineage.of_relative(&member.serial).may_precede(lineage))
+    }
+
+    /// Whether `serial` is the certificate `ancestor`, which has `lineage`, or a descendant. If the
+    /// family has forgotten either certificate, every later generation counts.
+    pub(crate) fn descends_from(&self, serial: &str, ancestor: &str, lineage: &Lineage) -> bool {
+        let (Some(member), Some(_)) = (self.member(serial), self.member(ancestor)) else {
+            return serial == ancestor || lineage.may_precede(&lineage.of_relative(serial));
+        };
+        let line = std::iter::successors(Some(member), |member| self.member(&member.parent));
+        line.take(self.members().len()).any(|member| member.serial == ancestor)
+    }
+
+    /// Revokes `serial` and its descendants, and returns their serials.
+    pub(crate) fn revoke(
+        &mut self,
+        (serial, lineage): (&str, &Lineage),
+        not_after_ms: u64,
+        now_ms: u64,
+    ) -> Vec<String> {
+        let serials = self.members().iter().map(|member| member.serial.clone());
+        let mut revoked: Vec<_> =
+            serials.filter(|member| self.descends_from(member, serial, lineage)).collect();
+        if self.member(serial).is_none() {
+            revoked.insert(0, serial.to_owned());
+            // The first certificate of a family with members is a member or has expired, so a full
+            // family leaves out only certificates that no node accepts.
+            if self.members().len() < MEMBERS_MAX + LATE_REVOCATIONS_MAX {
+                let serial = serial.to_owned();
+                self.0.members.push(FamilyMember { serial, not_after_ms, ..Default::default() });
+            }
+        }
+        for member in &mut self.0.members {
+            if member.revoked_ms == 0 && revoked.contains(&member.serial) {
+                member.revoked_ms = now_ms;
+            }
+        }
+        revoked
+    }
+
+    /// Records that the issuing CA has made `issued`, from `parent` or as an enrolment token.
+    pub(crate) fn add(&mut self, issued: &Identity, parent: Option<&Identity>) {
+        if let Some(origin) = parent.filter(|parent| self.member(parent.serial()).is_none()) {
+            self.0.members.push(FamilyMember {
+                serial: origin.serial().to_owned(),
+                not_after_ms: end_ms(origin),
+                ..Default::default()
+            });
+        }
+        self.0.members.push(FamilyMember {
+            serial: issued.serial().to_owned(),
+            parent: parent.map_or("", Identity::serial).to_owned(),
+            tbs_sha256: issued.tbs_sha256().to_vec(),
+            not_after_ms: end_ms(issued),
+            revoked_ms: 0,
+            is_token: parent.is_none(),
+        });
+    }
+
+    /// Removes the oldest expired certificates of the issuing CA from a large family, and returns
+    /// their serials. The children of such a certificate move to its parent.
+    pub(crate) fn forget_expired(&mut self, now_ms: u64) -> Vec<String> {
+        let is_expired = |it: &FamilyMember| !it.tbs_sha256.is_empty() && it.not_after_ms < now_ms;
+        let mut forgotten = Vec::new();
+        while self.members().len() >= MEMBERS_KEPT && forgotten.len() < FORGOTTEN_MAX {
+            let Some(position) = self.members().iter().position(is_expired) else { break };
+            let gone = self.0.members.remove(position);
+            for child in self.0.members.iter_mut().filter(|it| it.parent == gone.serial) {
+                child.parent.clone_from(&gone.parent);
+            }
+            forgotten.push(gone.serial);
+        }
+        forgotten
+    }
+}
+
+/// Unix seconds as milliseconds. A time before 1970 becomes 0.
+pub(crate) fn unix_ms(seconds: i64) -> u64 {
+    u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)
+}
+
+/// The end of a certificate's validity, in Unix milliseconds.
+pub(crate) fn end_ms(certificate: &Identity) -> u64 {
+    unix_ms(certificate.not_after())
+}

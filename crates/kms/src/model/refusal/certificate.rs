@@ -1,0 +1,94 @@
+//! The refusals that concern certificates and the issuing CA.
+
+use conclave_pki::issuing::IssuingError;
+use conclave_seal::approval::ApprovalError;
+
+use super::exception::Exception;
+
+/// The reason why a certificate, or a request about certificates, is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum CertificateRefusal {
+    #[error("the certificate {serial} is revoked; get a new one with `conclave pki issue`")]
+    Revoked { serial: String },
+    #[error(
+        "this node has no record that the domain has issued the certificate {serial}; after a \
+         restore, or for a sealed node, use a certificate from `conclave pki issue`"
+    )]
+    Unrecorded { serial: String },
+    #[error("the certificate {serial} has expired; get a new one with `conclave pki issue`")]
+    Expired { serial: String },
+    #[error("an enrolment token is good only for `conclave certificate enrol`")]
+    OnlyToken,
+    #[error("a node's TLS key alone authorizes nothing; an open node renews its own certificate")]
+    NodeKeyAlone,
+    #[error("only a certificate authorizes this request, never an access key")]
+    NoCertificate,
+    #[error("the certificate of this connection is not an enrolment token")]
+    NotToken,
+    #[error("the enrolment token was used already; if you have not used it, tell an operator")]
+    TokenUsed,
+    #[error("the enrolment token has ended, because {0}; ask for a new token")]
+    TokenVoid(&'static str),
+    #[error("{name} is or was the name of {of}; an enrolment token needs a new name")]
+    NameInUse { name: String, of: &'static str },
+    #[error(
+        "certificates are managed from feature level 5 on; first run `conclave upgrade finalize`"
+    )]
+    TooEarly,
+    #[error("{given:?} is not a serial number, which has up to 40 hexadecimal digits")]
+    Serial { given: String },
+    #[error("{given:?} is not a kind of certificate; write client or node")]
+    Kind { given: String },
+    #[error(
+        "the domain has not seen a certificate {serial} of {owner}; compare with `conclave \
+         certificate list`, or confirm with --unseen"
+    )]
+    Unseen { owner: String, serial: String },
+    #[error("the domain has no active issuing CA; see `conclave certificate ca --help`")]
+    NoCa,
+    #[error("the issuing CA does not renew node certificates")]
+    NoNodeRenewal,
+    #[error("the issuing CA is outside its period of validity; enable a CA that is valid now")]
+    CaNotValid,
+    #[error(
+        "the domain does not have the key of this certificate; sign the request of `conclave \
+         certificate ca request`"
+    )]
+    OtherKey,
+    #[error("the issuing CA needs the approvals of k operators: {source}")]
+    NotApproved { source: ApprovalError },
+    #[error(
+        "{max} unexpired certificates descend from the same first certificate; give each machine \
+         its own first certificate, or renew less often"
+    )]
+    FamilyFull { max: usize },
+    #[error(transparent)]
+    Issuing(#[from] IssuingError),
+}
+
+impl CertificateRefusal {
+    pub(super) fn exception(&self) -> Exception {
+        match self {
+            Self::Revoked { .. }
+            | Self::Unrecorded { .. }
+            | Self::Expired { .. }
+            | Self::OnlyToken
+            | Self::NodeKeyAlone
+            | Self::NoCertificate
+            | Self::NotToken
+            | Self::TokenUsed
+            | Self::TokenVoid(_)
+            | Self::NotApproved { .. }
+            | Self::Issuing(IssuingError::OtherName { .. }) => Exception::AccessDenied,
+            Self::NameInUse { .. } => Exception::AlreadyExists,
+            Self::TooEarly => Exception::UnsupportedOperation,
+            Self::Serial { .. } | Self::Kind { .. } | Self::OtherKey | Self::Issuing(_) => {
+                Exception::Validation
+            }
+            Self::Unseen { .. } => Exception::NotFound,
+            Self::NoCa | Self::NoNodeRenewal | Self::CaNotValid => Exception::InvalidState,
+            Self::FamilyFull { .. } => Exception::LimitExceeded,
+        }
+    }
+}

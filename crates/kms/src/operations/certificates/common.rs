@@ -1,0 +1,133 @@
+//! The shared part of all issuances.
+
+use conclave_pki::issuing::{Issued, IssuingCa, IssuingChain, IssuingKey, RenewalRequest, Terms};
+use conclave_pki::lineage::Lineage;
+use conclave_pki::{Identity, IdentityKind};
+use conclave_proto::record;
+use conclave_store::Write;
+use prost::Message;
+
+use crate::model::certificate_family::{Family, MEMBERS_MAX, end_ms};
+use crate::model::records::{entry_record_id, new_certificate_entry};
+use crate::operations::prelude::*;
+
+pub(super) fn require_level(txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+    match txn.reads.has_certificates_level()? {
+        true => Ok(()),
+        false => Err(CertificateRefusal::TooEarly.into()),
+    }
+}
+
+pub(super) fn own_certificate<'a>(txn: &TxnBuilder<'a>) -> Result<&'a Identity, Abort> {
+    let caller = txn.caller;
+    let certificate = caller.certificate.as_deref().filter(|_| caller.access_key_id.is_none());
+    Ok(certificate.ok_or(CertificateRefusal::NoCertificate)?)
+}
+
+pub(super) fn now_seconds(txn: &TxnBuilder<'_>) -> i64 {
+    i64::try_from(txn.now_ms / 1000).unwrap_or(i64::MAX)
+}
+
+/// The issuing CA, ready to sign.
+pub(super) struct ActiveCa {
+    pub(super) signer: IssuingCa,
+    client_lifetime_seconds: u32,
+    node_lifetime_seconds: u32,
+}
+
+impl ActiveCa {
+    pub(super) fn read(txn: &mut TxnBuilder<'_>) -> Result<Self, Abort> {
+        require_level(txn)?;
+        let stored = txn.reads.issuing_ca()?;
+        if stored.key.is_empty() {
+            return Err(CertificateRefusal::NoCa.into());
+        }
+        let chain = IssuingChain::parse(&stored.chain_pem)?;
+        if !chain.validity().contains(&now_seconds(txn)) {
+            return Err(CertificateRefusal::CaNotValid.into());
+        }
+        Ok(Self {
+            signer: IssuingCa { key: IssuingKey::from_pkcs8(&stored.key)?, chain },
+            client_lifetime_seconds: stored.client_lifetime_seconds,
+            node_lifetime_seconds: stored.node_lifetime_seconds,
+        })
+    }
+
+    /// Issues and records the successor of `present`, whose standing the caller has checked.
+    pub(super) fn issue_successor(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        present: &Identity,
+        request: &RenewalRequest,
+    ) -> Result<Issued, Abort> {
+        let lifetime = match present.kind() {
+            IdentityKind::Client => self.client_lifetime_seconds,
+            IdentityKind::Node => self.node_lifetime_seconds,
+        };
+        if lifetime == 0 {
+            return Err(CertificateRefusal::NoNodeRenewal.into());
+        }
+        let lineage = present.lineage();
+        let mut family = read_family(txn, lineage)?;
+        for serial in family.forget_expired(txn.now_ms) {
+            txn.delete(entry_record_id(&lineage.of_relative(&serial)));
+        }
+        if family.members().len() >= MEMBERS_MAX {
+            return Err(CertificateRefusal::FamilyFull { max: MEMBERS_MAX }.into());
+        }
+        let serial = &next_serial(txn, lineage)?;
+        let terms = Terms { serial, now: now_seconds(txn), lifetime };
+        let issued = self.signer.renew(present, request, terms)?;
+        family.add(&issued.identity, Some(present));
+        record_issuance(txn, &family, &issued.identity, None);
+        txn.add_parameter("RenewedFrom", present.serial().to_owned());
+        Ok(issued)
+    }
+}
+
+/// TLS checks the dates only at the start of a connection.
+pub(super) fn require_unexpired(txn: &TxnBuilder<'_>, certificate: &Identity) -> Result<(), Abort> {
+    if end_ms(certificate) < txn.now_ms {
+        return Err(CertificateRefusal::Expired { serial: certificate.serial().to_owned() }.into());
+    }
+    Ok(())
+}
+
+pub(super) fn next_serial(txn: &mut TxnBuilder<'_>, parent: &Lineage) -> Result<[u8; 20], Abort> {
+    let mut random = [0; 6];
+    txn.entropy.fill(&mut random);
+    Ok(parent.next_serial(random).ok_or(CertificateRefusal::FamilyFull { max: MEMBERS_MAX })?)
+}
+
+/// A copy for editing and writing back.
+pub(super) fn read_family(txn: &mut TxnBuilder<'_>, lineage: &Lineage) -> Result<Family, Abort> {
+    Ok(txn.reads.family(lineage)?.as_deref().cloned().unwrap_or_default())
+}
+
+pub(super) fn put_family(txn: &mut TxnBuilder<'_>, lineage: &Lineage, family: &Family) {
+    txn.write_all(&[Write::put(Family::record_id(lineage), family.0.encode_to_vec())]);
+}
+
+/// Writes the family and the inventory, and describes the new certificate in the audit entry.
+pub(super) fn record_issuance(
+    txn: &mut TxnBuilder<'_>,
+    family: &Family,
+    issued: &Identity,
+    token: Option<record::EnrolmentTerms>,
+) {
+    put_family(txn, issued.lineage(), family);
+    let entry = record::CertificateEntry { token, ..new_certificate_entry(issued) };
+    txn.put_message(entry_record_id(issued.lineage()), &entry);
+    txn.add_resource(owner_resource(issued.kind(), issued.name()));
+    txn.add_parameter("Serial", issued.serial().to_owned());
+    txn.add_parameter("NotAfterMs", end_ms(issued).to_string());
+    txn.add_parameter("TbsSha256", hex::encode(issued.tbs_sha256()));
+}
+
+/// The holder of a certificate, as a resource of an audit entry.
+pub(super) fn owner_resource(kind: IdentityKind, name: &str) -> String {
+    match kind {
+        IdentityKind::Client => format!("principal/{name}"),
+        IdentityKind::Node => format!("node/{name}"),
+    }
+}

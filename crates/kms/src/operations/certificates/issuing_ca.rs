@@ -1,0 +1,246 @@
+//! CreateIssuingCa, EnableIssuingCa, RetireIssuingCa and GetIssuingCa: the life cycle of the CA.
+//!
+//! The domain generates a *pending* key, the offline root certifies that key, and k operators make
+//! it the active key. No response and no audit entry contains a key.
+
+use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
+use conclave_proto::record;
+use conclave_proto::seal::{self, SignedApproval};
+use conclave_seal::approval;
+
+use super::common::{now_seconds, require_level};
+use crate::engine::authorize::use_operator_approvals;
+use crate::engine::context::RequestContext;
+use crate::engine::reads::ISSUING_CA;
+use crate::engine::request::{Request, RequestKind};
+use crate::model::certificate_family::unix_ms;
+use crate::model::refusal::bounds::{check_len, check_number};
+use crate::operations::prelude::*;
+
+const LIFETIME_SECONDS_MIN: u32 = 10;
+/// The limit of browsers and of Apple's TLS stack for server certificates.
+const LIFETIME_SECONDS_MAX: u32 = 398 * 86_400;
+
+#[derive(Debug)]
+pub(crate) struct CreateIssuingCa;
+
+impl CreateIssuingCa {
+    pub(crate) fn parse(_: v1::CreateIssuingCaRequest) -> Result<Self, Refusal> {
+        Ok(Self)
+    }
+}
+
+impl Operation for CreateIssuingCa {
+    fn action(&self) -> Action {
+        Action::CreateIssuingCa
+    }
+
+    fn describe(&self, _: &mut AuditFields<'_>) {}
+}
+
+impl ReadOperation for CreateIssuingCa {
+    /// Keeps a pending key, so neither a retry nor a second operator voids a signed request.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        require_level(txn)?;
+        let mut stored = txn.reads.issuing_ca()?;
+        if stored.pending_key.is_empty() {
+            stored.pending_key = IssuingKey::generate()?.to_pkcs8();
+            txn.put_message(ISSUING_CA, &stored);
+        }
+        let request_pem = IssuingKey::from_pkcs8(&stored.pending_key)?.ca_request()?;
+        Ok(Response::CreateIssuingCa(v1::CreateIssuingCaResponse { request_pem }))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct EnableIssuingCa {
+    chain: IssuingChain,
+    terms: seal::EnableIssuingCa,
+    approvals: Vec<SignedApproval>,
+}
+
+impl EnableIssuingCa {
+    pub(crate) fn parse(request: v1::EnableIssuingCaRequest) -> Result<Self, Refusal> {
+        check_len("approvals", request.approvals.len(), 0, approval::APPROVALS_MAX, "")?;
+        let chain = IssuingChain::parse(&request.chain_pem)?;
+        let check_lifetime = |field, seconds: u32| {
+            let seconds = seconds.try_into().unwrap_or(i32::MAX);
+            check_number(field, seconds, LIFETIME_SECONDS_MIN, LIFETIME_SECONDS_MAX)
+        };
+        check_lifetime("clientLifetimeSeconds", request.client_lifetime_seconds)?;
+        if request.node_lifetime_seconds != 0 {
+            check_lifetime("nodeLifetimeSeconds", request.node_lifetime_seconds)?;
+            if !chain.may_issue_nodes() {
+                let fault = "lacks the extended key usage serverAuth, which nodes need";
+                return Err(IssuingError::Unfit(fault).into());
+            }
+        }
+        let terms = seal::EnableIssuingCa {
+            certificate_sha256: chain.fingerprint().to_vec(),
+            client_lifetime_seconds: request.client_lifetime_seconds,
+            node_lifetime_seconds: request.node_lifetime_seconds,
+        };
+        Ok(Self { chain, terms, approvals: request.approvals })
+    }
+}
+
+impl Operation for EnableIssuingCa {
+    fn action(&self) -> Action {
+        Action::EnableIssuingCa
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("CertificateSha256", &hex::encode(&self.terms.certificate_sha256));
+        audit.put("ClientLifetimeSeconds", &self.terms.client_lifetime_seconds.to_string());
+        audit.put("NodeLifetimeSeconds", &self.terms.node_lifetime_seconds.to_string());
+    }
+}
+
+impl WriteOperation for EnableIssuingCa {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        require_level(txn)?;
+        let mut stored = txn.reads.issuing_ca()?;
+        let is_certified = |key: &[u8]| {
+            IssuingKey::from_pkcs8(key).is_ok_and(|key| key.public_key() == self.chain.public_key())
+        };
+        if is_certified(&stored.pending_key) {
+            stored.key = std::mem::take(&mut stored.pending_key);
+        } else if !is_certified(&stored.key) {
+            return Err(CertificateRefusal::OtherKey.into());
+        }
+        if !self.chain.validity().contains(&now_seconds(txn)) {
+            return Err(CertificateRefusal::CaNotValid.into());
+        }
+        let action = approval::Action::EnableIssuingCa(self.terms.clone());
+        use_operator_approvals(
+            txn,
+            &mut stored.changed_ms,
+            (&action, &self.approvals),
+            |source| CertificateRefusal::NotApproved { source }.into(),
+        )?;
+        stored.chain_pem = self.chain.to_pem();
+        stored.client_lifetime_seconds = self.terms.client_lifetime_seconds;
+        stored.node_lifetime_seconds = self.terms.node_lifetime_seconds;
+        txn.put_message(ISSUING_CA, &stored);
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::EnableIssuingCa(v1::EnableIssuingCaResponse {})
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct RetireIssuingCa;
+
+impl RetireIssuingCa {
+    pub(crate) fn parse(_: v1::RetireIssuingCaRequest) -> Result<Self, Refusal> {
+        Ok(Self)
+    }
+}
+
+impl Request {
+    /// The request that retires the issuing CA after the theft of a node. `None` if the domain has
+    /// no key of a CA. The request bypasses the role check, so verify the operators' approval first.
+    ///
+    /// # Errors
+    /// [`DecideError`] if the record cannot be read.
+    pub fn retire_stolen_ca(ctx: &mut RequestContext<'_>) -> Result<Option<Self>, DecideError> {
+        let has_key = has_key(&TxnBuilder::new(ctx).reads.issuing_ca()?);
+        Ok(has_key.then(|| Self::internal(RequestKind::Approved(Box::new(RetireIssuingCa)))))
+    }
+}
+
+impl Operation for RetireIssuingCa {
+    fn action(&self) -> Action {
+        Action::RetireIssuingCa
+    }
+
+    fn describe(&self, _: &mut AuditFields<'_>) {}
+}
+
+impl ReadOperation for RetireIssuingCa {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let stored = txn.reads.issuing_ca()?;
+        if has_key(&stored) {
+            let retired = record::IssuingCa {
+                key: Vec::new(),
+                pending_key: Vec::new(),
+                changed_ms: stored.changed_ms.max(txn.now_ms),
+                ..stored
+            };
+            txn.put_message(ISSUING_CA, &retired);
+        }
+        Ok(Response::Done)
+    }
+}
+
+/// A client's request takes effect once, so a late attempt cannot retire the next CA.
+impl WriteOperation for RetireIssuingCa {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        if !has_key(&txn.reads.issuing_ca()?) {
+            return Err(CertificateRefusal::NoCa.into());
+        }
+        ReadOperation::perform(self, txn)?;
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::RetireIssuingCa(v1::RetireIssuingCaResponse {})
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct GetIssuingCa;
+
+impl GetIssuingCa {
+    pub(crate) fn parse(_: v1::GetIssuingCaRequest) -> Result<Self, Refusal> {
+        Ok(Self)
+    }
+}
+
+impl Operation for GetIssuingCa {
+    fn action(&self) -> Action {
+        Action::GetIssuingCa
+    }
+
+    fn describe(&self, _: &mut AuditFields<'_>) {}
+}
+
+impl ReadOperation for GetIssuingCa {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        Ok(Response::GetIssuingCa(describe_ca(txn.reads.issuing_ca()?)))
+    }
+}
+
+/// Describes the issuing CA, from the node's own records.
+///
+/// # Errors
+/// [`DecideError`] if the record cannot be read.
+pub fn read_issuing_ca(
+    ctx: &mut RequestContext<'_>,
+) -> Result<v1::GetIssuingCaResponse, DecideError> {
+    TxnBuilder::new(ctx).reads.issuing_ca().map(describe_ca)
+}
+
+fn has_key(stored: &record::IssuingCa) -> bool {
+    !stored.key.is_empty() || !stored.pending_key.is_empty()
+}
+
+fn describe_ca(stored: record::IssuingCa) -> v1::GetIssuingCaResponse {
+    let state = match (stored.key.is_empty(), stored.chain_pem.is_empty()) {
+        (false, _) => "active",
+        (true, false) => "retired",
+        (true, true) => "none",
+    };
+    let chain = IssuingChain::parse(&stored.chain_pem);
+    v1::GetIssuingCaResponse {
+        state: state.to_owned(),
+        has_pending_key: !stored.pending_key.is_empty(),
+        not_after_ms: chain.map_or(0, |chain| unix_ms(*chain.validity().end())),
+        chain_pem: stored.chain_pem,
+        client_lifetime_seconds: stored.client_lifetime_seconds,
+        node_lifetime_seconds: stored.node_lifetime_seconds,
+        changed_ms: stored.changed_ms,
+    }
+}

@@ -1,0 +1,98 @@
+//! ListCertificates: returns a page of the inventory, after a ReadIndex.
+
+use conclave_store::{Kind, RecordId};
+
+use super::common::require_level;
+use crate::engine::context::RequestContext;
+use crate::model::certificate_family::Family;
+use crate::model::records::{entry_kind, entry_lineage};
+use crate::operations::prelude::*;
+use crate::params::{parse_record_marker, record_marker};
+
+#[derive(Debug)]
+pub(crate) struct ListCertificates {
+    limit: PageLimit,
+    after: Option<RecordId>,
+}
+
+impl ListCertificates {
+    pub(crate) fn parse(request: v1::ListCertificatesRequest) -> Result<Self, Refusal> {
+        let after = parse_record_marker(Kind::CertificateEntry, &request.marker)?;
+        Ok(Self { limit: PageLimit::parse(request.limit, 100, 1000)?, after })
+    }
+}
+
+impl Operation for ListCertificates {
+    fn action(&self) -> Action {
+        Action::ListCertificates
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("Limit", &self.limit.get().to_string());
+    }
+}
+
+impl ReadOperation for ListCertificates {
+    /// The order is by record id, which is a hash of the name and the serial.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        require_level(txn)?;
+        let (certificates, last) = read_page(txn, self.after.as_ref(), self.limit.get())?;
+        Ok(Response::ListCertificates(v1::ListCertificatesResponse {
+            certificates,
+            next_marker: last.as_ref().map(record_marker),
+            truncated: last.is_some(),
+        }))
+    }
+}
+
+/// A page of the inventory from the node's own records, with the `after` for the next page, if any.
+/// `ctx` must have the time.
+///
+/// # Errors
+/// [`DecideError`] if the records cannot be read.
+pub fn read_certificates(
+    ctx: &mut RequestContext<'_>,
+    after: Option<&RecordId>,
+) -> Result<(Vec<v1::CertificateInfo>, Option<RecordId>), DecideError> {
+    read_page(&TxnBuilder::new(ctx), after, 500)
+}
+
+fn read_page(
+    txn: &TxnBuilder<'_>,
+    after: Option<&RecordId>,
+    limit: usize,
+) -> Result<(Vec<v1::CertificateInfo>, Option<RecordId>), DecideError> {
+    let (page, truncated) = txn.reads.unguarded_page(Kind::CertificateEntry, after, limit);
+    let certificates = page.iter().map(|record| describe_entry(txn, *record));
+    Ok((certificates.collect::<Result<_, _>>()?, page.last().copied().filter(|_| truncated)))
+}
+
+fn describe_entry(
+    txn: &TxnBuilder<'_>,
+    record: RecordId,
+) -> Result<v1::CertificateInfo, DecideError> {
+    let entry = txn.reads.unguarded_listed_entry(record)?;
+    let family = txn.reads.unguarded_family(Family::record_id(&entry_lineage(&entry)))?;
+    let member = family.and_then(|it| it.member(&entry.serial).cloned()).unwrap_or_default();
+    let state = match &entry.token {
+        _ if member.revoked_ms != 0 => "revoked",
+        Some(token) if !token.enrolled_key_sha256.is_empty() => "used-token",
+        _ if entry.not_after_ms < txn.now_ms => "expired",
+        Some(_) => "token",
+        None => "valid",
+    };
+    Ok(v1::CertificateInfo {
+        kind: entry_kind(&entry).to_string(),
+        name: entry.name,
+        serial: entry.serial,
+        state: state.to_owned(),
+        issuer: entry.issuer,
+        issued_by_domain: !member.tbs_sha256.is_empty(),
+        renewed_from: member.parent,
+        not_before_ms: entry.not_before_ms,
+        not_after_ms: entry.not_after_ms,
+        first_use_ms: entry.first_use_ms,
+        last_use_ms: entry.last_use_ms,
+        revoked_ms: member.revoked_ms,
+    })
+}

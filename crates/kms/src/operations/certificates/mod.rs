@@ -1,0 +1,21 @@
+//! The inventory, the revocation and the renewal of certificates. docs/design/certificates.md has the
+//! reasons.
+
+mod common;
+mod create_enrolment_token;
+mod enrol_client;
+mod inventory;
+mod issuing_ca;
+mod list_certificates;
+mod renew_certificate;
+mod revoke_certificate;
+
+pub(crate) use create_enrolment_token::CreateEnrolmentToken;
+pub(crate) use enrol_client::EnrolClient;
+pub use inventory::{certificate_standing, find_expiring_certificates};
+pub use issuing_ca::read_issuing_ca;
+pub(crate) use issuing_ca::{CreateIssuingCa, EnableIssuingCa, GetIssuingCa, RetireIssuingCa};
+pub(crate) use list_certificates::ListCertificates;
+pub use list_certificates::read_certificates;
+pub(crate) use renew_certificate::RenewCertificate;
+pub(crate) use revoke_certificate::RevokeCertificate;

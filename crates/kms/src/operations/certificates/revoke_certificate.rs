@@ -1,0 +1,155 @@
+//! RevokeCertificate: stops a certificate with its descendants, and deletes their access keys.
+//!
+//! The operation has no idempotency record, because its lists do not fit into one. A repetition
+//! changes nothing.
+
+use conclave_pki::lineage::{Lineage, parse_serial};
+use conclave_pki::{Identity, IdentityKind};
+use conclave_proto::record;
+use conclave_store::{ReadError, View};
+
+use super::common::{owner_resource, put_family, read_family, require_level};
+use super::inventory::view_family;
+use crate::engine::request::Request;
+use crate::model::certificate_family::Family;
+use crate::model::principal::PrincipalName;
+use crate::model::records::entry_record_id;
+use crate::model::refusal::bounds::{check_len, truncated};
+use crate::operations::prelude::*;
+
+const REASON_BYTES_MAX: usize = 256;
+/// The serials in the audit entry. The first serial and the issuances tell the rest.
+const AUDITED_SERIALS_MAX: usize = 32;
+
+#[derive(Debug)]
+pub(crate) struct RevokeCertificate {
+    kind: IdentityKind,
+    name: PrincipalName,
+    serial: String,
+    lineage: Lineage,
+    reason: String,
+    allow_unseen: bool,
+}
+
+impl RevokeCertificate {
+    pub(crate) fn parse(request: v1::RevokeCertificateRequest) -> Result<Self, Refusal> {
+        let kind = match request.kind.as_str() {
+            "" | "client" => IdentityKind::Client,
+            "node" => IdentityKind::Node,
+            other => return Err(CertificateRefusal::Kind { given: truncated(other) }.into()),
+        };
+        // The name of a node is a valid name of a principal too.
+        let name = PrincipalName::parse(&request.name)?;
+        let malformed = || CertificateRefusal::Serial { given: truncated(&request.serial) };
+        let serial = parse_serial(&request.serial).ok_or_else(malformed)?;
+        check_len("reason", request.reason.len(), 0, REASON_BYTES_MAX, " bytes")?;
+        let lineage = Lineage::new(&format!("{kind}/{}", name.as_str()), &serial);
+        let v1::RevokeCertificateRequest { reason, allow_unseen, .. } = request;
+        Ok(Self { kind, name, serial, lineage, reason, allow_unseen })
+    }
+
+    fn covers(&self, family: &Family, serial: &str) -> bool {
+        family.descends_from(serial, &self.serial, &self.lineage)
+    }
+
+    /// Returns the deleted access keys, and the keys of unknown origin. The guard on the principal
+    /// stops a concurrent CreateAccessKey from slipping through.
+    fn delete_access_keys(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        family: &Family,
+    ) -> Result<(Vec<String>, Vec<String>), Abort> {
+        let (mut deleted, mut older) = (Vec::new(), Vec::new());
+        let Some(principal) = txn.reads.principal(self.name.as_str())? else {
+            return Ok((deleted, older));
+        };
+        let mut stored = principal.to_stored();
+        for key in &principal.access_keys {
+            if key.certificate_serial.is_empty() {
+                older.push(key.id.to_string());
+            } else if self.covers(family, &key.certificate_serial) {
+                stored.access_keys.retain(|kept| kept.id != key.id.0);
+                deleted.push(key.id.to_string());
+            }
+        }
+        if !deleted.is_empty() {
+            txn.put_principal(&stored);
+            txn.add_parameter("DeletedAccessKeys", deleted.join(","));
+        }
+        Ok((deleted, older))
+    }
+}
+
+impl Request {
+    /// Whether `request` would revoke `certificate`, by the records in `view`. The server asks this
+    /// about the certificates that its members use.
+    ///
+    /// # Errors
+    /// If the family cannot be read.
+    pub fn would_revoke(
+        view: &dyn View,
+        request: &v1::RevokeCertificateRequest,
+        certificate: &Identity,
+    ) -> Result<bool, ReadError> {
+        let Ok(revocation) = RevokeCertificate::parse(request.clone()) else { return Ok(false) };
+        let is_relative = revocation.lineage.family_id() == certificate.lineage().family_id();
+        let family = view_family(view, &revocation.lineage)?.unwrap_or_default();
+        Ok(is_relative && revocation.covers(&family, certificate.serial()))
+    }
+}
+
+impl Operation for RevokeCertificate {
+    fn action(&self) -> Action {
+        Action::RevokeCertificate
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        match self.kind {
+            IdentityKind::Client => audit.add_principal(self.name.as_str()),
+            IdentityKind::Node => audit.add_resource(owner_resource(self.kind, self.name.as_str())),
+        }
+        audit.put("Serial", &self.serial);
+        audit.put_non_empty("Reason", &self.reason);
+    }
+}
+
+impl ReadOperation for RevokeCertificate {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        require_level(txn)?;
+        let (name, serial) = (self.name.as_str(), &self.serial);
+        let record = entry_record_id(&self.lineage);
+        let mut family = read_family(txn, &self.lineage)?;
+        let entry = txn.reads.unguarded_certificate_entry(record)?;
+        if entry.is_none() && family.members().is_empty() {
+            txn.reads.guard(record);
+            if !self.allow_unseen {
+                let owner = owner_resource(self.kind, name);
+                return Err(CertificateRefusal::Unseen { owner, serial: serial.clone() }.into());
+            }
+        }
+        if entry.is_none() {
+            let unseen = record::CertificateEntry {
+                is_node: self.kind == IdentityKind::Node,
+                name: name.to_owned(),
+                serial: serial.clone(),
+                ..Default::default()
+            };
+            txn.put_message(record, &unseen);
+        }
+        let (deleted_access_keys, older_access_keys) = match self.kind {
+            IdentityKind::Client => self.delete_access_keys(txn, &family)?,
+            IdentityKind::Node => Default::default(),
+        };
+        let not_after_ms = entry.map_or(0, |entry| entry.not_after_ms);
+        let revoked_serials = family.revoke((serial, &self.lineage), not_after_ms, txn.now_ms);
+        put_family(txn, &self.lineage, &family);
+        let newest = revoked_serials.len().saturating_sub(AUDITED_SERIALS_MAX);
+        txn.add_parameter("RevokedSerials", revoked_serials[newest..].join(","));
+        Ok(Response::RevokeCertificate(v1::RevokeCertificateResponse {
+            revoked_serials,
+            deleted_access_keys,
+            older_access_keys,
+            unconfirmed_nodes: Vec::new(),
+        }))
+    }
+}
