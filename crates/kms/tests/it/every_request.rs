@@ -4,6 +4,7 @@ use conclave_kms::access::Settings;
 use conclave_kms::{AdminAction, AdminStep, ReadAudit, Request};
 use conclave_proto::v1;
 
+use crate::common::certificates::{new_request, sign_ca};
 use crate::common::{create_alias, decrypt, encrypt, tags, update_alias};
 
 /// Builds a request for every action. `key` is a key id, and `alias` is used wherever aliases are
@@ -209,6 +210,23 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::SuspendLinkRequest { name: name() },
         v1::RemoveLinkRequest { name: name(), approvals: Vec::new() },
         v1::ListLinksRequest {},
+        v1::ListCertificatesRequest::default(),
+        v1::RevokeCertificateRequest {
+            name: name(),
+            serial: "0a".to_owned(),
+            ..Default::default()
+        },
+        v1::RenewCertificateRequest { request_pem: new_request() },
+        v1::CreateEnrolmentTokenRequest { name: name(), ..Default::default() },
+        v1::EnrolClientRequest { request_pem: new_request() },
+        v1::CreateIssuingCaRequest {},
+        v1::EnableIssuingCaRequest {
+            chain_pem: sign_ca(&new_request(), false),
+            client_lifetime_seconds: 60,
+            ..Default::default()
+        },
+        v1::RetireIssuingCaRequest {},
+        v1::GetIssuingCaRequest {},
     ];
     add_names(&mut requests, &key, &alias_name);
     for export in [false, true] {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod authorization;
+mod certificates;
 mod common;
 mod every_request;
 mod formats;

@@ -2,13 +2,14 @@
 
 use conclave_crypto::sha256;
 use conclave_kms::access::{approval_message, verify_approval};
-use conclave_kms::{AdminAction, AdminStep, Caller};
+use conclave_kms::{AdminAction, AdminStep};
 use conclave_proto::audit::ApprovalStatement;
 use conclave_store::Outcome;
 use prost::Message;
-use rcgen::{CertifiedKey, SigningKey, generate_simple_self_signed};
+use rcgen::{KeyPair, SigningKey};
 
 use super::*;
+use crate::common::certificates::{ROOT, identity, start};
 use crate::common::{CallResult, decrypt, encrypt};
 
 /// A domain with three approvers and a key whose Decrypt needs two approvals, and a ciphertext.
@@ -47,10 +48,10 @@ impl Service {
     }
 
     fn approve(&mut self, approver: &str, open: &v1::ApprovalRequestInfo) -> Result<(), Refusal> {
-        let CertifiedKey { cert, signing_key } = generate_simple_self_signed([]).unwrap();
-        let signature = signing_key.sign(&approval_message(&open.statement)).unwrap();
-        let caller =
-            Caller { certificate: Some(cert.der().to_vec().into()), ..self.caller(approver) };
+        let issued = ROOT.issue_client(&approver.parse().unwrap(), 1, start()).unwrap();
+        let key = KeyPair::from_pem(issued.key_pem.expose()).unwrap();
+        let signature = key.sign(&approval_message(&open.statement)).unwrap();
+        let caller = self.holder(&identity(&issued.certificate_pem));
         let request = v1::ApproveRequest { id: open.id.clone(), signature };
         self.call_as(&caller, &request.try_into().unwrap()).reply.map(drop)
     }
@@ -67,6 +68,19 @@ impl Service {
         self.approve("bob", &open).unwrap();
         open
     }
+}
+
+#[test]
+fn a_signature_ends_with_its_certificate() {
+    let (mut service, _, request) = with_approvers();
+    service.store.write(vec![conclave_store::feature_level::raise_to(5)]);
+    service.get_approved("uma", request.clone());
+    let listed = service.call("aud", v1::ListCertificatesRequest::default()).reply.unwrap();
+    let v1::CertificateInfo { name, serial, .. } =
+        v1::ListCertificatesResponse::try_from(listed).unwrap().certificates.remove(0);
+    service.must("olga", v1::RevokeCertificateRequest { name, serial, ..Default::default() });
+    let message = service.call("uma", request).reply.unwrap_err().message();
+    assert!(message.contains("has 1 of 2 approvals"), "{message}");
 }
 
 #[test]

@@ -62,6 +62,14 @@ const TABLE: &[(&str, &str)] = &[
     ("SuspendLink", "o"),
     ("RemoveLink", "o"),
     ("ListLinks", "oax"),
+    ("ListCertificates", "ox"),
+    ("RevokeCertificate", "o"),
+    ("RenewCertificate", "oaiux"),
+    ("CreateEnrolmentToken", "o"),
+    ("CreateIssuingCa", "o"),
+    ("EnableIssuingCa", "o"),
+    ("RetireIssuingCa", "o"),
+    ("GetIssuingCa", "ox"),
     ("CreateKey", "a"),
     ("DescribeKey", "aiux"),
     ("ListKeys", "aux"),
@@ -135,6 +143,8 @@ fn role_by_action() {
     let names: BTreeSet<_> = requests.iter().map(|request| request.action().name()).collect();
     // `scheduled.rs` tests the actions of the scheduler, and `replication/` the steps of links.
     let internal = [
+        Action::RecordCertificateUses,
+        Action::PruneCertificates,
         Action::UpdateLink,
         Action::SynchronizeMultiRegionKey,
         Action::RotateKey,
@@ -144,7 +154,8 @@ fn role_by_action() {
     ];
     let requested = Action::ALL.iter().filter(|action| !internal.contains(action));
     assert_eq!(names, requested.map(|action| action.name()).collect());
-    for request in &requests {
+    // No role allows EnrolClient; see `certificates/enrolment.rs`.
+    for request in requests.iter().filter(|request| request.action() != Action::EnrolClient) {
         let action = request.action().name();
         let (_, letters) = TABLE.iter().find(|(name, _)| *name == action).unwrap();
         for (principal, letter) in
@@ -227,6 +238,10 @@ fn every_read_record_is_a_guard_that_holds() {
             let store = service.store.clone();
             let spy = Spy { store: &store, read: RefCell::default() };
             let plan = service.decide_over(&spy, &caller, request);
+            // Without a certificate, the enrolment reads nothing.
+            if request.action() == Action::EnrolClient {
+                continue;
+            }
             let mut read = spy.read.into_inner();
             if request.needs_read_index() {
                 read.retain(|id| plan.body.guards.contains_key(id));

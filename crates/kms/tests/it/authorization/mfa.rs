@@ -1,10 +1,16 @@
 //! A TOTP code works once, for one certificate and a limited time. Guessing locks the second factor.
 
+use std::sync::{Arc, LazyLock};
+
 use conclave_crypto::totp;
-use conclave_kms::Caller;
+use conclave_pki::Identity;
 
 use super::*;
+use crate::common::certificates::client;
 use crate::common::encrypt;
+
+static LAPTOP: LazyLock<Arc<Identity>> = LazyLock::new(|| client("uma"));
+static STOLEN: LazyLock<Arc<Identity>> = LazyLock::new(|| client("uma"));
 
 /// Enrols uma, and returns a key that needs a code of the last five minutes, and the secret.
 fn enrolled() -> (Service, String, Vec<u8>) {
@@ -30,10 +36,10 @@ fn enrolled() -> (Service, String, Vec<u8>) {
 impl Service {
     fn outcome_with(
         &mut self,
-        certificate: &[u8],
+        certificate: &Arc<Identity>,
         request: impl TryInto<Request, Error = Refusal>,
     ) -> String {
-        let caller = Caller { certificate: Some(certificate.into()), ..self.caller("uma") };
+        let caller = self.holder(certificate);
         let reply = self.call_as(&caller, &request.try_into().unwrap()).reply;
         reply.map_or_else(|refusal| refusal.message(), |_| "ok".to_owned())
     }
@@ -48,19 +54,19 @@ impl Service {
 #[test]
 fn a_code_works_once_for_one_certificate_and_ages() {
     let (mut service, key, secret) = enrolled();
-    assert_ne!(service.outcome_with(b"laptop", encrypt(&key, b"x")), "ok");
+    assert_ne!(service.outcome_with(&LAPTOP, encrypt(&key, b"x")), "ok");
     let code = service.code(&secret);
-    assert_eq!(service.outcome_with(b"laptop", code.clone()), "ok");
-    assert_eq!(service.outcome_with(b"laptop", encrypt(&key, b"x")), "ok");
-    assert!(service.outcome_with(b"stolen", code).contains("used already"));
-    assert_ne!(service.outcome_with(b"stolen", encrypt(&key, b"x")), "ok");
+    assert_eq!(service.outcome_with(&LAPTOP, code.clone()), "ok");
+    assert_eq!(service.outcome_with(&LAPTOP, encrypt(&key, b"x")), "ok");
+    assert!(service.outcome_with(&STOLEN, code).contains("used already"));
+    assert_ne!(service.outcome_with(&STOLEN, encrypt(&key, b"x")), "ok");
     assert_eq!(service.outcome("uma", encrypt(&key, b"x")), DENIED, "without a certificate");
     assert_eq!(
         service.outcome("uma", v1::EnrollMfaRequest { nonce: vec![2; 16] }),
         "AlreadyExistsException"
     );
     service.now_ms += 301_000;
-    assert_ne!(service.outcome_with(b"laptop", encrypt(&key, b"x")), "ok");
+    assert_ne!(service.outcome_with(&LAPTOP, encrypt(&key, b"x")), "ok");
 }
 
 #[test]
@@ -68,11 +74,11 @@ fn wrong_codes_lock_the_second_factor_for_doubling_times() {
     let (mut service, _, secret) = enrolled();
     for (guesses, seconds) in [(5, 30), (1, 60), (1, 120)] {
         for _ in 0..guesses {
-            assert!(service.outcome_with(b"stolen", service.code(b"guess")).contains("is wrong"));
+            assert!(service.outcome_with(&STOLEN, service.code(b"guess")).contains("is wrong"));
         }
-        let locked = service.outcome_with(b"stolen", service.code(&secret));
+        let locked = service.outcome_with(&STOLEN, service.code(&secret));
         assert!(locked.contains(&format!("wait {seconds} s")), "{locked}");
         service.now_ms += seconds * 1000;
     }
-    assert_eq!(service.outcome_with(b"laptop", service.code(&secret)), "ok");
+    assert_eq!(service.outcome_with(&LAPTOP, service.code(&secret)), "ok");
 }

@@ -1,6 +1,8 @@
 //! An in-memory service: an initialized domain, an open node and a store. Tests send requests with
 //! [`Service::call`] and inspect the reply and the audit entry.
 
+pub(crate) mod certificates;
+
 use std::collections::BTreeMap;
 
 use conclave_crypto::{HpkePrivateKey, SeededEntropy};

@@ -152,6 +152,7 @@ fn encrypted_records() -> Vec<Vec<u8>> {
         access_keys: vec![record::AccessKey {
             id: vec![1; 24],
             secret: vec![2; 40],
+            certificate_serial: "0a".to_owned(),
             created_ms: NOW_MS,
         }],
         ..Default::default()

@@ -26,6 +26,13 @@ static START_KEY: LazyLock<HpkePrivateKey> =
 pub(super) const KMS_REQUEST: Target =
     Target { name: "kms_request", run: kms_request, valid: kms_requests, smoke_cases: 36_000 };
 
+pub(super) const CERTIFICATE_REQUEST: Target = Target {
+    name: "certificate_request",
+    run: kms_request,
+    valid: certificate_requests,
+    smoke_cases: 6_000,
+};
+
 pub(super) const CLUSTER_REQUEST: Target = Target {
     name: "cluster_request",
     run: cluster_request,
@@ -92,6 +99,23 @@ fn kms_input(operation: &str, request: &impl Message) -> Vec<u8> {
         u8::try_from(number).expect("fewer than 256 operations"),
         &request.encode_to_vec(),
     )
+}
+
+/// The requests that carry a signing request, the chain of a CA or a serial.
+fn certificate_requests() -> Vec<Vec<u8>> {
+    let request_pem = include_str!("../../certificates/renewal.csr").to_owned();
+    let enable = v1::EnableIssuingCaRequest {
+        chain_pem: include_str!("../../certificates/issuing-ca.pem").to_owned(),
+        client_lifetime_seconds: 3_600,
+        ..Default::default()
+    };
+    let (name, serial) = ("alice".to_owned(), "serial=0A:1b:2c".to_owned());
+    let revoke = v1::RevokeCertificateRequest { name, serial, ..Default::default() };
+    vec![
+        kms_input("RenewCertificate", &v1::RenewCertificateRequest { request_pem }),
+        kms_input("EnableIssuingCa", &enable),
+        kms_input("RevokeCertificate", &revoke),
+    ]
 }
 
 fn kms_requests() -> Vec<Vec<u8>> {

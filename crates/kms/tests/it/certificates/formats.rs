@@ -1,0 +1,65 @@
+//! Golden bytes of the records and the approval for certificates. A failure means that a node
+//! misreads the records of another version, or of a backup.
+
+use conclave_proto::record;
+use prost::Message;
+
+use super::*;
+
+#[track_caller]
+fn check<M: Message + Default + PartialEq + std::fmt::Debug>(message: &M, golden: &str) {
+    assert_eq!(hex::encode(message.encode_to_vec()), golden);
+    assert_eq!(&M::decode(&*hex::decode(golden).unwrap()).unwrap(), message);
+}
+
+#[test]
+fn golden_certificate_records() {
+    let member = record::FamilyMember {
+        serial: "0b".into(),
+        parent: "0a".into(),
+        tbs_sha256: vec![3],
+        not_after_ms: 4,
+        revoked_ms: 5,
+        is_token: true,
+    };
+    check(
+        &record::CertificateFamily { members: vec![member] },
+        "0a110a023062120230611a0103200428053001",
+    );
+    let token = record::EnrolmentTerms {
+        roles: vec!["r".into()],
+        creator: "c".into(),
+        creator_serial: "0a".into(),
+        ca_key_sha256: vec![4],
+        enrolled_key_sha256: vec![5],
+    };
+    let entry = record::CertificateEntry {
+        is_node: true,
+        name: "n".into(),
+        serial: "0b".into(),
+        issuer: "i".into(),
+        not_before_ms: 5,
+        not_after_ms: 6,
+        first_use_ms: 7,
+        last_use_ms: 8,
+        token: Some(token),
+    };
+    check(&entry, "080112016e1a02306222016928053006380740084a100a01721201631a0230612201042a0105");
+    let ca = record::IssuingCa {
+        key: vec![1],
+        chain_pem: "c".into(),
+        client_lifetime_seconds: 3,
+        node_lifetime_seconds: 4,
+        pending_key: vec![5],
+        changed_ms: 6,
+    };
+    check(&ca, "0a0101120163180320042a01053006");
+    check(&record::AccessKey { certificate_serial: "0a".into(), ..Default::default() }, "22023061");
+    let terms = seal::EnableIssuingCa {
+        certificate_sha256: vec![1],
+        client_lifetime_seconds: 2,
+        node_lifetime_seconds: 3,
+    };
+    let action = Some(approval::Action::EnableIssuingCa(terms));
+    check(&seal::Approval { action, ..Default::default() }, "9208070a010110021803");
+}
