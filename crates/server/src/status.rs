@@ -107,7 +107,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         certificate_renew_after: active.material.expiry().renew_after,
         ca_renew_after: active.material.issuer_expiry().renew_after,
         findings: node.findings.list(),
-        hsm_status: hosted.token.as_ref().map(HsmToken::status).unwrap_or_default(),
+        hsm_status: hosted.auto_seals.hsm().map(HsmToken::status).unwrap_or_default(),
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
         drill_id: hosted.leased_drill().map(|drill| drill.id).unwrap_or_default(),

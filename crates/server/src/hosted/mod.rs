@@ -9,6 +9,7 @@
 //! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring), `records` (reads
 //! of public records), `drills`, `region` and `restart_readiness`.
 
+pub(crate) mod auto_seal;
 pub(crate) mod dealing_inputs;
 pub(crate) mod drills;
 pub(crate) mod hsm_token;
@@ -33,7 +34,7 @@ use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
 use conclave_store::BlobDigest;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use self::hsm_token::HsmToken;
+use self::auto_seal::AutoSeals;
 use self::progress::{ReencryptionProgress, ShippingFailures};
 use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
@@ -56,8 +57,7 @@ pub(crate) struct HostedDomain {
     /// The quota of keys in the domain, enforced when this node creates a key.
     pub(crate) keys_max: u32,
     pub(crate) replica: Replica,
-    /// The node's HSM, if configured.
-    pub(crate) token: Option<HsmToken>,
+    pub(crate) auto_seals: AutoSeals,
     pub(crate) cache: Cache,
     pub(crate) shipping_failures: ShippingFailures,
     /// Wakes the share reconciler after a change of a share, a root key or a share epoch.
@@ -92,7 +92,6 @@ impl HostedDomain {
         (config, region): (&Config, &str),
         replica: Replica,
         seal: NodeSeal,
-        token: Option<HsmToken>,
         credentials: Arc<Credentials>,
         unseal_disabled: Option<String>,
     ) -> Self {
@@ -106,7 +105,7 @@ impl HostedDomain {
             has_recovered: AtomicBool::new(false),
             keys_max: config.limits.keys,
             replica,
-            token,
+            auto_seals: AutoSeals::start(config, domain, me, credentials.name()),
             cache: Cache::default(),
             shipping_failures: ShippingFailures::default(),
             shares_changed: Arc::default(),

@@ -1,6 +1,5 @@
 //! Tests whether this node could get its share of the root key after a restart.
 
-use conclave_hsm::PinSource;
 use conclave_proto::record::ShareCheckResult;
 use conclave_seal::{SealKind, StoredShare};
 
@@ -19,7 +18,6 @@ pub(crate) fn stored_shares(hosted: &HostedDomain) -> Vec<StoredShare> {
 /// Checks the start files, compares the share files with `shares`, their copies in memory, and unwraps with the HSM.
 pub(crate) async fn check_shares(
     hosted: &HostedDomain,
-    pin: Option<&PinSource>,
     shares: &[StoredShare],
 ) -> Result<ShareCheckResult, CheckFailure> {
     let damaged = |reason: String| (ShareCheckResult::Damaged, reason);
@@ -43,11 +41,7 @@ pub(crate) async fn check_shares(
         if share.wrap.kind() != SealKind::Pkcs11 {
             continue;
         }
-        let no_hsm = || hsm_failed("the configuration has no [seal.pkcs11] section".to_owned());
-        // The session outlives a deleted PIN file, but a restart needs the PIN.
-        pin.ok_or_else(no_hsm)?.read().map_err(|error| hsm_failed(error.to_string()))?;
-        let unwrapped = hosted.token.as_ref().ok_or_else(no_hsm)?.unwrap(share).await;
-        let unwrapped = unwrapped.map_err(|error| hsm_failed(error.to_string()))?;
+        let unwrapped = hosted.auto_seals.unwrap_as_at_start(share).await.map_err(hsm_failed)?;
         let verified = share.verify_unwrapped(unwrapped.expose(), &plan.dealing, hosted.raft_id());
         verified.map_err(|error| hsm_failed(error.to_string()))?;
         result = ShareCheckResult::Unwrapped;

@@ -15,7 +15,6 @@ use tracing::{debug, error, info};
 use crate::error::RequestError;
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
-use crate::hosted::hsm_token::HsmToken;
 use crate::hosted::restart_readiness::millis;
 use crate::hosted::share_check::{CheckFailure, check_shares, stored_shares};
 use crate::node::Node;
@@ -28,7 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(PartialEq)]
 struct Triggers {
     shares: Vec<(EpochNumber, SealKind)>,
-    is_hsm_ready: bool,
+    seals_ready: Vec<bool>,
 }
 
 /// The last check whose result is in the record.
@@ -40,7 +39,6 @@ struct LastCheck {
 }
 
 pub(super) async fn run_share_checks((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
-    let pin = node.config.seal.pkcs11.as_ref().map(|settings| &settings.pin);
     let interval = node.config.restart_readiness.check_share_every;
     let mut last: Option<LastCheck> = None;
     loop {
@@ -48,8 +46,8 @@ pub(super) async fn run_share_checks((node, hosted): (Arc<Node>, Arc<HostedDomai
         if !hosted.is_open() || !hosted.replica.has_quorum() || !hosted.is_member() {
             continue;
         }
-        let is_hsm_ready = hosted.token.as_ref().is_some_and(HsmToken::is_ready);
-        let triggers = Triggers { shares: hosted.seal().stored_epochs(), is_hsm_ready };
+        let seals_ready = hosted.auto_seals.readiness();
+        let triggers = Triggers { shares: hosted.seal().stored_epochs(), seals_ready };
         let cluster_ms = hosted.best_time_ms();
         // The record ages by the cluster time, which can jump or stand still.
         let is_current = |last: &LastCheck| {
@@ -61,7 +59,7 @@ pub(super) async fn run_share_checks((node, hosted): (Arc<Node>, Arc<HostedDomai
             continue;
         }
         let shares = stored_shares(&hosted);
-        let checked = check_shares(&hosted, pin, &shares).await;
+        let checked = check_shares(&hosted, &shares).await;
         // A dealing may have replaced a file or an HSM key during the check.
         if shares != stored_shares(&hosted) {
             continue;

@@ -25,8 +25,9 @@ use tracing::{debug, error, info, warn};
 use crate::error::{RequestError, precondition, unavailable};
 use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
+use crate::hosted::auto_seal::AutoSealError;
 use crate::hosted::dealing_inputs::dealing_inputs;
-use crate::hosted::status_texts::{HSM_FAILED, NO_HSM};
+use crate::hosted::status_texts::HSM_FAILED;
 use crate::node::Node;
 use crate::unseal::effects::{apply_effects, apply_effects_for_request};
 
@@ -138,15 +139,11 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
     }
     let Some(share) = hosted.seal().next_share_to_unwrap().cloned() else { return };
     let is_wanted = || hosted.seal().next_share_to_unwrap().is_some();
-    let Some(token) = &hosted.token else {
-        hosted.set_detail(NO_HSM);
-        return;
-    };
-    let unwrapped = match token.unwrap(&share).await {
+    let unwrapped = match hosted.auto_seals.unwrap(&share).await {
         Ok(unwrapped) => unwrapped,
         Err(reason) => {
             if is_wanted() {
-                hosted.set_detail(format!("{HSM_FAILED}: {reason}"));
+                hosted.set_detail(reason.to_string());
             }
             return;
         }
@@ -221,7 +218,7 @@ fn update_share(
 
 /// Destroys the keys in the HSM that encrypt no share any more. Returns false if the HSM refuses.
 pub(crate) async fn destroy_unused_hsm_keys(hosted: &Arc<HostedDomain>) -> bool {
-    let Some(token) = &hosted.token else { return true };
+    let Some(token) = hosted.auto_seals.hsm() else { return true };
     // The share files name the keys in use, and are authenticated only once the node is open.
     if !hosted.is_open() {
         return false;
@@ -243,13 +240,16 @@ async fn wrap_share(
     share: &Share,
     operators: &OperatorKeyRecord,
 ) -> Result<WrappedShare, RequestError> {
-    match (kind, &hosted.token) {
-        (SealKind::Pkcs11, Some(token)) => token
-            .wrap(epoch, share)
-            .await
-            .map_err(|reason| unavailable(format!("the HSM of {} refused: {reason}", hosted.name))),
-        (SealKind::Pkcs11, None) => Err(precondition("this node has no HSM configured")),
-        (SealKind::Operator, _) => {
+    match kind {
+        SealKind::Pkcs11 => {
+            hosted.auto_seals.wrap(epoch, share).await.map_err(|error| match error {
+                AutoSealError::NoHsm => precondition("this node has no HSM configured"),
+                AutoSealError::Hsm(reason) => {
+                    unavailable(format!("the HSM of {} refused: {reason}", hosted.name))
+                }
+            })
+        }
+        SealKind::Operator => {
             let (domain, own) = (hosted.domain_id(), (hosted.name.as_str(), share));
             WrappedShare::wrap_for_operators(operators, domain, epoch, own, &mut SystemEntropy)
                 .map_err(|error| unavailable(error.to_string()))
