@@ -1,15 +1,19 @@
-//! Verifies AWS Signature Version 4 for `POST /` (IAM User Guide, "Create a signed AWS API request").
+//! Verifies and makes AWS Signature Version 4 for `POST /` (IAM User Guide, "Create a signed AWS API
+//! request").
 //!
 //! The signature is an HMAC over the body and over the headers that the client lists. The list must
 //! contain the host, the date and the operation. Presigned URLs, streamed bodies and SigV4a are
 //! refused.
 
+use std::time::SystemTime;
+
 use conclave_crypto::hmac::{MacAlgorithm, MacKey};
 use conclave_crypto::{Secret, sha256};
 use conclave_proto::v1::AwsRequest;
+use http::HeaderValue;
 use http::request::Parts;
-use time::PrimitiveDateTime;
 use time::macros::format_description;
+use time::{OffsetDateTime, PrimitiveDateTime};
 
 use crate::error::AwsError;
 
@@ -60,21 +64,16 @@ impl<'a> Signature<'a> {
             return Err(incomplete("X-Amz-Date must be a time on the day of the credential scope"));
         };
         let scope = [day, region, service, SCOPE_END];
-        let hash = hex::encode(sha256(&[&canonical_request(head, signed_headers, body)?]));
-        let string_to_sign = format!("{ALGORITHM}\n{date}\n{}\n{hash}", scope.join("/"));
+        let string_to_sign =
+            string_to_sign(date, scope, &canonical_request(head, signed_headers, body)?);
         Ok(Self { access_key_id, scope, date, date_ms, string_to_sign, tag })
     }
 
     /// Whether the owner of `secret` has signed the request. Pass `None` for an unknown access key:
     /// the check then does the same work, and fails.
     pub fn is_valid(&self, secret: Option<&Secret>) -> bool {
-        let hmac = |key: &Secret| MacKey::new(MacAlgorithm::HmacSha256, key);
-        let bytes = secret.map_or(&[0; 40][..], Secret::expose);
-        let mut key = Secret::from_vec([b"AWS4", bytes].concat());
-        for part in self.scope {
-            key = Secret::from_vec(hmac(&key).mac(part.as_bytes()));
-        }
-        hmac(&key).verify(self.string_to_sign.as_bytes(), &self.tag).is_ok() && secret.is_some()
+        let key = signing_key(secret.map_or(&[0; 40][..], Secret::expose), self.scope);
+        key.verify(self.string_to_sign.as_bytes(), &self.tag).is_ok() && secret.is_some()
     }
 
     /// Checks the date and the service of a valid signature. `now_ms` is Unix time. The node checks
@@ -101,6 +100,59 @@ impl<'a> Signature<'a> {
         }
         Ok(())
     }
+}
+
+/// An access key, with the region and the service of its requests.
+#[expect(missing_docs, reason = "the names are the terms of AWS")]
+pub struct Signer<'a> {
+    pub access_key_id: &'a str,
+    pub secret: &'a Secret,
+    pub region: &'a str,
+    pub service: &'a str,
+}
+
+impl Signer<'_> {
+    /// Adds the headers with the date and the signature. The signature covers all other headers.
+    ///
+    /// # Errors
+    /// If the request lacks `Host` or has a query, or a name cannot stand in a header.
+    pub fn sign(&self, head: &mut Parts, body: &[u8], now: SystemTime) -> Result<(), AwsError> {
+        let value = |text: &str| {
+            HeaderValue::from_str(text).map_err(|_| incomplete("The credential is no plain text"))
+        };
+        let now = OffsetDateTime::from(now);
+        let (hour, minute, second) = now.to_hms();
+        let day = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
+        let date = format!("{day}T{hour:02}{minute:02}{second:02}Z");
+        head.headers.insert(DATE, value(&date)?);
+        let mut names: Vec<&str> = head.headers.keys().map(|name| name.as_str()).collect();
+        names.sort_unstable();
+        let names = names.join(";");
+        let scope = [day.as_str(), self.region, self.service, SCOPE_END];
+        let text = string_to_sign(&date, scope, &canonical_request(head, &names, body)?);
+        let tag = hex::encode(signing_key(self.secret.expose(), scope).mac(text.as_bytes()));
+        let credential = format!("{}/{}", self.access_key_id, scope.join("/"));
+        let mut authorization = value(&format!(
+            "{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={tag}"
+        ))?;
+        authorization.set_sensitive(true);
+        head.headers.insert("authorization", authorization);
+        Ok(())
+    }
+}
+
+fn signing_key(secret: &[u8], scope: [&str; 4]) -> MacKey {
+    let hmac = |key: &Secret| MacKey::new(MacAlgorithm::HmacSha256, key);
+    let mut key = Secret::from_vec([b"AWS4", secret].concat());
+    for part in scope {
+        key = Secret::from_vec(hmac(&key).mac(part.as_bytes()));
+    }
+    hmac(&key)
+}
+
+fn string_to_sign(date: &str, scope: [&str; 4], canonical_request: &[u8]) -> String {
+    let hash = hex::encode(sha256(&[canonical_request]));
+    format!("{ALGORITHM}\n{date}\n{}\n{hash}", scope.join("/"))
 }
 
 /// The region in `Credential=ID/DAY/REGION/SERVICE/aws4_request`, without any verification.
