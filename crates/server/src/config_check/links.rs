@@ -23,7 +23,11 @@ pub(super) fn check_link_files(config: &Config, warnings: &mut Warnings) {
             warnings.add("links", format!("no link reads {name:?} in links/; {advice}"));
             continue;
         }
-        match LinkTls::load(dir, name) {
+        let loaded = LinkTls::load(dir, name);
+        if let Some(text) = loaded.iter().flatten().find_map(|tls| tls.material.warning()) {
+            warnings.add("links", format!("in links/{name}/, {text}"));
+        }
+        match loaded {
             Err(reason) => warnings.add("links", reason),
             Ok(Some(tls)) if tls.renew_after() < now.cast_signed() => warnings
                 .add("links", format!("a certificate in links/{name}/ expires soon; renew it")),

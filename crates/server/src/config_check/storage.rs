@@ -101,8 +101,11 @@ pub(crate) fn describe_unread_certificates(path: &Path) -> Option<String> {
 
 fn check_identity(cert: &Path, key: &Path) -> Result<(), String> {
     // The parser's error could quote the key.
-    let private = PrivateKeyDer::from_pem_file(key)
-        .map_err(|_| format!("cannot read a private key in PEM format from {}", key.display()))?;
+    let private = read_pem(key)
+        .map(zeroize::Zeroizing::new)
+        .ok()
+        .and_then(|pem| PrivateKeyDer::from_pem_slice(&conclave_pki::pem_text(&pem)).ok())
+        .ok_or_else(|| format!("cannot read a private key in PEM format from {}", key.display()))?;
     CertifiedKey::from_der(read_certificates(cert)?, private, &aws_lc_rs::default_provider())
         .map(drop)
         .map_err(|error| format!("{} does not fit {}: {error}", key.display(), cert.display()))
@@ -110,6 +113,7 @@ fn check_identity(cert: &Path, key: &Path) -> Result<(), String> {
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = read_pem(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let pem = conclave_pki::pem_text(&pem);
     let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
     let certificates = certificates.ok().filter(|all| !all.is_empty());
     certificates.ok_or_else(|| format!("{} has no intact PEM certificate", path.display()))
