@@ -36,7 +36,7 @@ pub mod shares;
 pub mod start_code;
 
 pub use operator::{approval, pool, share as operator_share};
-pub use shares::{delivery, members, stored};
+pub use shares::{delivery, kms, members, stored};
 
 pub use dealing::{Dealing, DealingInputs};
 pub use identity_key::IdentityKey;
@@ -51,7 +51,7 @@ pub use operator::{OperatorKey, OperatorKeyRecord};
 pub use shares::delivery::Delivery;
 pub use shares::epoch::{HolderSecrets, ShareEpoch};
 pub use shares::epochs::{DealingState, ShareEpochs};
-pub use shares::seal_kind::SealKind;
+pub use shares::seal_kind::{SealId, SealKind};
 pub use shares::stored::{Plan, StoredShare};
 pub use shares::wrapped::WrappedShare;
 pub use start_code::{StartCode, StartKeys};

@@ -43,8 +43,10 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         detail => detail,
     };
     let has_lower_threshold = hosted.seal().uncommitted_threshold().is_some();
-    let configured_seal = node.config.seal.kind;
-    let seal = hosted.seal().stored_epochs().pop().map_or(configured_seal, |(_, kind)| kind);
+    // Locks the seal, so the call must not be part of the expression below, which holds this lock.
+    let kms_seal = hosted.kms_seal_status();
+    let configured_seal = &node.config.seal.id;
+    let seal = hosted.seal().newest_seal().as_ref().unwrap_or(configured_seal).kind();
     let (disk_free_bytes, disk_size_bytes) = hosted.dir.disk_usage().unwrap_or_default();
     // The fence is read first: the log of a node that is fenced for a while has stopped growing.
     let fenced_ms = hosted.replica.fence().map(|fence| millis(fence.age));
@@ -88,10 +90,14 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
             Readiness::Ready if hosted.is_open() && has_lower_threshold => {
                 LOWER_THRESHOLD.to_owned()
             }
-            Readiness::Ready if node.approved_seal(hosted) != configured_seal => format!(
-                "its configured seal needs an approval: `conclave operator change-seal {} --to {}`",
+            Readiness::Ready if node.approved_seal(hosted) != *configured_seal => format!(
+                "its configured seal needs an approval: `conclave operator change-seal {} --to {}{}`",
                 hosted.name,
-                configured_seal.as_str()
+                configured_seal.kind().as_str(),
+                configured_seal
+                    .kms_key()
+                    .map(|key| format!(" --kms-key {key}"))
+                    .unwrap_or_default()
             ),
             Readiness::Ready if hosted.is_open() => String::new(),
             Readiness::Sealed | Readiness::Ready => detail,
@@ -108,6 +114,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         ca_renew_after: active.material.issuer_expiry().renew_after,
         findings: node.findings.list(),
         hsm_status: hosted.auto_seals.hsm().map(HsmToken::status).unwrap_or_default(),
+        kms_seal,
         records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
         drill_id: hosted.leased_drill().map(|drill| drill.id).unwrap_or_default(),
@@ -151,7 +158,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         response.nodes.push(NodeStatus {
             id: node.name.clone(),
             state: NodeState::Sealed.as_str().to_owned(),
-            seal: node.config.seal.kind.as_str().to_owned(),
+            seal: node.config.seal.id.kind().as_str().to_owned(),
             api: node.config.api.advertise.clone(),
             peer: node.config.peer.advertise.clone(),
             region: node.region.clone(),
@@ -297,6 +304,7 @@ pub(crate) async fn fetch_member_status(
         // A thief of the member's TLS key can write these texts.
         report.findings.clear();
         report.followers.clear();
+        report.kms_seal = None;
         report.detail.insert_str(0, "unverified: ");
         if !report.hsm_status.is_empty() {
             report.hsm_status.insert_str(0, "unverified: ");
@@ -350,6 +358,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         ca_renew_after: report.ca_renew_after,
         findings: report.findings,
         hsm_status: report.hsm_status,
+        kms_seal: report.kms_seal,
         has_quorum: report.has_quorum,
         checkpoint_index: report.checkpoint_index,
         state_digest: hex::encode(report.state_digest),

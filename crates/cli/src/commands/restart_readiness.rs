@@ -1,7 +1,8 @@
 //! Formats the *restart readiness* for `status` and `doctor`: the ways in which the domain could
 //! open again if all nodes stopped now.
 
-use conclave_proto::v1::{FindingKind, NodeStatus, RestartReadiness};
+use conclave_proto::v1::{FindingKind, NodeShareState, NodeStatus, RestartReadiness};
+use conclave_seal::SealKind;
 use serde_json::{Value, json};
 
 use crate::time::utc;
@@ -12,18 +13,34 @@ pub(super) fn summary(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> Str
     let is_stuck =
         |node: &&NodeStatus| node.findings.iter().any(|it| refusals.contains(&it.kind()));
     let stuck: Vec<_> = nodes.iter().filter(is_stuck).map(|node| node.id.as_str()).collect();
+    let has_kms =
+        |id: &str| nodes.iter().any(|it| it.id == id && it.seal == SealKind::Kms.as_str());
+    let shares = readiness.node_shares.iter();
+    let failed = shares.filter(|it| it.state() == NodeShareState::HsmFailed && has_kms(&it.node));
+    let failed: Vec<_> = failed.map(|share| share.node.as_str()).collect();
+    let mut text = describe_ways(readiness, nodes);
+    if !failed.is_empty() {
+        text = format!("the KMS of {} FAILS; {text}", failed.join(", "));
+    }
     match stuck.is_empty() {
-        true => describe_ways(readiness),
+        true => text,
         false => format!(
-            "{} would NOT start, see `conclave doctor`; otherwise: {}",
-            stuck.join(", "),
-            describe_ways(readiness)
+            "{} would NOT start, see `conclave doctor`; otherwise: {text}",
+            stuck.join(", ")
         ),
     }
 }
 
-fn describe_ways(readiness: &RestartReadiness) -> String {
-    let (ways, losses) = (readiness.ways.join(" or "), readiness.single_losses.join(" or "));
+fn describe_ways(readiness: &RestartReadiness, nodes: &[NodeStatus]) -> String {
+    // The way `hsm` covers both automatic seals.
+    let has = |seal: SealKind| nodes.iter().any(|node| node.seal == seal.as_str());
+    let automatic = match (has(SealKind::Kms), has(SealKind::Pkcs11)) {
+        (false, _) => "hsm",
+        (true, false) => "kms",
+        (true, true) => "hsm and kms",
+    };
+    let ways = readiness.ways.join(" or ").replace("hsm", automatic);
+    let losses = readiness.single_losses.join(" or ");
     if ways.is_empty() {
         "NO proved way to open again; see `conclave doctor`".to_owned()
     } else if losses.is_empty() {

@@ -330,6 +330,9 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "state": node.state,
         "seal": node.seal,
         "hsm_status": Some(&node.hsm_status).filter(|text| !text.is_empty()),
+        "kms_seal": node.kms_seal.as_ref().map(|it| {
+            json!({ "key_arn": it.key_arn, "problem": Some(&it.problem).filter(|text| !text.is_empty()) })
+        }),
         "applied_index": node.applied_index,
         "audit_size": node.audit_size,
         "audit_head": node.audit_head,
@@ -417,6 +420,8 @@ fn hint(node: &NodeStatus) -> Option<String> {
             format!("{id} is sealed: repair its HSM. If the HSMs of a majority are lost, replace no node, and run {recover}")
         } else if has_other_region(node) {
             format!("{id} is sealed: restart it with a certificate of its region")
+        } else if node.detail.contains("its KMS") {
+            format!("{id} is sealed, and opens when its KMS works. If the KMS keys of a majority are lost, replace no node, and run {recover}")
         } else {
             format!(
                 "{id} is sealed ({unseal_progress} operator shares given so far): run \

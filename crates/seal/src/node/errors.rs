@@ -29,6 +29,10 @@ pub enum UnsealError {
     )]
     NeedsHsm,
     #[error(
+        "this node's share is wrapped by its KMS, so operator shares cannot unseal the node; see `conclave operator recover` if the KMS key is lost"
+    )]
+    NeedsKms,
+    #[error(
         "this node's share is under operator generation {wanted}; enter the operator shares of that generation"
     )]
     OtherGeneration { given: OperatorGeneration, wanted: OperatorGeneration },

@@ -3,7 +3,7 @@
 //! A *dealing* is one root key, split among the members (*holders*) and numbered by an *epoch*. The
 //! replicated records list the one or two *active* dealings. For each dealing, the node stores a
 //! file with its share and the *plan*: the signed description of the dealing and of the operators'
-//! public keys. The node's *seal* (an HSM or the operators' key) wraps the share. A *sealed* node
+//! public keys. The node's *seal* (an HSM, a KMS or the operators) wraps the share. A *sealed* node
 //! has not unwrapped a share, and an *open* node has a root key.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use crate::ids::{EpochNumber, RaftId};
 use crate::operator::OperatorKeyRecord;
 use crate::shares::epoch::ShareEpoch;
 use crate::shares::epochs::ShareEpochs;
-use crate::shares::seal_kind::SealKind;
+use crate::shares::seal_kind::{SealId, SealKind};
 use crate::shares::stored::StoredShare;
 use crate::shares::wrapped::{WrappedShare, WrappingKey};
 
@@ -109,10 +109,10 @@ impl NodeSeal {
         self.shares.values().rev().map(|stored| &stored.plan.dealing).filter(is_wanted).collect()
     }
 
-    /// The next share for the HSM to unwrap. Returns `None` after an `operator seal`.
+    /// The next share for the HSM or the KMS to unwrap. Returns `None` after an `operator seal`.
     pub fn next_share_to_unwrap(&self) -> Option<&WrappedShare> {
         let locked = |share: &&WrappedShare| {
-            share.wrap == WrappingKey::Pkcs11 && !self.secrets.own.contains_key(&share.epoch)
+            share.wrap.kind().is_automatic() && !self.secrets.own.contains_key(&share.epoch)
         };
         self.shares
             .values()
@@ -121,10 +121,10 @@ impl NodeSeal {
             .filter(|_| !self.operator_sealed)
     }
 
-    /// The next share to rewrap because its seal is not `kind`. Returns `None` unless the node is
+    /// The next share to rewrap because its seal is not `seal`. Returns `None` unless the node is
     /// open.
-    pub fn next_share_to_rewrap(&self, kind: SealKind) -> Option<(EpochNumber, &Share)> {
-        let other = |share: &&WrappedShare| share.wrap.kind() != kind;
+    pub fn next_share_to_rewrap(&self, seal: &SealId) -> Option<(EpochNumber, &Share)> {
+        let other = |share: &&WrappedShare| share.wrap.seal() != *seal;
         let epoch = self.shares.values().map(|stored| &stored.share).rfind(other)?.epoch;
         let own = self.secrets.own.get(&epoch).filter(|_| self.state() == SealState::Open)?;
         Some((epoch, own))
@@ -137,8 +137,14 @@ impl NodeSeal {
 
     /// The seal of the newest stored share that this process has unwrapped. Other share files are
     /// not authenticated.
-    pub fn seal_in_use(&self) -> Option<SealKind> {
-        self.secrets.own.keys().rev().find_map(|epoch| self.seal_kind(*epoch))
+    pub fn seal_in_use(&self) -> Option<SealId> {
+        let newest = self.secrets.own.keys().rev().find_map(|epoch| self.shares.get(epoch))?;
+        Some(newest.share.wrap.seal())
+    }
+
+    /// The seal of the newest stored share, which may be forged.
+    pub fn newest_seal(&self) -> Option<SealId> {
+        Some(self.shares.values().next_back()?.share.wrap.seal())
     }
 
     /// The threshold of an uncommitted dealing with a stored share, if lower than the committed
@@ -208,6 +214,7 @@ impl NodeSeal {
             (SealState::Sealed, Some(stored)) => match stored.share.wrap.kind() {
                 SealKind::Operator => "waiting for operator shares".to_owned(),
                 SealKind::Pkcs11 => "waiting for its HSM".to_owned(),
+                SealKind::Kms => "waiting for its KMS".to_owned(),
             },
         }
     }

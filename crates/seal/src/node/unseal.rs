@@ -2,7 +2,7 @@
 //!
 //! 1. The node is *sealed*: its Shamir share of the root key is wrapped on disk. Either operators
 //!    enter their own shares, which reconstruct the unwrapping key (`unseal_with_share`), or the
-//!    HSM unwraps the share (`on_hsm_unwrapped`).
+//!    HSM unwraps the share (`on_hsm_unwrapped`). In this module, a KMS counts as an HSM.
 //! 2. The server requests the shares of the peers, and passes each to `on_share_received`.
 //! 3. At the threshold, the node reconstructs the root key and is *open*. The returned effect
 //!    `Opened` hands the root key to the server.
@@ -39,7 +39,7 @@ impl NodeSeal {
         // the stored shares. During a change of the root key, peers may need the old or the new
         // share.
         let is_wrapped = |(number, stored): (&EpochNumber, &StoredShare)| {
-            stored.share.wrap != WrappingKey::Pkcs11 && !self.secrets.own.contains_key(number)
+            !stored.share.wrap.kind().is_automatic() && !self.secrets.own.contains_key(number)
         };
         if self.state() != SealState::Sealed && !self.shares.iter().any(is_wrapped) {
             return Ok(Vec::new());
@@ -166,6 +166,7 @@ impl NodeSeal {
         let newest = self.shares.values().next_back().ok_or(UnsealError::NoShare)?;
         match newest.share.wrap {
             WrappingKey::Pkcs11 => Err(UnsealError::NeedsHsm),
+            WrappingKey::Kms(_) => Err(UnsealError::NeedsKms),
             WrappingKey::Operator(wanted) if wanted != generation => {
                 Err(UnsealError::OtherGeneration { given: generation, wanted })
             }

@@ -60,8 +60,8 @@ pub struct Holder {
     /// The Ed25519 public key derived from the share. Verifies the holder's signatures. To verify a
     /// share, derive the key from the share again and compare.
     pub verification_key: VerifyingKey,
-    /// The share's protection: the operators or an HSM. `None` until the holder reports the share as
-    /// durably stored.
+    /// The share's protection: the operators, an HSM or a KMS. `None` until the holder reports the
+    /// share as durably stored.
     pub acknowledged: Option<SealKind>,
 }
 

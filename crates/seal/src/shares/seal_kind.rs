@@ -1,5 +1,12 @@
 //! The kinds of seal.
 
+use std::fmt;
+
+use crate::shares::kms::KmsKeyArn;
+
+/// The first feature level with the seal `kms`. An older node cannot read a dealing with this seal.
+const KMS_SEAL_LEVEL: u32 = 5;
+
 /// The mechanism that protects a node's share at rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SealKind {
@@ -7,6 +14,8 @@ pub enum SealKind {
     Operator,
     /// A hardware security module, accessed through PKCS#11.
     Pkcs11,
+    /// A key at an AWS KMS endpoint, or in another Conclave domain.
+    Kms,
 }
 
 impl SealKind {
@@ -15,11 +24,63 @@ impl SealKind {
         match self {
             Self::Operator => "operator",
             Self::Pkcs11 => "pkcs11",
+            Self::Kms => "kms",
         }
     }
 
     /// The inverse of [`SealKind::as_str`].
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Operator, Self::Pkcs11].into_iter().find(|kind| kind.as_str() == name)
+        [Self::Operator, Self::Pkcs11, Self::Kms].into_iter().find(|kind| kind.as_str() == name)
+    }
+
+    /// Whether a node with this seal opens without people.
+    pub fn is_automatic(self) -> bool {
+        self != Self::Operator
+    }
+
+    /// The lowest feature level of a domain in which a member may have this seal.
+    pub fn feature_level(self) -> u32 {
+        match self {
+            Self::Operator | Self::Pkcs11 => 1,
+            Self::Kms => KMS_SEAL_LEVEL,
+        }
+    }
+}
+
+/// A seal as operators approve it. Each KMS key is a seal of its own, because the owner of the key
+/// can open the share.
+///
+/// The text form, which approvals sign, is `operator`, `pkcs11` or `kms:ARN`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "see `SealKind`")]
+pub enum SealId {
+    Operator,
+    Pkcs11,
+    Kms(KmsKeyArn),
+}
+
+impl SealId {
+    /// The mechanism of the seal.
+    pub fn kind(&self) -> SealKind {
+        match self {
+            Self::Operator => SealKind::Operator,
+            Self::Pkcs11 => SealKind::Pkcs11,
+            Self::Kms(_) => SealKind::Kms,
+        }
+    }
+
+    /// The key of the seal `kms`.
+    pub fn kms_key(&self) -> Option<&KmsKeyArn> {
+        match self {
+            Self::Kms(key) => Some(key),
+            Self::Operator | Self::Pkcs11 => None,
+        }
+    }
+}
+
+impl fmt::Display for SealId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.kind().as_str())?;
+        self.kms_key().map_or(Ok(()), |key| write!(f, ":{key}"))
     }
 }

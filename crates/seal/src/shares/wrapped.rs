@@ -3,12 +3,14 @@
 //!
 //! The `operator` seal encrypts the share with HPKE to the *recovery key*, an X25519 key derived
 //! from the operator key. People hold the shares of the operator key, and a *generation* is a
-//! version of that key. The `pkcs11` seal encrypts the share in the HSM token. Both seals bind the
-//! domain, the *epoch* (the number of the root key), the x coordinate and the node name.
+//! version of that key. The `pkcs11` seal encrypts the share in the HSM token, and the `kms` seal
+//! with a data key that another KMS encrypts. All seals bind the domain, the *epoch* (the number of
+//! the root key), the x coordinate and the node name.
 
+use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError};
-use conclave_crypto::secret::Key;
+use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::Share;
 use conclave_proto::seal;
 use prost::Message;
@@ -17,14 +19,16 @@ use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::labels;
 use crate::operator::{OperatorKey, OperatorKeyRecord};
 use crate::shares::epoch::{ShareEpoch, ShareError};
-use crate::shares::seal_kind::SealKind;
+use crate::shares::kms::{EncryptedDataKey, KMS_CIPHERTEXT_LEN_MAX};
+use crate::shares::seal_kind::{SealId, SealKind};
 
 const FORMAT: u32 = 1;
 /// The generation in the associated data of a share that no operator key wraps.
 const NO_GENERATION: OperatorGeneration = OperatorGeneration(0);
 
-/// The maximum length of an encoded wrapped share, in bytes. A typical share has about 120.
-pub const WRAPPED_SHARE_LEN_MAX: usize = 512;
+/// The maximum length of an encoded wrapped share, in bytes. A typical share has 120 to 500, and
+/// a KMS may return a ciphertext of 6 KiB.
+pub const WRAPPED_SHARE_LEN_MAX: usize = 8192;
 
 /// A wrapped share, validated as far as possible without unwrapping.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,27 +45,35 @@ pub struct WrappedShare {
 }
 
 /// Identifies the key that wraps a share.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WrappingKey {
     /// The recovery key of an operator generation.
     Operator(OperatorGeneration),
     /// The HSM key for the share's epoch.
     Pkcs11,
+    /// A data key that another KMS encrypts.
+    Kms(EncryptedDataKey),
 }
 
 impl WrappingKey {
     /// The seal that the key belongs to.
-    pub fn kind(self) -> SealKind {
+    pub fn seal(&self) -> SealId {
         match self {
-            Self::Operator(_) => SealKind::Operator,
-            Self::Pkcs11 => SealKind::Pkcs11,
+            Self::Operator(_) => SealId::Operator,
+            Self::Pkcs11 => SealId::Pkcs11,
+            Self::Kms(data_key) => SealId::Kms(data_key.key.clone()),
         }
     }
 
-    fn generation(self) -> OperatorGeneration {
+    /// The mechanism of the seal.
+    pub fn kind(&self) -> SealKind {
+        self.seal().kind()
+    }
+
+    fn generation(&self) -> OperatorGeneration {
         match self {
-            Self::Operator(generation) => generation,
-            Self::Pkcs11 => NO_GENERATION,
+            Self::Operator(generation) => *generation,
+            Self::Pkcs11 | Self::Kms(_) => NO_GENERATION,
         }
     }
 }
@@ -79,7 +91,7 @@ impl WrappedShare {
         entropy: &mut dyn Entropy,
     ) -> Result<Self, HpkeError> {
         let wrap = WrappingKey::Operator(operators.generation);
-        let info = aad(domain, epoch, share.x, wrap, name);
+        let info = aad(domain, epoch, share.x, &wrap, name);
         let wrapped = hpke::hpke_seal(&operators.recovery, &info, &[], share.y.expose(), entropy)?;
         Ok(Self { domain, epoch, x: share.x, wrap, wrapped })
     }
@@ -91,7 +103,32 @@ impl WrappedShare {
 
     /// The associated data for wrapping and unwrapping in the HSM of the node `name`.
     pub fn hsm_aad(domain: DomainId, epoch: EpochNumber, x: u8, name: &str) -> Vec<u8> {
-        aad(domain, epoch, x, WrappingKey::Pkcs11, name)
+        aad(domain, epoch, x, &WrappingKey::Pkcs11, name)
+    }
+
+    /// Encrypts the share of the node `name` with a new data key. `encrypted` is the KMS's
+    /// ciphertext of the data key.
+    pub fn wrap_for_kms(
+        (data_key, encrypted): (&Key, EncryptedDataKey),
+        domain: DomainId,
+        epoch: EpochNumber,
+        (name, share): (&str, &Share),
+        entropy: &mut dyn Entropy,
+    ) -> Self {
+        let wrap = WrappingKey::Kms(encrypted);
+        let aad = aad(domain, epoch, share.x, &wrap, name);
+        let wrapped = aead::encrypt(data_key, entropy, &aad, share.y.expose());
+        Self { domain, epoch, x: share.x, wrap, wrapped }
+    }
+
+    /// Decrypts the share of the node `name` with the data key from the KMS. Everybody who may
+    /// encrypt at the KMS can make such a share, so verify the result against a signed dealing.
+    ///
+    /// # Errors
+    /// [`UnwrapError::NotAuthentic`].
+    pub fn decrypt_with(&self, data_key: &Key, name: &str) -> Result<Secret, UnwrapError> {
+        let aad = aad(self.domain, self.epoch, self.x, &self.wrap, name);
+        aead::decrypt(data_key, &aad, &self.wrapped).map_err(|_| UnwrapError::NotAuthentic)
     }
 
     /// The ciphertext to pass to the HSM.
@@ -113,7 +150,7 @@ impl WrappedShare {
         if self.wrap != WrappingKey::Operator(operator.generation) {
             return Err(UnwrapError::OtherSeal);
         }
-        let info = aad(self.domain, self.epoch, self.x, self.wrap, name);
+        let info = aad(self.domain, self.epoch, self.x, &self.wrap, name);
         let y = hpke::hpke_open(&operator.recovery(self.domain), &info, &[], &self.wrapped)
             .map_err(|_| UnwrapError::NotAuthentic)?;
         self.verify_unwrapped(y.expose(), epoch, member)
@@ -144,6 +181,10 @@ impl WrappedShare {
     }
 
     pub(crate) fn to_proto(&self) -> seal::WrappedShare {
+        let (kms_key, kms_ciphertext) = match &self.wrap {
+            WrappingKey::Kms(it) => (it.key.to_string(), it.ciphertext.clone()),
+            WrappingKey::Operator(_) | WrappingKey::Pkcs11 => Default::default(),
+        };
         seal::WrappedShare {
             format: FORMAT,
             domain_id: self.domain.0.to_vec(),
@@ -152,6 +193,8 @@ impl WrappedShare {
             seal: self.wrap.kind().as_str().to_owned(),
             generation: self.wrap.generation().0,
             wrapped: self.wrapped.clone(),
+            kms_key,
+            kms_ciphertext,
         }
     }
 
@@ -174,10 +217,17 @@ impl WrappedShare {
         let wrap = match SealKind::parse(&message.seal).ok_or(WrappedShareError::Seal)? {
             SealKind::Operator => WrappingKey::Operator(OperatorGeneration(message.generation)),
             SealKind::Pkcs11 => WrappingKey::Pkcs11,
+            SealKind::Kms => {
+                let key = message.kms_key.parse().map_err(|_| WrappedShareError::Encoding)?;
+                if !(1..=KMS_CIPHERTEXT_LEN_MAX).contains(&message.kms_ciphertext.len()) {
+                    return Err(WrappedShareError::Encoding);
+                }
+                WrappingKey::Kms(EncryptedDataKey { key, ciphertext: message.kms_ciphertext })
+            }
         };
         let x = u8::try_from(message.x).ok().filter(|&x| x > 0);
-        // The operator seal has a generation of at least 1, and the HSM seal has generation 0.
-        let is_numbered = (message.generation == 0) == (wrap == WrappingKey::Pkcs11);
+        // The operator seal has a generation of at least 1, and the other seals have generation 0.
+        let is_numbered = (message.generation == 0) == wrap.kind().is_automatic();
         if message.epoch == 0 || !is_numbered {
             return Err(WrappedShareError::Encoding);
         }
@@ -193,7 +243,7 @@ impl WrappedShare {
     }
 }
 
-fn aad(domain: DomainId, epoch: EpochNumber, x: u8, wrap: WrappingKey, name: &str) -> Vec<u8> {
+fn aad(domain: DomainId, epoch: EpochNumber, x: u8, wrap: &WrappingKey, name: &str) -> Vec<u8> {
     let seal = wrap.kind().as_str();
     labels::wrapped_share_aad(domain, epoch, x, wrap.generation(), seal, name)
 }
@@ -218,7 +268,7 @@ pub enum WrappedShareError {
 pub enum UnwrapError {
     #[error("the wrapped share belongs to epoch {found}, not to epoch {wanted}")]
     OtherEpoch { found: EpochNumber, wanted: EpochNumber },
-    #[error("the share is wrapped by a different operator key or by an HSM")]
+    #[error("the share is wrapped by a different operator key or by an HSM or a KMS")]
     OtherSeal,
     #[error(
         "the wrapped share was changed, or belongs to another node; if the right disk is mounted, move the data directory aside, then run `conclave node replace`"

@@ -1,9 +1,9 @@
 //! `conclave operator change-seal`. The *seal* encrypts a node's share of the root key on disk:
-//! either the operators' key or a key in an HSM.
+//! the operators' key, or a key in an HSM or in another KMS.
 //!
-//! A node with an HSM unseals without people, so the configuration alone must not change the seal
-//! of a member. An operator changes the configuration, restarts the node, and then sends the signed
-//! approvals of k operators to the node.
+//! A node with an HSM or a KMS unseals without people, so the configuration alone must not change
+//! the seal of a member. An operator changes the configuration, restarts the node, and then sends
+//! the signed approvals of k operators to the node.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,15 +32,16 @@ pub(crate) async fn approve_seal(
     }
     procedure.set_resources(&[name]);
     let _admin_lock = procedure.lock_and_refresh().await?;
-    let configured = node.config.seal.kind.as_str();
-    if seal != configured {
+    let configured = &node.config.seal.id;
+    if *seal != configured.to_string() {
         return Err(precondition(format!(
-            "{name} was started with the seal {configured}; set `type` under [seal], and restart the node"
+            "{name} was started with the seal {configured}; approve this seal, or correct [seal] and restart the node"
         )));
     }
     let action = Action::ChangeSeal(ChangeSeal { name: name.clone(), seal: seal.clone() });
     // Each change needs a restart, so an approval from before the start could undo a later change.
     let approved_by = procedure.check_approvals_since_start(&action, approvals)?;
+    check_usable(procedure).await?;
     let parameters =
         [("step", "approve".to_owned()), ("seal", seal.clone()), ("approvedBy", approved_by)];
     procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[name]).await?;
@@ -49,13 +50,25 @@ pub(crate) async fn approve_seal(
     Ok(())
 }
 
+/// Refuses a KMS key that could not open the node, so the operators learn the reason at once.
+async fn check_usable(
+    AdminProcedure { node, hosted, .. }: &AdminProcedure<'_>,
+) -> Result<(), RequestError> {
+    let seal = &node.config.seal.id;
+    hosted.check_seal_allowed(seal)?;
+    let Some(kms) = hosted.kms_of(seal) else { return Ok(()) };
+    let refused = |reason: String| precondition(format!("{} keeps its seal: {reason}", node.name));
+    hosted.auto_seals.check_domain_id().await.map_err(|error| refused(error.to_string()))?;
+    kms.test().await.map_err(|error| refused(error.to_string()))
+}
+
 /// Audits a failure if the share keeps its seal for too long. The background loop audits a success.
 fn audit_unless_changed(procedure: &AdminProcedure<'_>) {
-    let (hosted, wanted) = (Arc::downgrade(procedure.hosted), procedure.node.config.seal.kind);
+    let (hosted, wanted) =
+        (Arc::downgrade(procedure.hosted), procedure.node.config.seal.id.clone());
     let parameters = vec![("step", "end".to_owned()), ("effect", "partial".to_owned())];
     let refused = format!(
-        "the share is not under the seal {} yet; the node keeps trying, and its log has the reason",
-        wanted.as_str()
+        "the share is not under the seal {wanted} yet; the node keeps trying, and its log has the reason"
     );
     let event = SystemEvent { refused, ..procedure.event(parameters) };
     tokio::spawn(async move {

@@ -54,6 +54,16 @@ pub enum ConfigError {
         /// A description of the valid values.
         expected: &'static str,
     },
+    /// Like [`Self::Value`], for a setting that several sections have.
+    #[error("{key} = {value}: {expected}")]
+    NestedValue {
+        /// The section and the key.
+        key: String,
+        /// The configured value.
+        value: String,
+        /// A description of the valid values.
+        expected: &'static str,
+    },
 }
 
 /// Returns `value`, or else `default`, if the number lies in `min..=max`.

@@ -89,6 +89,8 @@ struct RawConfig {
 /// The validated configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
+    /// The file that the configuration comes from.
+    pub path: PathBuf,
     /// The directory of the node's durable state.
     pub data_dir: PathBuf,
     /// Where the node rebuilds its index at each start. Outside the data directory, because sled
@@ -180,6 +182,12 @@ impl Config {
             Ok(path)
         };
         let backup_dir = |path| trusted("backup.to", Some(path), "");
+        let seal_file = |key, path: PathBuf| {
+            let value = path.display().to_string();
+            let expected =
+                "must be outside data_dir, or a thief of the disk could open the node's share";
+            trusted(key, Some(path), "").map_err(|_| ConfigError::Value { key, value, expected })
+        };
         let mut warnings = Warnings::default();
         let mut config = Self {
             backup: raw
@@ -193,6 +201,8 @@ impl Config {
                 raw.start_code_file,
                 "/run/conclave/start-code",
             )?,
+            seal: Seal::check(raw.seal, base_dir, &seal_file, &mut warnings)?,
+            path: path.to_owned(),
             data_dir,
             domain: raw.domain.map(|text| parse_domain_id(&text)).transpose()?,
             join_token: raw.join_token.map(|path| base_dir.join(path)),
@@ -210,7 +220,6 @@ impl Config {
             restart_readiness: RestartReadinessSettings::check(raw.restart_readiness)?,
             probe: raw.probe.as_ref().map(|raw| Probe::check(raw, &mut warnings)).transpose()?,
             drill: DrillSettings::check(&raw.drill)?,
-            seal: Seal::check(raw.seal, base_dir, &mut warnings)?,
             warnings,
         };
         config.warn_across_sections(base_dir);

@@ -2,12 +2,13 @@
 
 use std::io::ErrorKind;
 
-use conclave_seal::{DomainId, SealKind, StoredShare};
+use conclave_seal::{DomainId, SealId, StoredShare};
 
 use crate::config::{Config, Warnings};
 use crate::data_dir::error::DataDirError;
 use crate::data_dir::peek_domain;
 use crate::hosted::region::check_saved;
+use crate::hosted::status_texts::NO_DOMAIN_ID;
 use crate::node::join_token::JoinTokenFile;
 use crate::node::start_error::StartError;
 
@@ -25,9 +26,8 @@ pub(super) fn check_data_dir(
     }
     match shares {
         Ok(Some(shares)) => {
-            let seal = shares.last().map(|stored| stored.share.wrap.kind());
-            if seal == Some(SealKind::Pkcs11) && config.seal.pkcs11.is_none() {
-                warnings.add("seal.pkcs11", "is missing, but an HSM encrypts this node's share, so the node would stay sealed; put the section back");
+            if let Some(newest) = shares.last() {
+                check_seal(config, &newest.share.wrap.seal(), warnings);
             }
             let saved = peek_domain(&config.data_dir).ok().flatten();
             let saved = saved.and_then(|dir| dir.regions().ok().flatten());
@@ -50,6 +50,21 @@ pub(super) fn check_data_dir(
             Ok(())
         }
         Err(error) => Err(error),
+    }
+}
+
+/// Warns if the configuration cannot open a share under `seal`.
+fn check_seal(config: &Config, seal: &SealId, warnings: &mut Warnings) {
+    if *seal == SealId::Pkcs11 && config.seal.pkcs11.is_none() {
+        warnings.add("seal.pkcs11", "is missing, but an HSM encrypts this node's share, so the node would stay sealed; put the section back");
+    }
+    let Some(key) = seal.kms_key() else { return };
+    if !config.seal.kms_keys().any(|(_, settings)| settings.key == *key) {
+        warnings.add("seal.kms", format!("the key {key} encrypts this node's share, so the node would stay sealed; name this key in [seal.kms] or [seal.previous_kms]"));
+    }
+    if config.domain.is_none() {
+        warnings
+            .add("domain", format!("is missing, so the node would stay sealed: {NO_DOMAIN_ID}"));
     }
 }
 

@@ -5,6 +5,7 @@
 //! folders that systemd creates. A problem that depends on these is a warning.
 
 mod addresses;
+mod kms;
 mod links;
 mod member;
 mod storage;
@@ -13,9 +14,10 @@ use std::path::Path;
 
 use conclave_hsm::PinSource;
 use conclave_pki::TlsMaterial;
-use conclave_transport::{Certificates, TlsLoadError};
+use conclave_transport::Certificates;
 
 use crate::config::{Config, ConfigError, Warnings};
+use crate::data_dir::{peek_domain, renewed_tls};
 use crate::node::start_error::StartError;
 
 pub(crate) use storage::describe_unread_certificates;
@@ -32,7 +34,8 @@ pub struct CheckedConfig {
 /// Checks a configuration and the files that the configuration names.
 ///
 /// The check is safe beside a running node: no configured port is bound, nothing is written or
-/// locked, and no login is tried, because a wrong PIN could lock the HSM.
+/// locked, and no login is tried, because a wrong PIN could lock the HSM. A KMS key
+/// gets one Encrypt and one Decrypt.
 ///
 /// # Errors
 /// The first error.
@@ -42,10 +45,14 @@ pub fn check_config(path: &Path) -> Result<CheckedConfig, StartError> {
     let CheckedConfig { node, mut warnings } = check_start(&config, material)?;
     storage::check_remote_targets(&config, &mut warnings);
     links::check_link_files(&config, &mut warnings);
+    kms::check_kms_keys(&config, &node, &mut warnings);
     for (key, file) in [("tls.ca", &config.tls.ca), ("tls.cert", &config.tls.cert)] {
         if let Some(text) = describe_unread_certificates(file) {
             warnings.add(key, text);
         }
+    }
+    if let Some(text) = material.warning() {
+        warnings.add("tls.cert", text);
     }
     Ok(CheckedConfig { node, warnings })
 }
@@ -66,10 +73,11 @@ pub(crate) fn check_start(config: &Config, own: &TlsMaterial) -> Result<CheckedC
 
 /// Loads the TLS files, and checks that the certificate covers the advertised API address.
 pub(crate) fn load_certificates(config: &Config) -> Result<Certificates, StartError> {
-    let certificates = Certificates::load(&config.tls).map_err(|error| match error {
-        TlsLoadError::Material(error) => StartError::Material(error),
-        TlsLoadError::Config(error) => StartError::Tls(error),
-    })?;
+    let certificates = renewed_tls::load_certificates(&config.tls, &config.data_dir)?;
+    // A flaw that earlier releases accepted stops only a node that belongs to no domain.
+    if config.domain.is_none() && matches!(peek_domain(&config.data_dir), Ok(None)) {
+        certificates.active().material.check_flawless()?;
+    }
     let advertised = config.api.advertise.clone();
     let certificates = certificates.require_host(advertised_host(config));
     certificates.ok_or(StartError::AdvertisedHost { advertised })

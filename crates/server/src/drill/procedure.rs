@@ -7,6 +7,7 @@ use std::time::Instant;
 use conclave_kms::{AdminStep, ReadAudit, Request};
 use conclave_proto::record::{Drill, DrillResult, DrillTarget, Drills, Member};
 use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, StatusResponse};
+use conclave_seal::SealKind;
 use conclave_store::{Kind, RecordId, Revision, View, Write};
 use prost::Message;
 
@@ -193,14 +194,15 @@ pub(crate) async fn list_drills(
     Ok((ListDrillsResponse { running, results, principals }, revision))
 }
 
-/// Selects the voters in the plan's scope. Only a node with an HSM stops, because any other node
-/// would need people to open again.
+/// Selects the voters in the plan's scope. Only a node with an HSM or a KMS stops, because any other
+/// node would need people to open again.
 fn find_targets(
     plan: &DrillPlan,
     status: &StatusResponse,
 ) -> Result<Vec<DrillTarget>, RequestError> {
     let target = |node: &NodeStatus| {
-        let fault = if node.seal == "pkcs11" && !plan.isolate { "stop" } else { "isolate" };
+        let opens_alone = SealKind::parse(&node.seal).is_some_and(SealKind::is_automatic);
+        let fault = if opens_alone && !plan.isolate { "stop" } else { "isolate" };
         DrillTarget { name: node.id.clone(), fault: fault.to_owned() }
     };
     Ok(plan.scope.select(status)?.into_iter().map(target).collect())

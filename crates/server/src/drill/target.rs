@@ -22,6 +22,7 @@ use tracing::{error, warn};
 
 use crate::admin::drain::is_leader;
 use crate::config::Config;
+use crate::data_dir::renewed_tls::load_certificates;
 use crate::drill::lease::{FaultLease, Survivor};
 use crate::drill::preflight::{Preflight, failures};
 use crate::drill::request::DELAY_MS;
@@ -112,7 +113,8 @@ async fn check_restart(
     let program = env::current_exe().ok().filter(|program| program.is_file());
     let program = program.ok_or("the program file was replaced or removed")?;
     let config = Config::load(config_path).map_err(|error| error.to_string())?;
-    let certificates = Certificates::load(&config.tls).map_err(|error| error.to_string())?;
+    let certificates = load_certificates(&config.tls, &config.data_dir);
+    let certificates = certificates.map_err(|error| error.to_string())?;
     if certificates.active().material.identity().region().map_or("", AsRef::as_ref) != node.region {
         return Err("the certificate on the disk has another region".to_owned());
     }
@@ -125,9 +127,9 @@ async fn check_restart(
             return Err(format!("{} has changed since the start", path.display()));
         }
     }
-    match check_shares(hosted, pin, &stored_shares(hosted)).await {
+    match check_shares(hosted, &stored_shares(hosted)).await {
         Ok(ShareCheckResult::Unwrapped) => Ok(program),
-        Ok(_) => Err("no configured HSM protects its share".to_owned()),
+        Ok(_) => Err("no configured HSM or KMS protects its share".to_owned()),
         Err((_, reason)) => Err(reason),
     }
 }

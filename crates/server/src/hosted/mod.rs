@@ -7,13 +7,14 @@
 //! keys of the domain.
 //!
 //! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring), `records` (reads
-//! of public records), `drills`, `region` and `restart_readiness`.
+//! of public records), `drills`, `kms_seal`, `region` and `restart_readiness`.
 
 pub(crate) mod auto_seal;
 pub(crate) mod dealing_inputs;
 pub(crate) mod drills;
 pub(crate) mod hsm_token;
 mod keys;
+mod kms_seal;
 mod progress;
 pub(crate) mod records;
 mod recovery;

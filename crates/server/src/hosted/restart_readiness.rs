@@ -13,13 +13,13 @@ use prost::Message;
 use crate::config::Config;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
-use crate::hosted::status_texts::reports_hsm_failure;
+use crate::hosted::status_texts::reports_seal_failure;
 
 impl HostedDomain {
     /// The restart readiness according to the records applied here. `None` before init.
     ///
-    /// A sealed node cannot record a failed check. So an HSM failure in the status of this node or
-    /// in `nodes` overrides a recorded success.
+    /// A sealed node cannot record a failed check. So a failed HSM or KMS in the status of this
+    /// node or in `nodes` overrides a recorded success.
     pub(crate) fn restart_readiness(
         &self,
         config: &Config,
@@ -32,9 +32,9 @@ impl HostedDomain {
             let raft_id = RaftId(member.raft_id);
             Some((raft_id, member.name.clone(), dealing.holder(raft_id)?.acknowledged?))
         };
-        let failing = nodes.iter().filter(|node| reports_hsm_failure(&node.detail));
+        let failing = nodes.iter().filter(|node| reports_seal_failure(&node.detail));
         let mut failing: Vec<u64> = failing.map(|node| node.raft_id).collect();
-        if !self.is_open() && reports_hsm_failure(&self.detail()) {
+        if !self.is_open() && reports_seal_failure(&self.detail()) {
             failing.push(self.raft_id().0);
         }
         let now_ms = self.best_time_ms();

@@ -1,7 +1,7 @@
 //! Tests whether this node could get its share of the root key after a restart.
 
 use conclave_proto::record::ShareCheckResult;
-use conclave_seal::{SealKind, StoredShare};
+use conclave_seal::StoredShare;
 
 use crate::data_dir::check_start_files;
 use crate::hosted::HostedDomain;
@@ -15,7 +15,8 @@ pub(crate) fn stored_shares(hosted: &HostedDomain) -> Vec<StoredShare> {
     epochs.filter_map(|(epoch, _)| seal.stored_share(epoch).cloned()).collect()
 }
 
-/// Checks the start files, compares the share files with `shares`, their copies in memory, and unwraps with the HSM.
+/// Checks the start files, compares the share files with `shares`, their copies in memory, and
+/// unwraps with the HSM or the KMS.
 pub(crate) async fn check_shares(
     hosted: &HostedDomain,
     shares: &[StoredShare],
@@ -38,10 +39,11 @@ pub(crate) async fn check_shares(
     }
     let mut result = ShareCheckResult::Intact;
     for StoredShare { share, plan, .. } in shares {
-        if share.wrap.kind() != SealKind::Pkcs11 {
+        if !share.wrap.kind().is_automatic() {
             continue;
         }
-        let unwrapped = hosted.auto_seals.unwrap_as_at_start(share).await.map_err(hsm_failed)?;
+        let unwrapped = hosted.auto_seals.unwrap_as_at_start(share).await;
+        let unwrapped = unwrapped.map_err(|error| hsm_failed(error.to_string()))?;
         let verified = share.verify_unwrapped(unwrapped.expose(), &plan.dealing, hosted.raft_id());
         verified.map_err(|error| hsm_failed(error.to_string()))?;
         result = ShareCheckResult::Unwrapped;

@@ -28,7 +28,13 @@ pub(crate) const HSM_FAILED: &str = "its HSM cannot unwrap its share";
 pub(crate) const NO_HSM: &str =
     "its share is under an HSM, and its configuration has no [seal.pkcs11] section";
 
-/// Whether the status of a node says that no HSM unwraps the node's share.
-pub(crate) fn reports_hsm_failure(detail: &str) -> bool {
-    detail.contains(HSM_FAILED) || detail.contains(NO_HSM)
+/// The start of the status of a sealed node whose KMS fails.
+pub(crate) const KMS_FAILED: &str = "its KMS cannot unwrap its share";
+
+/// Why a KMS must not open the node.
+pub(crate) const NO_DOMAIN_ID: &str = "the seal kms needs the id of the node's own domain; add the line domain = \"…\" from `conclave operator init` at the top of the configuration";
+
+/// Whether the status of a node says that no HSM or KMS unwraps the node's share.
+pub(crate) fn reports_seal_failure(detail: &str) -> bool {
+    [HSM_FAILED, NO_HSM, KMS_FAILED].iter().any(|text| detail.contains(text))
 }

@@ -96,6 +96,15 @@ pub(crate) async fn prepare_init(
         )));
     }
 
+    let seal_level = members.iter().map(|(_, seal)| seal.feature_level()).max().unwrap_or(1);
+    let mut levels = members.iter().zip(&supported_levels);
+    if let Some(((old, _), _)) = levels.find(|(_, level)| seal_level > 1 && **level < seal_level) {
+        let name = &old.name;
+        return Err(precondition(format!(
+            "{name} is too old for the seal of another node; upgrade it first"
+        )));
+    }
+
     let voters: Vec<Member> = members.iter().map(|(member, _)| member.clone()).collect();
     let mut entropy = SystemEntropy;
     let mut init_id = [0; 16];

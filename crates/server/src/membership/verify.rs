@@ -15,8 +15,8 @@ use conclave_pki::NodeName;
 use conclave_proto::peer::{DescribeRequest, GetNodeInfoRequest, NodeDescription};
 use conclave_proto::record::Member;
 use conclave_proto::v1::InitMember;
-use conclave_seal::StartCode;
 use conclave_seal::start_code::{Method, StartCodeError, encrypt_request};
+use conclave_seal::{SealKind, StartCode};
 use conclave_transport::{CallError, call};
 use prost::Message;
 
@@ -85,6 +85,16 @@ pub(crate) async fn verify_node(
         return Err(precondition(format!(
             "{name} runs an older version; upgrade it first, to a version with feature level {needed}"
         )));
+    }
+    let seal_level = SealKind::parse(&description.seal).map_or(1, SealKind::feature_level);
+    if node.hosted().is_some_and(|hosted| hosted.is_initialized()) && needed < seal_level {
+        return Err(precondition(format!(
+            "the seal of {name} needs feature level {seal_level}, and the domain has level {needed}; run `conclave upgrade finalize`, or give {name} another seal"
+        )));
+    }
+    if !description.seal_problem.is_empty() {
+        let problem = &description.seal_problem;
+        return Err(precondition(format!("the KMS of {name} does not work: {problem}")));
     }
     check_region(node, new, &description.region).await?;
     Ok(VerifiedNode { description, start_key })

@@ -38,7 +38,7 @@ use conclave_proto::record::Member;
 use conclave_proto::v1::StatusResponse;
 use conclave_replica::log::DiskSpace;
 use conclave_replica::{Readiness, Replica, ReplicaConfig};
-use conclave_seal::{DomainId, NodeSeal, RaftId, SealKind, StartKeys, StoredShare};
+use conclave_seal::{DomainId, NodeSeal, RaftId, SealId, StartKeys, StoredShare};
 use conclave_transport::{Certificates, ListenerCounters};
 use futures::future::BoxFuture;
 use tracing::{error, info, warn};
@@ -59,7 +59,6 @@ use crate::data_dir::files::{create_cache_dir, put_start_code};
 use crate::error::{RequestError, unavailable};
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
-use crate::hosted::hsm_token::HsmToken;
 use crate::hosted::region::check_region;
 use crate::hosted::status_texts::{NO_QUORUM, RECOVERY_PENDING};
 use crate::peer::credentials::Credentials;
@@ -272,9 +271,7 @@ impl Node {
             hosted.seal().seal_by_operator();
             self.credentials.wipe_keys();
             hosted.replica.shutdown().await;
-            if let Some(token) = &hosted.token {
-                token.stop().await;
-            }
+            hosted.auto_seals.stop().await;
             self.dir.remove_domain(&hosted.dir.path)?;
         }
         Ok(())
@@ -332,15 +329,11 @@ impl Node {
             error!(reason, "this node stays sealed");
             self.findings.raise(FindingKind::RegionMismatch, "", reason);
         }
-        let token = self.config.seal.pkcs11.clone();
-        let token =
-            token.map(|settings| HsmToken::start(settings, domain, raft_id, self.name.clone()));
         let hosted = Arc::new(HostedDomain::new(
             dir,
             (&self.config, &self.region),
             replica,
             seal,
-            token,
             Arc::clone(&self.credentials),
             self.unseal_disabled.clone().or(other_region),
         ));
@@ -362,12 +355,12 @@ impl Node {
         self.peer_router.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The seal (operator shares or an HSM) that encrypts this node's share on disk. A member keeps
-    /// its seal until k operators approve the configured seal.
-    pub(crate) fn approved_seal(&self, hosted: &HostedDomain) -> SealKind {
+    /// The seal that encrypts this node's share on disk. A member keeps its seal until k operators
+    /// approve the configured seal.
+    pub(crate) fn approved_seal(&self, hosted: &HostedDomain) -> SealId {
         let in_use = hosted.seal().seal_in_use();
         let is_approved = self.is_seal_approved.load(Ordering::Relaxed);
-        in_use.filter(|_| !is_approved).unwrap_or(self.config.seal.kind)
+        in_use.filter(|_| !is_approved).unwrap_or_else(|| self.config.seal.id.clone())
     }
 
     /// Why this node cannot serve clients. `None` if the node is ready.
@@ -461,9 +454,7 @@ impl Node {
         if let Some(hosted) = hosted {
             hosted.wipe();
             hosted.replica.shutdown().await;
-            if let Some(token) = &hosted.token {
-                hsm_stopped = token.stop().await;
-            }
+            hsm_stopped = hosted.auto_seals.stop().await;
         }
         info!(requests = self.api_counters.requests_read.load(Ordering::Relaxed), "stopped");
         hsm_stopped

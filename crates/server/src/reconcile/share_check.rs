@@ -1,15 +1,16 @@
 //! Checks regularly that this node could get its share of the root key after a restart.
 //!
 //! An open node has all keys in memory, and would not notice a deleted share file or a lost HSM key
-//! before the next start. So the node reads its share files again, and has the HSM unwrap each
-//! share. The result goes into a public record, where every node finds it.
+//! before the next start. So the node reads its share files again, and has the HSM or the KMS
+//! unwrap each share. The result goes into a public record, where every node finds it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_proto::record::{NodeShareCheck, ShareCheckResult, ShareProofs};
-use conclave_seal::{EpochNumber, SealKind};
+use conclave_seal::{EpochNumber, SealId, SealKind};
 use conclave_store::Kind;
+use conclave_transport::wait_while_isolated;
 use tracing::{debug, error, info};
 
 use crate::error::RequestError;
@@ -22,12 +23,15 @@ use crate::node::Node;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a failed check, so a repair shows soon.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a node asks its sealing domain which domains that domain needs.
+const SEALING_DOMAIN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A change of these values causes a check at once.
 #[derive(PartialEq)]
 struct Triggers {
     shares: Vec<(EpochNumber, SealKind)>,
-    seals_ready: Vec<bool>,
+    seal: Option<SealId>,
+    is_seal_ready: bool,
 }
 
 /// The last check whose result is in the record.
@@ -41,13 +45,25 @@ struct LastCheck {
 pub(super) async fn run_share_checks((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
     let interval = node.config.restart_readiness.check_share_every;
     let mut last: Option<LastCheck> = None;
+    let mut last_refresh: Option<(Option<SealId>, Instant)> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         if !hosted.is_open() || !hosted.replica.has_quorum() || !hosted.is_member() {
             continue;
         }
-        let seals_ready = hosted.auto_seals.readiness();
-        let triggers = Triggers { shares: hosted.seal().stored_epochs(), seals_ready };
+        let seal = hosted.seal().newest_seal();
+        let is_fresh = |(of, at): &(Option<SealId>, Instant)| {
+            *of == seal && at.elapsed() < interval.min(SEALING_DOMAIN_INTERVAL)
+        };
+        if let Some(kms) = seal.as_ref().and_then(|seal| hosted.kms_of(seal))
+            && !last_refresh.as_ref().is_some_and(is_fresh)
+        {
+            wait_while_isolated().await;
+            kms.refresh_needed_domains().await;
+            last_refresh = Some((seal.clone(), Instant::now()));
+        }
+        let is_seal_ready = seal.as_ref().is_some_and(|seal| hosted.auto_seals.is_ready(seal));
+        let triggers = Triggers { shares: hosted.seal().stored_epochs(), seal, is_seal_ready };
         let cluster_ms = hosted.best_time_ms();
         // The record ages by the cluster time, which can jump or stand still.
         let is_current = |last: &LastCheck| {

@@ -13,8 +13,8 @@
 //! 5. After the last acknowledgement, complete the dealing. All nodes try, and a compare-and-swap
 //!    on the records lets a single node succeed.
 //!
-//! A second loop handles the node's *seal*, which encrypts the share on disk: a key in an HSM, or
-//! the operators' key.
+//! A second loop handles the node's *seal*, which encrypts the share on disk: a key in an HSM or
+//! a KMS, or the operators' key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,8 @@ use crate::unseal::own_share::{
 };
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest pause after a failure of a KMS, which may log and bill each call.
+const KMS_PAUSE_MAX: Duration = Duration::from_secs(8);
 /// How many rounds pass between two attempts to send missing shares.
 const ROUNDS_PER_DELIVERY: u32 = 4;
 /// How long a member may take to store its share.
@@ -81,10 +83,20 @@ pub(super) async fn reconcile_shares((node, hosted): (Arc<Node>, Arc<HostedDomai
 /// older keys in the HSM.
 pub(super) async fn reconcile_hsm((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
     let mut epochs_at_last_cleanup = None;
+    let has_kms = node.config.seal.kms_keys().next().is_some();
+    let mut pause = ROUND_INTERVAL;
     loop {
-        tokio::time::sleep(ROUND_INTERVAL).await;
-        unwrap_own_share(&hosted).await;
-        rewrap_own_share(&node, &hosted).await;
+        tokio::time::sleep(pause).await;
+        let is_unwrapped = unwrap_own_share(&hosted).await;
+        let failure = rewrap_own_share(&node, &hosted).await.err().map(|error| error.message);
+        if let Some(reason) = &failure {
+            warn!(reason, "the share is not under the configured seal yet");
+        }
+        pause = match has_kms && (!is_unwrapped || failure.is_some()) {
+            true => KMS_PAUSE_MAX.min(pause * 2),
+            false => ROUND_INTERVAL,
+        };
+        node.findings.set(FindingKind::JobFailing, "change of the seal", failure);
         let stored_epochs = hosted.seal().stored_epochs();
         let epochs = Some((stored_epochs, hosted.seal().newest_epoch()));
         if epochs != epochs_at_last_cleanup && destroy_unused_hsm_keys(&hosted).await {
@@ -102,6 +114,10 @@ async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestErro
     let (inputs, guards) = dealing_inputs(hosted)?;
     for number in inputs.epochs.active().map(|epoch| epoch.number) {
         let Some(kind) = hosted.seal().seal_kind(number) else { continue };
+        // A share file may be forged, and an older member cannot read a record with a newer seal.
+        if kind.feature_level() > hosted.feature_level() {
+            continue;
+        }
         let me = hosted.raft_id();
         let Some(write) = dealing::acknowledge_share(&inputs.epochs, number, me, kind) else {
             continue;

@@ -41,7 +41,7 @@ use crate::peer::credentials::PeerProof;
 use crate::rpc::metadata::connection_of;
 use crate::status::local_status;
 use crate::unseal::exchange::{issue_challenge, release_own_share};
-use crate::unseal::own_share::store_own_share;
+use crate::unseal::own_share::{find_seal_problem, store_own_share};
 
 /// The handler of the service. The reference is weak, because the node owns the routes.
 pub(crate) struct MembersApi(Weak<Node>);
@@ -107,6 +107,7 @@ impl Members for MembersApi {
             .filter(|(content, _)| content.expose().is_empty())
             .ok_or_else(|| invalid("the request was encrypted to another process, or changed"))?;
         let hosted = node.hosted();
+        let seal_problem = if hosted.is_none() { find_seal_problem(&node).await } else { None };
         let description = NodeDescription {
             name: node.name.clone(),
             cluster: node.cluster.to_string(),
@@ -119,7 +120,8 @@ impl Members for MembersApi {
             raft_id: hosted.as_ref().map(|h| h.raft_id().0).unwrap_or_default(),
             initialized: hosted.is_some_and(|h| h.is_initialized()),
             feature_level: conclave_store::FEATURE_LEVEL,
-            seal: node.config.seal.kind.as_str().to_owned(),
+            seal: node.config.seal.id.kind().as_str().to_owned(),
+            seal_problem: seal_problem.unwrap_or_default(),
             admission_key: node.admission_key.public().as_bytes().to_vec(),
         };
         let encrypted = reply_key.encrypt(&description.encode_to_vec(), &mut SystemEntropy);

@@ -3,7 +3,7 @@
 //!
 //! Each member stores an encrypted Shamir share of the root key, and starts *sealed*, without keys.
 //!
-//! 1. Operators (`operator`) or the HSM (`own_share`) unwrap the node's share.
+//! 1. Operators (`operator`), or the HSM or KMS (`own_share`) unwrap the node's share.
 //! 2. The node collects the shares of other members, and reconstructs the root key (`exchange`).
 //! 3. The root key decrypts the keyring, the other keys of the domain (`open`). The node is now
 //!    *open*, and serves.

@@ -172,7 +172,7 @@ pub(crate) async fn seal_node(
     match hosted.state() {
         SealState::Sealed if hosted.seal().next_share_to_unwrap().is_some() => {
             return Err(precondition(
-                "this node opens when its HSM answers, and cannot tell who is an operator; stop its process to keep it sealed",
+                "this node opens when its HSM or KMS answers, and cannot tell who is an operator; stop its process to keep it sealed",
             ));
         }
         SealState::Sealed => return Ok(()),

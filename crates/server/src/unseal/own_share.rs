@@ -2,12 +2,12 @@
 //!
 //! A *dealing* splits a new root key into shares, and its number is the *epoch*. The *dealer* is
 //! the member that sends the share, and the `Plan` is the signed description of the dealing. On
-//! disk, the node's *seal* encrypts the share: either the operators' public key or a key in an HSM.
+//! disk, the node's *seal* encrypts the share: the operators' public key, an HSM or a KMS.
 //! The share file also holds the *disk key*, the MAC key of the Raft log and the snapshots.
 //!
 //! `store_own_share` runs when a share arrives. The loops in `reconcile::shares` call the rest:
 //!
-//! - `unwrap_own_share` decrypts the share with the HSM after each start.
+//! - `unwrap_own_share` decrypts the share with the HSM or the KMS after each start.
 //! - `rewrap_own_share` encrypts the share again after k operators have approved another seal.
 //! - `change_disk_key` and `destroy_unused_hsm_keys` replace or destroy the keys of older epochs.
 
@@ -16,9 +16,10 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
 use conclave_crypto::sharing::Share;
+use conclave_remote_kms::RemoteKms;
 use conclave_seal::{
     DealingState, EpochNumber, HolderSecrets, Keyring, NodeSeal, OperatorKeyRecord, Plan,
-    SealEffect, SealKind, SealState, StoredShare, WrappedShare,
+    SealEffect, SealId, SealKind, SealState, StoredShare, WrappedShare,
 };
 use tracing::{debug, error, info, warn};
 
@@ -27,16 +28,29 @@ use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::hosted::auto_seal::AutoSealError;
 use crate::hosted::dealing_inputs::dealing_inputs;
-use crate::hosted::status_texts::HSM_FAILED;
 use crate::node::Node;
 use crate::unseal::effects::{apply_effects, apply_effects_for_request};
 
 /// How long the recipient of a share may lag behind the leader.
 const LAG_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Less than the 5 s that a member waits for the description of a node.
+const KMS_TEST_TIMEOUT: Duration = Duration::from_millis(4_500);
 
 /// Fails if the sender of a share is not allowed to deal.
 type DealerCheck<'a> = &'a (dyn Fn() -> Result<(), RequestError> + Send + Sync);
+
+/// Why the KMS of an empty node could not wrap a share. Init and admission ask before they change a
+/// disk.
+pub(crate) async fn find_seal_problem(node: &Node) -> Option<String> {
+    let seal = &node.config.seal;
+    let settings = seal.kms.clone().filter(|_| seal.id.kind() == SealKind::Kms)?;
+    let kms = RemoteKms::new(settings, &node.name);
+    match tokio::time::timeout(KMS_TEST_TIMEOUT, kms.test()).await {
+        Ok(tested) => tested.err().map(|error| error.to_string()),
+        Err(_) => Some("no answer in time; run `conclave server --check` on that node".to_owned()),
+    }
+}
 
 /// Writes a new share to the disk. Returns the kind of seal that encrypts the share. `dealer`
 /// refuses a dealer that is no member any more. `after_theft`: see [`StoredShare`].
@@ -60,8 +74,8 @@ pub(crate) async fn store_own_share(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let kind = node.approved_seal(hosted);
-    let wrapped = wrap_share(hosted, kind, number, &own.share, &plan.operator).await?;
+    let seal = node.approved_seal(hosted);
+    let wrapped = wrap_share(hosted, &seal, number, &own.share, &plan.operator).await?;
     let _lock = hosted.changing_disk_key.lock().await;
     let disk_key = hosted.replica.disk_key().ok_or_else(|| precondition("this node is sealed"))?;
     // The log needs a MAC before the share file stores the disk key. After a restart, a log without
@@ -131,74 +145,76 @@ pub(crate) async fn change_disk_key(hosted: &Arc<HostedDomain>) -> Result<(), Re
     Ok(())
 }
 
-/// Decrypts this node's share with the HSM, if the HSM has the key and the node needs the share.
-/// While the HSM refuses, the status of the node shows the reason.
-pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
+/// Decrypts this node's share with the HSM or the KMS, if the node needs the share. While the seal
+/// refuses, the status of the node shows the reason. Returns false after a refusal.
+pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) -> bool {
     if hosted.unseal_disabled().is_some() {
-        return;
+        return true;
     }
-    let Some(share) = hosted.seal().next_share_to_unwrap().cloned() else { return };
-    let is_wanted = || hosted.seal().next_share_to_unwrap().is_some();
-    let unwrapped = match hosted.auto_seals.unwrap(&share).await {
-        Ok(unwrapped) => unwrapped,
-        Err(reason) => {
-            if is_wanted() {
-                hosted.set_detail(reason.to_string());
+    let Some(share) = hosted.seal().next_share_to_unwrap().cloned() else { return true };
+    let unwrapped = hosted.auto_seals.unwrap(&share).await;
+    if hosted.seal().next_share_to_unwrap().is_none() {
+        return true; // An operator sealed the node meanwhile.
+    }
+    let effects = unwrapped.and_then(|unwrapped| {
+        let effects = hosted.seal().on_hsm_unwrapped(share.epoch, unwrapped.expose());
+        effects.map_err(|reason| AutoSealError::of(&share, reason))
+    });
+    let effects = match effects {
+        Ok(effects) => effects,
+        Err(error) => {
+            // The HSM's worker logs its own failures.
+            if matches!(error, AutoSealError::Kms(_)) {
+                warn!(reason = %error, "the KMS does not unwrap this node's share, trying again");
             }
-            return;
+            hosted.set_detail(error.status_text());
+            return false;
         }
     };
-    if !is_wanted() {
-        return; // An operator sealed the node meanwhile.
+    let seal = if share.wrap.kind() == SealKind::Kms { "KMS" } else { "HSM" };
+    info!(epoch = %share.epoch, "the {seal} has unwrapped this node's share");
+    hosted.set_detail("");
+    if let Err(error) = apply_effects(hosted, effects) {
+        error!(%error, "cannot save this node's key share: check the disk");
     }
-    let effects = hosted.seal().on_hsm_unwrapped(share.epoch, unwrapped.expose());
-    match effects {
-        Ok(effects) => {
-            info!(epoch = %share.epoch, "the HSM has unwrapped this node's share");
-            hosted.set_detail("");
-            if let Err(error) = apply_effects(hosted, effects) {
-                error!(%error, "cannot save this node's key share: check the disk");
-            }
-            // Wake the reconciler, which requests the other members' shares.
-            hosted.shares_changed.notify_one();
-        }
-        Err(reason) => hosted.set_detail(format!("{HSM_FAILED}: {reason}")),
-    }
+    // Wake the reconciler, which requests the other members' shares.
+    hosted.shares_changed.notify_one();
+    true
 }
 
-/// Encrypts this node's share again after the approval of another seal.
-pub(crate) async fn rewrap_own_share(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
-    let kind = node.approved_seal(hosted);
+/// Encrypts this node's share again after the approval of another seal. Fails if that seal refuses.
+pub(crate) async fn rewrap_own_share(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+) -> Result<(), RequestError> {
+    let seal = node.approved_seal(hosted);
     let copy = |(epoch, share): (EpochNumber, &Share)| {
         (epoch, Share { x: share.x, y: share.y.duplicate() })
     };
-    let Some((epoch, share)) = hosted.seal().next_share_to_rewrap(kind).map(copy) else { return };
+    let Some((epoch, share)) = hosted.seal().next_share_to_rewrap(&seal).map(copy) else {
+        return Ok(());
+    };
     let operators = match dealing_inputs(hosted) {
         Ok((inputs, _)) => inputs.operator,
-        Err(error) => return debug!(reason = error.message, "the share keeps its seal for now"),
-    };
-    let Some(dealing) = hosted.seal().dealing(epoch).cloned() else { return };
-    let plan = |keyring: Option<&Keyring>| keyring?.sign_plan(dealing, operators.clone());
-    let Some(plan) = hosted.with_keyring(plan) else { return };
-    let wrapped = match wrap_share(hosted, kind, epoch, &share, &operators).await {
-        Ok(wrapped) => wrapped,
         Err(error) => {
-            warn!(reason = error.message, "the share is not under the configured seal yet");
-            return;
+            debug!(reason = error.message, "the share keeps its seal for now");
+            return Ok(());
         }
     };
+    let Some(dealing) = hosted.seal().dealing(epoch).cloned() else { return Ok(()) };
+    let plan = |keyring: Option<&Keyring>| keyring?.sign_plan(dealing, operators.clone());
+    let Some(plan) = hosted.with_keyring(plan) else { return Ok(()) };
+    let wrapped = wrap_share(hosted, &seal, epoch, &share, &operators).await?;
     let event = SystemEvent {
         action: "ChangeSeal",
         resources: vec![hosted.name.clone()],
-        parameters: vec![("epoch", epoch.to_string()), ("seal", kind.as_str().to_owned())],
+        parameters: vec![("epoch", epoch.to_string()), ("seal", seal.to_string())],
         ..SystemEvent::default()
     };
-    if update_share(hosted, epoch, |seal| Ok(seal.on_rewrapped(wrapped, plan, &mut SystemEntropy)))
-        .is_ok()
-    {
-        info!(%epoch, seal = kind.as_str(), "the share is under another seal now");
-        record_or_defer_event(hosted, event).await;
-    }
+    update_share(hosted, epoch, |seal| Ok(seal.on_rewrapped(wrapped, plan, &mut SystemEntropy)))?;
+    info!(%epoch, seal = seal.to_string(), "the share is under another seal now");
+    record_or_defer_event(hosted, event).await;
+    Ok(())
 }
 
 /// Changes a share in memory and on disk under the same lock. Only a persisted share may be
@@ -235,24 +251,21 @@ pub(crate) async fn destroy_unused_hsm_keys(hosted: &Arc<HostedDomain>) -> bool 
 
 async fn wrap_share(
     hosted: &HostedDomain,
-    kind: SealKind,
+    seal: &SealId,
     epoch: EpochNumber,
     share: &Share,
     operators: &OperatorKeyRecord,
 ) -> Result<WrappedShare, RequestError> {
-    match kind {
-        SealKind::Pkcs11 => {
-            hosted.auto_seals.wrap(epoch, share).await.map_err(|error| match error {
-                AutoSealError::NoHsm => precondition("this node has no HSM configured"),
-                AutoSealError::Hsm(reason) => {
-                    unavailable(format!("the HSM of {} refused: {reason}", hosted.name))
-                }
-            })
-        }
-        SealKind::Operator => {
-            let (domain, own) = (hosted.domain_id(), (hosted.name.as_str(), share));
-            WrappedShare::wrap_for_operators(operators, domain, epoch, own, &mut SystemEntropy)
-                .map_err(|error| unavailable(error.to_string()))
-        }
+    if !seal.kind().is_automatic() {
+        let (domain, own) = (hosted.domain_id(), (hosted.name.as_str(), share));
+        return WrappedShare::wrap_for_operators(operators, domain, epoch, own, &mut SystemEntropy)
+            .map_err(|error| unavailable(error.to_string()));
     }
+    hosted.check_seal_allowed(seal)?;
+    let name = &hosted.name;
+    hosted.auto_seals.wrap(seal.kms_key(), epoch, share).await.map_err(|error| match error {
+        AutoSealError::NoHsm => precondition("this node has no HSM configured"),
+        AutoSealError::Hsm(reason) => unavailable(format!("the HSM of {name} refused: {reason}")),
+        AutoSealError::Kms(reason) => unavailable(format!("the KMS of {name} failed: {reason}")),
+    })
 }

@@ -9,9 +9,11 @@ use std::ops::RangeInclusive;
 use conclave_pki::Expiry;
 use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
+use conclave_seal::SealKind;
 use conclave_seal::membership::SurvivalGoal;
 
 use super::findings;
+use super::kms_seals::{check_kms_seals, kms_failure};
 use super::placement::check_placement;
 use super::problem::Problem;
 use crate::commands::status::{
@@ -128,6 +130,9 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
                 format!("{id} is {state} ({detail})"),
                 match has_other_region(node) {
                     true => "restart the node with a certificate of its region",
+                    false if node.seal == SealKind::Kms.as_str() => {
+                        "repair the node's KMS, its credentials or the network; the node keeps trying"
+                    }
                     false => "run `conclave operator unseal --all`, or repair the node's HSM",
                 },
             ),
@@ -257,7 +262,9 @@ fn check_clocks(seen: &Observation, problems: &mut Vec<Problem>) {
     }
 }
 
-fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
+fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mut Vec<Problem>) {
+    let now = i64::try_from(time_ms.end() / 1000).unwrap_or(i64::MAX);
+    problems.extend(check_kms_seals(status, now));
     if status.pending_epoch != 0 {
         let (epoch, missing) = (status.pending_epoch, status.pending_missing.join(", "));
         let message = format!("root key {epoch} is pending, and waits for {missing}");
@@ -276,6 +283,13 @@ fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
     }
     for share in &readiness.node_shares {
         let (id, since) = (&share.node, utc(share.checked_ms));
+        let with_kms =
+            status.nodes.iter().find(|it| it.id == *id && it.seal == SealKind::Kms.as_str());
+        if let Some(node) = with_kms.filter(|_| share.state() == NodeShareState::HsmFailed) {
+            problems.push(kms_failure(node, &since));
+            continue;
+        }
+        let seal = if with_kms.is_some() { "KMS" } else { "HSM" };
         problems.push(match share.state() {
             NodeShareState::HsmFailed => Problem::failure(
                 "hsm-failed",
@@ -292,8 +306,8 @@ fn check_shares(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
             NodeShareState::Unchecked => Problem::warning(
                 "hsm-unchecked",
                 id,
-                format!("the HSM of {id} has passed no check in the last 24 hours"),
-                "open the node; an open node with a quorum checks its HSM at once",
+                format!("the {seal} of {id} has passed no check in the last 24 hours"),
+                &format!("open the node; an open node with a quorum checks its {seal} at once"),
             ),
             _ => continue,
         });

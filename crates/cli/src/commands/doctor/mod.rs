@@ -7,6 +7,7 @@
 mod baseline;
 mod checks;
 mod findings;
+mod kms_seals;
 mod placement;
 mod policies;
 mod problem;

@@ -4,7 +4,8 @@
 //! Each operator holds a Shamir share, the *operator share*. These actions need the approvals of k
 //! operators: adding a node, replacing the operator shares (`deal`), changing a node's *seal* (the
 //! protection of the node's own share on disk) or its region, changing the allowed regions,
-//! loosening a residency rule, adding or removing a link, and giving a temporary role without approvers.
+//! loosening a residency rule, adding or removing a link, enabling an issuing CA, and giving a
+//! temporary role without approvers.
 //!
 //! Each operator runs `conclave operator approve`
 //! and gives the output to the person who runs the action. That person may also sign with share
@@ -24,12 +25,14 @@ use conclave_proto::seal::{
     AddLink, AddNode, AllowRegions, ChangeSeal, DealOperatorShares, GiveRole, NodeLocation,
     RemoveLink, SignedApproval,
 };
-use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
+use conclave_seal::kms::KmsKeyArn;
+use conclave_seal::{SealId, SealKind, StartCode};
 use serde_json::json;
 
 use super::shares::parse_share;
 use crate::app::App;
+use crate::commands::pki::ca_terms::LifetimeArgs;
 use crate::error::CliError;
 use crate::files;
 use crate::output::indented;
@@ -93,7 +96,7 @@ impl FromStr for Hours {
 }
 
 /// The values of `--to`.
-pub(crate) const SEALS: [&str; 2] = ["operator", "pkcs11"];
+pub(crate) const SEALS: [&str; 3] = ["operator", "pkcs11", "kms"];
 
 /// The new region of a node. The command has the argument `set_region` with the node's name.
 #[derive(Debug, Args)]
@@ -139,9 +142,12 @@ pub(crate) struct ApproveArgs {
     /// Approve another kind of seal for this node.
     #[arg(long, value_name = "NAME", group = "action", requires = "to")]
     change_seal: Option<String>,
-    /// The new seal. A node with the seal pkcs11 opens without operators.
+    /// The new seal. A node with the seal pkcs11 or kms opens without operators.
     #[arg(long, value_name = "SEAL", value_parser = SEALS, requires = "change_seal")]
     to: Option<String>,
+    /// The node's key, for the seal kms. The owner of the key can open the node's share.
+    #[arg(long, value_name = "ARN", requires = "change_seal")]
+    kms_key: Option<KmsKeyArn>,
     /// Approve another region for this node.
     #[arg(long, value_name = "NAME", group = "action", requires = "new_region")]
     set_region: Option<NodeName>,
@@ -166,6 +172,11 @@ pub(crate) struct ApproveArgs {
     /// Approve that multi-region keys go on without their copies in this domain.
     #[arg(long, value_name = "DOMAIN", group = "action")]
     remove_link: Option<RegionName>,
+    /// Approve the issuing CA with this certificate, from `conclave pki sign-ca`.
+    #[arg(long, value_name = "FILE", group = "action")]
+    enable_ca: Option<PathBuf>,
+    #[command(flatten)]
+    lifetimes: LifetimeArgs,
     #[command(flatten)]
     start_codes: StartCodes,
     /// The validity period of the approval, 1 to 168 hours.
@@ -183,9 +194,11 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
     for (option, is_given, action, has_action) in [
         ("a region", has_region, "--set-region", args.set_region.is_some()),
         ("--to", args.to.is_some(), "--change-seal", args.change_seal.is_some()),
+        ("--kms-key", args.kms_key.is_some(), "--change-seal", args.change_seal.is_some()),
         ("--id", args.id.is_some(), "--add-link", args.add_link.is_some()),
         ("--regions", !args.regions.is_empty(), "--add-link", args.add_link.is_some()),
         ("--until", args.until.is_some(), "--give-role", args.give_role.is_some()),
+        ("a lifetime", args.lifetimes.is_given(), "--enable-ca", args.enable_ca.is_some()),
     ] {
         if is_given && !has_action {
             return Err(CliError::Usage(format!("{option} belongs only to {action}")));
@@ -194,7 +207,9 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
     let action = match args {
         ApproveArgs { add_node: Some(name), start_codes, .. } => add_node(name, start_codes)?,
         ApproveArgs { deal: Some(shares), principal: Some(name), .. } => deal(*shares, name),
-        ApproveArgs { change_seal: Some(name), to: Some(seal), .. } => change_seal(name, seal),
+        ApproveArgs { change_seal: Some(name), to: Some(kind), kms_key, .. } => {
+            change_seal(name, &parse_seal(kind, kms_key.as_ref())?)
+        }
         ApproveArgs {
             give_role: Some(role), principal: Some(name), until: Some(until), ..
         } => give_role(name, role, until.ms(SystemTime::now())),
@@ -216,8 +231,9 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
             ));
             remove_link(name)
         }
+        ApproveArgs { enable_ca: Some(file), lifetimes, .. } => lifetimes.review(app, file)?,
         _ => {
-            let problem = "give --add-node, --add-link, --remove-link, --residency-change, --deal, --change-seal, --set-region, --allow-regions or --give-role";
+            let problem = "give --add-node, --add-link, --remove-link, --residency-change, --deal, --change-seal, --set-region, --allow-regions, --enable-ca or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };
@@ -243,9 +259,21 @@ pub(crate) fn deal(shares: ShareScheme, principal: &str) -> Action {
     Action::DealOperatorShares(DealOperatorShares { threshold, shares: total, principal })
 }
 
-/// The action of moving the share of the node `name` to another kind of seal.
-pub(crate) fn change_seal(name: &str, seal: &str) -> Action {
-    Action::ChangeSeal(ChangeSeal { name: name.to_owned(), seal: seal.to_owned() })
+/// The seal that `--to` and `--kms-key` name.
+pub(crate) fn parse_seal(kind: &str, kms_key: Option<&KmsKeyArn>) -> Result<SealId, CliError> {
+    let problem = match (SealKind::parse(kind), kms_key) {
+        (Some(SealKind::Operator), None) => return Ok(SealId::Operator),
+        (Some(SealKind::Pkcs11), None) => return Ok(SealId::Pkcs11),
+        (Some(SealKind::Kms), Some(key)) => return Ok(SealId::Kms(key.clone())),
+        (_, Some(_)) => "--kms-key belongs only to --to kms",
+        (_, None) => "--to kms needs --kms-key with the ARN of the node's key",
+    };
+    Err(CliError::Usage(problem.to_owned()))
+}
+
+/// The action of moving the share of the node `name` to another seal.
+pub(crate) fn change_seal(name: &str, seal: &SealId) -> Action {
+    Action::ChangeSeal(ChangeSeal { name: name.to_owned(), seal: seal.to_string() })
 }
 
 /// The action of allowing exactly these regions.

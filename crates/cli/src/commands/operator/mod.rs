@@ -27,10 +27,11 @@ use conclave_proto::v1::{
     ChangeSealRequest, RecoveredNode, RotateDomainKeyRequest, RotateRootRequest,
     RotateRootResponse, SealRequest,
 };
+use conclave_seal::kms::KmsKeyArn;
 use serde_json::json;
 
 use self::{
-    approvals::{ApprovalArgs, ApproveArgs, SEALS, approve, change_seal},
+    approvals::{ApprovalArgs, ApproveArgs, SEALS, approve, change_seal, parse_seal},
     deal::DealArgs,
     init::InitArgs,
     shares::read_shares,
@@ -65,21 +66,24 @@ pub(crate) enum OperatorCommand {
         share_files: Vec<PathBuf>,
     },
     /// Approve an action with your operator share, for the person who runs the command.
-    Approve(ApproveArgs),
+    Approve(Box<ApproveArgs>),
     /// Seal the node at the first endpoint.
     ///
     /// The node wipes its keys from memory and stops participating. A node with an HSM also stays
     /// sealed, until a restart or `conclave operator unseal`.
     Seal,
-    /// Move a node's share to another kind of seal. Needs the approval of k operators.
+    /// Move a node's share to another seal. Needs the approval of k operators.
     ///
     /// First set the seal in the node's configuration, restart the node, and let the node open.
     ChangeSeal {
         /// The name of the node.
         name: String,
-        /// The new seal. A node with the seal pkcs11 opens without operators.
+        /// The new seal. A node with the seal pkcs11 or kms opens without operators.
         #[arg(long, value_name = "SEAL", value_parser = SEALS)]
         to: String,
+        /// The node's key, for the seal kms. The owner of the key can open the node's share.
+        #[arg(long, value_name = "ARN")]
+        kms_key: Option<KmsKeyArn>,
         #[command(flatten)]
         approvals: ApprovalArgs,
     },
@@ -127,9 +131,11 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                 writeln!(out, "{} is sealed; the other nodes continue", reply.endpoint)
             })
         }
-        OperatorCommand::ChangeSeal { name, to, approvals } => {
-            let approvals = approvals.collect_for(&[change_seal(&name, &to)])?;
-            let request = ChangeSealRequest { name: name.clone(), seal: to.clone(), approvals };
+        OperatorCommand::ChangeSeal { name, to, kms_key, approvals } => {
+            let seal = parse_seal(&to, kms_key.as_ref())?;
+            let approvals = approvals.collect_for(&[change_seal(&name, &seal)])?;
+            let request =
+                ChangeSealRequest { name: name.clone(), seal: seal.to_string(), approvals };
             let reply = app.wait("approving", app.client()?.change_seal(request)).await?;
             app.show(&with_meta(json!({ "node": name, "seal": to }), &reply), |out| {
                 writeln!(

@@ -1,17 +1,23 @@
-//! `[seal]`: the protection of this node's share, and the HSM settings.
+//! `[seal]`: the protection of this node's share, and the settings of its HSM or KMS.
 //!
 //! The *seal* encrypts the node's Shamir share of the root key on disk. With `operator`, k people
-//! must unseal the node after each start. With `pkcs11`, a key in an HSM decrypts the share.
+//! must unseal the node after each start. With `pkcs11`, a key in an HSM decrypts the share, and
+//! with `kms` a key in another KMS.
 //!
 //! A stored share names its own seal. So `type = "operator"` may be combined with `[seal.pkcs11]`:
-//! a node on its way back to operator shares needs the HSM until the share is rewrapped.
+//! a node on its way back to operator shares needs the HSM until the share is rewrapped. A node
+//! on its way to another KMS key has the old key in `[seal.previous_kms]`.
+
+mod kms;
 
 use std::path::{Path, PathBuf};
 
 use conclave_hsm::{IvSource, PinSource, Settings, TokenSelector};
-use conclave_seal::SealKind;
+use conclave_remote_kms::KmsSettings;
+use conclave_seal::{SealId, SealKind};
 use serde::Deserialize;
 
+use self::kms::{KmsSection, RawKms, TrustedPath};
 use crate::config::error::{ConfigError, Warnings};
 
 /// Longest token label, serial number and variable name, bytes. PKCS#11 has room for 32 and 16;
@@ -24,6 +30,8 @@ const NAME_LEN_MAX: usize = 64;
 pub(super) struct RawSeal {
     r#type: Option<RawKind>,
     pkcs11: Option<RawPkcs11>,
+    kms: Option<RawKms>,
+    previous_kms: Option<RawKms>,
 }
 
 /// `[seal.pkcs11]` before validation.
@@ -52,39 +60,73 @@ enum RawIv {
 enum RawKind {
     Operator,
     Pkcs11,
+    Kms,
 }
 
 /// `[seal]`, checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seal {
-    /// The seal for new shares.
-    pub kind: SealKind,
-    /// The HSM settings. Always set if `kind` is [`SealKind::Pkcs11`].
+    /// The seal for new shares. The section of this seal is always set.
+    pub id: SealId,
+    /// The HSM settings.
     pub pkcs11: Option<Settings>,
+    /// `[seal.kms]`.
+    pub kms: Option<KmsSettings>,
+    /// Another key than in `kms`, which only shares from before a change still use.
+    pub previous_kms: Option<KmsSettings>,
 }
 
 impl Seal {
     pub(super) fn check(
         raw: RawSeal,
         base_dir: &Path,
+        trusted: TrustedPath<'_>,
         warnings: &mut Warnings,
     ) -> Result<Self, ConfigError> {
-        let kind = match raw.r#type {
-            None | Some(RawKind::Operator) => SealKind::Operator,
-            Some(RawKind::Pkcs11) => SealKind::Pkcs11,
-        };
         let pkcs11 = raw.pkcs11.map(|raw| check_pkcs11(raw, base_dir)).transpose()?;
-        if kind == SealKind::Pkcs11 && pkcs11.is_none() {
+        let check_kms = |name, raw: Option<RawKms>| {
+            raw.map(|raw| KmsSection { name, trusted }.check(raw)).transpose()
+        };
+        let kms = check_kms("seal.kms", raw.kms)?;
+        let previous_kms = check_kms("seal.previous_kms", raw.previous_kms)?;
+        if let Some((new, _)) =
+            kms.as_ref().zip(previous_kms.as_ref()).filter(|(new, old)| new.key == old.key)
+        {
             return Err(ConfigError::Value {
-                key: "seal.type",
-                value: "pkcs11".to_owned(),
-                expected: "needs a [seal.pkcs11] section: module, the token, and where its PIN is",
+                key: "seal.previous_kms.key_arn",
+                value: new.key.to_string(),
+                expected: "is also the key of [seal.kms]; for new credentials or endpoints, change only that section",
             });
         }
+        let lacks_section = |kind: SealKind, expected| {
+            Err(ConfigError::Value { key: "seal.type", value: kind.as_str().to_owned(), expected })
+        };
+        let id = match (raw.r#type, &kms) {
+            (None | Some(RawKind::Operator), _) => SealId::Operator,
+            (Some(RawKind::Pkcs11), _) if pkcs11.is_some() => SealId::Pkcs11,
+            (Some(RawKind::Pkcs11), _) => {
+                let expected =
+                    "needs a [seal.pkcs11] section: module, the token, and where its PIN is";
+                return lacks_section(SealKind::Pkcs11, expected);
+            }
+            (Some(RawKind::Kms), Some(kms)) => SealId::Kms(kms.key.clone()),
+            (Some(RawKind::Kms), None) => {
+                let expected = "needs a [seal.kms] section: provider, key_arn, and the credentials";
+                return lacks_section(SealKind::Kms, expected);
+            }
+        };
         if raw.r#type.is_none() && pkcs11.is_some() {
             warnings.add("seal.type", "is missing, so operators must unseal this node in spite of [seal.pkcs11]; write type = \"pkcs11\", or type = \"operator\"");
+        } else if raw.r#type.is_none() && (kms.is_some() || previous_kms.is_some()) {
+            warnings.add("seal.type", "is missing, so operators must unseal this node in spite of its KMS key; write type = \"kms\", or type = \"operator\"");
         }
-        Ok(Self { kind, pkcs11 })
+        Ok(Self { id, pkcs11, kms, previous_kms })
+    }
+
+    /// The configured KMS keys, each with the name of its section.
+    pub(crate) fn kms_keys(&self) -> impl Iterator<Item = (&'static str, &KmsSettings)> {
+        let sections = [("seal.kms", &self.kms), ("seal.previous_kms", &self.previous_kms)];
+        sections.into_iter().filter_map(|(name, settings)| Some((name, settings.as_ref()?)))
     }
 }
 
@@ -192,7 +234,7 @@ mod tests {
 
     fn parse(text: &str) -> Result<Seal, String> {
         let raw = toml::from_str(text).map_err(|error| error.to_string())?;
-        Seal::check(raw, Path::new("/etc/conclave"), &mut Warnings::default())
+        Seal::check(raw, Path::new("/etc/conclave"), &|_, path| Ok(path), &mut Warnings::default())
             .map_err(|error| error.to_string())
     }
 
@@ -206,16 +248,19 @@ mod tests {
 
     #[test]
     fn operator_is_the_default_and_a_token_may_stand_beside_it() {
-        assert_eq!(parse("").unwrap(), Seal { kind: SealKind::Operator, pkcs11: None });
+        assert_eq!(
+            parse("").unwrap(),
+            Seal { id: SealId::Operator, pkcs11: None, kms: None, previous_kms: None }
+        );
         let back = parse(&GOOD.replace("type = \"pkcs11\"", "type = \"operator\"")).unwrap();
-        assert_eq!(back.kind, SealKind::Operator);
+        assert_eq!(back.id, SealId::Operator);
         assert!(back.pkcs11.is_some());
     }
 
     #[test]
     fn a_token_is_named_once_and_its_pin_found_in_one_place() {
         let seal = parse(GOOD).unwrap();
-        assert_eq!(seal.kind, SealKind::Pkcs11);
+        assert_eq!(seal.id, SealId::Pkcs11);
         let settings = seal.pkcs11.unwrap();
         assert_eq!(settings.token, TokenSelector::Label("n1".to_owned()));
         assert_eq!(settings.pin, PinSource::File("/etc/conclave/n1.pin".into()));
