@@ -5,6 +5,7 @@ use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::Share;
 use conclave_seal::keyring::ImportTokenError;
+use conclave_seal::kms::EncryptedDataKey;
 use conclave_seal::operator_share::{self, OperatorShare};
 use conclave_seal::{
     DomainId, EpochNumber, IdentityKey, OperatorGeneration, OperatorKey, OperatorKeyRecord,
@@ -131,6 +132,20 @@ fn a_wrapped_share() {
 }
 
 #[test]
+fn a_share_under_a_kms_key() {
+    let (epoch, shares) = dealing(3);
+    let arn = "arn:aws:kms:eu:111122223333:key/1".parse().unwrap();
+    let keys = (&key(0x0d), EncryptedDataKey { key: arn, ciphertext: vec![0xcc; 4] });
+    let (entropy, own) = (&mut SeededEntropy::from_number(1), ("node-a", &shares[1].1));
+    let wrapped = WrappedShare::wrap_for_kms(keys, DOMAIN, epoch.number, own, entropy);
+    assert_eq!(hex::encode(wrapped.encode()), KMS_SHARE);
+    let read = WrappedShare::parse(&hex::decode(KMS_SHARE).unwrap()).unwrap();
+    assert!(read.decrypt_with(&key(0x0d), "node-a").unwrap().ct_eq(shares[1].1.y.expose()));
+    assert!(read.decrypt_with(&key(0x0d), "node-b").is_err());
+    assert!(read.decrypt_with(&key(0x0e), "node-a").is_err());
+}
+
+#[test]
 fn an_encrypted_record_and_the_derived_ids() {
     let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = RecordId::new(Kind::Key, [9; 16]);
@@ -202,6 +217,7 @@ const PENDING_RECORD: &str = "080710022232080a10011a20db73853f06ddb1043a4d6e7651
 const OPERATOR_RECORD: &str = "0801100318052220fea5ea2735261d3ce9622357fbadb8d9412d6a2903fcd6e62e8db6c63b9fe7883a20fd183c4eba9fc7724e7af891460fa189f2bd14fb50a0d074be1d513c3044da42425408071250e182ceb9c24f4bb0d801007d1d389b2ccf32480f4a0682a0eda4c6c23d13701764afed5ebed3c4a02eb4e16be19d4283599a4fc5f4e3762a6025291e2065f493f036cc58b20c3f00a6fae6e8a91c3d4f5220fe45c45773baacde1c5f17038e9be42d7bde1bbd2be1b81039fd8c58d67388b052205cf637aea18f78ea63d3da4e12b2ebca8d79fb9db1f8a51210b02f9ba24d43f652207b6f5b5c8e3eee6da764c71e727ac4f8f9c4a695a09dd6a422cfe0e5646eeb8152200d6043c876c4c195e6472022d16153368b1f10bff40a2bc1a2588d9adb4a35da52208d06c50ea9f962196d1bdadfe70831ad6ffde5acf86416a76c3a245298d73dcd62205bdee9abff809c0b15be120dc0b0ca8f009e1af1bf3db0fe95311f3173d03c9c";
 const OPERATOR_SHARE: &str = "conclave-operator-share-1:ChBjb25jbGF2ZS1kb21haW4hEAEYAyACKiAXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFw:4d8a8b9e";
 const WRAPPED_SHARE: &str = "08011210636f6e636c6176652d646f6d61696e21180720022a086f70657261746f7230013a5023921f01bf476d4747a9d2cf4abb3958ee5b80e27c281515a032d53cd9a738670a5825fed61a2251c2c8bdef447013a1bbcd373ac5311a1c091ca6d6d6ca65dcb2e2ca38bf0a2bf6fa92956735524e6b";
+const KMS_SHARE: &str = "08011210636f6e636c6176652d646f6d61696e21180720022a036b6d733a486b340be3d3342b0dde7a1fe0b56d5c2bab9a1dacb8786319724272999250df60b639ebf74b9c70f8f8d37f0fcd3741145592fb9592a23a959bb99631ec8e55fadb5759c31621fcad422161726e3a6177733a6b6d733a65753a3131313132323232333333333a6b65792f314a04cccccccc";
 const ENCRYPTED_RECORD: &str = "080110011a2f966148a039e16e440912cac711864f49c99ad4d42dc3c1c425e76eeaf8330bbb774e748c3a113647eaea55fd978811";
 const IMPORT_TOKEN: &str = "0000000150893928fe6399ecf9a19432c073fd339cc24627faf27efb173999cb7f8a48777a2897426395f24df971ad8a44fb56";
 const NAME_ID: &str = "419fcff3c4fd121a38a1576ac0023b88a4";

@@ -1,6 +1,7 @@
 //! Unsealing, shares and HSMs, and the protection of secrets on disk and in memory.
 
 mod hsm;
+mod kms;
 mod memory;
 mod operators;
 mod sealing;

@@ -1,12 +1,15 @@
-//! The targets for the formats of AWS clients: signed requests, messages of the Encryption SDK, and
-//! imported private keys.
+//! The targets for the formats of AWS clients: signed requests, messages of the Encryption SDK,
+//! imported private keys, and the credentials and key names of the seal `kms`.
 
 use conclave_aws::sigv4::Signature;
 use conclave_crypto::{Key, ber};
 use conclave_envelope::{Context, Decryptor, EncryptedDataKey, encrypt};
+use conclave_remote_kms::{AwsCredentials, ServiceUrl};
+use conclave_seal::kms::KmsKeyArn;
 
 use crate::Target;
 use crate::fixture::entropy;
+use crate::input::{split_selector, with_selector};
 
 pub(super) const SIGNED_REQUEST: Target =
     Target { name: "signed_request", run: signed_request, valid: requests, smoke_cases: 10_000 };
@@ -14,6 +17,8 @@ pub(super) const ENVELOPE: Target =
     Target { name: "envelope", run: envelope, valid: messages, smoke_cases: 10_000 };
 pub(super) const BER_KEY: Target =
     Target { name: "ber_key", run: ber_key, valid: private_keys, smoke_cases: 10_000 };
+pub(super) const KMS_SEAL: Target =
+    Target { name: "kms_seal", run: kms_seal, valid: kms_seal_inputs, smoke_cases: 10_000 };
 
 const PLAINTEXT: &[u8] = b"plaintext";
 
@@ -64,4 +69,42 @@ fn private_keys() -> Vec<Vec<u8>> {
         indefinite.to_vec(),
         include_bytes!("../../../../crypto/src/self_test/vectors/p256.p8").to_vec(),
     ]
+}
+
+/// Parses credentials in their three formats, the ARN of a key, or the address of a KMS.
+fn kms_seal(input: &[u8]) -> bool {
+    let (selector, bytes) = split_selector(input);
+    let text = String::from_utf8_lossy(bytes);
+    let credentials = match selector % 5 {
+        0 => AwsCredentials::from_profile(&text, "default"),
+        1 => AwsCredentials::from_json(bytes),
+        2 => AwsCredentials::from_sts(&text),
+        3 => {
+            let Ok(arn) = text.parse::<KmsKeyArn>() else { return false };
+            let (partition, region, account) = (arn.partition(), arn.region(), arn.account());
+            assert_eq!(
+                text,
+                format!("arn:{partition}:kms:{region}:{account}:key/{}", arn.key_id())
+            );
+            return true;
+        }
+        _ => {
+            let Some(url) = ServiceUrl::of_api(&text) else { return false };
+            assert!(!url.to_string().contains('@'), "{url} has a user");
+            return true;
+        }
+    };
+    let has_no_secret = |error: &dyn ToString| !error.to_string().contains("s3cr3t");
+    credentials.inspect_err(|error| assert!(has_no_secret(error), "{error}")).is_ok()
+}
+
+fn kms_seal_inputs() -> Vec<Vec<u8>> {
+    let texts = [
+        "[default]\naws_access_key_id = ID\naws_secret_access_key = s3cr3t # comment\n",
+        r#"{"AccessKeyId":"ID","SecretAccessKey":"s3cr3t","Token":"s3cr3t","RoleArn":"role/n1"}"#,
+        "<AccessKeyId>ID</AccessKeyId><SecretAccessKey>s3cr3t</SecretAccessKey>",
+        "arn:aws:kms:eu-west-1:111122223333:key/mrk-1234",
+        "https://kms.example.test:7443",
+    ];
+    (0..).zip(texts).map(|(selector, text)| with_selector(selector, text.as_bytes())).collect()
 }
