@@ -32,6 +32,9 @@ async fn run(node: Arc<Node>) {
         for (key, text) in tokio::task::spawn_blocking(read).await.into_iter().flatten() {
             text.into_iter().for_each(|text| found.add(key, text));
         }
+        if let Some(text) = node.certificates.active().material.warning() {
+            found.add("tls.cert", text);
+        }
         let found: BTreeMap<_, _> =
             found.iter().map(|(key, text)| (key, text.to_owned())).collect();
         for key in reported.keys().filter(|key| !found.contains_key(*key)) {

@@ -155,7 +155,9 @@ fn load_tls(settings: &SyslogSettings) -> io::Result<ClientConfig> {
 }
 
 fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let certificates = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
+    let bytes = std::fs::read(path).map_err(|error| unusable(path, error))?;
+    let text = conclave_pki::pem_text(&bytes);
+    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(&text).collect();
     certificates.map_err(|error| unusable(path, error))
 }
 
