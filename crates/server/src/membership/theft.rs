@@ -13,7 +13,7 @@
 //! `operator_shares` calls `prepare_stolen_removal` and later `remove_stolen_node`. The second call
 //! commits the removal with the *dealing* (the sharing of the new root key), rotates the domain key
 //! that encrypts the records, and waits until a majority proves to hold the new root key. Last,
-//! the call deletes all access keys, because the thief has their secrets.
+//! the call retires the issuing CA and deletes all access keys, because the thief has their secrets.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -117,7 +117,7 @@ impl AdminProcedure<'_> {
         let epoch = self.remove_member(&name, Some(TheftDealing { start_keys, operators })).await?;
         self.confirm_removal(&name, epoch).await.map_err(|error| {
             unfinished(unavailable(format!(
-                "{error}. The thief may still use all access keys: delete each key of `conclave access-key list --all`"
+                "{error}. The thief may still use all access keys: delete each key of `conclave access-key list --all`. If the domain has an issuing CA, run `conclave certificate ca retire`"
             )))
         })
     }
@@ -141,10 +141,21 @@ impl AdminProcedure<'_> {
         rotate_domain_key_while(hosted, |hosted| current_domain_key(hosted) == known, deadline)
             .await?;
         let missing = self.wait_for_proofs(deadline).await?;
+        self.retire_issuing_ca().await?;
         let deleted_access_keys = self.delete_access_keys().await?;
         let keys = hosted.replica.view().list(Kind::Key, None, usize::MAX);
         let known_keys = keys.iter().map(|key| KeyId::new(*key.id()).to_string()).collect();
         Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys, deleted_access_keys })
+    }
+
+    /// Deletes the keys of the issuing CA, if any. The thief can no longer write records, so a CA
+    /// that the thief has planted ends too.
+    async fn retire_issuing_ca(&self) -> Result<(), RequestError> {
+        read_barrier(self.hosted, Instant::now() + STEP_TIMEOUT).await?;
+        if let Some(request) = look_up(self.hosted, Request::retire_stolen_ca)? {
+            self.commit(&request, None).await?;
+        }
+        Ok(())
     }
 
     /// Deletes all access keys, and returns the names of their principals. The thief can no longer
