@@ -9,6 +9,7 @@
 //! `router` and `closes_after` for each request.
 
 use std::io;
+use std::net::SocketAddr;
 
 use conclave_pki::Identity;
 use tokio::net::TcpStream;
@@ -29,6 +30,17 @@ pub trait App: Send + Sync + 'static {
     fn closes_after(&self, _path: &str, _response: &axum::response::Response) -> bool {
         false
     }
+
+    /// Whether the peer's certificate is revoked. Called after the handshake, and then once a
+    /// second. A revocation closes the connection gracefully. A later connection is served, so that
+    /// the routes can give the reason, but does not count towards the quotas of the peer's name.
+    fn is_revoked(&self, _peer: &Identity) -> bool {
+        false
+    }
+
+    /// Reports a handshake that has failed because a certificate of a trusted CA has expired. The
+    /// sender has not proved to have the certificate's key.
+    fn on_expired_certificate(&self, _peer: Identity, _remote: SocketAddr) {}
 
     /// The opaque proof for clients with the protocol [`conclave_pki::domain::ALPN`], bound to the
     /// connection by the TLS exporter.

@@ -1,5 +1,6 @@
 //! The identity of the caller, as seen by request handlers.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,8 @@ pub struct Connection {
     pub identity: Arc<Identity>,
     /// The source address.
     pub remote: SocketAddr,
+    /// Whether the certificate was revoked at the start of the connection.
+    pub(crate) was_revoked: bool,
     /// Measures the transit time of requests. Only Conclave's own clients send timestamps.
     pub(crate) clock: Option<ConnectionClock>,
     /// Closes the connection after a delayed request.
@@ -43,7 +46,20 @@ impl AnonymousConnection {
     }
 }
 
+/// The holder of a revoked certificate must not use up the quotas of the name's rightful owner.
+pub(crate) fn quota_name(peer: &Identity, is_revoked: bool) -> Cow<'_, str> {
+    match is_revoked {
+        true => format!("revoked/{}", peer.name()).into(),
+        false => peer.name().into(),
+    }
+}
+
 impl Connection {
+    /// The name whose quotas and rate limits the requests of this connection use.
+    pub fn quota_name(&self) -> Cow<'_, str> {
+        quota_name(&self.identity, self.was_revoked)
+    }
+
     /// Whether a request was held back in the network. The handler must refuse such a request: the
     /// client has given up or has retried, and a late execution could undo the client's later
     /// changes.

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant, SystemTime};
 use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::IntoResponse;
-use conclave_pki::{ConnectionClock, Identity, domain, peer_identity};
+use conclave_pki::{ConnectionClock, Identity, domain, peer_identity, watch_for_expired};
 use futures::stream::{FuturesUnordered, StreamExt};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -44,8 +44,9 @@ use tracing::{debug, warn};
 
 use crate::app::App;
 use crate::certificates::ActiveTls;
-use crate::connection::{AnonymousConnection, Connection};
+use crate::connection::{AnonymousConnection, Connection, quota_name};
 use crate::counters::ListenerCounters;
+use crate::dialer::explain;
 use crate::fair_share::FairShare;
 use crate::isolation::{IsolatableStream, wait_while_isolated};
 use crate::permits::{ConnectionPermit, Permits};
@@ -89,18 +90,19 @@ impl<A: App> ConnectionTask<A> {
         wait_while_isolated().await;
         let Some(stream) = self.handshake(stream).await else { return };
         let (chain, identity) = self.peer_certificate(&stream).unzip();
+        let was_revoked = identity.as_ref().is_some_and(|peer| self.app.is_revoked(peer));
         let is_accepted = match &identity {
             Some(peer) if peer.node().is_some() => {
-                permit.accept(peer.name(), CONNECTIONS_PER_NODE_MAX)
+                permit.accept(&quota_name(peer, was_revoked), CONNECTIONS_PER_NODE_MAX)
             }
-            Some(peer) => permit.accept(peer.name(), permits.quota.per_client()),
+            Some(peer) => permit.accept(&quota_name(peer, was_revoked), permits.quota.per_client()),
             None => self.profile.is_anonymous && permit.accept("", permits.quota.strangers()),
         };
         self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
         if is_accepted {
             let evicted = permit.evicted();
             tokio::select! {
-                () = self.serve(stream, chain, identity, &mut permit) => {}
+                () = self.serve(stream, chain, identity, was_revoked, &mut permit) => {}
                 () = evicted => {
                     self.counters.rejected.fetch_add(1, Ordering::Relaxed);
                 }
@@ -115,11 +117,18 @@ impl<A: App> ConnectionTask<A> {
     async fn handshake(&mut self, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
         let _ = stream.set_nodelay(true);
         let config = Arc::clone((self.profile.tls)(&self.tls.borrow_and_update()));
-        let handshaking = TlsAcceptor::from(config).accept(stream);
-        let remote = self.remote;
+        let (mut accepting, app, remote) =
+            (TlsAcceptor::from(config).accept(stream), &self.app, self.remote);
+        let handshaking = poll_fn(|cx| {
+            let (polled, expired) = watch_for_expired(|| Pin::new(&mut accepting).poll(cx));
+            if let Some(peer) = expired {
+                app.on_expired_certificate(peer, remote);
+            }
+            polled
+        });
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshaking).await {
             Ok(Ok(stream)) => return Some(stream),
-            Ok(Err(error)) => debug!(%remote, %error, "TLS handshake failed"),
+            Ok(Err(error)) => debug!(%remote, error = %explain(error), "TLS handshake failed"),
             Err(_) => debug!(%remote, "TLS handshake timed out"),
         }
         self.counters.handshake_failures.fetch_add(1, Ordering::Relaxed);
@@ -147,6 +156,7 @@ impl<A: App> ConnectionTask<A> {
         mut stream: TlsStream<TcpStream>,
         chain: Option<Vec<CertificateDer<'static>>>,
         identity: Option<Arc<Identity>>,
+        was_revoked: bool,
         permit: &mut ConnectionPermit,
     ) {
         let remote = self.remote;
@@ -188,7 +198,11 @@ impl<A: App> ConnectionTask<A> {
         // connection must then close, because a proven connection is never evicted and would keep
         // its permit.
         let app = Arc::clone(&self.app);
-        let is_outdated = || proven.as_ref().is_some_and(|proof| !app.accepts(proof));
+        let unrevoked = identity.clone().filter(|_| !was_revoked);
+        let is_outdated = || {
+            proven.as_ref().is_some_and(|proof| !app.accepts(proof))
+                || unrevoked.as_ref().is_some_and(|peer| app.is_revoked(peer))
+        };
         let tracker = DeadlineTracker::new(self.profile.timeouts, is_http_2);
         let stream = IsolatableStream::new(stream, false);
         let (stream, flusher) = coalesce_writes(TrackedStream::new(stream, &tracker));
@@ -198,8 +212,8 @@ impl<A: App> ConnectionTask<A> {
         let (authenticated, mut names) = mpsc::channel(1);
         let is_node = identity.as_ref().is_some_and(|peer| peer.node().is_some());
         let builder = self.http_builder(is_http_2, is_node && proven.is_none());
-        let name = identity.as_ref().map_or("", |peer| peer.name());
-        let share = watch::Sender::new(self.profile.has_fair_shares.then(|| FairShare::of(name)));
+        let name = identity.as_ref().map_or("".into(), |peer| quota_name(peer, was_revoked));
+        let share = watch::Sender::new(self.profile.has_fair_shares.then(|| FairShare::of(&name)));
         let service = ConnectionService {
             share: share.subscribe(),
             is_http_2,
@@ -207,6 +221,7 @@ impl<A: App> ConnectionTask<A> {
                 Some(identity) => RemoteEnd::Certified(Connection {
                     identity,
                     remote,
+                    was_revoked,
                     clock,
                     late: Arc::clone(&late),
                 }),

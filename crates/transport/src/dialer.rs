@@ -4,7 +4,9 @@ use std::error::Error;
 use std::io;
 use std::time::Duration;
 
-use conclave_pki::{ExpectedPeer, NodeName, peer_client_config, peer_server_name};
+use conclave_pki::{
+    ExpectedPeer, NodeName, explain_handshake_error, peer_client_config, peer_server_name,
+};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -64,8 +66,16 @@ pub async fn connect_tls(
     let expected = ExpectedPeer::Named(name.clone());
     let tls = peer_client_config(&active.material, &certificates.cluster, expected)
         .map_err(invalid_input)?;
-    let stream = TlsConnector::from(tls).connect(peer_server_name(), stream).await?;
-    Ok(TlsStream::Client(stream))
+    let stream = TlsConnector::from(tls).connect(peer_server_name(), stream).await;
+    Ok(TlsStream::Client(stream.map_err(explain)?))
+}
+
+/// Replaces the text of a TLS error with the cause and the next step.
+pub(crate) fn explain(error: io::Error) -> io::Error {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(tls) => io::Error::new(error.kind(), explain_handshake_error(tls)),
+        None => error,
+    }
 }
 
 /// A failed outgoing call.
