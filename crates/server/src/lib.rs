@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
 //! | `reconcile`, `next_start`, `settings_watch`, `config_check` | background loops; `conclave server --check` |
+//! | `certificates` | revocation outside KMS decisions; the inventory of certificates |
 //! | `links` | the calls between linked domains |
 //! | `backup` | the data of backups, and the backup job |
 //! | `standby` | the fence that keeps an old group from serving after a promotion |
@@ -33,6 +34,7 @@
 mod admin;
 mod audit;
 mod backup;
+mod certificates;
 mod config;
 mod config_check;
 mod data_dir;
@@ -78,6 +80,8 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tracing::{error, info, warn};
 
 use crate::admin::drain::drain_for_shutdown;
+use crate::certificates::inventory::keep_inventory;
+use crate::certificates::refusal_audit::audit_refusals;
 use crate::config_check::load_certificates;
 use crate::drill::target::{follow_drills, stay_down_for_drill};
 use crate::findings::{FindingKind, Findings};
@@ -244,6 +248,8 @@ fn start_node_tasks(node: &Arc<Node>, config_path: &Path, hangup: unix::Signal) 
     });
     let throttling = (Arc::clone(node), Arc::default());
     tasks.every("audit of throttling", SUMMARY_INTERVAL, throttling, audit_throttling);
+    tasks.keep_running("audit of refused certificates", Arc::clone(node), audit_refusals);
+    tasks.keep_running("certificate inventory", Arc::clone(node), keep_inventory);
     tasks.keep_running("locked memory", node.findings.clone(), warn_of_unlocked_secrets);
     follow_drills(node, config_path);
     watch_start_files(node, config_path);

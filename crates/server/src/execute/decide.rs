@@ -68,6 +68,18 @@ pub(crate) fn look_up<T>(
     found.ok_or_else(|| unavailable("this node is sealed"))?.map_err(decision_failed)
 }
 
+/// Like [`look_up`], for a lookup that needs the cluster time.
+pub(crate) fn look_up_now<T>(
+    hosted: &HostedDomain,
+    mut lookup: impl FnMut(&mut RequestContext<'_>) -> Result<T, DecideError>,
+) -> Result<T, RequestError> {
+    let now_ms = hosted.replica.now_ms().ok_or_else(|| unavailable("cluster time is not known"))?;
+    look_up(hosted, |ctx| {
+        ctx.now_ms = now_ms;
+        lookup(ctx)
+    })
+}
+
 /// Decides from a consistent view of the records. Releases all locks before returning.
 pub(super) fn decide_request(
     hosted: &HostedDomain,

@@ -62,6 +62,11 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
     let help = "Connections on which a peer falsely claimed to be open";
     counter(&mut registry, "peer_false_proofs", help, false_proofs);
     register_certificates(&mut registry, &node.certificates);
+    let log = &node.certificate_log;
+    let help = "Calls and handshakes refused for their certificate, outside KMS decisions";
+    counter(&mut registry, "certificates_refused", help, log.refusals.load(Ordering::Relaxed));
+    let help = "Client certificates that are in use and near their end";
+    optional_gauge(&mut registry, "client_expiring_certificates", help, log.expiring());
     register_process(&mut registry, node);
     register_memory(&mut registry);
     register_findings(&mut registry, node);

@@ -15,6 +15,7 @@
 //! - With a *join token*, a file that admits a node without a person, both keys derive from the
 //!   token. So operators can approve the start code in advance.
 
+pub(crate) mod certificate_log;
 pub(crate) mod counters;
 pub(crate) mod gate;
 pub(crate) mod join_token;
@@ -43,6 +44,7 @@ use conclave_transport::{Certificates, ListenerCounters};
 use futures::future::BoxFuture;
 use tracing::{error, info, warn};
 
+use self::certificate_log::CertificateLog;
 use self::counters::RequestCounters;
 use self::gate::RequestGate;
 use self::join_token::JoinTokenFile;
@@ -101,6 +103,7 @@ pub(crate) struct Node {
     pub(crate) sigv4_counters: Arc<ListenerCounters>,
     pub(crate) peer_counters: Arc<ListenerCounters>,
     pub(crate) request_counters: RequestCounters,
+    pub(crate) certificate_log: CertificateLog,
     pub(crate) gate: RequestGate,
     pub(crate) findings: Findings,
     pub(crate) tasks: Tasks,
@@ -181,6 +184,7 @@ impl Node {
             sigv4_counters: Arc::default(),
             peer_counters: Arc::default(),
             request_counters: RequestCounters::default(),
+            certificate_log: CertificateLog::default(),
             gate: RequestGate::default(),
             links: LinkTable::default(),
             throttle: Throttle::new(limits.requests_per_second, limits.burst),
@@ -270,6 +274,7 @@ impl Node {
             // connections, because the current call still needs its connection.
             hosted.seal().seal_by_operator();
             self.credentials.wipe_keys();
+            self.credentials.standings.set_replica(None);
             hosted.replica.shutdown().await;
             hosted.auto_seals.stop().await;
             self.dir.remove_domain(&hosted.dir.path)?;
@@ -337,6 +342,7 @@ impl Node {
             Arc::clone(&self.credentials),
             self.unseal_disabled.clone().or(other_region),
         ));
+        self.credentials.standings.set_replica(Some(hosted.replica.clone()));
         *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));
         self.set_peer_router(Some(&hosted));
         let tasks = self.tasks.subgroup();
@@ -453,6 +459,7 @@ impl Node {
         let mut hsm_stopped = true;
         if let Some(hosted) = hosted {
             hosted.wipe();
+            self.credentials.standings.set_replica(None);
             hosted.replica.shutdown().await;
             hsm_stopped = hosted.auto_seals.stop().await;
         }

@@ -4,12 +4,14 @@
 //! a root key that this node holds too) or *sealed* (holds no root key). Each caller chooses a
 //! `RequiredProof`. Raft always requires an open node.
 //!
-//! The certificate must also name an allowed region, unless the caller chooses `any_region`.
+//! The certificate must also name an allowed region, unless the caller chooses `any_region`. A node
+//! with a revoked certificate is never called.
 
 use std::io;
 use std::sync::Arc;
 
 use conclave_crypto::Key;
+use conclave_kms::certificates::Standing;
 use conclave_pki::{ClusterName, Identity, NodeName, peer_identity};
 use conclave_replica::PeerDialer;
 use conclave_seal::{DomainId, EpochNumber};
@@ -93,11 +95,15 @@ impl Dialer {
     }
 
     /// Connects to the node `name`, and returns the identity in the node's verified certificate.
+    /// No proof backs the identity, so a certificate of an issuing CA needs a record.
     pub(crate) async fn fetch_identity(&self, name: &str, addr: &str) -> io::Result<Identity> {
         let name = name.parse().map_err(io::Error::other)?;
         let stream = connect_tls(&self.certificates, &name, addr).await?;
-        peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default())
-            .map_err(io::Error::other)
+        let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
+        let peer = peer.map_err(io::Error::other)?;
+        let standing = self.credentials.standings.of(&peer).map_err(io::Error::other)?;
+        standing.unwrap_or(Standing::Good).require_good(&peer).map_err(io::Error::other)?;
+        Ok(peer)
     }
 
     async fn connect(
@@ -116,6 +122,9 @@ impl Dialer {
         let mut stream = connect_tls(&certificates, &name, &addr).await?;
         let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
         let peer = peer.map_err(io::Error::other)?;
+        if credentials.standings.is_revoked(&peer) {
+            Standing::Revoked.require_good(&peer).map_err(io::Error::other)?;
+        }
         if checks_region {
             credentials.regions.check_peer(&peer).map_err(io::Error::other)?;
         }

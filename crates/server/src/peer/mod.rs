@@ -6,3 +6,4 @@ pub(crate) mod credentials;
 pub(crate) mod dialer;
 mod proven_stream;
 mod regions;
+mod standings;

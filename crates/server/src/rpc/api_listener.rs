@@ -2,17 +2,18 @@
 //! port.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::Request as HttpRequest;
+use axum::extract::{Request as HttpRequest, State};
 use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::{Extension, Router};
 use conclave_aws::REQUEST_BYTES_MAX;
 use conclave_pki::{Identity, IdentityKind, domain};
-use conclave_proto::link::links_server::LinksServer;
+use conclave_proto::link::links_server::{self, LinksServer};
 use conclave_proto::v1::audit_server::AuditServer;
 use conclave_proto::v1::aws_server::AwsServer;
 use conclave_proto::v1::backup_server::BackupServer;
@@ -29,6 +30,9 @@ use tonic::{Code, Request, Status};
 use tonic_health::server::HealthReporter;
 use tower::Layer;
 
+use crate::certificates::check::note_expired;
+use crate::certificates::gate::{admit_call, guard_stream};
+use crate::error::ErrorKind;
 use crate::execute::caller::check_rate;
 use crate::execute::principal_queues::PrincipalQueues;
 use crate::links::MESSAGE_BYTES_MAX;
@@ -75,6 +79,14 @@ impl App for ApiApp {
     /// node, whatever its state.
     fn closes_after(&self, path: &str, response: &HttpResponse) -> bool {
         must_leave(&self.node, response) && is_key_operation(path)
+    }
+
+    fn is_revoked(&self, peer: &Identity) -> bool {
+        self.node.credentials.standings.is_revoked(peer)
+    }
+
+    fn on_expired_certificate(&self, peer: Identity, remote: SocketAddr) {
+        note_expired(&self.node, peer, "api", remote);
     }
 
     /// Signs the connection's TLS exporter with the domain's identity key, so a client can tell a
@@ -159,17 +171,47 @@ fn api_router(node: &Arc<Node>) -> Router {
         .merge(aws_router(Arc::clone(node)))
         .merge(monitoring_router(Arc::clone(node)))
         .layer(from_fn_with_state(Arc::clone(node), compare_recovery_times))
-        .layer(from_fn(wait_for_turn))
+        .layer(from_fn_with_state(Arc::clone(node), admit_request))
 }
 
-async fn wait_for_turn(
+/// Waits for the principal's turn. A key operation checks the certificate in its decision, and all
+/// other routes pass the gate.
+async fn admit_request(
+    State(node): State<Arc<Node>>,
     Extension(connection): Extension<Connection>,
     request: HttpRequest,
     next: Next,
 ) -> HttpResponse {
-    match OPEN_REQUESTS.take_turn(connection.identity.name()).await {
-        Ok(_turn) => next.run(request).await,
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.message).into_response(),
+    let _turn = match OPEN_REQUESTS.take_turn(&connection.quota_name()).await {
+        Ok(turn) => turn,
+        Err(error) => return (StatusCode::SERVICE_UNAVAILABLE, error.message).into_response(),
+    };
+    if is_key_operation(request.uri().path()) {
+        return next.run(request).await;
+    }
+    // Boxed to keep the future of each key operation small.
+    Box::pin(pass_gate(node, connection, request, next)).await
+}
+
+async fn pass_gate(
+    node: Arc<Node>,
+    connection: Connection,
+    request: HttpRequest,
+    next: Next,
+) -> HttpResponse {
+    let is_link = request.uri().path().split('/').nth(1) == Some(links_server::SERVICE_NAME);
+    let media_type = request.headers().get(http::header::CONTENT_TYPE);
+    let is_grpc = media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+    match admit_call(&node, &connection, is_link).await {
+        Ok(()) => guard_stream(node, connection, next.run(request).await),
+        Err(error) if is_grpc => Status::from(error).into_http(),
+        Err(error) => {
+            let status = match error.kind {
+                ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+                _ => StatusCode::FORBIDDEN,
+            };
+            (status, error.message + "\n").into_response()
+        }
     }
 }
 
@@ -183,7 +225,7 @@ fn client_interceptor(
         let connection = connection_of(&request)?;
         // Nodes are not principals, and may only read the status here.
         if connection.identity.kind() == IdentityKind::Client {
-            check_rate(&node, &node.throttle, connection.identity.name())?;
+            check_rate(&node, &node.throttle, &connection.quota_name())?;
         }
         Ok(request)
     }

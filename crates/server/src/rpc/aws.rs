@@ -55,7 +55,7 @@ async fn handle_request(
     };
     let executed = async {
         let client = require_client(connection)?;
-        check_rate(&node, &node.throttle, client.identity.name())?;
+        check_rate(&node, &node.throttle, &client.quota_name())?;
         let meta = CallMeta::of_sdk(&exchange, &request)?;
         execute_aws_request(&node, &caller_of(&client, &meta), &meta, request).await
     };

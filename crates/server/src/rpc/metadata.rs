@@ -68,7 +68,14 @@ pub(crate) fn connection_of<T>(request: &Request<T>) -> Result<Connection, Reque
 /// The connection of a client's gRPC request. Refuses a request that was held back in the network.
 /// Call after the body has arrived: an attacker can deliver the headers in time, and hold the body.
 pub(crate) fn client_of<T>(request: &Request<T>) -> Result<Connection, RequestError> {
-    let connection = require_client(connection_of(request)?)?;
+    timely(require_client(connection_of(request)?)?, request)
+}
+
+/// Refuses a request that was held back in the network.
+pub(crate) fn timely<T>(
+    connection: Connection,
+    request: &Request<T>,
+) -> Result<Connection, RequestError> {
     if connection.close_if_delayed(request.metadata()) {
         return Err(unavailable(
             "this request was under way for too long; nothing was done, retry",

@@ -5,18 +5,23 @@
 //! requires the caller's proof of being open. The exceptions are the methods for unsealing and for
 //! becoming a member, whose callers or targets have no root key yet.
 //!
-//! The caller's certificate must also name an allowed region.
+//! The caller's certificate must also name an allowed region, and must not be revoked. A certificate
+//! of the issuing CA without a record here gives nothing by itself: the caller may be a thief of the
+//! CA's key, or a member whose renewal this node has missed. Only the member has a proof.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::extract::Request as HttpRequest;
 use axum::middleware::{Next, from_fn};
+use conclave_kms::certificates::Standing;
 use conclave_pki::Identity;
 use conclave_proto::peer::members_server::MembersServer;
 use conclave_replica::PeerCaller;
 use conclave_transport::{App, Connection};
+use http::request::Parts;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsStream;
@@ -24,6 +29,8 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 use tonic::service::Routes;
 
+use crate::certificates::check::{local_standing, note_expired, require_good};
+use crate::error::{ErrorKind, RequestError, unavailable};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::peer::credentials::{Credentials, PeerProof};
@@ -62,6 +69,13 @@ const FROM_ANY_REGION: [&str; 6] = [
     "/conclave.peer.v1.Replication/InstallSnapshot",
 ];
 
+/// The methods that give something only for a signature by the caller's share. A node that was away
+/// needs no record of the caller's certificate to help the caller open.
+const WITH_SHARE: [&str; 2] =
+    ["/conclave.peer.v1.Members/ShareChallenge", "/conclave.peer.v1.Members/ReleaseShare"];
+const GET_NODE_INFO: &str = "/conclave.peer.v1.Members/GetNodeInfo";
+const LISTENER: &str = "peer";
+
 /// The largest request is a share with its signed dealing.
 const MEMBERS_REQUEST_BYTES_MAX: usize = 128 << 10;
 
@@ -80,7 +94,19 @@ impl App for PeerApp {
         stream: &mut TlsStream<TcpStream>,
         peer: &Identity,
     ) -> io::Result<Option<(PeerProof, WaitForCancellationFutureOwned)>> {
-        self.0.credentials.exchange_proofs(stream, peer.name()).await.map(Some)
+        let exchanged = self.0.credentials.exchange_proofs(stream, peer.name()).await?;
+        if self.accepts(&exchanged.0) {
+            self.0.certificate_log.note_use(&Arc::new(peer.clone()));
+        }
+        Ok(Some(exchanged))
+    }
+
+    fn is_revoked(&self, peer: &Identity) -> bool {
+        self.0.credentials.standings.is_revoked(peer)
+    }
+
+    fn on_expired_certificate(&self, peer: Identity, remote: SocketAddr) {
+        note_expired(&self.0, peer, LISTENER, remote);
     }
 
     fn accepts(&self, proof: &PeerProof) -> bool {
@@ -96,16 +122,62 @@ pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) 
         routes = routes.add_service(hosted.replica.services());
     }
     let (credentials, hosted) = (Arc::clone(&node.credentials), hosted.map(Arc::downgrade));
+    let node = Arc::downgrade(node);
     let check = move |mut request: HttpRequest, next: Next| {
         let checked = check_proof(&mut request, &credentials, hosted.as_ref());
+        let node = node.upgrade();
         async move {
-            match checked {
-                Ok(_permit) => next.run(request).await,
-                Err(status) => status.into_http(),
+            let (_permit, (head, body)) = match checked {
+                Ok(permit) => (permit, request.into_parts()),
+                Err(status) => return status.into_http(),
+            };
+            match check_certificate(node, &head).await {
+                Ok(()) => next.run(HttpRequest::from_parts(head, body)).await,
+                Err(error) => Status::from(error).into_http(),
             }
         }
     };
     routes.into_axum_router().layer(from_fn(check))
+}
+
+/// Checks the standing of the caller's certificate, after [`check_proof`].
+///
+/// A node wipes its keys when most members deny its status call. So only a node that is no member
+/// gets *permission denied*.
+async fn check_certificate(node: Option<Arc<Node>>, head: &Parts) -> Result<(), RequestError> {
+    let (Some(node), Some(connection)) = (node, head.extensions.get::<Connection>()) else {
+        return Err(unavailable("this node is stopping"));
+    };
+    // Before a node has records, the start code protects the methods that the node serves.
+    let Some(hosted) = node.hosted().filter(|hosted| hosted.is_initialized()) else {
+        return Ok(());
+    };
+    let (path, proof) = (head.uri.path(), head.extensions.get::<Arc<PeerProof>>());
+    let has_proof = || {
+        !WITHOUT_PROOF.contains(&path)
+            || WITH_SHARE.contains(&path)
+            || proof.is_some_and(|proof| is_or_was_open(&hosted, proof, path))
+    };
+    let checked = match local_standing(&node, &connection.identity)? {
+        Standing::Good => return Ok(()),
+        Standing::Unrecorded if has_proof() => return Ok(()),
+        _ => require_good(&node, connection, LISTENER).await,
+    };
+    checked.map_err(|error| match error.kind {
+        ErrorKind::PermissionDenied if hosted.is_member_or_admitted(connection.identity.name()) => {
+            RequestError::new(ErrorKind::Unauthenticated, error.message)
+        }
+        _ => error,
+    })
+}
+
+/// Whether the caller has a root key. A sealed node can check only the signature by the domain's
+/// identity key, which the root key decrypts. After a recovery, the nodes of the old group must learn
+/// from `GetNodeInfo` that they are left behind, so there an older identity key counts too.
+fn is_or_was_open(hosted: &HostedDomain, proof: &PeerProof, path: &str) -> bool {
+    let newest = hosted.operator_key().map(|operator| operator.identity.domain());
+    let domain = newest.filter(|_| path != GET_NODE_INFO).unwrap_or(hosted.domain_id());
+    hosted.credentials.accepts(proof) || proof.proves_domain(domain)
 }
 
 /// Returns a permit for a call without a proof. Hold the permit until the call ends.

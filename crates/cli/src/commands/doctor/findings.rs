@@ -124,6 +124,21 @@ fn meaning(kind: FindingKind) -> Meaning {
             "has old changes that wait for a link",
             "run `conclave link status NAME`, which names the keys and the errors",
         ),
+        FindingKind::CertificatesExpiring => warning(
+            "certificates",
+            "reports client certificates that are in use and near their end",
+            "run `conclave certificate list`, and renew or replace these certificates",
+        ),
+        FindingKind::RenewalFailing => failure(
+            "certificates",
+            "cannot renew its certificate",
+            "remove the cause before the certificate ends, or give the node new files from `conclave pki issue node`; see docs/guides/renew-node-certificates.md",
+        ),
+        FindingKind::IssuingCaEnding => warning(
+            "certificates",
+            "reports that renewals end",
+            "enable the next issuing CA; see `conclave certificate ca --help`",
+        ),
         FindingKind::Unspecified => warning(
             "nodes",
             "reports a problem that this program does not know",
