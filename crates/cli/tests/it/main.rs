@@ -13,6 +13,7 @@
 
 mod access;
 mod attacks;
+mod certificates;
 mod commands;
 mod common;
 mod faults;

@@ -122,12 +122,19 @@ async fn read(config: ReplicaConfig, epochs: &Epochs, texts: &[String]) -> Vec<M
             found.push(("backing key", Key::from_slice(&version.material).unwrap()));
         }
     }
+    let ca = RecordId::singleton(Kind::IssuingCa);
+    let ca_key = view.blob(&ca).unwrap().map(|blob| {
+        let opened = keyring.decrypt_record(&ca, &blob).unwrap();
+        let bytes = record::IssuingCa::decode(opened.expose()).unwrap().key;
+        Marker { what: "key of the issuing CA", bytes }
+    });
     drop(view);
     found.push(("operator key", key.key));
     replica.shutdown().await;
     found
         .into_iter()
         .map(|(what, key)| Marker { what, bytes: key.expose().to_vec() })
+        .chain(ca_key.filter(|key| !key.bytes.is_empty()))
         .chain(texts.iter().map(|text| Marker {
             what: "operator share's text",
             bytes: text.trim().as_bytes().to_vec(),

@@ -112,7 +112,7 @@ pub fn tls(certificate: Option<&Certificate>, ca: &Ca, protocol: &[u8]) -> Arc<C
         None => config.with_no_client_auth(),
         Some(Certificate { cert_pem, key_pem }) => config
             .with_client_auth_cert(
-                vec![CertificateDer::from_pem_slice(cert_pem.as_bytes()).unwrap()],
+                CertificateDer::pem_slice_iter(cert_pem.as_bytes()).map(Result::unwrap).collect(),
                 PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).unwrap(),
             )
             .unwrap(),

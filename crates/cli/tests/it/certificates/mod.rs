@@ -1,0 +1,5 @@
+//! Revocation, the inventory and renewal of certificates.
+
+mod client;
+mod nodes;
+mod server;
