@@ -127,6 +127,27 @@ groups:
         annotations:
           summary: "The CA or an intermediate CA of {{ $labels.instance }} expires soon"
           description: "Replace the CA; see docs/guides/certificates.md."
+      - alert: ConclaveClientCertificatesExpiring
+        expr: max by (job) (conclave_client_expiring_certificates) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Client certificates of {{ $labels.job }} are in use and expire soon"
+          description: "`conclave certificate list` names them. Renew or replace them."
+      - alert: ConclaveRenewalFailing
+        expr: conclave_findings{kind="renewal-failing"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot renew its certificate"
+          description: "`conclave doctor` names the cause. Remove it before the certificate ends."
+      - alert: ConclaveIssuingCaEnding
+        expr: max by (job) (conclave_findings{kind="issuing-ca-ending"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The issuing CA of {{ $labels.job }} ends soon, or is retired"
+          description: "Enable the next issuing CA; see docs/guides/renew-certificates.md."
       - alert: ConclaveLinkCertificateExpiring
         expr: min by (job, link) (conclave_link_certificate_renew_after_seconds) < time()
         for: 5m
