@@ -57,9 +57,9 @@ pub(crate) async fn keep_inventory(node: Arc<Node>) {
     }
 }
 
-/// Brings the inventory up to date with this node's memory, before a listing. A failure leaves the
-/// uses to the loop.
-pub(crate) async fn prepare_listing(node: &Node) {
+/// Brings the inventory up to date with this node's memory, before a request reads the inventory.
+/// A failure leaves the uses to the loop.
+pub(crate) async fn flush_uses(node: &Node) {
     if let Some(hosted) = node.hosted().filter(|hosted| is_serving(hosted)) {
         let _ = record_uses(node, &hosted).await;
     }

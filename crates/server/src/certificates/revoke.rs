@@ -14,6 +14,7 @@ use conclave_transport::call;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use super::inventory::flush_uses;
 use crate::error::{RequestError, precondition, unavailable};
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier, wait_applied};
 use crate::execute::decide::would_succeed;
@@ -40,6 +41,9 @@ pub(crate) async fn revoke_certificate(
     (message, request): (&RevokeCertificateRequest, Request),
 ) -> Result<ExecutedRequest, RequestError> {
     let hosted = node.require_quorum()?;
+    if !message.allow_unseen {
+        flush_uses(node).await;
+    }
     if message.kind == "node" && hosted.is_open() {
         read_barrier(&hosted, Instant::now() + COMMIT_TIMEOUT).await?;
         if would_succeed(&hosted, caller, &request)? {

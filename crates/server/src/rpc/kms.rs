@@ -20,7 +20,7 @@ use tonic::body::Body;
 use tonic::server::{Grpc, NamedService};
 use tower::{Service, service_fn};
 
-use crate::certificates::inventory::prepare_listing;
+use crate::certificates::inventory::flush_uses;
 use crate::certificates::revoke::revoke_certificate;
 use crate::error::{RequestError, internal};
 use crate::execute::caller::{CallMeta, caller_of, check_rate};
@@ -119,7 +119,7 @@ async fn list(
     let connection = client_of(&request)?;
     let meta = CallMeta::parse(request.metadata())?;
     let request = decode(request.into_inner())?;
-    prepare_listing(&node).await;
+    flush_uses(&node).await;
     let executed =
         execute_request(&node, &caller_of(&connection, &meta), meta.age, request).await?;
     node.certificate_log.wants_scan.store(true, Ordering::Relaxed);

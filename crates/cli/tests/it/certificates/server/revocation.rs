@@ -130,7 +130,8 @@ async fn streams_end(cluster: &Cluster) {
     watch.message().await.unwrap().unwrap();
     export.message().await.unwrap().unwrap();
 
-    revoke(cluster, 0, &certificate).await;
+    // So far, only the memory of n2 has the use of this certificate.
+    revoke(cluster, 1, &certificate).await;
     assert_refused(
         timeout(LONG, watch.message()).await.unwrap(),
         Code::PermissionDenied,
