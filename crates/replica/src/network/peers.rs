@@ -10,6 +10,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_proto::peer::replication_client::ReplicationClient;
+use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -46,6 +47,8 @@ pub(crate) struct Peers {
     identity: DomainIdentity,
     /// By name and address.
     channels: Mutex<HashMap<(String, String), Channel>>,
+    /// Changes when the channels are given up.
+    reconnects: watch::Sender<()>,
     /// The nodes that did not answer the last call.
     silent: Mutex<HashSet<RaftId>>,
     /// The round trips of AppendEntries, by the name of the peer.
@@ -58,6 +61,7 @@ impl Peers {
             dialer,
             identity: DomainIdentity::new(&config.cluster, config.domain_id),
             channels: Mutex::default(),
+            reconnects: watch::Sender::new(()),
             silent: Mutex::default(),
             round_trips: Mutex::default(),
         }
@@ -105,6 +109,12 @@ impl Peers {
 
     pub(crate) fn reconnect(&self) {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.reconnects.send_replace(());
+    }
+
+    /// Tells a lasting stream that its connection was given up.
+    pub(crate) fn watch_reconnects(&self) -> watch::Receiver<()> {
+        self.reconnects.subscribe()
     }
 
     fn channel(&self, node: &PeerNode) -> Channel {

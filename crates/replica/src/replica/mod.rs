@@ -283,7 +283,8 @@ impl Replica {
         self.core.yield_leadership.store(yield_leadership, Ordering::Relaxed);
     }
 
-    /// Uses new connections to the other members for all later calls. Running calls continue.
+    /// Uses new connections to the other members for all later calls. Running calls continue, and
+    /// replication streams move over after their requests in flight.
     pub fn reconnect(&self) {
         self.core.peers.reconnect();
     }

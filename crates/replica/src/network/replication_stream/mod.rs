@@ -7,7 +7,8 @@
 //! A *session* is one call of openraft's `stream_append`, and lasts until the requests end or an
 //! append fails. The first request is a unary call, which is enough for a heartbeat or a probe. A
 //! second request opens a gRPC stream for the rest, and the responses arrive in the order of the
-//! requests.
+//! requests. A reconnect also ends a session, without an error, so openraft sends the rest in a new
+//! session on the new connection, and does not back off.
 
 #[cfg(test)]
 mod session_tests;
@@ -22,7 +23,7 @@ use futures::{Stream, TryStreamExt};
 use openraft::errors::{RPCError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Status, Streaming};
 
@@ -134,6 +135,7 @@ impl ReplicationStream {
         network: PeerNetwork,
         input: BoxStream<'static, Request>,
     ) -> Result<Self, Unreachable<Types>> {
+        let reconnects = network.peers.watch_reconnects();
         let mut client = network.client()?;
         let (sent, in_flight) = mpsc::unbounded_channel();
         let sender = RequestSender {
@@ -142,6 +144,7 @@ impl ReplicationStream {
             rest: None,
             window: Arc::new(Semaphore::new(WINDOW)),
             sent,
+            reconnects,
         };
         let requests = unfold(sender, |mut sender| async move {
             let request = sender.next().await?;
@@ -189,6 +192,7 @@ struct RequestSender {
     rest: Option<Request>,
     window: Arc<Semaphore>,
     sent: mpsc::UnboundedSender<PendingRequest>,
+    reconnects: watch::Receiver<()>,
 }
 
 impl RequestSender {
@@ -197,6 +201,7 @@ impl RequestSender {
         // alive, and openraft's next session waits until `input` is dropped.
         let (permit, request) = tokio::select! {
             () = self.sent.closed() => return None,
+            _ = self.reconnects.changed() => return None,
             next = Self::next_in_window(&self.window, &mut self.rest, &mut self.input) => next?,
         };
         self.network.check_unfenced().ok()?;
