@@ -24,7 +24,7 @@ mod timeouts;
 mod write_coalescer;
 
 pub use app::App;
-pub use certificates::{ActiveTls, Certificates, TlsLoadError};
+pub use certificates::{ActiveTls, Certificates, NodeTlsError, TlsLoadError};
 pub use connection::{AnonymousConnection, Connection};
 pub use counters::ListenerCounters;
 pub use descriptors::reserve_descriptors;

@@ -35,7 +35,7 @@ pub(crate) fn create_cache_dir(path: &Path) -> Result<(), DataDirError> {
     create_private_dir(path).map_err(|error| DataDirError::Setting("cache_dir", Box::new(error)))
 }
 
-fn remove_if_present(path: &Path) -> Result<(), DataDirError> {
+pub(super) fn remove_if_present(path: &Path) -> Result<(), DataDirError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(io_at(path)),

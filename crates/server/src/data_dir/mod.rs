@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `lock` | locked while the node runs |
 //! | `enrolment` | the HPKE enrolment key, generated once |
+//! | `renewed-tls.pem` | the certificate that the node has renewed itself, with its key |
 //! | `domains/<hex id>/identity` | the domain id and the node's Raft id |
 //! | `domains/<hex id>/incomplete` | an empty directory, renamed to `shares` for the first share |
 //! | `domains/<hex id>/shares/<epoch>` | the node's wrapped shares |
@@ -19,12 +20,14 @@
 //! The disk may be the last copy of the domain. So a start deletes a domain only under a mark that
 //! the node has written, `incomplete` or `deleting`, and never because a file is missing.
 //!
-//! The only plaintext secret in the directory is the enrolment key, which decrypts only messages
-//! inside connections between *open* nodes, the nodes that hold the root key.
+//! The directory has two plaintext secrets. The enrolment key decrypts only messages inside
+//! connections between *open* nodes, the nodes that hold the root key. The renewed TLS key is worth
+//! as much as the configured TLS key.
 
 pub(crate) mod domain;
 pub(crate) mod error;
 pub(crate) mod files;
+pub(crate) mod renewed_tls;
 mod unfinished;
 
 use std::fs::{self, File, OpenOptions};
@@ -164,6 +167,7 @@ impl DataDir {
         fs::rename(domain, &deleting).map_err(io_at(domain))?;
         sync_dir(&self.path.join("domains"))?;
         sync_dir(&self.path)?;
+        renewed_tls::delete(&self.path)?;
         remove_tree(&deleting)
     }
 }

@@ -20,6 +20,9 @@ pub enum StartError {
     /// rustls refused the TLS material.
     #[error(transparent)]
     Tls(#[from] conclave_pki::ConfigError),
+    /// Neither the configured nor the renewed certificate is usable.
+    #[error(transparent)]
+    NodeTls(#[from] conclave_transport::NodeTlsError),
     /// The PIN of the HSM is unusable.
     #[error(transparent)]
     Pin(#[from] conclave_hsm::PinError),

@@ -26,7 +26,7 @@ pub enum RecoverError {
     Config(#[from] ConfigError),
     /// The new node's TLS files are invalid.
     #[error(transparent)]
-    Material(#[from] conclave_pki::MaterialError),
+    Tls(#[from] conclave_transport::NodeTlsError),
     /// The directory belongs to no domain.
     #[error("{path} has no domain, or lacks the file domains/ID/identity; check the path, and put back files that were moved", path = .0.display())]
     NoDomain(PathBuf),
@@ -131,9 +131,6 @@ pub enum RecoverError {
         /// The id of the node's user.
         uid: u32,
     },
-    /// The standby cannot call its peers.
-    #[error("{0}")]
-    Tls(String),
     /// The old disk and the cluster belong to different domains.
     #[error("this disk is of another domain than the cluster; check --data-dir and the endpoints")]
     OtherDomain,

@@ -16,12 +16,11 @@ use conclave_proto::record::Member;
 use conclave_replica::recovery::SourceContents;
 use conclave_seal::membership::SurvivalGoal;
 use conclave_seal::{DomainId, RaftId};
-use conclave_transport::Certificates;
 use futures::future::join_all;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, renewed_tls};
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::recovery::begin::{RecoveredDataDir, stage};
@@ -122,8 +121,8 @@ impl Promotion {
         for (epoch, root) in roots {
             credentials.insert(*epoch, root.duplicate());
         }
-        let certificates = Certificates::load(&self.target.config.tls);
-        let certificates = certificates.map_err(|error| RecoverError::Tls(error.to_string()))?;
+        let config = &self.target.config;
+        let certificates = renewed_tls::load_certificates(&config.tls, &config.data_dir)?;
         let cluster = self.target.cluster.clone();
         let surveyor = Surveyor {
             dialer: Dialer::new(Arc::new(certificates), cluster, Arc::new(credentials)),

@@ -1,12 +1,12 @@
 //! The node that a recovery makes the only member, and whether this node may have the root key.
 
 use std::path::Path;
-use std::time::SystemTime;
 
-use conclave_pki::{ClusterName, IdentityKind, RegionName, TlsMaterial};
+use conclave_pki::{ClusterName, RegionName};
 use conclave_seal::membership::{Placement, REGIONS_LEVEL};
 
 use crate::config::Config;
+use crate::data_dir::renewed_tls;
 use crate::recovery::error::RecoverError;
 use crate::recovery::source::{DomainTerms, OpenedSource, SourceSummary};
 
@@ -73,8 +73,8 @@ pub(crate) fn admit_region(
 impl Target {
     pub(super) fn load(config: &Path, options: &RecoveryOptions) -> Result<Self, RecoverError> {
         let config = Config::load(config)?;
-        let material = TlsMaterial::load(&config.tls, &[IdentityKind::Node], SystemTime::now())?;
-        let identity = material.identity();
+        let active = renewed_tls::load_certificates(&config.tls, &config.data_dir)?.active();
+        let identity = active.material.identity();
         Ok(Self {
             name: identity.name().to_owned(),
             cluster: identity.cluster().clone(),

@@ -4,10 +4,15 @@
 //! (key, chain, kind, name, dates) before use. Invalid files are logged and counted, and the old
 //! files stay active. A reload applies to new connections. Open connections continue as long as the
 //! peer's certificate is still trusted.
+//!
+//! A node may also have a certificate that it has renewed itself; see [`source`].
 
+mod source;
+
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use conclave_pki::{
     ClusterName, ConfigError, Expiry, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
@@ -17,6 +22,9 @@ use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{error, info, warn};
+
+use self::source::{Chosen, Source, check_renewed, heading, is_ending, unix_secs};
+pub use self::source::{NodeTlsError, TlsLoadError};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often refused files are checked again, because a certificate may not have been valid yet.
@@ -45,11 +53,15 @@ impl ActiveTls {
 
 /// The source of the active TLS material for listeners and dialers.
 pub struct Certificates {
-    files: TlsFiles,
+    source: Source,
+    /// The configured files that were accepted last. Locked during each change of `active`.
+    configured: tokio::sync::Mutex<Arc<TlsPem>>,
     pub(crate) cluster: ClusterName,
     active: watch::Sender<Arc<ActiveTls>>,
-    /// SHA-256 of the files at startup.
+    /// The digest of the configured files at startup.
     first_digest: [u8; 32],
+    /// Why the start did not use the renewed file.
+    first_problem: Option<String>,
     replaced: AtomicU64,
     refused: AtomicU64,
     refusal: Mutex<Option<String>>,
@@ -62,13 +74,28 @@ impl Certificates {
     pub fn load(files: &TlsFiles) -> Result<Self, TlsLoadError> {
         let pem = TlsPem::read(files).map_err(MaterialError::from)?;
         let material = pem.check(&[IdentityKind::Node], SystemTime::now())?;
+        let source = Source { configured: files.clone(), renewed: None };
+        Self::new(source, Chosen { material, configured: Arc::new(pem), renewed_problem: None })
+    }
+
+    /// Like [`Self::load`], but prefers a valid successor of the certificate in the file `renewed`.
+    pub fn load_with_renewed(files: &TlsFiles, renewed: &Path) -> Result<Self, NodeTlsError> {
+        let source = Source { configured: files.clone(), renewed: Some(renewed.to_owned()) };
+        let chosen = source.choose(SystemTime::now())?;
+        Ok(Self::new(source, chosen)?)
+    }
+
+    fn new(source: Source, chosen: Chosen) -> Result<Self, TlsLoadError> {
+        let Chosen { material, configured, renewed_problem } = chosen;
         let cluster = material.identity().cluster().clone();
         let active = ActiveTls::new(material, &cluster)?;
         Ok(Self {
-            files: files.clone(),
+            source,
+            first_digest: configured.digest(),
+            first_problem: renewed_problem,
+            configured: tokio::sync::Mutex::new(configured),
             cluster,
             active: watch::Sender::new(Arc::new(active)),
-            first_digest: pem.digest(),
             replaced: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             refusal: Mutex::default(),
@@ -93,7 +120,7 @@ impl Certificates {
         self.active.subscribe()
     }
 
-    /// The number of successful reloads since startup.
+    /// The number of successful reloads of the configured files since startup.
     pub fn replaced(&self) -> u64 {
         self.replaced.load(Ordering::Relaxed)
     }
@@ -112,27 +139,62 @@ impl Certificates {
         *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
+    /// The first line for the file of a successor of the active certificate.
+    pub async fn renewed_heading(&self) -> Result<String, MaterialError> {
+        Ok(heading(&self.configured.lock().await.identity()?))
+    }
+
+    /// Checks the `contents` of a renewed file, awaits `store`, and activates the certificate.
+    /// `store` must write the file durably, so a node never uses a certificate that a restart loses.
+    ///
+    /// # Errors
+    /// The reason for operators. The active certificate then stays.
+    pub async fn install_renewed(
+        &self,
+        contents: &[u8],
+        store: impl Future<Output = Result<(), String>>,
+    ) -> Result<(), String> {
+        let configured = self.configured.lock().await;
+        let refuse = |reason: String| format!("this node refuses the new certificate: {reason}");
+        let material = check_renewed(contents, &configured, SystemTime::now())
+            .map_err(|error| refuse(error.to_string()))?
+            .ok_or("the configured certificate was replaced during the renewal")?;
+        // A node tolerates a flaw of its peers and clients only while its own chain has the flaw.
+        if self.active().material.warning().is_some() && material.warning().is_none() {
+            return Err("the present chain has a flaw, and a renewal would lock out all parties \
+                        with the same flaw; replace the flawed certificates first"
+                .to_owned());
+        }
+        let active = self.prepare(material).map_err(refuse)?;
+        store.await?;
+        self.active.send_replace(active);
+        Ok(())
+    }
+
     /// Reloads changed files and warns of expiry, until the task is dropped.
     pub async fn run_reloader(&self, hangup: &mut Signal) {
         let mut schedule = ReloadSchedule::new(self.first_digest);
         let mut warnings = ExpiryWarnings::default();
+        warn_of_unused_renewal(self.first_problem.as_deref());
         loop {
-            warnings.check(&self.active().material, unix_now());
+            warnings.check(&self.active().material, unix_secs(SystemTime::now()));
             let forced = tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => false,
                 _ = hangup.recv() => true,
             };
-            let files = self.files.clone();
-            let read = tokio::task::spawn_blocking(move || {
-                TlsPem::read(&files).map_err(|error| error.to_string())
-            });
-            let Ok(read) = read.await else { continue };
-            let digest = read.as_ref().map(TlsPem::digest).map_err(Clone::clone);
+            let source = self.source.clone();
+            let Ok(digest) = tokio::task::spawn_blocking(move || source.digest()).await else {
+                continue;
+            };
             match schedule.next_action(digest.clone(), forced, Instant::now()) {
-                ReloadAction::Skip => {}
                 ReloadAction::Try { report } => {
-                    self.try_reload(read, digest, report, &mut schedule)
+                    self.try_reload(digest, report, &mut schedule).await
                 }
+                // The configured certificate may last longer. If not, the expiry has its own warning.
+                ReloadAction::Skip if is_ending(&self.active().material, SystemTime::now()) => {
+                    let _ = self.reload().await;
+                }
+                ReloadAction::Skip => {}
             }
             if schedule.refused.is_none() {
                 self.set_refusal(None);
@@ -140,26 +202,9 @@ impl Certificates {
         }
     }
 
-    fn try_reload(
-        &self,
-        read: Result<TlsPem, String>,
-        digest: FilesDigest,
-        report: bool,
-        schedule: &mut ReloadSchedule,
-    ) {
-        let loaded = read.and_then(|pem| self.activate(&pem).map_err(|error| error.to_string()));
-        match loaded {
-            Ok(active) => {
-                schedule.record_loaded(digest);
-                self.replaced.fetch_add(1, Ordering::Relaxed);
-                let material = &active.material;
-                info!(
-                    serial = material.identity().serial(),
-                    not_after = material.expiry().not_after,
-                    authorities = material.ca_count(),
-                    "TLS files replaced"
-                );
-            }
+    async fn try_reload(&self, digest: FilesDigest, report: bool, schedule: &mut ReloadSchedule) {
+        match self.reload().await {
+            Ok(()) => schedule.record_loaded(digest),
             Err(reason) => {
                 schedule.record_refused(digest, Instant::now());
                 self.set_refusal(Some(reason.clone()));
@@ -174,34 +219,47 @@ impl Certificates {
         }
     }
 
-    fn activate(&self, pem: &TlsPem) -> Result<Arc<ActiveTls>, Box<dyn std::error::Error>> {
-        let material = pem.check(&[IdentityKind::Node], SystemTime::now())?;
-        material.check_replaces(&self.active.borrow().material)?;
+    /// Activates the certificate that a start would choose.
+    async fn reload(&self) -> Result<(), String> {
+        let mut accepted = self.configured.lock().await;
+        let source = self.source.clone();
+        let choose = move || source.choose(SystemTime::now()).map_err(|error| error.to_string());
+        let chosen = tokio::task::spawn_blocking(choose).await.map_err(|it| it.to_string())??;
+        let Chosen { material, configured, renewed_problem } = chosen;
+        let is_replaced = configured.digest() != accepted.digest();
+        if !is_replaced && material.identity() == self.active().material.identity() {
+            return Ok(());
+        }
+        let active = self.prepare(material)?;
+        *accepted = configured;
+        self.active.send_replace(Arc::clone(&active));
+        self.replaced.fetch_add(u64::from(is_replaced), Ordering::Relaxed);
+        warn_of_unused_renewal(renewed_problem.as_deref());
+        let material = &active.material;
+        info!(
+            serial = material.identity().serial(),
+            not_after = material.expiry().not_after,
+            authorities = material.ca_count(),
+            "TLS files replaced"
+        );
+        Ok(())
+    }
+
+    /// Checks that `material` may replace the active material.
+    fn prepare(&self, material: TlsMaterial) -> Result<Arc<ActiveTls>, String> {
+        material.check_replaces(&self.active().material).map_err(|error| error.to_string())?;
         if let Some(host) = self.required_host.as_ref().filter(|it| !material.is_for_host(it)) {
             let advice = "issue the certificate with --host";
-            return Err(format!("clients reach this node as {host}; {advice} {host}").into());
+            return Err(format!("clients reach this node as {host}; {advice} {host}"));
         }
-        let active = Arc::new(ActiveTls::new(material, &self.cluster)?);
-        self.active.send_replace(Arc::clone(&active));
-        Ok(active)
+        ActiveTls::new(material, &self.cluster).map(Arc::new).map_err(|error| error.to_string())
     }
 }
 
-/// Why TLS files cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum TlsLoadError {
-    /// The files are unreadable or invalid.
-    #[error(transparent)]
-    Material(#[from] MaterialError),
-    /// rustls refused the material.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-}
-
-/// The Unix time of this machine in seconds, for comparison with the dates of certificates.
-fn unix_now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+fn warn_of_unused_renewal(problem: Option<&str>) {
+    if let Some(reason) = problem {
+        warn!(reason, "using the configured certificate instead of the renewed certificate");
+    }
 }
 
 /// The digest of the TLS files, or the read error.
