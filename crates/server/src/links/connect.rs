@@ -40,10 +40,14 @@ pub(super) async fn connect(
     tls: Option<&LinkTls>,
 ) -> Result<Connected, String> {
     let approved_id = link.approved_id.filter(|_| !link.is_removed);
+    let own = node.certificates.active();
+    let identity = own.material.identity();
+    let is_renewed = tls.is_none() && identity.is_from_issuing_ca();
     let terms = ConnectionTerms {
         own_id: own_id(hosted).map_err(|error| error.message)?,
         approved_id: approved_id.ok_or_else(|| link.reason.clone())?,
         tls_digest: tls.map(|tls| tls.digest),
+        renewed_sha256: is_renewed.then(|| *identity.tbs_sha256()),
     };
     let slot = node.links.slot(&link.name);
     let _dialing = slot.dialing.lock().await;
@@ -51,7 +55,6 @@ pub(super) async fn connect(
         return Ok(Connected { connection, is_new: false });
     }
     slot.set_connection(None);
-    let own = node.certificates.active();
     let material = tls.map_or(&own.material, |tls| &tls.material);
     let connection = Arc::new(dial_any((node, hosted), link, terms, material).await?);
     slot.set_connection(Some(Arc::clone(&connection)));

@@ -31,6 +31,9 @@ pub(crate) struct ConnectionTerms {
     pub(crate) approved_id: DomainId,
     /// The digest of the link's TLS files. `None`: the node's own certificate.
     pub(crate) tls_digest: Option<[u8; 32]>,
+    /// The hash of the node's own certificate, if the link uses it and the issuing CA has made it.
+    /// Such a certificate ends soon, and the other domain then closes the connection.
+    pub(crate) renewed_sha256: Option<[u8; 32]>,
 }
 
 /// The state of a link that only the leader knows.

@@ -6,6 +6,7 @@ mod keyring;
 mod leader_health;
 mod reencrypt;
 mod removal_check;
+mod renewal;
 mod scheduler;
 mod share_check;
 mod shares;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use self::home_leader::keep_leader_at_home;
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
 use self::reencrypt::run_reencryption;
+use self::renewal::start_renewal;
 use self::scheduler::run_due_actions;
 use self::share_check::run_share_checks;
 use self::shares::{reconcile_hsm, reconcile_shares};
@@ -54,5 +56,6 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("backup", both(), run_backup_job);
     tasks.keep_running("links", (Arc::clone(node), Arc::clone(hosted), tasks.clone()), serve_links);
+    start_renewal(node, hosted, tasks);
     start_shipping(node, hosted, tasks);
 }

@@ -1,0 +1,204 @@
+//! Renews the node's certificate with a new key, and moves the node's connections.
+//!
+//! The renewal is a request of the node itself, which needs the keyring and a quorum. The node
+//! stores the new certificate before it uses the certificate. Peers close a connection when its
+//! certificate ends, so the node dials them again right after a renewal.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_kms::{Caller, Request, Response};
+use conclave_pki::issuing::issue_time;
+use conclave_pki::{Identity, TlsMaterial, create_request};
+use tracing::{info, warn};
+use zeroize::Zeroizing;
+
+use super::issuing_ca::{CaReader, CaTerms, now_secs, utc};
+use super::schedule::{is_due, retry_pause};
+use crate::data_dir::renewed_tls;
+use crate::execute::request::commit_request;
+use crate::findings::FindingKind;
+use crate::hosted::HostedDomain;
+use crate::hosted::status_texts::REMOVED;
+use crate::node::Node;
+
+/// Small against the shortest lifetime, 10 seconds.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) async fn run_renewals((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+    let mut reader = CaReader::default();
+    let mut attempts = Attempts::new(node.certificates.active().material.identity(), None);
+    let mut is_deleted = false;
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let (active, ca) = (node.certificates.active(), reader.read(&hosted));
+        let present = active.material.identity();
+        let is_other = *attempts.present != *present;
+        if is_other && (present.is_from_issuing_ca() || attempts.present.is_from_issuing_ca()) {
+            hosted.replica.reconnect();
+        }
+        if is_other || attempts.ca != ca {
+            // Only the pause after a success also holds for the next certificate.
+            let is_successor =
+                attempts.is_done && present.is_from_issuing_ca() && attempts.ca == ca;
+            let not_before = attempts.not_before.filter(|_| is_successor);
+            attempts = Attempts { not_before, ..Attempts::new(present, ca) };
+        }
+        let problem = if !hosted.is_open() && hosted.detail() == REMOVED {
+            is_deleted = is_deleted || delete_file(&node).await;
+            (!is_deleted).then(|| "this removed node cannot delete its renewed key".to_owned())
+        } else {
+            is_deleted = false;
+            attempts.advance(&node, &hosted, &active.material).await
+        };
+        node.findings.set(FindingKind::RenewalFailing, "", problem);
+    }
+}
+
+/// The attempts to renew one certificate under one state of the CA.
+struct Attempts {
+    present: Arc<Identity>,
+    ca: Option<CaTerms>,
+    not_before: Option<Instant>,
+    is_done: bool,
+    failures: u32,
+    last_failure: Option<Failure>,
+    /// A certificate that the node could not yet store or accept. The next attempt uses it again,
+    /// because a family holds only so many unexpired certificates.
+    unused: Option<NewCertificate>,
+}
+
+struct NewCertificate {
+    /// The contents of the renewed file.
+    contents: Arc<Zeroizing<String>>,
+    serial: String,
+    /// The middle of the life and the end, in Unix seconds.
+    stale_at: i64,
+    not_after: i64,
+}
+
+struct Failure {
+    reason: String,
+    /// An election or a restart explains the failure, and the next attempt may work.
+    may_pass: bool,
+}
+
+impl Failure {
+    fn lasting(reason: impl std::fmt::Display) -> Self {
+        Self { reason: reason.to_string(), may_pass: false }
+    }
+}
+
+impl Attempts {
+    fn new(present: &Identity, ca: Option<CaTerms>) -> Self {
+        Self {
+            present: Arc::new(present.clone()),
+            ca,
+            not_before: None,
+            is_done: false,
+            failures: 0,
+            last_failure: None,
+            unused: None,
+        }
+    }
+
+    /// Renews if the time has come. Returns the detail of the finding, if there is a problem.
+    async fn advance(
+        &mut self,
+        node: &Node,
+        hosted: &HostedDomain,
+        material: &TlsMaterial,
+    ) -> Option<String> {
+        let (now, end) = (now_secs(hosted), self.present.not_after());
+        let is_late = now > material.expiry().renew_after;
+        let describe = |reason: &str| format!("the certificate ends at {}: {reason}", utc(end));
+        if !hosted.is_open() {
+            let is_expected =
+                self.ca.map_or(self.present.is_from_issuing_ca(), |it| it.renews_nodes());
+            return (is_late && is_expected).then(|| describe("only an open node renews"));
+        }
+        let life = issue_time(&self.present)..=end;
+        let ca = self.ca.filter(|ca| is_due(&life, ca, now))?;
+        // Without a quorum, an attempt could only wait for its timeout.
+        if !hosted.replica.has_quorum() && self.last_failure.as_ref().is_none_or(|it| it.may_pass) {
+            return is_late.then(|| describe("this node has no quorum"));
+        }
+        if self.not_before.is_none_or(|at| Instant::now() >= at) {
+            let renewed = self.renew(node, hosted, now).await;
+            self.record(renewed, &ca, now_secs(hosted));
+        }
+        let failure = self.last_failure.as_ref().filter(|it| is_late || !it.may_pass)?;
+        Some(describe(&failure.reason))
+    }
+
+    fn record(&mut self, renewed: Result<(), Failure>, ca: &CaTerms, now: i64) {
+        self.is_done = renewed.is_ok();
+        let pause = match &renewed {
+            // A guard against clocks that make each new certificate look due.
+            Ok(()) => Duration::from_secs((ca.node_lifetime / 4).min(60).unsigned_abs()),
+            Err(Failure { reason, .. }) => {
+                if self.last_failure.as_ref().is_none_or(|last| last.reason != *reason) {
+                    warn!(reason, "cannot renew this node's certificate, trying again");
+                }
+                self.failures = self.failures.saturating_add(1);
+                retry_pause(self.failures, self.present.not_after(), now)
+            }
+        };
+        self.not_before = Some(Instant::now() + pause);
+        self.last_failure = renewed.err();
+    }
+
+    async fn renew(&mut self, node: &Node, hosted: &HostedDomain, now: i64) -> Result<(), Failure> {
+        let new = match self.unused.take().filter(|unused| now < unused.stale_at) {
+            Some(unused) => unused,
+            None => request_certificate(node, hosted, &self.present).await?,
+        };
+        let (data_dir, contents) = (node.config.data_dir.clone(), Arc::clone(&new.contents));
+        let store = async move {
+            let put = move || renewed_tls::put(&data_dir, contents.as_bytes());
+            let stored = tokio::task::spawn_blocking(put).await.map_err(|it| it.to_string())?;
+            stored.map_err(|error| format!("cannot store the new certificate: {error}"))
+        };
+        if let Err(reason) = node.certificates.install_renewed(new.contents.as_bytes(), store).await
+        {
+            self.unused = Some(new);
+            return Err(Failure::lasting(reason));
+        }
+        info!(serial = new.serial, not_after = new.not_after, "renewed this node's certificate");
+        Ok(())
+    }
+}
+
+/// Generates a key, and commits the issuance of its certificate.
+async fn request_certificate(
+    node: &Node,
+    hosted: &HostedDomain,
+    present: &Arc<Identity>,
+) -> Result<NewCertificate, Failure> {
+    let heading = node.certificates.renewed_heading().await.map_err(Failure::lasting)?;
+    let generated = create_request().map_err(Failure::lasting)?;
+    let request = Request::renew_own_certificate(Arc::clone(present), &generated.request_pem);
+    let request = request.map_err(Failure::lasting)?;
+    let (caller, counters) = (Caller::node(&hosted.name), &node.request_counters);
+    let committed = commit_request(hosted, counters, &caller, Duration::ZERO, &request, None).await;
+    let committed = committed.map_err(|it| Failure { reason: it.message, may_pass: true })?;
+    let Response::RenewCertificate(issued) = committed.reply.map_err(Failure::lasting)? else {
+        return Err(Failure::lasting("the renewal has a response of another operation"));
+    };
+    let contents =
+        [heading.as_str(), issued.chain_pem.as_str(), generated.key_pem.expose()].concat();
+    let not_after = (issued.not_after_ms / 1000).cast_signed();
+    Ok(NewCertificate {
+        contents: Arc::new(Zeroizing::new(contents)),
+        serial: issued.serial,
+        stale_at: now_secs(hosted).midpoint(not_after),
+        not_after,
+    })
+}
+
+/// Whether the renewed file is gone.
+async fn delete_file(node: &Node) -> bool {
+    let data_dir = node.config.data_dir.clone();
+    let deleted = tokio::task::spawn_blocking(move || renewed_tls::delete(&data_dir)).await;
+    matches!(deleted, Ok(Ok(())))
+}
