@@ -12,9 +12,9 @@ use rcgen::{
 };
 
 use super::{
-    certificate_problems, check_start, configure_ending, configured, count_renewals, enable_ca,
-    enable_signed_ca, finding, identity_in, reload, renewed_file, request_ca, served, wait_expired,
-    wait_finding, wait_successor,
+    certificate_problems, check_start, configure, configure_ending, configured, count_renewals,
+    enable_ca, enable_signed_ca, finding, identity_in, issue_ending, reload, renewed_file,
+    request_ca, served, wait_expired, wait_finding, wait_successor,
 };
 use crate::common::mode;
 use crate::harness::tls::{Ca, Metrics};
@@ -111,15 +111,17 @@ fn neither_a_sealed_node_nor_a_revoked_certificate_renews() {
     assert_eq!(check_start(&cluster, "n1"), Ok(()));
     assert_eq!(served(&cluster, "n1"), Some(due.clone()));
     cluster.unseal("n1");
-    let renewed = wait_successor(&cluster, "n1", &due);
+    wait_successor(&cluster, "n1", &due);
 
-    run(&mut cluster.command(&format!("certificate revoke {} --node n1", due.serial()), &[]));
-    wait_after_issuance(&renewed);
-    enable_ca(&cluster, HOUR);
+    // The domain refuses to revoke a certificate that a member uses, so the revocation comes first.
+    let (leaked, file) = (issue_ending(&cluster, "n1", 50), cluster.dir.path().join("leaked.pem"));
+    fs::write(&file, &leaked.cert_pem).unwrap();
+    run(cluster.command("certificate revoke --file", &[]).arg(file));
+    let leaked = configure(&cluster, "n1", leaked);
     let detail = wait_finding(&cluster, "n1", "renewal-failing", "");
     assert!(detail.contains("revoked"), "{detail}");
     assert!(count_renewals(&cluster, "n1", "denied") > 0);
-    assert_eq!(served(&cluster, "n1"), Some(renewed));
+    assert_eq!(served(&cluster, "n1"), Some(leaked));
 }
 
 /// Certificates have whole seconds, so a CA is newer only from the next second on.

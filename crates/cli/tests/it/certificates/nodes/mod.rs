@@ -58,12 +58,20 @@ fn wait_successor(cluster: &Cluster, id: &str, earlier: &Identity) -> Identity {
     })
 }
 
-/// Puts a certificate that ends in `seconds` into the configured files of a running node. The
-/// certificate is in the second half of its life, so the node renews it as soon as it can.
-fn configure_ending(cluster: &Cluster, id: &str, seconds: u64) -> Identity {
+/// A certificate for the running node `id` that ends in `seconds`. Below a minute, the certificate
+/// is in the second half of its life, so the node renews it as soon as it can.
+fn issue_ending(cluster: &Cluster, id: &str, seconds: u64) -> Certificate {
     let (now, uri) = (SystemTime::now(), served(cluster, id).unwrap().to_string());
     let (from, to) = (now - Duration::from_secs(60), now + Duration::from_secs(seconds));
-    let issued = Ca::of(&cluster.pki()).issue_for(&uri, from, to);
+    Ca::of(&cluster.pki()).issue_for(&uri, from, to)
+}
+
+fn configure_ending(cluster: &Cluster, id: &str, seconds: u64) -> Identity {
+    configure(cluster, id, issue_ending(cluster, id, seconds))
+}
+
+/// Replaces the configured files of a running node.
+fn configure(cluster: &Cluster, id: &str, issued: Certificate) -> Identity {
     fs::write(cluster.node(id).config.with_file_name("node.key"), issued.key_pem).unwrap();
     fs::write(cluster.node(id).config.with_file_name("node.pem"), issued.cert_pem).unwrap();
     reload(cluster, id);
