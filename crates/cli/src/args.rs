@@ -77,6 +77,9 @@ pub(crate) enum Command {
     /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
     Pki(commands::pki::PkiCommand),
+    /// Try an HSM or a TPM before a node uses it.
+    #[command(subcommand)]
+    Hsm(commands::hsm::HsmCommand),
     /// Initialize the cluster, unseal and seal nodes, and replace shares.
     #[command(subcommand)]
     Operator(commands::operator::OperatorCommand),

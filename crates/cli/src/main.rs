@@ -89,6 +89,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     | Command::Recover(_)
     | Command::Standby(_)
     | Command::Pki(_)
+    | Command::Hsm(_)
     | Command::Drill(_)
     | Command::Agent(_) = command
     {
@@ -100,6 +101,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         }
         Command::Agent(args) => agent::run(app, args).await,
         Command::Pki(command) => commands::pki::run(app, command),
+        Command::Hsm(command) => commands::hsm::run(app, command).await,
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,
         Command::Domain(command) => commands::domain::run(app, command).await,

@@ -12,6 +12,7 @@ pub(crate) mod doctor;
 pub(crate) mod domain;
 pub(crate) mod drill;
 pub(crate) mod grant;
+pub(crate) mod hsm;
 pub(crate) mod key;
 pub(crate) mod link;
 pub(crate) mod node;
