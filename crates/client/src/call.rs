@@ -15,13 +15,13 @@
 use std::{
     future::Future,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
-use conclave_pki::{TlsMaterial, api_client_config, domain::DomainId};
+use conclave_pki::{Identity, TlsMaterial, api_client_config, domain::DomainId};
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tonic::{Request, Response, Status};
 
@@ -76,15 +76,40 @@ type FailureObserver = Arc<dyn Fn(&EndpointFailure) + Send + Sync>;
 
 struct Node {
     endpoint: Endpoint,
-    /// The link for calls that require an open node.
-    link: Link,
-    /// The link for calls that sealed nodes also serve.
-    link_allowing_sealed: Link,
+    /// Replaced with the certificate. A running attempt keeps its old connection.
+    links: RwLock<Links>,
     /// The results of [`Client::check_health`].
     health: Mutex<Health>,
 }
 
+struct Links {
+    /// The link for calls that require an open node.
+    open: Arc<Link>,
+    /// The link for calls that sealed nodes also serve.
+    allowing_sealed: Arc<Link>,
+}
+
+impl Links {
+    fn new(
+        endpoint: &Endpoint,
+        tls: &Tls,
+        domain: Option<DomainId>,
+        recovery_time: &Arc<RecoveryTime>,
+    ) -> Result<Self, ClientError> {
+        let create = |allow_sealed| {
+            link(endpoint, tls, NodeRequirements { domain, allow_sealed }, recovery_time)
+                .map(Arc::new)
+        };
+        Ok(Self { open: create(false)?, allowing_sealed: create(true)? })
+    }
+}
+
 impl Node {
+    fn link(&self, allow_sealed: bool) -> Arc<Link> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(if allow_sealed { &links.allowing_sealed } else { &links.open })
+    }
+
     fn health(&self) -> MutexGuard<'_, Health> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -93,6 +118,9 @@ impl Node {
 struct Nodes {
     list: Vec<Node>,
     tls: Tls,
+    /// The certificate with which the links connect.
+    certificate: Mutex<Identity>,
+    domain: Option<DomainId>,
     recovery_time: Arc<RecoveryTime>,
     /// The index of the node that responded last. The next call starts there.
     preferred: AtomicUsize,
@@ -115,11 +143,8 @@ impl Client {
             .endpoints
             .into_iter()
             .map(|endpoint| {
-                let open = NodeRequirements { domain: config.domain, allow_sealed: false };
-                let any = NodeRequirements { allow_sealed: true, ..open };
                 Ok(Node {
-                    link: link(&endpoint, &tls, open, &recovery_time)?,
-                    link_allowing_sealed: link(&endpoint, &tls, any, &recovery_time)?,
+                    links: Links::new(&endpoint, &tls, config.domain, &recovery_time)?.into(),
                     health: Mutex::new(Health::new()),
                     endpoint,
                 })
@@ -129,6 +154,8 @@ impl Client {
             nodes: Arc::new(Nodes {
                 list,
                 tls,
+                certificate: Mutex::new(config.tls.identity().clone()),
+                domain: config.domain,
                 recovery_time,
                 preferred: 0.into(),
                 balanced_calls: 0.into(),
@@ -143,13 +170,23 @@ impl Client {
         })
     }
 
-    /// Replaces the certificate and the CAs in this client and all clones. Open connections
-    /// continue with the old material.
+    /// Replaces the certificate and the CAs in this client and all clones. With another
+    /// certificate, later calls use new connections, and running calls end on the old connections.
+    /// Like [`Client::new`], this method needs a Tokio runtime.
     ///
     /// # Errors
     /// If the new material is unusable. The old material then stays in use.
     pub fn replace_tls(&self, tls: &TlsMaterial) -> Result<(), ClientError> {
-        self.nodes.tls.replace(api_client_config(tls)?);
+        let Nodes { list, tls: shared, certificate, domain, recovery_time, .. } = &*self.nodes;
+        let mut certificate = certificate.lock().unwrap_or_else(PoisonError::into_inner);
+        shared.replace(api_client_config(tls)?);
+        if *certificate != *tls.identity() {
+            for node in list {
+                let links = Links::new(&node.endpoint, shared, *domain, recovery_time)?;
+                *node.links.write().unwrap_or_else(PoisonError::into_inner) = links;
+            }
+            *certificate = tls.identity().clone();
+        }
         Ok(())
     }
 
@@ -214,9 +251,17 @@ impl Client {
     /// reason when a node stops being ready, and with `None` when the node is ready again.
     pub async fn check_health(&self, on_change: impl Fn(&Endpoint, Option<&str>)) {
         let check_node = async |node: &Node| {
+            let mut checked_link = Arc::downgrade(&node.link(false));
             loop {
+                let link = node.link(false);
+                if !std::mem::replace(&mut checked_link, Arc::downgrade(&link))
+                    .ptr_eq(&checked_link)
+                {
+                    // The handshake with a new certificate may take longer than a check.
+                    let _ = link.check_ready().await;
+                }
                 let began = Instant::now();
-                let checked = node.link.check_ready().await;
+                let checked = link.check_ready().await;
                 if node.health().record(checked.is_ok().then(|| began.elapsed())) {
                     on_change(&node.endpoint, checked.err().as_deref());
                 }
@@ -279,8 +324,8 @@ impl Client {
             let node = retries.node();
             // Skip a node whose attempt from an earlier round is still running.
             if !retries.open.contains(&node) {
-                let Node { endpoint, link, link_allowing_sealed, .. } = &self.nodes.list[node];
-                let link = if self.allow_sealed { link_allowing_sealed } else { link };
+                let endpoint = &self.nodes.list[node].endpoint;
+                let link = self.nodes.list[node].link(self.allow_sealed);
                 let gate = SendGate::default();
                 let request = retries.begin_attempt(link.request(request.clone()));
                 let response = send(AttemptChannel(link.channel.clone(), gate.clone()), request);
