@@ -1,7 +1,8 @@
-//! Targets for data kept by users: operator shares, their statements, and ciphertexts.
+//! Targets for data kept by users: operator shares, their statements, ciphertexts and token files.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use conclave_client::EnrolmentToken;
 use conclave_crypto::{Key, Secret, sha256};
 use conclave_kms::KeyId;
 use conclave_kms::ciphertext::{Envelope, Header, encrypt};
@@ -33,6 +34,9 @@ pub(super) const RESUME_STATEMENT: Target = Target {
 
 pub(super) const CIPHERTEXT: Target =
     Target { name: "ciphertext", run: ciphertext, valid: ciphertexts, smoke_cases: 18_000 };
+
+pub(super) const ENROLMENT_TOKEN: Target =
+    Target { name: "enrolment_token", run: token, valid: tokens, smoke_cases: 5_000 };
 
 const PREFIX: &str = "conclave-operator-share-1:";
 
@@ -116,4 +120,26 @@ fn ciphertext(input: &[u8]) -> bool {
 
 fn ciphertexts() -> Vec<Vec<u8>> {
     vec![ciphertext_of(&[]), ciphertext_of(&[("purpose", "test")])]
+}
+
+/// The target `certificate` covers the PEM parts.
+fn token(input: &[u8]) -> bool {
+    let text = EnrolmentToken::clean_text(input);
+    assert_eq!(EnrolmentToken::clean_text(text.as_bytes()), text);
+    let Ok(token) = EnrolmentToken::parse(&text) else { return false };
+    assert!(!token.endpoints.is_empty());
+    assert_eq!(EnrolmentToken::parse(&token.to_text()).as_ref(), Ok(&token));
+    true
+}
+
+fn tokens() -> Vec<Vec<u8>> {
+    let endpoints = ["n1.example:7400", "[::1]:7400"].map(|it| it.parse().expect("an endpoint"));
+    let token = EnrolmentToken {
+        endpoints: endpoints.to_vec(),
+        domain: conclave_pki::domain::DomainId([7; 16]),
+        ca_pem: "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
+        credential_pem: "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n",
+    };
+    let text = token.to_text();
+    vec![format!("\u{feff}{}", text.replace('\n', "\r\n  ")).into_bytes(), text.into_bytes()]
 }
