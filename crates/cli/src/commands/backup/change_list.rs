@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::audit::{Entry, Outcome};
 use serde_json::{Value, json};
 
@@ -22,6 +23,8 @@ struct LostChange {
     principal: String,
     /// The resources and the parameters.
     details: String,
+    /// The command that repeats a revocation.
+    command: Option<String>,
 }
 
 impl ChangeList {
@@ -33,7 +36,12 @@ impl ChangeList {
         let parameters = entry.parameters.iter().map(|it| format!("{}={}", it.name, it.value));
         let details: Vec<_> = entry.resources.iter().cloned().chain(parameters).collect();
         let (time_ms, principal) = (entry.time_ms, entry.principal.clone());
-        let change = LostChange { time_ms, principal, details: details.join(" ") };
+        let change = LostChange {
+            time_ms,
+            principal,
+            details: details.join(" "),
+            command: revoke_command(entry),
+        };
         self.by_action.entry(entry.action.clone()).or_default().push(change);
     }
 
@@ -47,13 +55,17 @@ impl ChangeList {
                 changes.len(),
                 effect(action, changes.iter().any(|it| it.details.contains(":key/mrk-")))
             );
-            for LostChange { time_ms, principal, details } in changes.iter().take(SHOWN_PER_ACTION)
+            for LostChange { time_ms, principal, details, .. } in
+                changes.iter().take(SHOWN_PER_ACTION)
             {
                 let line = format!("  {}  {principal}  {}", utc(*time_ms), or_dash(details));
                 text += &(printable(&line) + "\n");
             }
             if changes.len() > SHOWN_PER_ACTION {
                 text += "  … (--output json lists all)\n";
+            }
+            for command in changes.iter().filter_map(|change| change.command.as_ref()) {
+                text += &format!("    {command}\n");
             }
         }
         text
@@ -62,9 +74,13 @@ impl ChangeList {
     pub(crate) fn to_json(&self) -> Vec<Value> {
         let mut changes = Vec::new();
         for (action, of_action) in &self.by_action {
-            changes.extend(of_action.iter().map(|LostChange { time_ms, principal, details }| {
-                json!({ "action": action, "time": utc(*time_ms), "principal": principal, "details": details })
-            }));
+            for LostChange { time_ms, principal, details, command } in of_action {
+                let mut change = json!({ "action": action, "time": utc(*time_ms), "principal": principal, "details": details });
+                if let Some(command) = command {
+                    change["command"] = json!(command);
+                }
+                changes.push(change);
+            }
         }
         changes
     }
@@ -92,18 +108,38 @@ pub(super) fn is_change(entry: &Entry) -> bool {
         "RunDrill",
         "Unseal",
     ];
-    if matches!(entry.action.as_str(), "SynchronizeMultiRegionKey" | "UpdateLink") {
-        return entry.outcome() == Outcome::Success && is_change_by_a_link(entry);
+    let is_success = entry.outcome() == Outcome::Success;
+    match entry.action.as_str() {
+        "SynchronizeMultiRegionKey" | "UpdateLink" => {
+            return is_success && is_change_by_a_link(entry);
+        }
+        "RecordCertificateUses" | "PruneCertificates" => return false,
+        // Nodes take these actions too.
+        "RenewCertificate" | "RevokeCertificate" | "RetireIssuingCa" => return is_success,
+        _ => {}
     }
     let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
     let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;
     // Only the steps between the first entry and the closing entry of a procedure change records.
     let mut steps = entry.parameters.iter().filter(|it| it.name == "step");
     let is_frame = steps.any(|step| step.value == "begin" || step.value == "end");
-    entry.outcome() == Outcome::Success
+    is_success
         && !is_routine_of_a_node
         && !is_frame
         && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
+}
+
+/// The command that repeats the revocation in `entry`. People paste the command into a shell, so
+/// only a checked name and a checked serial go into it.
+fn revoke_command(entry: &Entry) -> Option<String> {
+    if entry.action != "RevokeCertificate" {
+        return None;
+    }
+    let serial = parse_serial(&entry.parameters.iter().find(|it| it.name == "Serial")?.value)?;
+    let mut owners = entry.resources.iter().filter_map(|resource| resource.split_once('/'));
+    let (flag, name) = owners.find(|(kind, _)| ["principal", "node"].contains(kind))?;
+    let name: PrincipalName = name.parse().ok()?;
+    Some(format!("conclave certificate revoke {serial} --{flag} {name} --unseen"))
 }
 
 /// Most greetings and most steps of a synchronization change neither a link nor a copy.
@@ -141,6 +177,22 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         "UpdatePrimaryRegion" => " (check the primary after `conclave link add`)",
         "SynchronizeMultiRegionKey" => {
             " (versions return after `conclave link add`; replicate a lost replica again)"
+        }
+        "RevokeCertificate" => {
+            " (the certificates and their access keys work again; run the commands below before \
+             clients return)"
+        }
+        "RenewCertificate" => {
+            " (nodes refuse the new certificates; issue others with `conclave pki issue`)"
+        }
+        "EnrolClient" => {
+            " (the principals and their certificates are lost, and unexpired tokens from before \
+             the loss work again)"
+        }
+        "CreateEnrolmentToken" => " (the tokens stop working)",
+        "CreateIssuingCa" | "EnableIssuingCa" => " (check `conclave certificate ca status`)",
+        "RetireIssuingCa" => {
+            " (the key of the CA comes back; run `conclave certificate ca retire`)"
         }
         "DealOperatorShares" => " (the old operator shares work again)",
         "CancelKeyDeletion" => " (cancel again within 7 days, or the keys are destroyed)",

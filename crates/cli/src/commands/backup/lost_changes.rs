@@ -131,7 +131,9 @@ impl LostChanges {
         }
         format!(
             "{text}\nAll changes after {until} are undone too, and cannot be listed. An export of \
-             the audit log from after this time would show more (--history).\n"
+             the audit log from after this time would show more (--history).\n\
+             Certificates that were revoked after the backup work again. Nodes refuse the \
+             certificates that an issuing CA has issued after the backup.\n"
         )
     }
 
