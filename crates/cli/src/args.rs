@@ -56,7 +56,7 @@ const OPTIONS_POINTER: &str =
 const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  the service refused the request, or `policy`, `apply`, `doctor`, `drill` or `residency` found a problem
+  1  the service refused the request, or `policy`, `apply`, `doctor`, `drill`, `residency` or `hsm check` found a problem
   2  usage: wrong flags, or a local file that cannot be read or written
   3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
   4  outcome unknown: the request was sent and may have been applied
@@ -77,6 +77,9 @@ pub(crate) enum Command {
     /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
     Pki(commands::pki::PkiCommand),
+    /// List, revoke and renew certificates, and enrol new clients.
+    #[command(subcommand)]
+    Certificate(commands::certificate::CertificateCommand),
     /// Try an HSM or a TPM before a node uses it.
     #[command(subcommand)]
     Hsm(commands::hsm::HsmCommand),

@@ -21,6 +21,9 @@ use crate::output::{Format, printable};
 pub(crate) enum CliError {
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// An unknown outcome, with a next step that differs from the usual one.
+    #[error("{0}")]
+    Unfinished(Box<ClientError>, &'static str),
     /// Conflicting or missing options.
     #[error("{0}")]
     Usage(String),
@@ -130,7 +133,7 @@ impl CliError {
             | Self::Protocol(_)
             | Self::NotDone(_) => 1,
             Self::Client(ClientError::Unreachable { .. }) | Self::NoMajority(_) => 3,
-            Self::Client(ClientError::OutcomeUnknown { .. }) => 4,
+            Self::Client(ClientError::OutcomeUnknown { .. }) | Self::Unfinished(..) => 4,
             Self::Verification(_)
             | Self::InvalidApproval(_)
             | Self::Unproven(_)
@@ -144,6 +147,7 @@ impl CliError {
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Client(error) => error.name(),
+            Self::Unfinished(error, _) => error.name(),
             Self::File { .. }
             | Self::PkiFile(_)
             | Self::Stdout(_)
@@ -174,6 +178,7 @@ impl CliError {
     fn hint(&self) -> Option<String> {
         match self {
             Self::Client(ClientError::Refused(error)) => service_hint(error).map(str::to_owned),
+            Self::Unfinished(_, next_step) => Some((*next_step).to_owned()),
             // The nodes have answered, and their message has the next step.
             Self::Client(error @ ClientError::Unreachable { .. })
                 if error.to_string().contains("recover admit-clients") =>
@@ -194,6 +199,7 @@ impl CliError {
     fn request_id(&self) -> Option<&str> {
         match self {
             Self::Client(error) => error.request_id().map(|id| id.as_str()),
+            Self::Unfinished(error, _) => error.request_id().map(|id| id.as_str()),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use conclave_pki::{FileError, pem_text};
 use zeroize::Zeroizing;
 
 use crate::error::CliError;
@@ -15,6 +16,29 @@ use crate::error::CliError;
 pub(crate) const SECRET: u32 = 0o600;
 /// Mode of other files, before the umask is applied.
 pub(crate) const PUBLIC: u32 = 0o644;
+
+/// Certificate files are a few kilobytes.
+const PEM_BYTES_MAX: usize = 1024 * 1024;
+
+/// Reads a file with certificates, a request or a key.
+pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, CliError> {
+    read_input(Some(path), PEM_BYTES_MAX, "give a PEM file")
+}
+
+/// Like [`read_pem`], but without byte order marks and UTF-16.
+pub(crate) fn read_pem_text(path: &Path) -> Result<Zeroizing<String>, CliError> {
+    let bytes = read_pem(path)?;
+    let text = Zeroizing::new(String::from_utf8_lossy(&pem_text(&bytes)).into_owned());
+    if !text.contains("-----BEGIN ") && std::str::from_utf8(&bytes).is_err() {
+        return Err(CliError::Usage(format!("{} is not text; give a PEM file", path.display())));
+    }
+    Ok(text)
+}
+
+/// Refuses to go on if a later write would replace a file.
+pub(crate) fn require_absent(path: &Path) -> Result<(), CliError> {
+    if path.is_file() { Err(FileError::Exists(path.to_owned()).into()) } else { Ok(()) }
+}
 
 /// Reads a file or standard input. Input above `bytes_max` is an error that includes `hint`.
 pub(crate) fn read_input(
@@ -139,6 +163,11 @@ impl Drop for AtomicFile {
 /// The text of an AWS credentials file with one profile.
 pub(crate) fn credentials_file(id: &str, secret: &str) -> String {
     format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n")
+}
+
+/// A line of a shell script that sets a variable.
+pub(crate) fn export_line(name: &str, value: &str) -> String {
+    format!("export {name}='{}'\n", value.replace('\'', r"'\''"))
 }
 
 /// Creates a directory with mode 700, unless the directory exists.

@@ -21,6 +21,7 @@ mod recovery_file;
 mod server;
 mod start_codes;
 mod time;
+mod tls_files;
 mod values;
 
 use std::process::ExitCode;
@@ -90,6 +91,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     | Command::Standby(_)
     | Command::Pki(_)
     | Command::Hsm(_)
+    | Command::Certificate(_)
     | Command::Drill(_)
     | Command::Agent(_) = command
     {
@@ -101,6 +103,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         }
         Command::Agent(args) => agent::run(app, args).await,
         Command::Pki(command) => commands::pki::run(app, command),
+        Command::Certificate(command) => commands::certificate::run(app, command).await,
         Command::Hsm(command) => commands::hsm::run(app, command).await,
         Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,

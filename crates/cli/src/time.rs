@@ -113,6 +113,11 @@ pub(crate) fn now_ms() -> u64 {
     PastTime::Ago(0).ms(SystemTime::now())
 }
 
+/// The time of this machine in seconds, for comparison with the dates of certificates.
+pub(crate) fn now_secs() -> i64 {
+    i64::try_from(now_ms() / 1000).unwrap_or(i64::MAX)
+}
+
 fn parse_relative(text: &str) -> Option<PastTime> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let unit_ms = match unit {

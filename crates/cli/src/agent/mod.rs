@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{ArgGroup, Args};
+use clap::{ArgGroup, Args, ValueEnum};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -26,6 +26,7 @@ use self::forward::Forwarder;
 use self::listener::Connections;
 pub(crate) use self::listener::Listener;
 pub(crate) use self::routes::Routes;
+use crate::tls_files::{Issuers, RenewalPolicy};
 use crate::{app::App, error::CliError};
 
 /// How long running requests may take after a signal.
@@ -48,6 +49,29 @@ pub(crate) struct AgentArgs {
     /// Give the socket mode 660, so that its group can connect.
     #[arg(long, conflicts_with = "listen")]
     allow_group: bool,
+    /// Which certificates the agent renews in time, if the domain has an issuing CA.
+    #[arg(long, value_enum, value_name = "WHICH", default_value_t = RenewalMode::Auto)]
+    renew: RenewalMode,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum RenewalMode {
+    /// Certificates from `conclave pki` and from the issuing CA, if the files can be replaced.
+    Auto,
+    /// Also certificates of your company's own CA.
+    AnyIssuer,
+    /// None. The agent still picks up the files that others renew.
+    Never,
+}
+
+impl RenewalMode {
+    fn policy(self) -> Option<RenewalPolicy> {
+        match self {
+            Self::Auto => Some(RenewalPolicy { issuers: Issuers::Conclave, is_demanded: false }),
+            Self::AnyIssuer => Some(RenewalPolicy { issuers: Issuers::Any, is_demanded: true }),
+            Self::Never => None,
+        }
+    }
 }
 
 /// Serves until SIGTERM or SIGINT.
@@ -99,7 +123,8 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
             _ = interrupt.recv() => {}
         }
     };
-    serve(listener, access_key, routes, &|line| app.print_note(line), stop).await;
+    serve(listener, access_key, routes, args.renew.policy(), &|line| app.print_note(line), stop)
+        .await;
     Ok(())
 }
 
@@ -108,6 +133,7 @@ pub(crate) async fn serve(
     listener: Listener,
     access_key: Option<LocalAccessKey>,
     routes: Routes,
+    renewal: Option<RenewalPolicy>,
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {
@@ -120,7 +146,7 @@ pub(crate) async fn serve(
     };
     tokio::select! {
         () = accepting => {}
-        () = routes.maintain(log) => {}
+        () = routes.maintain(renewal, log) => {}
         () = stop => {}
     }
     drop(listener);

@@ -3,8 +3,6 @@
 //! The choice needs only the head of a request. Each domain has its own client, with its own
 //! connections, health checks and recovery time, so the failure of a domain affects no other domain.
 
-use std::time::Duration;
-
 use conclave_aws::AwsError;
 use conclave_aws::sigv4::Signature;
 use conclave_client::Client;
@@ -14,11 +12,9 @@ use futures::future::join_all;
 use hyper::header::AUTHORIZATION;
 use hyper::http::request::Parts;
 
-use crate::app::{ClientOptions, Profiles, load_tls};
+use crate::app::{ClientOptions, Profiles};
 use crate::error::CliError;
-
-/// How often the agent reads its certificates again.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+use crate::tls_files::{RenewalPolicy, have_common_file, load_tls, reload_forever, renew_forever};
 
 /// The domains of an agent.
 pub(crate) struct Routes {
@@ -104,36 +100,54 @@ impl Routes {
         })
     }
 
-    /// Checks the health of the nodes, and reloads the certificates. Never returns.
-    pub(super) async fn maintain(&self, log: &dyn Fn(&str)) {
-        join_all(self.list.iter().map(|route| route.maintain(log))).await;
+    /// Checks the health of the nodes, and reloads and renews the certificates. Never returns.
+    pub(super) async fn maintain(&self, renewal: Option<RenewalPolicy>, log: &dyn Fn(&str)) {
+        for Route { region, .. } in self.list.iter().filter(|route| self.is_shared(route)) {
+            if renewal.is_some_and(|policy| policy.is_demanded) {
+                let name = region.as_deref().unwrap_or_default();
+                log(&format!(
+                    "warning: not renewing the certificate of the profile {name}, because another profile has the same files; give each profile a copy"
+                ));
+            }
+        }
+        let maintain =
+            |route| Route::maintain(route, renewal.filter(|_| !self.is_shared(route)), log);
+        join_all(self.list.iter().map(maintain)).await;
+    }
+
+    /// Whether several domains get the certificate of `route`. Only the renewing domain would
+    /// accept a renewed certificate.
+    fn is_shared(&self, route: &Route) -> bool {
+        self.list.iter().filter(|other| have_common_file(&other.tls, &route.tls)).count() > 1
     }
 }
 
 impl Route {
-    async fn maintain(&self, log: &dyn Fn(&str)) {
+    async fn maintain(&self, renewal: Option<RenewalPolicy>, log: &dyn Fn(&str)) {
         let place = self.region.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+        // Without profiles, `App::tls` has given this warning.
+        if self.region.is_some()
+            && let Some(text) = load_tls(&self.tls).ok().and_then(|tls| tls.warning())
+        {
+            log(&format!("warning{place}: {text}"));
+        }
         let checking = self.client.check_health(|endpoint, problem| match problem {
             Some(problem) => log(&format!("warning: avoiding {endpoint}{place}: {problem}")),
             None => log(&format!("{endpoint}{place} is ready again")),
         });
-        let reloading = self.reload_certificate(|error| {
-            log(&format!("warning: keeping the previous certificate{place}: {error}"));
-        });
-        tokio::join!(checking, reloading);
-    }
-
-    /// Picks up renewed TLS files for new connections. A node closes a connection when its
-    /// certificate expires.
-    async fn reload_certificate(&self, warn: impl Fn(&CliError)) {
-        let mut was_usable = true;
-        loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            let reloaded = load_tls(&self.tls).and_then(|tls| Ok(self.client.replace_tls(&tls)?));
-            if let (Err(error), true) = (&reloaded, was_usable) {
-                warn(error);
-            }
-            was_usable = reloaded.is_ok();
-        }
+        let reloading = reload_forever(
+            &self.tls,
+            |tls| Ok(self.client.replace_tls(tls)?),
+            |error| log(&format!("warning: keeping the previous certificate{place}: {error}")),
+        );
+        let renewing = async {
+            let Some(policy) = renewal else { return };
+            let log = |line: &str| match &self.region {
+                Some(name) => log(&format!("{line} (profile {name})")),
+                None => log(line),
+            };
+            renew_forever(&self.client, &self.tls, policy, log).await;
+        };
+        tokio::join!(checking, reloading, renewing);
     }
 }

@@ -8,18 +8,19 @@ use std::{
     io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
     sync::{Once, OnceLock},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use conclave_audit::VerifierKey;
 use conclave_client::{Client, ClientConfig, Endpoint, EndpointFailure};
-use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, domain::DomainId};
+use conclave_pki::{TlsFiles, TlsMaterial, domain::DomainId};
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
 use self::destination::{Destination, load_profiles};
 pub(crate) use self::profiles::{Profile, Profiles};
 use crate::global::{CONNECTION_FLAGS, GlobalOptions};
+use crate::tls_files::{have_common_file, load_tls, reload_forever};
 use crate::{error::CliError, output::Format, recovery_file};
 
 /// Shorter waits show no spinner.
@@ -88,6 +89,27 @@ impl App {
         }
     }
 
+    /// The endpoints of `--endpoints`, but not those of the variable.
+    pub(crate) fn typed_endpoints(&self) -> Result<Option<Vec<Endpoint>>, CliError> {
+        Ok(self.global.typed.has("endpoints").then(|| self.global.parse_endpoints()).transpose()?)
+    }
+
+    /// Gives `apply` the present TLS files every few seconds, while `work` runs.
+    pub(crate) async fn with_reloads<T>(
+        &self,
+        apply: impl FnMut(&TlsMaterial) -> Result<(), CliError>,
+        work: impl Future<Output = T>,
+    ) -> Result<T, CliError> {
+        let files = self.tls_files()?;
+        let warn = |error: &CliError| {
+            self.print_warning(&format!("warning: keeping the previous certificate: {error}"));
+        };
+        tokio::select! {
+            done = work => Ok(done),
+            never = reload_forever(&files, apply, warn) => match never {},
+        }
+    }
+
     /// Moves the ARN of a multi-region key to the chosen domain, for `decrypt`. With profiles,
     /// refuses the ARN of any other key of another domain.
     pub(crate) fn localize_key(&self, key: &str) -> Result<String, CliError> {
@@ -97,6 +119,13 @@ impl App {
     /// Whether a file of profiles is given.
     pub(crate) fn has_profiles(&self) -> bool {
         self.global.profiles_path().is_some()
+    }
+
+    /// The names of the profiles that use the certificate or the key in `files`.
+    pub(crate) fn profiles_using(&self, files: &TlsFiles) -> Result<Vec<String>, CliError> {
+        let profiles = load_profiles(&self.global).map_err(CliError::Usage)?;
+        let all = profiles.iter().flat_map(Profiles::iter);
+        Ok(all.filter(|it| have_common_file(&it.tls, files)).map(|it| it.name.clone()).collect())
     }
 
     /// All profiles and the name in `--profile`, for a command that serves every domain.
@@ -260,7 +289,12 @@ impl App {
 
     /// Loads the CA certificate, the client certificate and the client key.
     pub(crate) fn tls(&self) -> Result<TlsMaterial, CliError> {
-        load_tls(&self.tls_files()?)
+        static WARNED: Once = Once::new();
+        let tls = load_tls(&self.tls_files()?)?;
+        if let Some(text) = tls.warning() {
+            WARNED.call_once(|| self.print_warning(&format!("warning: {text}")));
+        }
+        Ok(tls)
     }
 
     pub(crate) fn tls_files(&self) -> Result<TlsFiles, CliError> {
@@ -292,7 +326,8 @@ impl ClientOptions<'_> {
         self.create(profile.endpoints.clone(), Some(profile.domain_id), load_tls(&profile.tls)?)
     }
 
-    fn create(
+    /// A client with exactly these settings, whatever the variables and the profiles say.
+    pub(crate) fn create(
         &self,
         endpoints: Vec<Endpoint>,
         domain: Option<DomainId>,
@@ -304,11 +339,6 @@ impl ClientOptions<'_> {
         }
         Ok(client)
     }
-}
-
-/// Loads and checks the files of a client.
-pub(crate) fn load_tls(files: &TlsFiles) -> Result<TlsMaterial, CliError> {
-    Ok(TlsMaterial::load(files, &[IdentityKind::Client], SystemTime::now())?)
 }
 
 /// Prints the first failed attempt of the process, so that the user does not wait in silence.

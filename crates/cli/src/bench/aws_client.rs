@@ -11,6 +11,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
@@ -18,6 +19,7 @@ use crate::error::CliError;
 
 /// Repeats a fixed request at one endpoint.
 pub(super) struct AwsClient {
+    tls: watch::Receiver<TlsMaterial>,
     connector: TlsConnector,
     endpoint: Endpoint,
     target: String,
@@ -27,16 +29,15 @@ pub(super) struct AwsClient {
 
 impl AwsClient {
     pub(super) fn new(
-        tls: &TlsMaterial,
+        tls: watch::Receiver<TlsMaterial>,
         endpoint: Endpoint,
         operation: &str,
         body: Vec<u8>,
     ) -> Result<Self, CliError> {
-        let config = api_client_config(tls);
-        let mut config = (*config.map_err(|error| CliError::Usage(error.to_string()))?).clone();
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let connector = connector(&tls.borrow()).map_err(CliError::Usage)?;
         Ok(Self {
-            connector: TlsConnector::from(Arc::new(config)),
+            tls,
+            connector,
             endpoint,
             target: format!("TrentService.{operation}"),
             body: body.into(),
@@ -44,8 +45,13 @@ impl AwsClient {
         })
     }
 
-    /// Sends the request once. Reconnects if the previous connection has failed.
+    /// Sends the request once. Reconnects if the previous connection has failed, or has an old
+    /// certificate.
     pub(super) async fn call(&mut self) -> Result<(), String> {
+        if self.tls.has_changed().unwrap_or(false) {
+            self.connector = connector(&self.tls.borrow_and_update())?;
+            self.connection = None;
+        }
         let mut sender = match self.connection.take() {
             Some(sender) => sender,
             None => self.connect().await?,
@@ -79,4 +85,10 @@ impl AwsClient {
         tokio::spawn(async move { drop(connection.await) });
         Ok(sender)
     }
+}
+
+fn connector(tls: &TlsMaterial) -> Result<TlsConnector, String> {
+    let mut config = Arc::unwrap_or_clone(api_client_config(tls).map_err(|it| it.to_string())?);
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(TlsConnector::from(Arc::new(config)))
 }

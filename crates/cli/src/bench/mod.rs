@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_client::{Client, Endpoint};
+use conclave_pki::TlsMaterial;
 use conclave_proto::v1;
+use tokio::sync::watch;
 
 use self::args::Api;
 pub(crate) use self::args::BenchArgs;
@@ -36,8 +38,24 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
         }
     };
     let duration = Duration::from_secs(args.seconds);
-    let clients = create_clients(app, args, &client, &key_id).await?;
-    let measurement = conclave_load::measure(clients, duration).await;
+    let active_tls = watch::Sender::new(app.tls()?);
+    let clients = create_clients(app, args, &client, &key_id, &active_tls).await?;
+    let mut grpc_clients = vec![client.clone()];
+    for each in &clients {
+        if let BenchClient::Grpc(client, _) = each {
+            grpc_clients.push(client.clone());
+        }
+    }
+    let apply = |tls: &TlsMaterial| {
+        if active_tls.borrow().identity() != tls.identity() {
+            grpc_clients.iter().try_for_each(|client| client.replace_tls(tls))?;
+            active_tls.send_replace(tls.clone());
+        }
+        Ok(())
+    };
+    let measurement = app.with_reloads(apply, conclave_load::measure(clients, duration)).await?;
+    // The idle connections would disturb the baseline.
+    drop(grpc_clients);
     if is_temporary_key {
         retire_key(app, &client, key_id).await;
     }
@@ -80,6 +98,7 @@ async fn create_clients(
     args: &BenchArgs,
     client: &Client,
     key_id: &str,
+    tls: &watch::Sender<TlsMaterial>,
 ) -> Result<Vec<BenchClient>, CliError> {
     let mut ciphertext = Vec::new();
     if args.op == Operation::Decrypt {
@@ -103,7 +122,7 @@ async fn create_clients(
             Api::Aws => {
                 let (operation, body) = request.json()?;
                 BenchClient::Aws(AwsClient::new(
-                    &app.tls()?,
+                    tls.subscribe(),
                     endpoints[0].clone(),
                     operation,
                     body,

@@ -5,6 +5,7 @@ pub(crate) mod access_key;
 pub(crate) mod alias;
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod certificate;
 pub(crate) mod completions;
 mod copies;
 pub(crate) mod crypto;

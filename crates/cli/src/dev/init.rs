@@ -21,9 +21,9 @@ use zeroize::Zeroizing;
 use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, ROLES};
 use super::nodes::Nodes;
 use super::topology::Topology;
-use crate::app::load_tls;
 use crate::error::CliError;
 use crate::start_codes::StartCodes;
+use crate::tls_files::load_tls;
 
 /// The time limit until all nodes are open.
 const START_TIMEOUT: Duration = Duration::from_secs(120);

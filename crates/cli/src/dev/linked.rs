@@ -157,7 +157,8 @@ impl DevAgent {
         let serving = async move {
             // A failure of the log cannot be reported anywhere.
             let log = |line: &str| drop(writeln!(&log_file, "{line}"));
-            agent::serve(listener, Some(access_key), routes, &log, std::future::pending()).await;
+            agent::serve(listener, Some(access_key), routes, None, &log, std::future::pending())
+                .await;
         };
         Ok((environment, serving))
     }

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::error::CliError;
+use crate::files::export_line;
 
 /// A directory that was new or empty.
 pub(super) struct Directory {
@@ -55,8 +56,7 @@ impl Environment {
             let _ = writeln!(script, "unset {name}");
         }
         for (name, value) in &self.set {
-            let escaped = value.replace('\'', r"'\''");
-            let _ = writeln!(script, "export {name}='{escaped}'");
+            script += &export_line(name, value);
         }
         script
     }

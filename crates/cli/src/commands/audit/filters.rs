@@ -32,6 +32,7 @@ const NODE_ACTIONS: &[&str] = &[
     "ReEncryptRecords",
     "Recover",
     "RecoverDomain",
+    "RejectCertificate",
     "RejectSignature",
     "ReleaseShare",
     "ResumeStandby",

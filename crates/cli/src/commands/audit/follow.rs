@@ -15,7 +15,9 @@ use conclave_audit::{
     Head,
     export::{Header, Line},
 };
-use conclave_client::ClientError;
+use conclave_client::{Client, ClientError};
+use conclave_pki::TlsMaterial;
+use tokio::sync::Notify;
 
 use super::{
     history::{HistoryReader, for_each_line},
@@ -41,12 +43,33 @@ pub(super) async fn run(
     let path = out.unwrap_or(Path::new("standard output"));
     let mut follower =
         Follower { history, path, out: BufWriter::with_capacity(BUFFER_BYTES, file) };
+    let (mut certificate, renewed) = (app.tls()?.identity().clone(), Notify::new());
+    let apply = |tls: &TlsMaterial| {
+        client.replace_tls(tls)?;
+        if std::mem::replace(&mut certificate, tls.identity().clone()) != certificate {
+            renewed.notify_one();
+        }
+        Ok(())
+    };
+    app.with_reloads(apply, follow(app, &client, &mut follower, &renewed)).await?
+}
+
+/// After `renewed`, changes to a new stream, because the old stream ends with the old certificate.
+async fn follow(
+    app: &App,
+    client: &Client,
+    follower: &mut Follower<'_>,
+    renewed: &Notify,
+) -> Result<(), CliError> {
     let mut has_connected = false;
     loop {
-        let copied = match ExportStream::begin(&client, follower.end(), true).await {
+        let copied = match ExportStream::begin(client, follower.end(), true).await {
             Ok((header, stream)) => {
                 has_connected = true;
-                follower.copy(header, stream).await
+                tokio::select! {
+                    copied = follower.copy(header, stream) => copied,
+                    () = renewed.notified() => continue,
+                }
             }
             Err(error) => Err(error),
         };

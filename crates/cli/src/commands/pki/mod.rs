@@ -1,5 +1,7 @@
 //! `conclave pki`: creates the cluster's CA and issues certificates. All commands work offline.
 
+pub(crate) mod ca_terms;
+
 use std::{
     path::{Path, PathBuf},
     time::SystemTime,
@@ -8,19 +10,24 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_pki::{
     BundleError, CertificateAuthority, CertificateRequest, CertificateSummary, ClusterName,
-    DAYS_MAX, PEM_ADVICE, PrincipalName, PrivateKeyPem, RegionName, bundle_cas,
+    DAYS_MAX, IssueError, PEM_ADVICE, PrincipalName, PrivateKeyPem, RegionName, bundle_cas,
     count_unread_certificates, create_ca, create_request, inspect, write_private, write_public,
 };
 use serde_json::{Value, json};
 
-use crate::{app::App, error::CliError, files, output::lines, time::utc_secs};
+use crate::{
+    app::App,
+    error::CliError,
+    files::{self, read_pem_text},
+    output::lines,
+    time::utc_secs,
+};
 
 const CA_CERT: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 
-/// Certificate files are a few kilobytes.
-const PEM_BYTES_MAX: usize = 1024 * 1024;
-const PEM_HINT: &str = "give a PEM file";
+/// Five years, unless the root ends earlier.
+const ISSUING_CA_DAYS_DEFAULT: u32 = 1825;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PkiCommand {
@@ -38,6 +45,19 @@ pub(crate) enum PkiCommand {
     },
     /// Issue a certificate: NAME.pem, and NAME.key unless a request is given.
     Issue(IssueArgs),
+    /// Sign the request of `conclave certificate ca request`, for the issuing CA of a domain.
+    SignCa(SignCaArgs),
+    /// Write the CA certificate again, with room for an issuing CA that renews nodes.
+    ///
+    /// The key, the name and the dates stay, so all certificates are valid under both files.
+    ReissueCa {
+        /// The directory with ca.pem and ca.key.
+        #[arg(long)]
+        dir: PathBuf,
+        /// The file to create.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
     /// Combine several CA certificates of a cluster, to trust all of them during a CA rotation.
     Bundle(BundleArgs),
     /// Show the contents of a certificate file, without verification.
@@ -90,6 +110,26 @@ pub(crate) struct IssueArgs {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct SignCaArgs {
+    /// The directory with ca.pem and ca.key.
+    #[arg(long)]
+    dir: PathBuf,
+    /// The request from `conclave certificate ca request`.
+    #[arg(long, value_name = "FILE")]
+    request: PathBuf,
+    /// The file to create.
+    #[arg(long, value_name = "FILE", default_value = "issuing-ca.pem")]
+    out: PathBuf,
+    /// Let the CA renew nodes too. The thief of an open node can then pose as any node, to clients
+    /// without the domain id.
+    #[arg(long)]
+    nodes: bool,
+    /// The validity period of the issuing CA; by default 1825, or as long as the root allows.
+    #[arg(long, value_parser = days())]
+    days: Option<u32>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct BundleArgs {
     /// The ca.pem of a CA; repeat for each CA.
     #[arg(long = "in", required = true, value_name = "FILE")]
@@ -110,6 +150,8 @@ pub(crate) fn run(app: &App, command: PkiCommand) -> Result<(), CliError> {
         PkiCommand::Init(args) => init(app, &args),
         PkiCommand::Request { name, dir } => request(app, &name, &dir),
         PkiCommand::Issue(args) => issue(app, args),
+        PkiCommand::SignCa(args) => sign_ca(app, &args),
+        PkiCommand::ReissueCa { dir, out } => reissue_ca(app, &dir, &out),
         PkiCommand::Bundle(args) => bundle(app, &args),
         PkiCommand::Inspect { file } => show(app, &file),
     }
@@ -159,12 +201,10 @@ fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
 }
 
 fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
-    let ca_cert = read(&args.dir.join(CA_CERT))?;
-    let ca_key = read(&args.dir.join(CA_KEY))?;
-    let ca = CertificateAuthority::load(text(&ca_cert)?, text(&ca_key)?)?;
+    let ca = load_ca(&args.dir)?;
     let now = SystemTime::now();
     let request = match &args.request {
-        Some(file) => Some(CertificateRequest::from_pem(text(&read(file)?)?)?),
+        Some(file) => Some(CertificateRequest::from_pem(&read_pem_text(file)?)?),
         None => None,
     };
     let (name, region, hosts, days) = (&args.name, args.region.as_ref(), &args.hosts, args.days);
@@ -214,10 +254,52 @@ fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
     })
 }
 
+fn sign_ca(app: &App, args: &SignCaArgs) -> Result<(), CliError> {
+    let ca = load_ca(&args.dir)?;
+    let request = CertificateRequest::from_pem(&read_pem_text(&args.request)?)?;
+    let sign = |days| ca.sign_issuing_ca(&request, args.nodes, days, SystemTime::now());
+    let certificate = match (sign(args.days.unwrap_or(ISSUING_CA_DAYS_DEFAULT)), args.days) {
+        (Err(IssueError::OutlivesCa { days_left: days @ 1.., .. }), None) => {
+            sign(u32::try_from(days).unwrap_or(DAYS_MAX))?
+        }
+        (signed, _) => signed?,
+    };
+    let node_flag = if args.nodes { " --node-lifetime 90d" } else { "" };
+    let next = format!(
+        "Next, with k approvals: conclave certificate ca enable --in {}{node_flag}",
+        args.out.display()
+    );
+    write_ca_certificate(app, &args.out, &certificate, &next)
+}
+
+fn reissue_ca(app: &App, dir: &Path, out: &Path) -> Result<(), CliError> {
+    let next = format!(
+        "Next: copy this file over {}, and over the CA file of every node and client.",
+        dir.join(CA_CERT).display()
+    );
+    write_ca_certificate(app, out, &load_ca(dir)?.reissue()?, &next)
+}
+
+fn write_ca_certificate(app: &App, path: &Path, pem: &str, next: &str) -> Result<(), CliError> {
+    write_public(path, pem.as_bytes())?;
+    let summaries = describe(pem, path)?;
+    let json = json!({ "cert": path, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
+    app.show(&json, |out| {
+        writeln!(out, "{}", path.display())?;
+        summaries.iter().try_for_each(|summary| write!(out, "{}", summary_lines(summary)))?;
+        writeln!(out, "{next}")
+    })
+}
+
+fn load_ca(dir: &Path) -> Result<CertificateAuthority, CliError> {
+    let (ca_cert, ca_key) = (read_pem_text(&dir.join(CA_CERT))?, read_pem_text(&dir.join(CA_KEY))?);
+    Ok(CertificateAuthority::load(&ca_cert, &ca_key)?)
+}
+
 fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
     let mut pems = Vec::new();
     for file in &args.files {
-        pems.push(text(&read(file)?)?.to_owned());
+        pems.push(read_pem_text(file)?.to_string());
     }
     let bundle = bundle_cas(&pems).map_err(|error| match error {
         BundleError::Unread { number } | BundleError::NoCertificate { number } => {
@@ -235,14 +317,14 @@ fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
 }
 
 fn show(app: &App, file: &Path) -> Result<(), CliError> {
-    let pem = read(file)?;
-    let unread = count_unread_certificates(&pem);
+    let pem = read_pem_text(file)?;
+    let unread = count_unread_certificates(pem.as_bytes());
     if unread > 0 {
         app.print_warning(&format!(
             "warning: {unread} of the certificates cannot be read; {PEM_ADVICE}"
         ));
     }
-    let summaries = describe(text(&pem)?, file)?;
+    let summaries = describe(&pem, file)?;
     let json = json!({ "unread_certificates": unread, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
         for (number, summary) in summaries.iter().enumerate() {
@@ -269,15 +351,6 @@ fn write_pair(
         let _ = std::fs::remove_file(key);
     })?;
     Ok(())
-}
-
-fn read(path: &Path) -> Result<zeroize::Zeroizing<Vec<u8>>, CliError> {
-    files::read_input(Some(path), PEM_BYTES_MAX, PEM_HINT)
-}
-
-fn text(bytes: &[u8]) -> Result<&str, CliError> {
-    let not_text = |_| CliError::Usage("the file is not text; give a PEM file".to_owned());
-    std::str::from_utf8(bytes).map_err(not_text)
 }
 
 fn describe(pem: &str, path: &Path) -> Result<Vec<CertificateSummary>, CliError> {

@@ -1,0 +1,169 @@
+//! `conclave certificate enrol`.
+//!
+//! A token works for only one key. So the command saves its key before the call, and a repetition
+//! uses the saved key. The certificate is written last, and marks a finished enrolment.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use clap::Args;
+use conclave_client::{Client, ClientError, Endpoint, EnrolmentToken};
+use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request, inspect};
+use conclave_proto::v1::EnrolClientRequest;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use crate::app::App;
+use crate::error::CliError;
+use crate::files::{self, PUBLIC, SECRET, export_line};
+use crate::time::{now_secs, utc_secs};
+use crate::tls_files::{check_issued, load_tls};
+
+const HINT: &str = "give a file that `conclave certificate token` wrote";
+const REQUEST_BEGINS: &str = "-----BEGIN CERTIFICATE REQUEST-----";
+
+#[derive(Debug, Args)]
+pub(crate) struct EnrolArgs {
+    /// The file from `conclave certificate token`. --endpoints replaces the endpoints in the file.
+    token_file: PathBuf,
+    /// The directory for ca.pem, client.pem, client.key and env; created if missing.
+    #[arg(long)]
+    dir: PathBuf,
+}
+
+/// The absolute paths of the files of an enrolment.
+struct Paths {
+    tls: TlsFiles,
+    env: PathBuf,
+    /// The new key and its request, until the enrolment is finished.
+    pending: PathBuf,
+}
+
+pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
+    let bytes = files::read_input(Some(&args.token_file), EnrolmentToken::BYTES_MAX, HINT)?;
+    let text = Zeroizing::new(EnrolmentToken::clean_text(&bytes));
+    let unusable = |problem: &dyn std::fmt::Display| {
+        CliError::Usage(format!("{} is unusable: {problem}; {HINT}", args.token_file.display()))
+    };
+    let mut token = EnrolmentToken::parse(&text).map_err(|error| unusable(&error))?;
+    token.endpoints = app.typed_endpoints()?.unwrap_or(token.endpoints);
+    let summaries = inspect(token.credential_pem).unwrap_or_default();
+    let identity = summaries.into_iter().next().and_then(|summary| summary.identity);
+    let identity = identity.ok_or_else(|| unusable(&"the certificate of the token is damaged"))?;
+
+    files::create_private_dir(&args.dir)?;
+    let (paths, _lock) = lock_dir(&args.dir, &identity)?;
+    let enrolled = match load_tls(&paths.tls) {
+        Ok(found) if identity.lineage().may_precede(found.identity().lineage()) => found,
+        _ => {
+            let (ca, credential) = (token.ca_pem.as_bytes(), token.credential_pem.as_bytes());
+            let (kinds, now) = ([IdentityKind::Client], SystemTime::now());
+            if identity.not_after() < now_secs() {
+                let end = utc_secs(identity.not_after());
+                return Err(CliError::NotDone(format!(
+                    "the token expired at {end}; ask for a new token"
+                )));
+            }
+            let tls = TlsMaterial::from_pem(ca, credential, credential, &kinds, now);
+            let tls = tls.map_err(|error| unusable(&error))?;
+            let options = app.client_options();
+            let client =
+                options.create(token.endpoints.clone(), Some(token.domain), tls.clone())?;
+            app.wait("enrolling", enrol(&client, &token, &tls, &paths)).await?
+        }
+    };
+    // A file that stays is private, and has only a copy of a key in the same directory.
+    let _ = fs::remove_file(&paths.pending);
+    show(app, enrolled.identity(), &paths)
+}
+
+fn lock_dir(dir: &Path, token: &Identity) -> Result<(Paths, File), CliError> {
+    let failed = |source| CliError::File { verb: "open", path: dir.to_owned(), source };
+    let (dir, lock) = (dir.canonicalize().map_err(failed)?, File::open(dir).map_err(failed)?);
+    if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+        return Err(CliError::NotDone(format!("another command enrols into {}", dir.display())));
+    }
+    if dir.to_str().is_none() {
+        return Err(CliError::Usage("the path of --dir is not UTF-8; choose another".to_owned()));
+    }
+    let [ca, cert, key, env] = ["ca.pem", "client.pem", "client.key", "env"].map(|it| dir.join(it));
+    let pending = dir.join(format!("enrolling-{}.key", token.serial()));
+    Ok((Paths { tls: TlsFiles { ca, cert, key }, env, pending }, lock))
+}
+
+async fn enrol(
+    client: &Client,
+    token: &EnrolmentToken<'_>,
+    token_tls: &TlsMaterial,
+    paths: &Paths,
+) -> Result<TlsMaterial, CliError> {
+    let TlsFiles { ca, cert, key } = &paths.tls;
+    files::require_absent(cert)?;
+    let is_first_attempt = !paths.pending.exists();
+    if is_first_attempt {
+        files::require_absent(key)?;
+        files::require_absent(&paths.env)?;
+        if !fs::read(ca).is_ok_and(|found| found == token.ca_pem.as_bytes()) {
+            files::require_absent(ca)?;
+        }
+        let new = create_request()?;
+        let text = Zeroizing::new([new.key_pem.expose(), &new.request_pem].concat());
+        files::write_output(Some(&paths.pending), text.as_bytes(), SECRET)?;
+    }
+    let pending = files::read_pem_text(&paths.pending)?;
+    let (key_pem, request_pem) = pending.split_at(pending.find(REQUEST_BEGINS).unwrap_or_default());
+
+    let request = EnrolClientRequest { request_pem: request_pem.to_owned() };
+    if key_pem.is_empty() {
+        let path = paths.pending.display();
+        return Err(CliError::Usage(format!("{path} is damaged; delete the file, and try again")));
+    }
+    let chain_pem = match client.enrol_client(request).await {
+        Ok(reply) => reply.value.chain_pem,
+        Err(error @ ClientError::OutcomeUnknown { .. }) => {
+            return Err(CliError::Unfinished(
+                error.into(),
+                "Repeat the command with the same --dir.",
+            ));
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let enrolled =
+        check_issued(token.ca_pem.as_bytes(), &chain_pem, key_pem.as_bytes(), token_tls)?;
+    files::write_output(Some(ca), token.ca_pem.as_bytes(), PUBLIC)?;
+    files::write_output(Some(&paths.env), env_script(token, &paths.tls).as_bytes(), PUBLIC)?;
+    files::write_output(Some(key), key_pem.as_bytes(), SECRET)?;
+    files::write_output(Some(cert), chain_pem.as_bytes(), PUBLIC)?;
+    Ok(enrolled)
+}
+
+fn env_script(token: &EnrolmentToken<'_>, tls: &TlsFiles) -> String {
+    let endpoints: Vec<_> = token.endpoints.iter().map(Endpoint::to_string).collect();
+    [
+        export_line("CONCLAVE_ENDPOINTS", &endpoints.join(",")),
+        export_line("CONCLAVE_DOMAIN", &token.domain.to_string()),
+        export_line("CONCLAVE_CA_CERT", &tls.ca.to_string_lossy()),
+        export_line("CONCLAVE_CLIENT_CERT", &tls.cert.to_string_lossy()),
+        export_line("CONCLAVE_CLIENT_KEY", &tls.key.to_string_lossy()),
+    ]
+    .concat()
+}
+
+fn show(app: &App, enrolled: &Identity, paths: &Paths) -> Result<(), CliError> {
+    let (name, end) = (enrolled.name(), utc_secs(enrolled.not_after()));
+    let json = json!({
+        "name": name,
+        "serial": enrolled.serial(),
+        "not_after": end,
+        "ca_cert": paths.tls.ca,
+        "cert": paths.tls.cert,
+        "key": paths.tls.key,
+        "env": paths.env,
+    });
+    app.show(&json, |out| {
+        writeln!(out, "{name} is enrolled, with a certificate until {end}. The token is used up.")?;
+        writeln!(out, "Next: . {}", paths.env.display())?;
+        writeln!(out, "Then keep `conclave agent` or `conclave certificate renew --watch` running.")
+    })
+}

@@ -1,0 +1,147 @@
+//! `conclave certificate revoke`.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::{ArgGroup, Args};
+use conclave_pki::lineage::parse_serial;
+use conclave_pki::{Identity, NodeName, PrincipalName, inspect};
+use conclave_proto::v1::{RevokeCertificateRequest, RevokeCertificateResponse};
+use serde_json::json;
+
+use super::list::{fetch_inventory, owner};
+use crate::app::App;
+use crate::error::CliError;
+use crate::files;
+use crate::output::{printable, with_meta};
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("certificate").required(true)), group(ArgGroup::new("owner")))]
+pub(crate) struct RevokeArgs {
+    /// The serial, from `conclave certificate list` or from an audit entry.
+    #[arg(group = "certificate", value_parser = serial)]
+    serial: Option<String>,
+    /// A file with the certificate, in place of the serial. The domain need not have seen it.
+    #[arg(long, value_name = "FILE", group = "certificate", conflicts_with_all = ["owner", "unseen"])]
+    file: Option<PathBuf>,
+    /// The principal in the certificate. By default, the inventory tells the name.
+    #[arg(long, value_name = "NAME", group = "owner")]
+    principal: Option<PrincipalName>,
+    /// The node in the certificate.
+    #[arg(long, value_name = "NAME", group = "owner")]
+    node: Option<NodeName>,
+    /// Revoke a serial that is not in the inventory. Needs --principal or --node.
+    #[arg(long, requires = "owner")]
+    unseen: bool,
+    /// A text for the audit log, of at most 256 bytes.
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
+
+pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
+    let (client, own) = (app.client()?, app.tls()?.identity().clone());
+    let (kind, name, serial) = match (&args.file, args.serial) {
+        (Some(file), _) => {
+            let found = read_certificate(file, &own)?;
+            (found.kind().to_string(), found.name().to_owned(), found.serial().to_owned())
+        }
+        (None, serial) => {
+            let serial = serial.expect("clap requires a serial or a file");
+            let (kind, name) = match (&args.principal, &args.node) {
+                (Some(name), _) => ("client".to_owned(), name.to_string()),
+                (None, Some(name)) => ("node".to_owned(), name.to_string()),
+                (None, None) => find_owner(app, &serial).await?,
+            };
+            (kind, name, serial)
+        }
+    };
+    let request = RevokeCertificateRequest {
+        kind: kind.clone(),
+        name: name.clone(),
+        serial,
+        reason: args.reason.unwrap_or_default(),
+        allow_unseen: args.unseen || args.file.is_some(),
+    };
+    let reply = app.wait("revoking", client.revoke_certificate(request)).await?;
+    let (revoked, owner) = (&reply.value, owner(&kind, &name));
+    let json = json!({
+        "kind": kind,
+        "name": name,
+        "revoked_serials": revoked.revoked_serials,
+        "deleted_access_keys": revoked.deleted_access_keys,
+        "older_access_keys": revoked.older_access_keys,
+        "unconfirmed_nodes": revoked.unconfirmed_nodes,
+    });
+    app.show(&with_meta(json, &reply), |out| write_result(out, &owner, revoked))?;
+    if owner == own.name() && revoked.revoked_serials.iter().any(|serial| serial == own.serial()) {
+        app.print_warning(
+            "warning: your own certificate is revoked; get a new one with `conclave pki issue`",
+        );
+    }
+    Ok(())
+}
+
+fn write_result(
+    out: &mut dyn Write,
+    owner: &str,
+    revoked: &RevokeCertificateResponse,
+) -> io::Result<()> {
+    let mut line = |text: String| writeln!(out, "{}", printable(&text));
+    for serial in &revoked.revoked_serials {
+        line(format!("revoked the certificate {serial} of {owner}"))?;
+    }
+    for id in &revoked.deleted_access_keys {
+        line(format!("deleted the access key {id}"))?;
+    }
+    if !revoked.older_access_keys.is_empty() {
+        line(format!(
+            "Older access keys of {owner} still work, and may have been made with this certificate. To delete them:"
+        ))?;
+    }
+    for id in &revoked.older_access_keys {
+        line(format!("  conclave access-key delete {id}"))?;
+    }
+    if !revoked.unconfirmed_nodes.is_empty() {
+        line(format!(
+            "Not confirmed by {}. Such a node serves no key, but may answer status and metrics until it catches up.",
+            revoked.unconfirmed_nodes.join(", ")
+        ))?;
+    }
+    Ok(())
+}
+
+/// The first certificate of a client or a node in the file.
+fn read_certificate(path: &Path, own: &Identity) -> Result<Identity, CliError> {
+    let summaries = inspect(&files::read_pem_text(path)?);
+    let summaries = summaries.map_err(|source| CliError::Inspect { path: path.into(), source })?;
+    let problem = match summaries.into_iter().find_map(|summary| summary.identity) {
+        Some(found) if found.cluster() == own.cluster() => return Ok(found),
+        Some(found) => format!("is for the cluster {}, not {}", found.cluster(), own.cluster()),
+        None => "has no certificate of a client or a node".to_owned(),
+    };
+    Err(CliError::Usage(format!("{} {problem}; nothing was revoked", path.display())))
+}
+
+/// The kind and the name of the only certificate with `serial` in the inventory.
+async fn find_owner(app: &App, serial: &str) -> Result<(String, String), CliError> {
+    let mut found = fetch_inventory(app).await?;
+    found.retain(|certificate| certificate.serial == serial);
+    match &found[..] {
+        [only] => Ok((only.kind.clone(), only.name.clone())),
+        [] => Err(CliError::NotDone(format!(
+            "the domain has not seen a certificate {serial}; compare with `conclave certificate \
+             list --all`, or give --file, or give --principal NAME --unseen"
+        ))),
+        several => {
+            let owners: Vec<_> = several.iter().map(|it| owner(&it.kind, &it.name)).collect();
+            Err(CliError::Usage(format!(
+                "the serial {serial} belongs to {}; choose with --principal or --node",
+                printable(&owners.join(" and "))
+            )))
+        }
+    }
+}
+
+fn serial(text: &str) -> Result<String, &'static str> {
+    parse_serial(text).ok_or("a serial has up to 40 hexadecimal digits; for a file, give --file")
+}

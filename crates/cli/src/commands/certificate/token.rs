@@ -1,0 +1,90 @@
+//! `conclave certificate token`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use conclave_client::EnrolmentToken;
+use conclave_pki::PrincipalName;
+use conclave_proto::v1::CreateEnrolmentTokenRequest;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use crate::app::App;
+use crate::error::CliError;
+use crate::files::{self, AtomicFile};
+use crate::output::{printable, with_meta};
+use crate::time::{parse_seconds, utc};
+
+#[derive(Debug, Args)]
+pub(crate) struct TokenArgs {
+    /// The name of the new principal. No principal or node has or had this name.
+    name: PrincipalName,
+    /// A role from `conclave role list`; repeat for several.
+    #[arg(long = "role", value_name = "ROLE")]
+    roles: Vec<String>,
+    /// The lifetime of the token, at most 7d.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = lifetime)]
+    expires: u32,
+    /// The file to create, with mode 600; NAME.token by default.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
+    let (client, name) = (app.client()?, args.name.to_string());
+    let domain = app.domain().ok_or_else(|| {
+        CliError::Usage(
+            "no domain id, so the new client could not tell a node from a thief of its TLS key; \
+             set CONCLAVE_DOMAIN or --domain-id to the id that `conclave operator init` printed"
+                .to_owned(),
+        )
+    })?;
+    let ca_pem = read_certificates(&app.tls_files()?.ca)?;
+    let path = args.out.unwrap_or_else(|| format!("{name}.token").into());
+    files::require_absent(&path)?;
+    let mut file = AtomicFile::create(&path, files::SECRET)?;
+
+    let (roles, lifetime_seconds) = (args.roles, args.expires);
+    let request = CreateEnrolmentTokenRequest { name: name.clone(), roles, lifetime_seconds };
+    let mut reply = app.wait("creating the token", client.create_enrolment_token(request)).await?;
+    let key_pem = Zeroizing::new(std::mem::take(&mut reply.value.key_pem));
+    let credential_pem = Zeroizing::new([reply.value.chain_pem.as_str(), &key_pem].concat());
+    let endpoints = client.endpoints().cloned().collect();
+    let token =
+        EnrolmentToken { endpoints, domain, ca_pem: &ca_pem, credential_pem: &credential_pem };
+    file.write(Zeroizing::new(token.to_text()).as_bytes())?;
+    file.commit()?;
+
+    let (serial, end) = (printable(&reply.value.serial), utc(reply.value.not_after_ms));
+    let json = json!({ "token_file": path, "name": name, "serial": serial, "not_after": end });
+    app.show(&with_meta(json, &reply), |out| {
+        let path = path.display();
+        writeln!(out, "{path} makes its first user the principal {name}, until {end}.")?;
+        writeln!(
+            out,
+            "Keep the file secret. To withdraw it: conclave certificate revoke {serial}"
+        )?;
+        writeln!(out, "Next, on the new machine: conclave certificate enrol {path} --dir DIR")
+    })
+}
+
+/// Only the certificates of the CA file, which may also have a key or private comments.
+fn read_certificates(path: &Path) -> Result<String, CliError> {
+    let unusable = |error| CliError::Usage(format!("{} is unusable: {error}", path.display()));
+    let mut sections = pem::parse_many(&*files::read_pem_text(path)?).map_err(unusable)?;
+    sections.retain(|section| section.tag() == "CERTIFICATE");
+    let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    let text: String = sections.iter().map(|it| pem::encode_config(it, config)).collect();
+    if text.len() > EnrolmentToken::BYTES_MAX / 2 {
+        return Err(CliError::Usage(format!(
+            "{} is too large for a token; give a CA file with only the CAs of the cluster",
+            path.display()
+        )));
+    }
+    Ok(text)
+}
+
+fn lifetime(text: &str) -> Result<u32, String> {
+    let seconds = parse_seconds(text)?;
+    (1..=7 * 86_400).contains(&seconds).then_some(seconds).ok_or("write 1s to 7d".to_owned())
+}

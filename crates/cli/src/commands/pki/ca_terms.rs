@@ -1,0 +1,87 @@
+//! The terms that operators approve for an issuing CA: its certificate and the lifetimes.
+
+use std::path::Path;
+
+use clap::Args;
+use conclave_pki::issuing::IssuingChain;
+use conclave_proto::seal::EnableIssuingCa;
+use conclave_seal::approval::Action;
+
+use crate::app::App;
+use crate::error::CliError;
+use crate::files;
+use crate::time::{duration, parse_seconds};
+
+const DAY_SECONDS: u32 = 86_400;
+/// A renewal at half of this time leaves two weeks for a repair, and for the restore of a backup.
+const CLIENT_LIFETIME_SECONDS_DEFAULT: u32 = 30 * DAY_SECONDS;
+
+#[derive(Debug, Args)]
+pub(crate) struct LifetimeArgs {
+    /// The lifetime of the client certificates of the issuing CA, 10s to 398d; 30d by default.
+    #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+    client_lifetime: Option<u32>,
+    /// Let open nodes renew their own certificates, with this lifetime. Off by default.
+    #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+    node_lifetime: Option<u32>,
+}
+
+impl LifetimeArgs {
+    pub(crate) fn is_given(&self) -> bool {
+        self.client_lifetime.is_some() || self.node_lifetime.is_some()
+    }
+
+    /// The action of enabling the CA in `path`. Shows the terms that the operator is about to sign.
+    pub(crate) fn review(&self, app: &App, path: &Path) -> Result<Action, CliError> {
+        let (chain, terms) = self.read_terms(path)?;
+        app.print_note(&format!(
+            "You approve that the domain issues {}, with the CA whose SHA-256 fingerprint is {}. \
+             Compare the fingerprint with the output of `conclave pki sign-ca`.",
+            describe_lifetimes(&terms),
+            hex::encode(chain.fingerprint())
+        ));
+        Ok(Action::EnableIssuingCa(terms))
+    }
+
+    /// Reads the chain of an issuing CA, and checks that the chain allows these lifetimes.
+    pub(crate) fn read_terms(
+        &self,
+        path: &Path,
+    ) -> Result<(IssuingChain, EnableIssuingCa), CliError> {
+        let chain = IssuingChain::parse(&files::read_pem_text(path)?)
+            .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
+        if self.node_lifetime.is_some() && !chain.may_issue_nodes() {
+            return Err(CliError::Usage(format!(
+                "{} is only for clients; sign with `conclave pki sign-ca --nodes`, or leave \
+                 --node-lifetime out",
+                path.display()
+            )));
+        }
+        let terms = EnableIssuingCa {
+            certificate_sha256: chain.fingerprint().to_vec(),
+            client_lifetime_seconds: self
+                .client_lifetime
+                .unwrap_or(CLIENT_LIFETIME_SECONDS_DEFAULT),
+            node_lifetime_seconds: self.node_lifetime.unwrap_or(0),
+        };
+        Ok((chain, terms))
+    }
+}
+
+/// The object of a sentence such as "The CA renews …".
+pub(crate) fn describe_lifetimes(terms: &EnableIssuingCa) -> String {
+    let clients = duration(terms.client_lifetime_seconds);
+    match terms.node_lifetime_seconds {
+        0 => format!("client certificates for {clients}, and no node certificates"),
+        nodes => format!(
+            "client certificates for {clients}, and node certificates for {}",
+            duration(nodes)
+        ),
+    }
+}
+
+fn lifetime(text: &str) -> Result<u32, String> {
+    let seconds = parse_seconds(text)?;
+    let is_allowed = (10..=398 * DAY_SECONDS).contains(&seconds);
+    is_allowed.then_some(seconds).ok_or("write 10s to 398d".to_owned())
+}

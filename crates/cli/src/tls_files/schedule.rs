@@ -1,0 +1,112 @@
+//! Renews a certificate in time, for the agent and for `conclave certificate renew --watch`.
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use conclave_client::{Client, ClientError};
+use conclave_kms::certificates::CertificateRefusal;
+use conclave_pki::issuing::renewal_time;
+use conclave_pki::{Identity, TlsFiles};
+use tonic::Code;
+
+use super::load::{load_tls, staged_path};
+use super::reload::POLL_INTERVAL;
+use super::renew::{Issuers, renew, try_lock};
+use crate::error::CliError;
+use crate::time::{now_secs, utc_secs};
+
+/// Whether and how a long command renews.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RenewalPolicy {
+    pub(crate) issuers: Issuers,
+    /// The user has asked for renewals, so the lack of an issuing CA is a failure too.
+    pub(crate) is_demanded: bool,
+}
+
+/// Renews each certificate in the middle of its life. `log` gets each renewal and each failure.
+pub(crate) async fn renew_forever(
+    client: &Client,
+    files: &TlsFiles,
+    policy: RenewalPolicy,
+    log: impl Fn(&str),
+) -> Infallible {
+    // A pause ends early when somebody else replaces the certificate.
+    let mut pause: Option<(Identity, Instant)> = None;
+    loop {
+        if staged_path(&files.key).exists() {
+            // The lock finishes an interrupted renewal. The next renewal reports any failure.
+            let _ = try_lock(files).await;
+        }
+        // `reload_forever` reports unusable files.
+        if let Ok(tls) = load_tls(files) {
+            let present = tls.identity();
+            let is_paused = |(of, until): &(Identity, _)| of == present && Instant::now() < *until;
+            if now_secs() >= renewal_time(present)
+                && policy.issuers.require(present).is_ok()
+                && !pause.as_ref().is_some_and(is_paused)
+            {
+                let (certificate, seconds) = attempt(client, files, present, policy, &log).await;
+                let length = Duration::from_secs(seconds.max(0).unsigned_abs());
+                pause = Some((certificate, Instant::now() + length));
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL / 2).await;
+    }
+}
+
+/// Returns the certificate in the files, and the seconds until the earliest next attempt.
+async fn attempt(
+    client: &Client,
+    files: &TlsFiles,
+    present: &Identity,
+    policy: RenewalPolicy,
+    log: impl Fn(&str),
+) -> (Identity, i64) {
+    let (name, end) = (present.name(), utc_secs(present.not_after()));
+    let error = match renew(client, files, policy.issuers, true).await {
+        Ok(renewal) => {
+            let new = renewal.present.identity();
+            if renewal.replaced.is_some() {
+                let (serial, end) = (new.serial(), utc_secs(new.not_after()));
+                log(&format!("renewed the certificate of {name}: serial {serial}, until {end}"));
+            }
+            renewal.warnings().iter().for_each(|warning| log(&format!("warning: {warning}")));
+            // With a fast clock, each new certificate seems due at once.
+            return (new.clone(), half_life_secs(new) / 2);
+        }
+        Err(error) => error,
+    };
+    let left_secs = present.not_after() - now_secs();
+    let expects_ca = policy.is_demanded || present.is_from_issuing_ca();
+    let is_quiet = match &error {
+        // Each attempt is an audit entry, so a domain without a CA is rarely asked.
+        CliError::Client(error) if !expects_ca && lacks_ca(error) => {
+            return (present.clone(), (left_secs / 4).clamp(600, 86_400));
+        }
+        // The health checks report an unreachable domain.
+        CliError::Client(error) => !expects_ca && !matches!(error, ClientError::Refused(_)),
+        // Another process with the right to write may renew the files, and gets time to do so.
+        CliError::File { .. } if !policy.is_demanded => {
+            !expects_ca || left_secs > half_life_secs(present) / 2
+        }
+        _ => false,
+    };
+    if !is_quiet {
+        log(&format!(
+            "warning: cannot renew the certificate of {name}, which ends at {end}: {error}"
+        ));
+    }
+    (present.clone(), (left_secs / 10).min(3_600))
+}
+
+fn half_life_secs(certificate: &Identity) -> i64 {
+    certificate.not_after() - renewal_time(certificate)
+}
+
+/// Whether the domain has no issuing CA, or is too old to have one.
+fn lacks_ca(error: &ClientError) -> bool {
+    let ClientError::Refused(refusal) = error else { return false };
+    refusal.code == Code::Unimplemented
+        || refusal.name == "UnsupportedOperationException"
+        || refusal.message.contains(&CertificateRefusal::NoCa.to_string())
+}

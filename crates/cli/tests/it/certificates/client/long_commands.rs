@@ -1,0 +1,58 @@
+//! The commands that run for longer than a certificate lasts.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+use std::process::{Child, Stdio};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use super::{command_as, enable_ca, path, succeed};
+use crate::harness::{Cluster, LONG, json, wait_for};
+
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
+    const REQUEST: &str = "POST / HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\
+        X-Amz-Target: TrentService.GenerateRandom\r\nContent-Length: 19\r\n\r\n{\"NumberOfBytes\":1}";
+    let cluster = Cluster::start(1);
+    enable_ca(&cluster, "10s");
+    let start = |stem, line, log| {
+        let mut command = command_as(&cluster, stem, line);
+        command.stdout(Stdio::null()).stderr(File::create(path(&cluster, log)).unwrap());
+        Process(command.spawn().unwrap())
+    };
+    for stem in ["pki/key-user", "pki/auditor"] {
+        json(&mut command_as(&cluster, stem, "certificate renew")).unwrap();
+    }
+    let read = |name| fs::read_to_string(path(&cluster, name)).unwrap_or_default();
+    let first_end = conclave_pki::inspect(&read("pki/auditor.pem")).unwrap()[0].not_after;
+    let _running = [
+        start("pki/key-user", "agent --socket agent.sock", "agent.log"),
+        start("pki/auditor", "certificate renew --watch", "watch.log"),
+        start("pki/auditor", "audit export --follow --out log.jsonl", "follow.log"),
+    ];
+    let connect = || UnixStream::connect(path(&cluster, "agent.sock"));
+    wait_for("the agent", LONG, || connect().ok());
+
+    wait_for("the end of the first certificates", LONG, || {
+        let (mut stream, mut response) = (connect().unwrap(), String::new());
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        stream.write_all(REQUEST.as_bytes()).unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}\n{}", read("agent.log"));
+        (now > first_end.unsigned_abs()).then_some(())
+    });
+    assert!(read("agent.log").contains("renewed the certificate of key-user"));
+    assert!(read("watch.log").contains("renewed the certificate of auditor"));
+    succeed(&cluster, "principal create afterwards");
+    wait_for("the newest entry", LONG, || read("log.jsonl").contains("afterwards").then_some(()));
+    assert_eq!(read("follow.log"), "");
+}
