@@ -22,7 +22,8 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PACKAGES = {"/lib/systemd/systemd": "systemd", "/usr/sbin/sshd": "openssh-server", "/usr/bin/ssh": "openssh-client", "/usr/bin/sudo": "sudo",
             "/bin/kill": "procps", "/bin/ip": "iproute2", "/usr/bin/make": "make", "/usr/bin/softhsm2-util": "softhsm2",
             "/usr/bin/pkcs11-tool": "opensc", "/usr/bin/prometheus": "prometheus", "/usr/bin/age": "age", "/usr/bin/curl": "curl", "/usr/bin/oathtool": "oathtool",
-            "/usr/sbin/rsyslogd": "rsyslog", "/usr/share/doc/rsyslog-openssl": "rsyslog-openssl"}
+            "/usr/sbin/rsyslogd": "rsyslog", "/usr/share/doc/rsyslog-openssl": "rsyslog-openssl",
+            "/usr/bin/swtpm": "swtpm", "/usr/bin/tpm2_getcap": "tpm2-tools", "/usr/share/doc/libtpm2-pkcs11-1": "libtpm2-pkcs11-1"}
 # The machines share the kernel with the real machine, and must not change the kernel's clock, modules, log or devices.
 DROPPED_CAPABILITIES = "-sys_time,-sys_module,-sys_boot,-sys_rawio,-syslog,-audit_control,-audit_read,-mknod"
 
