@@ -63,10 +63,10 @@ pub mod links {
 
 /// Revocation, the inventory and the issuing CA, for the parts of a node outside a decision.
 pub mod certificates {
-    pub use crate::model::certificate_family::{CERTIFICATES_LEVEL, Standing};
+    pub use crate::model::certificate_family::{CERTIFICATES_LEVEL, CertificateStatus};
     pub use crate::model::refusal::certificate::CertificateRefusal;
     pub use crate::operations::certificates::{
-        certificate_standing, find_expiring_certificates, read_certificates, read_issuing_ca,
+        certificate_status, find_expiring_certificates, read_certificates, read_issuing_ca,
     };
 }
 

@@ -15,7 +15,7 @@ use conclave_store::{BlobDigest, Kind, RecordId};
 use prost::Message;
 
 use crate::model::access::{Role, Settings, default_key_policy};
-use crate::model::certificate_family::Family;
+use crate::model::certificate_family::CertificateFamily;
 use crate::model::key_ref::DomainInfo;
 use crate::model::records::{
     AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
@@ -52,7 +52,7 @@ pub(crate) enum CachedRecord {
     Role(Arc<Role>),
     Settings(Arc<Settings>),
     Residency(Arc<Rules>),
-    CertificateFamily(Arc<Family>),
+    CertificateFamily(Arc<CertificateFamily>),
     CertificateEntry(Arc<record::CertificateEntry>),
     /// The record of a deleted principal or role, which only keeps the name taken.
     Deleted,
@@ -83,9 +83,9 @@ impl CachedRecord {
                 let rules = Rules::parse(version, &rules).map_err(|error| invalid(error.into()))?;
                 Self::Residency(rules.into())
             }
-            Kind::CertificateFamily => {
-                Self::CertificateFamily(Family(Message::decode(plaintext.expose())?).into())
-            }
+            Kind::CertificateFamily => Self::CertificateFamily(
+                CertificateFamily(Message::decode(plaintext.expose())?).into(),
+            ),
             Kind::CertificateEntry => {
                 Self::CertificateEntry(Arc::new(Message::decode(plaintext.expose())?))
             }

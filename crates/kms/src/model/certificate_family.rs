@@ -6,7 +6,7 @@
 
 use conclave_pki::Identity;
 use conclave_pki::lineage::Lineage;
-use conclave_proto::record::{CertificateFamily, FamilyMember};
+use conclave_proto::record::{self, FamilyMember};
 use conclave_store::{Kind, RecordId};
 
 /// The feature level of revocation, the inventory and the issuing CA.
@@ -22,7 +22,7 @@ const LATE_REVOCATIONS_MAX: usize = 64;
 
 /// What the records say about a certificate with a valid chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum CertificateStatus {
     /// The certificate proves its name.
     Good,
     /// An enrolment token, which proves nothing but the right to enrol.
@@ -34,9 +34,9 @@ pub enum Standing {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Family(pub(crate) CertificateFamily);
+pub(crate) struct CertificateFamily(pub(crate) record::CertificateFamily);
 
-impl Family {
+impl CertificateFamily {
     pub(crate) fn record_id(lineage: &Lineage) -> RecordId {
         RecordId::new(Kind::CertificateFamily, lineage.family_id())
     }
@@ -50,18 +50,18 @@ impl Family {
         self.members().iter().rfind(|member| member.serial == serial)
     }
 
-    pub(crate) fn standing(&self, certificate: &Identity) -> Standing {
+    pub(crate) fn status(&self, certificate: &Identity) -> CertificateStatus {
         if self.is_revoked(certificate.lineage(), certificate.serial()) {
-            return Standing::Revoked;
+            return CertificateStatus::Revoked;
         }
         if !certificate.is_from_issuing_ca() {
-            return Standing::Good;
+            return CertificateStatus::Good;
         }
         let member = self.member(certificate.serial());
         match member.filter(|member| member.tbs_sha256 == certificate.tbs_sha256()) {
-            None => Standing::Unrecorded,
-            Some(member) if member.is_token => Standing::Token,
-            Some(_) => Standing::Good,
+            None => CertificateStatus::Unrecorded,
+            Some(member) if member.is_token => CertificateStatus::Token,
+            Some(_) => CertificateStatus::Good,
         }
     }
 

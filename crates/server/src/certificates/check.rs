@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_kms::Refusal;
-use conclave_kms::certificates::{CertificateRefusal, Standing};
+use conclave_kms::certificates::{CertificateRefusal, CertificateStatus};
 use conclave_pki::Identity;
 use conclave_transport::Connection;
 
@@ -27,13 +27,13 @@ pub(crate) async fn require_good(
     connection: &Connection,
     listener: &'static str,
 ) -> Result<(), RequestError> {
-    let mut standing = local_standing(node, &connection.identity)?;
+    let mut status = local_status(node, &connection.identity)?;
     // A client uses a new certificate at once, and on every node.
-    let is_final = standing != Standing::Unrecorded || catch_up(node).await;
-    if standing == Standing::Unrecorded {
-        standing = local_standing(node, &connection.identity)?;
+    let is_final = status != CertificateStatus::Unrecorded || catch_up(node).await;
+    if status == CertificateStatus::Unrecorded {
+        status = local_status(node, &connection.identity)?;
     }
-    match judge(node, connection, listener, standing) {
+    match judge(node, connection, listener, status) {
         Err(error) if !is_final => Err(unavailable(error.message)),
         judged => judged,
     }
@@ -45,23 +45,23 @@ pub(super) fn require_unrevoked(
     connection: &Connection,
     listener: &'static str,
 ) -> Result<(), RequestError> {
-    match local_standing(node, &connection.identity)? {
-        Standing::Revoked => judge(node, connection, listener, Standing::Revoked),
+    match local_status(node, &connection.identity)? {
+        CertificateStatus::Revoked => judge(node, connection, listener, CertificateStatus::Revoked),
         _ => Ok(()),
     }
 }
 
-/// The standing by this node's records. A node without records has recorded no issuance.
-pub(crate) fn local_standing(
+/// The status by this node's records. A node without records has recorded no issuance.
+pub(crate) fn local_status(
     node: &Node,
     certificate: &Identity,
-) -> Result<Standing, RequestError> {
-    let standing = node.credentials.standings.of(certificate).map_err(|error| {
+) -> Result<CertificateStatus, RequestError> {
+    let status = node.credentials.statuses.of(certificate).map_err(|error| {
         unavailable(format!("this node cannot read the record of the certificate: {error}"))
     })?;
-    Ok(standing.unwrap_or(match certificate.is_from_issuing_ca() {
-        true => Standing::Unrecorded,
-        false => Standing::Good,
+    Ok(status.unwrap_or(match certificate.is_from_issuing_ca() {
+        true => CertificateStatus::Unrecorded,
+        false => CertificateStatus::Good,
     }))
 }
 
@@ -77,9 +77,9 @@ fn judge(
     node: &Node,
     Connection { identity, remote, .. }: &Connection,
     listener: &'static str,
-    standing: Standing,
+    status: CertificateStatus,
 ) -> Result<(), RequestError> {
-    standing.require_good(identity).map_err(|reason| {
+    status.require_good(identity).map_err(|reason| {
         node.certificate_log.note_refusal(identity, reason.clone(), listener, *remote);
         Refusal::from(reason).into()
     })

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use conclave_kms::certificates::{CertificateRefusal, Standing};
+use conclave_kms::certificates::{CertificateRefusal, CertificateStatus};
 use conclave_kms::{Caller, Refusal};
 use conclave_pki::IdentityKind;
 
-use super::check::{catch_up, local_standing};
+use super::check::{catch_up, local_status};
 use crate::error::RequestError;
 use crate::execute::system_events::{SystemEvent, record_event};
 use crate::hosted::HostedDomain;
@@ -36,7 +36,10 @@ pub(crate) async fn audit_refusals(node: Arc<Node>) {
         for refusals in due {
             // A node that was behind has only asked the caller to try elsewhere.
             let was_behind = matches!(refusals.reason, CertificateRefusal::Unrecorded { .. })
-                && matches!(local_standing(&node, &refusals.certificate), Ok(Standing::Good));
+                && matches!(
+                    local_status(&node, &refusals.certificate),
+                    Ok(CertificateStatus::Good)
+                );
             if !was_behind && record_event(&hosted, &event(&hosted, &refusals)).await.is_err() {
                 break;
             }

@@ -274,7 +274,7 @@ impl Node {
             // connections, because the current call still needs its connection.
             hosted.seal().seal_by_operator();
             self.credentials.wipe_keys();
-            self.credentials.standings.set_replica(None);
+            self.credentials.statuses.set_replica(None);
             hosted.replica.shutdown().await;
             hosted.auto_seals.stop().await;
             self.dir.remove_domain(&hosted.dir.path)?;
@@ -342,7 +342,7 @@ impl Node {
             Arc::clone(&self.credentials),
             self.unseal_disabled.clone().or(other_region),
         ));
-        self.credentials.standings.set_replica(Some(hosted.replica.clone()));
+        self.credentials.statuses.set_replica(Some(hosted.replica.clone()));
         *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));
         self.set_peer_router(Some(&hosted));
         let tasks = self.tasks.subgroup();
@@ -459,7 +459,7 @@ impl Node {
         let mut hsm_stopped = true;
         if let Some(hosted) = hosted {
             hosted.wipe();
-            self.credentials.standings.set_replica(None);
+            self.credentials.statuses.set_replica(None);
             hosted.replica.shutdown().await;
             hsm_stopped = hosted.auto_seals.stop().await;
         }

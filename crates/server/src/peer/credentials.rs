@@ -31,8 +31,8 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
+use crate::peer::certificate_statuses::CertificateStatuses;
 use crate::peer::regions::AllowedRegions;
-use crate::peer::standings::Standings;
 
 /// The limit on concurrent calls that need no proof, for each connection. Each unfinished call
 /// holds memory, and any node certificate can call. Honest nodes make one such call at a time on a
@@ -55,7 +55,7 @@ pub(crate) struct Credentials {
     /// The regions whose nodes may have the root key.
     pub(crate) regions: AllowedRegions,
     /// What the records say about the certificates of others.
-    pub(crate) standings: Standings,
+    pub(crate) statuses: CertificateStatuses,
     /// The number of connections on which a peer falsely claimed to be open.
     pub(crate) false_proofs: AtomicU64,
     /// The certificate serial of the last false proof, by node name.
@@ -73,7 +73,7 @@ impl Credentials {
             open: Mutex::default(),
             removed: RwLock::default(),
             regions: AllowedRegions::default(),
-            standings: Standings::default(),
+            statuses: CertificateStatuses::default(),
             false_proofs: AtomicU64::new(0),
             false_proof_serials: Mutex::default(),
         }

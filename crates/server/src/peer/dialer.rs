@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 
 use conclave_crypto::Key;
-use conclave_kms::certificates::Standing;
+use conclave_kms::certificates::CertificateStatus;
 use conclave_pki::{ClusterName, Identity, NodeName, peer_identity};
 use conclave_replica::PeerDialer;
 use conclave_seal::{DomainId, EpochNumber};
@@ -101,8 +101,8 @@ impl Dialer {
         let stream = connect_tls(&self.certificates, &name, addr).await?;
         let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
         let peer = peer.map_err(io::Error::other)?;
-        let standing = self.credentials.standings.of(&peer).map_err(io::Error::other)?;
-        standing.unwrap_or(Standing::Good).require_good(&peer).map_err(io::Error::other)?;
+        let status = self.credentials.statuses.of(&peer).map_err(io::Error::other)?;
+        status.unwrap_or(CertificateStatus::Good).require_good(&peer).map_err(io::Error::other)?;
         Ok(peer)
     }
 
@@ -122,8 +122,8 @@ impl Dialer {
         let mut stream = connect_tls(&certificates, &name, &addr).await?;
         let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
         let peer = peer.map_err(io::Error::other)?;
-        if credentials.standings.is_revoked(&peer) {
-            Standing::Revoked.require_good(&peer).map_err(io::Error::other)?;
+        if credentials.statuses.is_revoked(&peer) {
+            CertificateStatus::Revoked.require_good(&peer).map_err(io::Error::other)?;
         }
         if checks_region {
             credentials.regions.check_peer(&peer).map_err(io::Error::other)?;

@@ -82,7 +82,7 @@ impl App for ApiApp {
     }
 
     fn is_revoked(&self, peer: &Identity) -> bool {
-        self.node.credentials.standings.is_revoked(peer)
+        self.node.credentials.statuses.is_revoked(peer)
     }
 
     fn on_expired_certificate(&self, peer: Identity, remote: SocketAddr) {

@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 use axum::Router;
 use axum::extract::Request as HttpRequest;
 use axum::middleware::{Next, from_fn};
-use conclave_kms::certificates::Standing;
+use conclave_kms::certificates::CertificateStatus;
 use conclave_pki::Identity;
 use conclave_proto::peer::members_server::MembersServer;
 use conclave_replica::PeerCaller;
@@ -29,7 +29,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 use tonic::service::Routes;
 
-use crate::certificates::check::{local_standing, note_expired, require_good};
+use crate::certificates::check::{local_status, note_expired, require_good};
 use crate::error::{ErrorKind, RequestError, unavailable};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
@@ -102,7 +102,7 @@ impl App for PeerApp {
     }
 
     fn is_revoked(&self, peer: &Identity) -> bool {
-        self.0.credentials.standings.is_revoked(peer)
+        self.0.credentials.statuses.is_revoked(peer)
     }
 
     fn on_expired_certificate(&self, peer: Identity, remote: SocketAddr) {
@@ -140,7 +140,7 @@ pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) 
     routes.into_axum_router().layer(from_fn(check))
 }
 
-/// Checks the standing of the caller's certificate, after [`check_proof`].
+/// Checks the status of the caller's certificate, after [`check_proof`].
 ///
 /// A node wipes its keys when most members deny its status call. So only a node that is no member
 /// gets *permission denied*.
@@ -158,9 +158,9 @@ async fn check_certificate(node: Option<Arc<Node>>, head: &Parts) -> Result<(), 
             || WITH_SHARE.contains(&path)
             || proof.is_some_and(|proof| is_or_was_open(&hosted, proof, path))
     };
-    let checked = match local_standing(&node, &connection.identity)? {
-        Standing::Good => return Ok(()),
-        Standing::Unrecorded if has_proof() => return Ok(()),
+    let checked = match local_status(&node, &connection.identity)? {
+        CertificateStatus::Good => return Ok(()),
+        CertificateStatus::Unrecorded if has_proof() => return Ok(()),
         _ => require_good(&node, connection, LISTENER).await,
     };
     checked.map_err(|error| match error.kind {

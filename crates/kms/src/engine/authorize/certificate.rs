@@ -7,7 +7,7 @@ use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
 use crate::model::action::Action;
-use crate::model::certificate_family::{Family, Standing};
+use crate::model::certificate_family::{CertificateFamily, CertificateStatus};
 use crate::model::records::{entry_after_use, entry_record_id};
 use crate::model::refusal::certificate::CertificateRefusal;
 
@@ -24,13 +24,13 @@ pub(crate) fn check_certificate(txn: &mut TxnBuilder<'_>, request: &Request) -> 
     // An entry proves the level, which saves nearly every request a read and a guard.
     let has_level = entry.is_some() || txn.reads.has_certificates_level()?;
     let family = if has_level { txn.reads.family(certificate.lineage())? } else { None };
-    let standing = family.as_deref().unwrap_or(&Family::default()).standing(certificate);
-    let checked = match standing {
-        Standing::Token if request.action() == Action::EnrolClient => Ok(()),
-        Standing::Good if certificate.kind() == IdentityKind::Node => {
+    let status = family.as_deref().unwrap_or(&CertificateFamily::default()).status(certificate);
+    let checked = match status {
+        CertificateStatus::Token if request.action() == Action::EnrolClient => Ok(()),
+        CertificateStatus::Good if certificate.kind() == IdentityKind::Node => {
             Err(CertificateRefusal::NodeKeyAlone)
         }
-        standing => standing.require_good(certificate),
+        status => status.require_good(certificate),
     };
     if let Err(refusal) = checked {
         txn.mark_principal_unknown();
@@ -45,8 +45,8 @@ pub(crate) fn check_certificate(txn: &mut TxnBuilder<'_>, request: &Request) -> 
     Ok(())
 }
 
-impl Standing {
-    /// The refusal for every standing but [`Standing::Good`].
+impl CertificateStatus {
+    /// The refusal for every status but [`CertificateStatus::Good`].
     ///
     /// # Errors
     /// The reason, in words for the holder of `certificate`.
@@ -68,5 +68,5 @@ pub(super) fn is_revoked(txn: &mut TxnBuilder<'_>, der: &[u8]) -> Result<bool, D
         return Ok(false);
     }
     let family = txn.reads.family(certificate.lineage())?;
-    Ok(family.is_some_and(|family| family.standing(&certificate) == Standing::Revoked))
+    Ok(family.is_some_and(|family| family.status(&certificate) == CertificateStatus::Revoked))
 }

@@ -11,7 +11,7 @@ use prost::Message;
 use super::{Reads, misplaced};
 use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
-use crate::model::certificate_family::{CERTIFICATES_LEVEL, Family};
+use crate::model::certificate_family::{CERTIFICATES_LEVEL, CertificateFamily};
 
 pub(crate) const ISSUING_CA: RecordId = RecordId::singleton(Kind::IssuingCa);
 
@@ -21,15 +21,18 @@ impl Reads<'_> {
     }
 
     /// `None` stands for a family without members.
-    pub(crate) fn family(&mut self, lineage: &Lineage) -> Result<Option<Arc<Family>>, DecideError> {
-        let record = Family::record_id(lineage);
+    pub(crate) fn family(
+        &mut self,
+        lineage: &Lineage,
+    ) -> Result<Option<Arc<CertificateFamily>>, DecideError> {
+        let record = CertificateFamily::record_id(lineage);
         as_family(record, self.read_cached(record)?)
     }
 
     pub(crate) fn unguarded_family(
         &self,
         record: RecordId,
-    ) -> Result<Option<Arc<Family>>, DecideError> {
+    ) -> Result<Option<Arc<CertificateFamily>>, DecideError> {
         as_family(record, self.unguarded(record)?.map(|(_, decoded)| decoded))
     }
 
@@ -73,7 +76,7 @@ impl Reads<'_> {
 fn as_family(
     record: RecordId,
     decoded: Option<CachedRecord>,
-) -> Result<Option<Arc<Family>>, DecideError> {
+) -> Result<Option<Arc<CertificateFamily>>, DecideError> {
     match decoded {
         None => Ok(None),
         Some(CachedRecord::CertificateFamily(family)) => Ok(Some(family)),

@@ -7,7 +7,7 @@ use conclave_proto::record;
 use conclave_store::Write;
 use prost::Message;
 
-use crate::model::certificate_family::{Family, MEMBERS_MAX, end_ms};
+use crate::model::certificate_family::{CertificateFamily, MEMBERS_MAX, end_ms};
 use crate::model::records::{entry_record_id, new_certificate_entry};
 use crate::operations::prelude::*;
 
@@ -53,7 +53,7 @@ impl ActiveCa {
         })
     }
 
-    /// Issues and records the successor of `present`, whose standing the caller has checked.
+    /// Issues and records the successor of `present`, whose status the caller has checked.
     pub(super) fn issue_successor(
         &self,
         txn: &mut TxnBuilder<'_>,
@@ -100,18 +100,21 @@ pub(super) fn next_serial(txn: &mut TxnBuilder<'_>, parent: &Lineage) -> Result<
 }
 
 /// A copy for editing and writing back.
-pub(super) fn read_family(txn: &mut TxnBuilder<'_>, lineage: &Lineage) -> Result<Family, Abort> {
+pub(super) fn read_family(
+    txn: &mut TxnBuilder<'_>,
+    lineage: &Lineage,
+) -> Result<CertificateFamily, Abort> {
     Ok(txn.reads.family(lineage)?.as_deref().cloned().unwrap_or_default())
 }
 
-pub(super) fn put_family(txn: &mut TxnBuilder<'_>, lineage: &Lineage, family: &Family) {
-    txn.write_all(&[Write::put(Family::record_id(lineage), family.0.encode_to_vec())]);
+pub(super) fn put_family(txn: &mut TxnBuilder<'_>, lineage: &Lineage, family: &CertificateFamily) {
+    txn.write_all(&[Write::put(CertificateFamily::record_id(lineage), family.0.encode_to_vec())]);
 }
 
 /// Writes the family and the inventory, and describes the new certificate in the audit entry.
 pub(super) fn record_issuance(
     txn: &mut TxnBuilder<'_>,
-    family: &Family,
+    family: &CertificateFamily,
     issued: &Identity,
     token: Option<record::EnrolmentTerms>,
 ) {

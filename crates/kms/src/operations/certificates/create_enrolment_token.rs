@@ -10,7 +10,7 @@ use conclave_pki::lineage::Lineage;
 use conclave_proto::record;
 
 use super::common::{ActiveCa, next_serial, now_seconds, own_certificate, record_issuance};
-use crate::model::certificate_family::{Family, end_ms};
+use crate::model::certificate_family::{CertificateFamily, end_ms};
 use crate::model::principal::{PrincipalName, Roles};
 use crate::model::refusal::bounds::check_number;
 use crate::operations::access::principals::common::check_roles_exist;
@@ -73,7 +73,7 @@ impl ReadOperation for CreateEnrolmentToken {
         let terms = Terms { serial, now: now_seconds(txn), lifetime: self.lifetime_seconds };
         let issued = ca.issue_token(creator.cluster(), name, &key, terms)?;
 
-        let mut family = Family::default();
+        let mut family = CertificateFamily::default();
         family.add(&issued.identity, None);
         let token = record::EnrolmentTerms {
             roles: self.roles.names().to_vec(),

@@ -10,7 +10,7 @@ use conclave_proto::record;
 
 use super::common::{ActiveCa, own_certificate, read_family, require_level, require_unexpired};
 use super::create_enrolment_token::require_new_name;
-use crate::model::certificate_family::{Standing, end_ms};
+use crate::model::certificate_family::{CertificateStatus, end_ms};
 use crate::model::records::entry_record_id;
 use crate::operations::prelude::*;
 
@@ -42,7 +42,8 @@ impl ReadOperation for EnrolClient {
         let family = read_family(txn, token.lineage())?;
         let entry = txn.reads.unguarded_certificate_entry(record)?;
         let mut entry = entry.as_deref().cloned().unwrap_or_default();
-        let (Standing::Token, Some(terms)) = (family.standing(token), &mut entry.token) else {
+        let (CertificateStatus::Token, Some(terms)) = (family.status(token), &mut entry.token)
+        else {
             return Err(CertificateRefusal::NotToken.into());
         };
         if txn.reads.are_clients_held() {

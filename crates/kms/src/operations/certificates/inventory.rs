@@ -11,7 +11,7 @@ use prost::Message;
 use super::common::require_level;
 use crate::engine::context::RequestContext;
 use crate::engine::request::{Request, RequestKind};
-use crate::model::certificate_family::{Family, Standing};
+use crate::model::certificate_family::{CertificateFamily, CertificateStatus};
 use crate::model::records::{entry_after_use, entry_lineage, entry_record_id};
 use crate::operations::prelude::*;
 
@@ -31,24 +31,27 @@ const BATCH_MAX: usize = 48;
 /// The records that one call examines.
 const SCAN_MAX: usize = 500;
 
-/// The standing of a certificate in `view`, for calls without a transaction. Needs no keys. The view
+/// The status of a certificate in `view`, for calls without a transaction. Needs no keys. The view
 /// may be stale.
 ///
 /// # Errors
 /// If the family cannot be read from the disk.
-pub fn certificate_standing(
+pub fn certificate_status(
     view: &dyn View,
     certificate: &Identity,
-) -> Result<Standing, ReadError> {
+) -> Result<CertificateStatus, ReadError> {
     let family = view_family(view, certificate.lineage())?;
-    Ok(family.map_or(Standing::Unrecorded, |family| family.standing(certificate)))
+    Ok(family.map_or(CertificateStatus::Unrecorded, |family| family.status(certificate)))
 }
 
 /// `None` for a record that does not decode.
-pub(super) fn view_family(view: &dyn View, lineage: &Lineage) -> Result<Option<Family>, ReadError> {
-    Ok(match view.blob(&Family::record_id(lineage))? {
-        Some(blob) => Message::decode(&blob[..]).ok().map(Family),
-        None => Some(Family::default()),
+pub(super) fn view_family(
+    view: &dyn View,
+    lineage: &Lineage,
+) -> Result<Option<CertificateFamily>, ReadError> {
+    Ok(match view.blob(&CertificateFamily::record_id(lineage))? {
+        Some(blob) => Message::decode(&blob[..]).ok().map(CertificateFamily),
+        None => Some(CertificateFamily::default()),
     })
 }
 
@@ -144,7 +147,7 @@ fn entry_after_sighting(
     let family = txn.reads.family(certificate.lineage())?.unwrap_or_default();
     let entry = txn.reads.unguarded_certificate_entry(entry_record_id(certificate.lineage()))?;
     let used = entry_after_use(entry.as_deref(), certificate, txn.now_ms, SIGHTING_PRECISION_MS);
-    Ok(used.filter(|_| family.standing(certificate) == Standing::Good))
+    Ok(used.filter(|_| family.status(certificate) == CertificateStatus::Good))
 }
 
 /// A revocation with an unknown end stays for good.
@@ -197,7 +200,7 @@ impl ReadOperation for Prune {
         for lineage in &self.0 {
             txn.delete(entry_record_id(lineage));
             let Some(family) = txn.reads.family(lineage)? else { continue };
-            let record = Family::record_id(lineage);
+            let record = CertificateFamily::record_id(lineage);
             let has_ended =
                 family.members().iter().all(|it| is_long_expired(it.not_after_ms, now_ms));
             if has_ended && !deleted.contains(&record) {

@@ -4,7 +4,7 @@ use conclave_store::{Kind, RecordId};
 
 use super::common::require_level;
 use crate::engine::context::RequestContext;
-use crate::model::certificate_family::Family;
+use crate::model::certificate_family::CertificateFamily;
 use crate::model::records::{entry_kind, entry_lineage};
 use crate::operations::prelude::*;
 use crate::params::{parse_record_marker, record_marker};
@@ -72,7 +72,8 @@ fn describe_entry(
     record: RecordId,
 ) -> Result<v1::CertificateInfo, DecideError> {
     let entry = txn.reads.unguarded_listed_entry(record)?;
-    let family = txn.reads.unguarded_family(Family::record_id(&entry_lineage(&entry)))?;
+    let family =
+        txn.reads.unguarded_family(CertificateFamily::record_id(&entry_lineage(&entry)))?;
     let member = family.and_then(|it| it.member(&entry.serial).cloned()).unwrap_or_default();
     let state = match &entry.token {
         _ if member.revoked_ms != 0 => "revoked",

@@ -12,7 +12,7 @@ mod revoke_certificate;
 
 pub(crate) use create_enrolment_token::CreateEnrolmentToken;
 pub(crate) use enrol_client::EnrolClient;
-pub use inventory::{certificate_standing, find_expiring_certificates};
+pub use inventory::{certificate_status, find_expiring_certificates};
 pub use issuing_ca::read_issuing_ca;
 pub(crate) use issuing_ca::{CreateIssuingCa, EnableIssuingCa, GetIssuingCa, RetireIssuingCa};
 pub(crate) use list_certificates::ListCertificates;

@@ -64,7 +64,7 @@ impl ReadOperation for RenewCertificate {
             None => own_certificate(txn)?,
         };
         require_level(txn)?;
-        read_family(txn, present.lineage())?.standing(present).require_good(present)?;
+        read_family(txn, present.lineage())?.status(present).require_good(present)?;
         require_unexpired(txn, present)?;
         let issued = ActiveCa::read(txn)?.issue_successor(txn, present, &self.request)?;
         Ok(Response::RenewCertificate(v1::RenewCertificateResponse {

@@ -11,7 +11,7 @@ use conclave_store::{ReadError, View};
 use super::common::{owner_resource, put_family, read_family, require_level};
 use super::inventory::view_family;
 use crate::engine::request::Request;
-use crate::model::certificate_family::Family;
+use crate::model::certificate_family::CertificateFamily;
 use crate::model::principal::PrincipalName;
 use crate::model::records::entry_record_id;
 use crate::model::refusal::bounds::{check_len, truncated};
@@ -48,7 +48,7 @@ impl RevokeCertificate {
         Ok(Self { kind, name, serial, lineage, reason, allow_unseen })
     }
 
-    fn covers(&self, family: &Family, serial: &str) -> bool {
+    fn covers(&self, family: &CertificateFamily, serial: &str) -> bool {
         family.descends_from(serial, &self.serial, &self.lineage)
     }
 
@@ -57,7 +57,7 @@ impl RevokeCertificate {
     fn delete_access_keys(
         &self,
         txn: &mut TxnBuilder<'_>,
-        family: &Family,
+        family: &CertificateFamily,
     ) -> Result<(Vec<String>, Vec<String>), Abort> {
         let (mut deleted, mut older) = (Vec::new(), Vec::new());
         let Some(principal) = txn.reads.principal(self.name.as_str())? else {

@@ -1,6 +1,6 @@
 //! A revocation stops a certificate, its descendants and their access keys, and nothing else.
 
-use conclave_kms::certificates::{Standing, certificate_standing};
+use conclave_kms::certificates::{CertificateStatus, certificate_status};
 use conclave_store::Kind;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
@@ -22,7 +22,7 @@ fn a_revoked_certificate_is_denied_everything_and_the_principal_goes_on() {
         let caller = service.holder(&leaked);
         assert_denied(service.call_as(&caller, &request), "is revoked");
     }
-    assert_eq!(certificate_standing(&service.store, &leaked).unwrap(), Standing::Revoked);
+    assert_eq!(certificate_status(&service.store, &leaked).unwrap(), CertificateStatus::Revoked);
     for certificate in [other, client("uma")] {
         service.call_with(&certificate, encrypt(&key, b"x")).reply.unwrap();
     }
