@@ -8,7 +8,7 @@ use conclave_proto::v1;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::wire::is_request;
+use super::wire::kms::is_request;
 use crate::Target;
 use crate::input::{split_selector, with_selector};
 

@@ -19,8 +19,8 @@ mod wire;
 
 /// Every target.
 pub const TARGETS: &[Target] = &[
-    wire::KMS_REQUEST,
-    wire::CERTIFICATE_REQUEST,
+    wire::kms::KMS_REQUEST,
+    wire::kms::CERTIFICATE_REQUEST,
     json::JSON_REQUEST,
     wire::CLUSTER_REQUEST,
     wire::PEER_REQUEST,
