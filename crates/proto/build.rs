@@ -85,9 +85,7 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     // The AWS API has no operation on roles, residency, links or certificates.
     let is_own = |name: &str| {
-        ["_roles.proto", "_residency.proto", "_links.proto", "_certificates.proto"]
-            .iter()
-            .any(|end| name.ends_with(end))
+        ["_roles.proto", "_residency.proto", "_links.proto"].iter().any(|end| name.ends_with(end))
     };
     let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
