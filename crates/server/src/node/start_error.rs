@@ -17,9 +17,6 @@ pub enum StartError {
     /// The certificate, key or CA bundle is invalid.
     #[error(transparent)]
     Material(#[from] conclave_pki::MaterialError),
-    /// rustls refused the TLS material.
-    #[error(transparent)]
-    Tls(#[from] conclave_pki::ConfigError),
     /// Neither the configured nor the renewed certificate is usable.
     #[error(transparent)]
     NodeTls(#[from] conclave_transport::NodeTlsError),
