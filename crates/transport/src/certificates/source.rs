@@ -12,7 +12,7 @@ use std::time::SystemTime;
 
 use conclave_pki::{
     ConfigError, FileError, Identity, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
-    read_private,
+    pem_text, read_private,
 };
 
 /// A renewed certificate yields to a configured certificate that lasts longer, this many seconds
@@ -114,7 +114,7 @@ pub(super) fn check_renewed(
     now: SystemTime,
 ) -> Result<Option<TlsMaterial>, MaterialError> {
     let origin = configured.identity()?;
-    if !contents.starts_with(heading(&origin).trim_end().as_bytes()) {
+    if !pem_text(contents).trim_ascii_start().starts_with(heading(&origin).trim_end().as_bytes()) {
         return Ok(None);
     }
     let material = configured.check_other(contents, &[IdentityKind::Node], now)?;

@@ -55,7 +55,10 @@ fn a_node_starts_with_its_renewed_certificate_until_operators_configure_another(
     reload(&cluster, "n1");
     wait_finding(&cluster, "n1", "tls-files-refused", "");
     assert_eq!(served(&cluster, "n1"), Some(renewed));
-    fs::write(&file, contents).unwrap();
+    // An editor may have saved the file.
+    let edited = format!("\u{feff}\n{}", String::from_utf8(contents).unwrap());
+    fs::write(&file, edited.replace('\n', "\r\n")).unwrap();
+    assert_eq!(check_start(&cluster, "n1"), Ok(()));
 
     cluster.issue_in("n1", "local");
     reload(&cluster, "n1");
