@@ -14,7 +14,7 @@ use crate::harness::{Cluster, json};
 #[test]
 fn a_renewal_always_leaves_a_usable_pair() {
     let cluster = Cluster::start(1);
-    succeed(&cluster, "pki issue client key-user --dir pki --out app");
+    succeed(&cluster, "pki issue client key-user --dir pki --days 7 --out app");
     let dir = path(&cluster, "app");
     let [cert, key, staged_cert, staged_key] = ["pem", "key", "pem.renewing", "key.renewing"]
         .map(|ending| dir.join(format!("key-user.{ending}")));
@@ -45,7 +45,7 @@ fn a_renewal_always_leaves_a_usable_pair() {
     // A crash between the two renames.
     let renewed = read_tree(&dir);
     fs::rename(&key, &staged_key).unwrap();
-    fs::write(&key, &old_key).unwrap();
+    conclave_pki::write_private(&key, &old_key).unwrap();
     json(&mut app("access-key list")).unwrap();
     assert!(!renew("certificate renew --if-due"));
     assert_eq!(read_tree(&dir), renewed);

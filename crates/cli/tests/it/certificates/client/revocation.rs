@@ -38,7 +38,7 @@ fn a_revocation_stops_one_certificate_and_a_restore_says_how_to_repeat_it() {
     assert_eq!(list("")[0]["state"], "revoked");
 
     for out in ["spare", "unused"] {
-        succeed(&cluster, &format!("pki issue client key-user --dir pki --out {out}"));
+        succeed(&cluster, &format!("pki issue client key-user --dir pki --days 7 --out {out}"));
     }
     succeed(&cluster, "certificate revoke --file unused/key-user.pem");
     assert_fails(command_as(&cluster, "unused/key-user", "access-key list"), 1, "is revoked");
