@@ -1,6 +1,7 @@
 //! What nodes do with revoked, expired, forged and half-made certificates. The tests use plain gRPC
 //! channels, which neither retry nor check a certificate before they send it.
 
+mod absence;
 mod refusals;
 mod revocation;
 
@@ -25,12 +26,16 @@ fn command(cluster: &Cluster, line: &str) -> Result<Value, String> {
 
 /// Enables an issuing CA that may certify nodes, but renews only clients.
 fn enable_ca(cluster: &Cluster) {
+    enable_ca_with(cluster, "--client-lifetime 1h");
+}
+
+fn enable_ca_with(cluster: &Cluster, lifetimes: &str) {
     let dir = cluster.dir.path().display();
     command(cluster, &format!("certificate ca request --out {dir}/ca.csr")).unwrap();
     let sign =
         format!("pki sign-ca --request {dir}/ca.csr --out {dir}/issuing.pem --nodes --days 1");
     run(conclave().args(sign.split(' ')).arg("--dir").arg(cluster.pki()));
-    let enable = format!("certificate ca enable --in {dir}/issuing.pem --client-lifetime 1h");
+    let enable = format!("certificate ca enable --in {dir}/issuing.pem {lifetimes}");
     json(&mut cluster.command(&enable, &[1, 2, 3])).unwrap();
 }
 
