@@ -26,6 +26,7 @@ const REQUEST_BEGINS: &str = "-----BEGIN CERTIFICATE REQUEST-----";
 #[derive(Debug, Args)]
 pub(crate) struct EnrolArgs {
     /// The file from `conclave certificate token`. --endpoints replaces the endpoints in the file.
+    #[arg(long = "in", value_name = "FILE")]
     token_file: PathBuf,
     /// The directory for ca.pem, client.pem, client.key and env; created if missing.
     #[arg(long)]

@@ -64,7 +64,7 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
             out,
             "Keep the file secret. To withdraw it: conclave certificate revoke {serial}"
         )?;
-        writeln!(out, "Next, on the new machine: conclave certificate enrol {path} --dir DIR")
+        writeln!(out, "Next, on the new machine: conclave certificate enrol --in {path} --dir DIR")
     })
 }
 

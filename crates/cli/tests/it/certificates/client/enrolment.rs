@@ -48,7 +48,9 @@ fn operators_enable_the_ca_and_a_token_enrols_one_client() {
     let enrol = |arguments: &str| {
         let mut command = conclave();
         command.env_clear().current_dir(cluster.dir.path());
-        command.args(["--output", "json", "certificate", "enroll"]).args(arguments.split(' '));
+        command
+            .args(["--output", "json", "certificate", "enroll", "--in"])
+            .args(arguments.split(' '));
         command
     };
     assert_fails(enrol("cut.token --dir shop"), 2, "the end of the token's key");

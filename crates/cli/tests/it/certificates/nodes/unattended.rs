@@ -103,7 +103,7 @@ impl Agent {
         let (token, socket) = (dir.with_extension("token"), dir.with_extension("sock"));
         let line = format!("certificate token app-{number} --role key-user --out");
         run(cluster.command(&line, &[]).arg(&token));
-        run(cluster.command("certificate enrol", &[]).arg(&token).arg("--dir").arg(&dir));
+        run(cluster.command("certificate enrol --in", &[]).arg(&token).arg("--dir").arg(&dir));
         let certificate = dir.join("client.pem");
         let first = identity_in(&certificate);
         let mut agent = cluster.cli();
