@@ -48,13 +48,21 @@ fn the_configuration_reference_has_exactly_the_keys_that_a_node_accepts() {
         }
     }
     let file = tempfile::NamedTempFile::new().unwrap();
-    for (header, documented) in keys_by_header {
-        fs::write(&file, format!("{header}\nunknown = 1\n")).unwrap();
+    let accepted_after = |start: &str| -> BTreeSet<String> {
+        fs::write(&file, format!("{start}\nunknown = 1\n")).unwrap();
         let output = conclave().args(["server", "--check", "--config"]).arg(file.path()).output();
         let error = String::from_utf8(output.unwrap().stderr).unwrap();
         let (_, expected) = error.split_once("`unknown`, expected").expect(&error);
-        let accepted: BTreeSet<_> = expected.split('`').skip(1).step_by(2).collect();
-        assert_eq!(documented, accepted, "{header}");
+        expected.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+    };
+    for (header, documented) in keys_by_header {
+        let accepted = if header == "[seal.kms]" {
+            let of = |provider| accepted_after(&format!("{header}\nprovider = \"{provider}\""));
+            of("conclave").into_iter().chain(of("aws")).chain(["provider".to_owned()]).collect()
+        } else {
+            accepted_after(&header)
+        };
+        assert_eq!(documented, accepted.iter().map(String::as_str).collect(), "{header}");
     }
 }
 
