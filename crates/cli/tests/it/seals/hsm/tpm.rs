@@ -98,6 +98,8 @@ fn three_nodes_open_with_their_own_tpms_and_with_nothing_else() {
     wait_sealed(&cluster, "n3", "C_Login");
     cluster.kill("n3");
     tpms[1].reboot();
+    // The TPM has counted each attempt with the foreign key store as a wrong PIN.
+    tpms[1].clear_lockout();
     // The key store of n2 does not help.
     cluster.launch("n3", &other);
     wait_sealed(&cluster, "n3", "does not hold the key");
