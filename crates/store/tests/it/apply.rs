@@ -333,7 +333,7 @@ fn commands_of_a_newer_version_are_fatal() {
         command(NOW, Op::Batch(batch))
     };
     let kind = corrupt(|batch| batch.txns[1].writes[0].record[0] = 250);
-    let guard = corrupt(|batch| batch.guards[0].record[0] = 78);
+    let guard = corrupt(|batch| batch.guards[0].record[0] = 251);
     let write = corrupt(|batch| batch.txns[1].writes[0].op = None);
     let mut store = store();
     let before = items(&store);
@@ -341,7 +341,7 @@ fn commands_of_a_newer_version_are_fatal() {
         (&newer, Fatal::FeatureLevel { needed }),
         (&nothing, Fatal::UnknownOperation),
         (&kind, Fatal::UnknownKind { kind: 250 }),
-        (&guard, Fatal::UnknownKind { kind: 78 }),
+        (&guard, Fatal::UnknownKind { kind: 251 }),
         (&write, Fatal::UnknownWrite),
     ] {
         assert_eq!(store.apply(command), Err(expected.clone()));
