@@ -1,5 +1,5 @@
 //! Compares the evaluator with the public simulator `@cloud-copilot/iam-simulate` on generated cases.
-//! `scripts/compare-policies` runs the long size.
+//! `scripts/checks/compare-policies` runs the long size.
 
 mod deviations;
 mod process;
