@@ -1,0 +1,141 @@
+# shellcheck shell=bash disable=SC2154 # scripts/package sets the variables
+# The package formats. Each function make_FORMAT packs the folder $work/payload into a file in $work/out.
+
+summary="Highly available key management service"
+description="Conclave keeps encryption keys on three or five machines, speaks the protocol
+of AWS KMS, and writes every key operation to an audit log. The package has
+the node, the agent and the command-line client."
+maintainer="${CONCLAVE_MAINTAINER:-The Conclave maintainers <maintainers@conclave.invalid>}"
+
+# copy_payload FOLDER: hard links save the copies of a large binary. `sed -i` replaces a file, and so is safe.
+copy_payload() {
+  mkdir -p "$(dirname "$1")"
+  cp --archive --link "$work/payload" "$1"
+}
+
+# Debian and Ubuntu restart services after upgrades with needrestart, and RHEL has the program in EPEL.
+add_needrestart_rule() {
+  install -D -m 644 scripts/packaging/files/needrestart.conf "$1/etc/needrestart/conf.d/conclave.conf"
+}
+
+make_deb() {
+  local root="$work/deb" size_kib
+  copy_payload "$root/usr"
+  add_needrestart_rule "$root"
+  mv "$root"/usr/share/zsh/{site-functions,vendor-completions}
+  mv "$root"/usr/share/doc/conclave/{LICENSE,copyright}
+  size_kib="$(find "$root" -type f -printf '%s\n' | awk '{ sum += $1 } END { print int(sum / 1024) }')"
+  mkdir "$root/DEBIAN"
+  (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
+  echo /etc/needrestart/conf.d/conclave.conf >"$root/DEBIAN/conffiles"
+  cat >"$root/DEBIAN/control" <<END
+Package: conclave
+Version: $version-$revision
+Architecture: amd64
+Maintainer: $maintainer
+Installed-Size: $size_kib
+Depends: libc6 (>= $glibc), libgcc-s1 | libgcc1, passwd
+Suggests: ca-certificates
+Section: admin
+Priority: optional
+Description: $summary
+ ${description//$'\n'/$'\n' }
+END
+  add_deb_script postinst configure /usr/lib/conclave/setup
+  add_deb_script prerm remove /usr/lib/conclave/before-removal
+  add_deb_script postrm remove '[ ! -d /run/systemd/system ] || systemctl daemon-reload'
+  dpkg-deb --root-owner-group -Zgzip "-z$gzip_level" --build "$root" \
+    "$work/out/conclave_$version-${revision}_amd64.deb" >/dev/null
+}
+
+# add_deb_script NAME ACTION COMMAND
+add_deb_script() {
+  install -m 755 /dev/stdin "$work/deb/DEBIAN/$1" <<END
+#!/bin/sh
+set -e
+if [ "\$1" = $2 ]; then
+  $3
+fi
+END
+}
+
+make_rpm() {
+  local root="$work/rpm/root"
+  have rpmbuild || install_packages rpm
+  copy_payload "$root/usr"
+  add_needrestart_rule "$root"
+  # The argument of a scriptlet is the number of versions that stay installed: 0 at a removal.
+  cat >"$work/rpm/conclave.spec" <<END
+Name: conclave
+Version: $version
+Release: $revision
+Summary: $summary
+License: Apache-2.0
+Packager: $maintainer
+Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd, coreutils
+
+%description
+$description
+
+%post
+/usr/lib/conclave/setup
+
+%preun
+[ "\$1" != 0 ] || /usr/lib/conclave/before-removal
+
+%postun
+[ ! -d /run/systemd/system ] || systemctl daemon-reload
+
+%files
+%defattr(-,root,root,-)
+%config(noreplace) /etc/needrestart/conf.d/conclave.conf
+/usr/bin/conclave
+/usr/lib/conclave
+/usr/lib/systemd/system/*
+/usr/share/conclave
+/usr/share/bash-completion/completions/*
+/usr/share/fish/vendor_completions.d/*
+/usr/share/zsh/site-functions/*
+%doc /usr/share/man/man1/*
+%doc /usr/share/doc/conclave
+END
+  rpmbuild --quiet -bb --target x86_64-linux --buildroot "$root" --dbpath "$work/rpm/database" \
+    --define "_topdir $work/rpm" --define "_binary_payload w$gzip_level.gzdio" --define '_build_id_links none' \
+    --define '_buildhost localhost' --define 'use_source_date_epoch_as_buildtime 1' \
+    --define 'clamp_mtime_to_source_date_epoch 1' "$work/rpm/conclave.spec" >/dev/null
+  mv "$work"/rpm/RPMS/x86_64/*.rpm "$work/out/"
+}
+
+# The tar file is made for /usr/local.
+make_tar() {
+  local name="conclave-$version"
+  copy_payload "$work/tar/$name"
+  sed -i 's|/usr/bin/conclave|/usr/local/bin/conclave|' "$work/tar/$name"/lib/systemd/system/*
+  tar --create --directory "$work/tar" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$name" |
+    gzip --no-name "-$gzip_level" >"$work/out/$name-linux-x86_64.tar.gz"
+}
+
+# The image takes the C library and the public CAs from the Debian packages of this machine.
+make_image() {
+  local root="$work/image" package library
+  [ -d /usr/share/ca-certificates/mozilla ] || install_packages ca-certificates
+  mkdir -p "$root"/{usr/{bin,lib/x86_64-linux-gnu,lib64,share/conclave},etc/ssl/certs,var/lib/dpkg/status.d}
+  ln "$work/payload/bin/conclave" "$root/usr/bin/"
+  cp "$work"/payload/share/conclave/{conclave.toml,crates.txt,licenses.txt} LICENSE "$root/usr/share/conclave/"
+
+  # All libraries of glibc, because a PKCS#11 module may need more of them than the binary does.
+  for library in $(dpkg-query --listfiles libc6:amd64 libgcc-s1:amd64 | grep -E '/x86_64-linux-gnu/[^/]+\.so\.[0-9]+$'); do
+    cp "$library" "$root/usr/lib/x86_64-linux-gnu/"
+  done
+  ln -s usr/lib usr/lib64 "$root/"
+  ln -s ../lib/x86_64-linux-gnu/ld-linux-x86-64.so.2 "$root/usr/lib64/"
+  # Not the bundle in /etc, which includes the private CAs of this machine.
+  awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
+  # Vulnerability scanners read these files, as in distroless images.
+  cp /etc/os-release "$root/etc/"
+  for package in libc6:amd64 libgcc-s1:amd64 ca-certificates; do
+    dpkg-query --status "$package" >"$root/var/lib/dpkg/status.d/${package%:*}"
+    install -D -m 644 -t "$root/usr/share/doc/${package%:*}" "/usr/share/doc/${package%:*}/copyright"
+  done
+  python3 scripts/packaging/image.py "$root" "$version" "$gzip_level" "$work/out/conclave-$version-image.tar"
+}
