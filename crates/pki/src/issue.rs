@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     dates::{DAY_SECS, date_time, day, unix_secs},
-    identity::{self, IdentityError, IdentityKind},
+    identity::{self, Identity, IdentityError, IdentityKind},
     name::{ClusterName, NodeName, PrincipalName, RegionName, truncated},
 };
 
@@ -63,13 +63,20 @@ fn root_params(
 /// # Errors
 /// If the randomness is unusable.
 pub fn create_request() -> Result<GeneratedRequest, IssueError> {
-    let key = new_key()?;
+    let key_pem = PrivateKeyPem::from_key(&*new_key()?);
+    Ok(GeneratedRequest { request_pem: create_request_for(key_pem.expose())?, key_pem })
+}
+
+/// Like [`create_request`], for an existing private key. Returns the request as PEM.
+///
+/// # Errors
+/// If the key cannot be read.
+pub fn create_request_for(key_pem: &str) -> Result<String, IssueError> {
+    let key = Zeroizing::new(KeyPair::from_pem(key_pem).map_err(IssueError::Certificate)?);
     let mut params = CertificateParams::default();
     // The CA chooses the subject.
     params.distinguished_name = DistinguishedName::new();
-    let request = params.serialize_request(&*key).map_err(IssueError::Certificate)?;
-    let request_pem = request.pem().map_err(IssueError::Certificate)?;
-    Ok(GeneratedRequest { request_pem, key_pem: PrivateKeyPem::from_key(&key) })
+    params.serialize_request(&*key).and_then(|it| it.pem()).map_err(IssueError::Certificate)
 }
 
 /// A new certificate signing request with its private key.
@@ -96,6 +103,13 @@ impl CertificateRequest {
         let request =
             CertificateSigningRequestParams::from_pem(pem).map_err(IssueError::Request)?;
         Ok(Self(request.public_key))
+    }
+
+    /// Whether the certificate of `identity` has the public key of this request.
+    pub fn has_key_of(&self, identity: &Identity) -> bool {
+        let certificate = CertificateDer::from(&identity.certificate()[..]);
+        identity::parse(&certificate)
+            .is_ok_and(|parsed| parsed.public_key().raw == self.0.subject_public_key_info())
     }
 }
 

@@ -40,9 +40,11 @@ pub use inspect::{
 };
 pub use issue::{
     CertificateAuthority, CertificateRequest, DAYS_MAX, GeneratedRequest, HOSTS_MAX, IssueError,
-    IssuedCertificate, PrivateKeyPem, create_ca, create_request,
+    IssuedCertificate, PrivateKeyPem, create_ca, create_request, create_request_for,
 };
-pub use material::{MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem};
+pub use material::{
+    MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem, is_for_host, verify_certificate,
+};
 pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
 pub use path::{CaChainError, ChainError, Flaw, check_ca_chain, mask_certificate};
 pub use pem_text::pem_text;

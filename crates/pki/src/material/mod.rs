@@ -223,11 +223,7 @@ impl TlsMaterial {
 
     /// Whether the local certificate is valid for `host`.
     pub fn is_for_host(&self, host: &str) -> bool {
-        let masked = mask_certificate(self.identity.certificate());
-        let certificate = ParsedCertificate::try_from(&masked);
-        let name = ServerName::try_from(host);
-        matches!((certificate, name), (Ok(certificate), Ok(name))
-            if verify_server_name(&certificate, &name).is_ok())
+        is_for_host(&self.identity, host)
     }
 
     /// The number of trusted CAs: two during a rotation.
@@ -292,6 +288,33 @@ impl fmt::Debug for TlsMaterial {
             .field("ca_not_after", &day(self.issuer_expiry.not_after))
             .finish_non_exhaustive()
     }
+}
+
+/// Verifies a certificate file against a CA file, on a machine without the private key. No flaw is
+/// tolerated, as in a new cluster.
+///
+/// # Errors
+/// If a file is malformed, or the chain is invalid at `now`.
+pub fn verify_certificate(
+    ca: &[u8],
+    cert: &[u8],
+    now: SystemTime,
+) -> Result<Identity, MaterialError> {
+    let trust = trust_cas(&certificates(ca, TlsFileKind::Ca)?, &[])?;
+    let chain = certificates(cert, TlsFileKind::Certificate)?;
+    let identity = peer_identity(&chain)?;
+    let now = unix_time(now).ok_or(MaterialError::Clock)?;
+    check_chain(&identity, &chain, &trust, now).map_err(|it| chain_error(&identity, it))?;
+    Ok(identity)
+}
+
+/// Whether the certificate of `identity` is valid for `host`.
+pub fn is_for_host(identity: &Identity, host: &str) -> bool {
+    let masked = mask_certificate(identity.certificate());
+    let certificate = ParsedCertificate::try_from(&masked);
+    let name = ServerName::try_from(host);
+    matches!((certificate, name), (Ok(certificate), Ok(name))
+        if verify_server_name(&certificate, &name).is_ok())
 }
 
 fn certificates(
