@@ -116,7 +116,7 @@ condition_keys! {
     plain {
         CurrentTime: "aws:CurrentTime", Date, SINGLE, All, "The time of the request.";
         EpochTime: "aws:EpochTime", Date, SINGLE, All, "The time of the request, in seconds since 1970.";
-        SourceIp: "aws:SourceIp", Network, SINGLE, All, "The peer address of the connection to the node.";
+        SourceIp: "aws:SourceIp", Network, SINGLE, All, "The peer address of the connection to the node, or the client address in the PROXY header of a listed load balancer.";
         SecureTransport: "aws:SecureTransport", Bool, SINGLE, All, "Whether the request arrived over TLS.";
         RequestedRegion: "aws:RequestedRegion", Text, SINGLE, All, "The region in the ARNs of the domain.";
         PrincipalArn: "aws:PrincipalArn", Arn, SINGLE, All, "The caller's user ARN. A Deny also sees the ARN of each role of the caller.";

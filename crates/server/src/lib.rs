@@ -181,9 +181,11 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
         let router = probe_router(Arc::clone(&node), metrics);
         tasks.keep_running("probe listener", (Arc::new(listener), router), serve_probes);
     }
+    let proxies = &node.config.balancer.proxy_protocol_from;
     let api = Listener {
         profile: API_PROFILE,
         quota,
+        proxies: Some(proxies.clone()),
         tls: certificates.watch(),
         app: Arc::new(ApiApp::new(&node)),
         counters: Arc::clone(&node.api_counters),
@@ -191,6 +193,7 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
     let peers = Listener {
         profile: PEER_PROFILE,
         quota,
+        proxies: None,
         tls: certificates.watch(),
         app: Arc::new(PeerApp(Arc::clone(&node))),
         counters: Arc::clone(&node.peer_counters),
@@ -199,6 +202,7 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
         let settings = Listener {
             profile: SIGV4_PROFILE,
             quota,
+            proxies: Some(proxies.clone()),
             tls: certificates.watch(),
             app: Arc::new(Sigv4App::new(&node)),
             counters: Arc::clone(&node.sigv4_counters),

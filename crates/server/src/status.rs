@@ -107,7 +107,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         },
         unseal_progress: hosted.seal().operator_shares_held().into(),
         feature_level: conclave_store::FEATURE_LEVEL,
-        drained: node.gate.closed_reason().is_some(),
+        drained: node.gate.leaving_reason().is_some(),
         certificate_not_after: active.material.expiry().not_after,
         ca_not_after: active.material.issuer_expiry().not_after,
         certificate_renew_after: active.material.expiry().renew_after,

@@ -9,12 +9,13 @@
 //! `router` and `closes_after` for each request.
 
 use std::io;
-use std::net::SocketAddr;
 
 use conclave_pki::Identity;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::WaitForCancellationFutureOwned;
+
+use crate::connection::RemoteAddress;
 
 /// The application behind a listener.
 pub trait App: Send + Sync + 'static {
@@ -31,6 +32,11 @@ pub trait App: Send + Sync + 'static {
         false
     }
 
+    /// Completes when an open connection should close, even if idle. Running requests finish first.
+    fn wait_for_drain(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
     /// Whether the peer's certificate is revoked. Called after the handshake, and then once a
     /// second. A revocation closes the connection gracefully. A later connection is served, so that
     /// the routes can give the reason, but does not count towards the quotas of the peer's name.
@@ -40,7 +46,7 @@ pub trait App: Send + Sync + 'static {
 
     /// Reports a handshake that has failed because a certificate of a trusted CA has expired. The
     /// sender has not proved to have the certificate's key.
-    fn on_expired_certificate(&self, _peer: Identity, _remote: SocketAddr) {}
+    fn on_expired_certificate(&self, _peer: Identity, _remote: RemoteAddress) {}
 
     /// The opaque proof for clients with the protocol [`conclave_pki::domain::ALPN`], bound to the
     /// connection by the TLS exporter.

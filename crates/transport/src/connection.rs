@@ -1,6 +1,7 @@
 //! The identity of the caller, as seen by request handlers.
 
 use std::borrow::Cow;
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +13,34 @@ use tonic::metadata::MetadataMap;
 /// The longest accepted transit time of a client's request.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
+/// The source of a connection. Displays as the client's address.
+#[derive(Clone, Copy, Debug)]
+pub struct RemoteAddress {
+    /// From the PROXY header, or else from the socket.
+    pub client: SocketAddr,
+    /// The load balancer that has named the client.
+    pub proxy: Option<SocketAddr>,
+}
+
+impl RemoteAddress {
+    pub(crate) fn direct(client: SocketAddr) -> Self {
+        Self { client, proxy: None }
+    }
+}
+
+impl fmt::Display for RemoteAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.client.fmt(f)
+    }
+}
+
 /// The authenticated remote end of a connection. Every request has a copy in its extensions.
 #[derive(Clone, Debug)]
 pub struct Connection {
     /// The subject of the peer's certificate.
     pub identity: Arc<Identity>,
     /// The source address.
-    pub remote: SocketAddr,
+    pub remote: RemoteAddress,
     /// Whether the certificate was revoked at the start of the connection.
     pub(crate) was_revoked: bool,
     /// Measures the transit time of requests. Only Conclave's own clients send timestamps.
@@ -32,7 +54,7 @@ pub struct Connection {
 #[derive(Clone, Debug)]
 pub struct AnonymousConnection {
     /// The source address.
-    pub remote: SocketAddr,
+    pub remote: RemoteAddress,
     pub(crate) authenticated: mpsc::Sender<String>,
 }
 

@@ -18,7 +18,6 @@
 
 use std::convert::Infallible;
 use std::future::{poll_fn, ready};
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,6 +28,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::IntoResponse;
 use conclave_pki::{ConnectionClock, Identity, domain, peer_identity, watch_for_expired};
+use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -36,6 +36,7 @@ use hyper_util::server::conn::auto;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::timeout_at;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::server::TlsStream;
@@ -44,13 +45,14 @@ use tracing::{debug, warn};
 
 use crate::app::App;
 use crate::certificates::ActiveTls;
-use crate::connection::{AnonymousConnection, Connection, quota_name};
+use crate::connection::{AnonymousConnection, Connection, RemoteAddress, quota_name};
 use crate::counters::ListenerCounters;
 use crate::dialer::explain;
 use crate::fair_share::FairShare;
 use crate::isolation::{IsolatableStream, wait_while_isolated};
 use crate::permits::{ConnectionPermit, Permits};
 use crate::profile::{CONNECTIONS_PER_NODE_MAX, IDLE_TIMEOUT, Profile};
+use crate::proxy::ProxyReader;
 use crate::shutdown::shutdown_requested;
 use crate::timeouts::{DeadlineTracker, TrackedResponse, TrackedStream};
 use crate::write_coalescer::coalesce_writes;
@@ -73,7 +75,9 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct ConnectionTask<A> {
     pub(crate) profile: Profile,
-    pub(crate) remote: SocketAddr,
+    pub(crate) remote: RemoteAddress,
+    /// For an address that must send no PROXY header.
+    pub(crate) header_check: Option<Arc<ProxyReader>>,
     pub(crate) tls: watch::Receiver<Arc<ActiveTls>>,
     pub(crate) app: Arc<A>,
     pub(crate) counters: Arc<ListenerCounters>,
@@ -116,6 +120,13 @@ impl<A: App> ConnectionTask<A> {
 
     async fn handshake(&mut self, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
         let _ = stream.set_nodelay(true);
+        let deadline = tokio::time::Instant::now() + HANDSHAKE_TIMEOUT;
+        if let Some(proxy) = &self.header_check
+            && timeout_at(deadline, proxy.refuses(&stream, self.remote.client)).await == Ok(true)
+        {
+            self.counters.handshake_failures.fetch_add(1, Ordering::Relaxed);
+            return None;
+        }
         let config = Arc::clone((self.profile.tls)(&self.tls.borrow_and_update()));
         let (mut accepting, app, remote) =
             (TlsAcceptor::from(config).accept(stream), &self.app, self.remote);
@@ -126,7 +137,7 @@ impl<A: App> ConnectionTask<A> {
             }
             polled
         });
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshaking).await {
+        match timeout_at(deadline, handshaking).await {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err(error)) => debug!(%remote, error = %explain(error), "TLS handshake failed"),
             Err(_) => debug!(%remote, "TLS handshake timed out"),
@@ -236,6 +247,8 @@ impl<A: App> ConnectionTask<A> {
         let connection = builder.serve_connection(stream, service);
         tokio::pin!(connection);
 
+        let drained = app.wait_for_drain().fuse();
+        tokio::pin!(drained);
         let mut ticks = tokio::time::interval(DEADLINE_CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut checked = Instant::now();
@@ -249,6 +262,7 @@ impl<A: App> ConnectionTask<A> {
                     () = shutdown_requested(&mut self.stop), if closing_since.is_none() => ConnectionEvent::Close,
                     () = late.notified(), if closing_since.is_none() => ConnectionEvent::Close,
                     () = go_away.notified() => ConnectionEvent::GoAway,
+                    () = &mut drained => ConnectionEvent::GoAway,
                     Some(name) = names.recv(), if is_stranger => ConnectionEvent::Authenticated(name),
                     _ = ticks.tick() => ConnectionEvent::Tick,
                 }
@@ -367,7 +381,8 @@ enum ConnectionEvent {
     Revoked,
     /// A shutdown or a delayed request. The connection closes gracefully.
     Close,
-    /// `App::closes_after` holds for an HTTP/2 response. The client gets a GOAWAY frame.
+    /// `App::closes_after` holds for an HTTP/2 response, or `App::wait_for_drain` has completed.
+    /// The connection closes after its running requests.
     GoAway,
     /// An anonymous peer has sent its first request with valid credentials of this name.
     Authenticated(String),

@@ -15,7 +15,7 @@ pub struct ListenerCounters {
     pub timed_out: AtomicU64,
     /// Connections closed because the peer's certificate expired or its CA was replaced.
     pub certificate_expired: AtomicU64,
-    /// TLS handshakes with an error or a timeout.
+    /// TLS handshakes and PROXY headers with an error or a timeout.
     pub handshake_failures: AtomicU64,
     /// Received request heads.
     pub requests_read: AtomicU64,

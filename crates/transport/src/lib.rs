@@ -3,6 +3,7 @@
 //!
 //! - [`serve`] runs a [`Listener`] for an [`App`], and adds the caller's [`Connection`] to each
 //!   request. The SigV4 listener asks for no certificate, and adds an [`AnonymousConnection`].
+//! - Behind a listed load balancer, a [`ProxyHeader`] gives the client's address.
 //! - [`Certificates`] holds the TLS files and reloads them at run time.
 //! - [`lazy_channel`], [`connect_tls`] and [`call`] are the outgoing side.
 //! - [`Isolation`] cuts the process off from the network during a drill.
@@ -19,13 +20,14 @@ mod isolation;
 mod listener;
 mod permits;
 mod profile;
+mod proxy;
 mod shutdown;
 mod timeouts;
 mod write_coalescer;
 
 pub use app::App;
 pub use certificates::{ActiveTls, Certificates, NodeTlsError, TlsLoadError};
-pub use connection::{AnonymousConnection, Connection};
+pub use connection::{AnonymousConnection, Connection, RemoteAddress};
 pub use counters::ListenerCounters;
 pub use descriptors::reserve_descriptors;
 pub use dialer::{CallError, OptionalInterceptor, call, connect_tls, lazy_channel};
@@ -33,4 +35,5 @@ pub use isolation::{IsolatableStream, Isolation, wait_while_isolated};
 pub use listener::{Listener, bind, serve};
 pub use permits::Quota;
 pub use profile::{API_PROFILE, PEER_PROFILE, Profile, SIGV4_PROFILE};
+pub use proxy::{HEADER_BYTES_MAX, Network, NetworkError, ProxyHeader, ProxyHeaderError};
 pub use shutdown::shutdown_requested;

@@ -9,16 +9,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpSocket};
-use tokio::sync::watch;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tracing::{debug, warn};
 
 use crate::app::App;
 use crate::certificates::ActiveTls;
+use crate::connection::RemoteAddress;
 use crate::connection_task::{ConnectionTask, DRAIN_TIMEOUT};
 use crate::counters::ListenerCounters;
-use crate::permits::{Permits, Quota};
+use crate::permits::{ConnectionPermit, Permits, Quota};
 use crate::profile::Profile;
+use crate::proxy::{Network, ProxyReader};
 use crate::shutdown::shutdown_requested;
 
 /// The length of the kernel's accept queue, capped by `net.core.somaxconn`. With the default of
@@ -31,6 +33,8 @@ pub struct Listener<A> {
     pub profile: Profile,
     /// The limits on connections.
     pub quota: Quota,
+    /// The addresses that must send a PROXY header. `None` for a port that never accepts a header.
+    pub proxies: Option<Vec<Network>>,
     /// From [`crate::Certificates::watch`].
     pub tls: watch::Receiver<Arc<ActiveTls>>,
     /// Handles the requests.
@@ -57,6 +61,7 @@ pub async fn serve(
     mut stop: watch::Receiver<bool>,
 ) {
     let permits = Permits::new(settings.quota);
+    let proxy = Arc::new(ProxyReader::new(settings.proxies));
     // Each connection holds a sender, so the channel closes after the last connection.
     let (connected, mut all_ended) = tokio::sync::mpsc::channel::<Infallible>(1);
     loop {
@@ -75,25 +80,68 @@ pub async fn serve(
         };
         let counters = &settings.counters;
         counters.accepted.fetch_add(1, Ordering::Relaxed);
-        let Some(permit) = permits.try_acquire(remote.ip()) else {
-            counters.rejected.fetch_add(1, Ordering::Relaxed);
-            debug!(%remote, "connection rejected: a connection quota is exhausted");
+        let is_listed = proxy.is_listed(remote);
+        let permit = match is_listed {
+            true => proxy.try_acquire().map(FirstPermit::Header),
+            false => permits.try_acquire(remote.ip()).map(FirstPermit::Handshake),
+        };
+        let Some(permit) = permit else {
+            count_rejection(counters, remote);
             continue;
         };
         let accepted = ConnectionTask {
             profile: settings.profile,
-            remote,
+            remote: RemoteAddress::direct(remote),
+            header_check: (!is_listed).then(|| Arc::clone(&proxy)),
             tls: settings.tls.clone(),
             app: Arc::clone(&settings.app),
             counters: Arc::clone(counters),
             stop: stop.clone(),
         };
         let (connected, permits) = (connected.clone(), Arc::clone(&permits));
+        let proxy = Arc::clone(&proxy);
         tokio::spawn(async move {
-            accepted.run(stream, permit, &permits).await;
+            serve_connection(accepted, stream, permit, &permits, &proxy).await;
             drop(connected);
         });
     }
     drop(connected);
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, all_ended.recv()).await;
+}
+
+/// The permit for the first step of a connection.
+enum FirstPermit {
+    Header(OwnedSemaphorePermit),
+    Handshake(ConnectionPermit),
+}
+
+/// Reads the PROXY header of a listed address, so that the quotas count the client's address.
+async fn serve_connection(
+    mut task: ConnectionTask<impl App>,
+    mut stream: TcpStream,
+    permit: FirstPermit,
+    permits: &Arc<Permits>,
+    proxy: &ProxyReader,
+) {
+    let permit = match permit {
+        FirstPermit::Handshake(permit) => permit,
+        FirstPermit::Header(waiting) => {
+            let Some(remote) = proxy.read(&mut stream, task.remote.client).await else {
+                task.counters.handshake_failures.fetch_add(1, Ordering::Relaxed);
+                return;
+            };
+            drop(waiting);
+            task.remote = remote;
+            let Some(permit) = permits.try_acquire(remote.client.ip()) else {
+                return count_rejection(&task.counters, remote.client);
+            };
+            permit
+        }
+    };
+    task.run(stream, permit, permits).await;
+}
+
+fn count_rejection(counters: &ListenerCounters, remote: SocketAddr) {
+    counters.rejected.fetch_add(1, Ordering::Relaxed);
+    debug!(%remote, "connection rejected: a connection quota is exhausted");
 }

@@ -5,7 +5,8 @@
 //! connection above a quota is closed immediately, so the client tries the next node instead of
 //! waiting.
 //!
-//! The accept loop calls `try_acquire` for each TCP connection. The connection's task calls
+//! The listener calls `try_acquire` for each TCP connection, with the client's address: behind a
+//! load balancer, after the PROXY header. The connection's task calls
 //! `accept` after the TLS handshake, and `mark_proven` if the peer sends a valid *proof*: evidence
 //! that the peer is an unsealed node, which a stolen TLS key cannot give. A third quota limits the
 //! connections per name. There, a new connection evicts the oldest unproven connection. Clients

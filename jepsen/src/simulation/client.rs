@@ -175,6 +175,7 @@ pub(super) fn caller(principal: &str, request_id: &str) -> Caller {
         certificate: None,
         access_key_id: None,
         source_address: String::new(),
+        proxy_address: None,
         request_id: RequestId::parse(request_id).expect("a valid request id"),
         retry_of: None,
     }

@@ -3,6 +3,7 @@
 //! The server builds a context for each *decision*: one call of `decide`, which turns a request
 //! into a transaction and a reply. A *domain* is one Raft group with its records.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use conclave_crypto::Entropy;
@@ -55,8 +56,10 @@ pub struct Caller {
     pub certificate: Option<Arc<Identity>>,
     /// The access key that has signed the request. The decision checks that the key still exists.
     pub access_key_id: Option<AccessKeyId>,
-    /// The remote `host:port` of the connection.
+    /// The client's `host:port`.
     pub source_address: String,
+    /// The load balancer that has reported `source_address`.
+    pub proxy_address: Option<SocketAddr>,
     /// Chosen by the client and unchanged in retries. The node generates a missing id.
     pub request_id: RequestId,
     /// For a retry, the request id of the earlier attempt.
@@ -72,9 +75,16 @@ impl Caller {
             certificate: None,
             access_key_id: None,
             source_address: String::new(),
+            proxy_address: None,
             request_id: RequestId::random(),
             retry_of: None,
         }
+    }
+
+    /// The audit parameter `ProxyAddress`. A parameter needs no feature level, unlike a new field.
+    pub fn proxy_parameter(&self) -> Option<audit::Pair> {
+        let value = self.proxy_address?.to_string();
+        Some(audit::Pair { name: "ProxyAddress".to_owned(), value })
     }
 
     /// Starts an audit entry for `action`, without resources and outcome. `now_ms` is Unix time.

@@ -398,6 +398,8 @@ impl<'a> TxnBuilder<'a> {
         if !self.resources.is_empty() {
             entry.resources = std::mem::take(&mut self.resources);
         }
+        // Added last, because an approval covers the parameters, and must fit any later connection.
+        entry.parameters.extend(self.caller.proxy_parameter());
         entry.outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome) as i32;
         entry.reason = refusal.map(Refusal::reason).unwrap_or_default();
         entry

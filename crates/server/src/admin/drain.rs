@@ -5,6 +5,8 @@
 //! node undrain` or a restart puts the node back into service. The state is not stored, because
 //! most nodes are drained for a restart and should serve afterwards. A node also drains itself at
 //! shutdown.
+//!
+//! With `drain.grace`, the node first reports *not ready* for that time, and still serves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +17,9 @@ use conclave_transport::call;
 use futures::future::join_all;
 use tracing::{info, warn};
 
-use crate::error::{RequestError, unavailable};
+use crate::error::{RequestError, precondition, unavailable};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
-use crate::node::gate::{DRAINED, STOPPING};
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
 
@@ -30,12 +31,26 @@ pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replaces [`FINISH_TIMEOUT`] at shutdown.
 const SHUTDOWN_FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Drains this node. After success, another node is the leader and no request is running.
+/// Drains this node for the command at `log_index`. After success, another node is the leader and no request is running.
 pub(crate) async fn drain_this_node(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
+    log_index: u64,
 ) -> Result<(), RequestError> {
-    node.gate.close(DRAINED);
+    node.gate.begin_drain();
+    // The grace must end even if the caller goes away.
+    let owner = Arc::clone(node);
+    let closing = tokio::spawn(async move {
+        let had_grace = serve_during_grace(&owner).await;
+        let is_newest = owner.gate.finish_drain(log_index);
+        if is_newest && had_grace {
+            owner.gate.announce_end_of_grace();
+        }
+        is_newest
+    });
+    if !closing.await.map_err(|_| unavailable("this node is stopping"))? {
+        return Err(replaced_by_newer_command());
+    }
     hosted.replica.set_yield_leadership(true);
     transfer_leadership(node, hosted).await.map_err(unavailable)?;
     if !node.gate.wait_until_idle(FINISH_TIMEOUT).await {
@@ -47,9 +62,30 @@ pub(crate) async fn drain_this_node(
     Ok(())
 }
 
+pub(crate) fn replaced_by_newer_command() -> RequestError {
+    precondition("a newer drain or undrain has replaced this request; see `conclave status`")
+}
+
+/// Gives load balancers the time to notice that the node is not ready. Returns whether the node
+/// has waited. A sealed or drained node has no clients to wait for.
+async fn serve_during_grace(node: &Node) -> bool {
+    let grace = node.config.balancer.drain_grace;
+    let serves = node.gate.is_in_grace() && node.hosted().is_some_and(|hosted| hosted.is_open());
+    if grace.is_zero() || !serves {
+        return false;
+    }
+    info!(?grace, "reporting not ready, and serving until the end of drain.grace");
+    tokio::time::sleep(grace).await;
+    true
+}
+
 /// Drains the node at shutdown. An error does not prevent the shutdown.
 pub(crate) async fn drain_for_shutdown(node: &Arc<Node>) {
-    node.gate.close(STOPPING);
+    node.gate.begin_stop();
+    if serve_during_grace(node).await {
+        node.gate.announce_end_of_grace();
+    }
+    node.gate.finish_stop();
     let Some(hosted) = node.hosted() else { return };
     hosted.replica.set_yield_leadership(true);
     if let Err(reason) = transfer_leadership(node, &hosted).await {

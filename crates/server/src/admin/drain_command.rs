@@ -9,16 +9,20 @@ use conclave_proto::peer::DrainRequest;
 use conclave_proto::record::Member;
 use conclave_transport::call;
 
-use crate::admin::drain::{FINISH_TIMEOUT, drain_this_node, find_transfer_targets};
+use crate::admin::drain::{
+    FINISH_TIMEOUT, drain_this_node, find_transfer_targets, replaced_by_newer_command,
+};
 use crate::admin::outcome::Phase;
 use crate::admin::procedure::AdminProcedure;
+use crate::config::GRACE_MAX;
 use crate::error::{ErrorKind, RequestError, outcome_unknown, precondition};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
 
-/// Covers the leadership transfer and the end of running requests.
-const DRAIN_TIMEOUT: Duration = FINISH_TIMEOUT.saturating_add(Duration::from_secs(10));
+/// Covers the grace, the leadership transfer and the end of running requests.
+const DRAIN_TIMEOUT: Duration =
+    GRACE_MAX.saturating_add(FINISH_TIMEOUT).saturating_add(Duration::from_secs(10));
 
 /// Drains or undrains the node `name`.
 pub(crate) async fn set_drained(
@@ -64,12 +68,10 @@ pub(crate) async fn apply_drain_request(
 ) -> Result<(), RequestError> {
     // The network may reorder commands.
     if !node.gate.accept_command(log_index) {
-        return Err(precondition(
-            "a newer drain or undrain has replaced this request; see `conclave status`",
-        ));
+        return Err(replaced_by_newer_command());
     }
     if drained {
-        return drain_this_node(node, hosted).await;
+        return drain_this_node(node, hosted, log_index).await;
     }
     node.gate.reopen();
     tracing::info!("undrained by an operator: serving again");
@@ -81,7 +83,7 @@ async fn can_another_node_serve(
     hosted: &Arc<HostedDomain>,
     drained: &Member,
 ) -> bool {
-    let serves_here = hosted.is_open() && node.gate.closed_reason().is_none();
+    let serves_here = hosted.is_open() && node.gate.leaving_reason().is_none();
     if drained.raft_id != hosted.raft_id().0 && serves_here {
         return true;
     }

@@ -1,14 +1,13 @@
 //! The check of the caller's certificate, for calls that make no KMS decision. A decision checks
 //! the certificate itself, with a guard.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_kms::Refusal;
 use conclave_kms::certificates::{CertificateRefusal, CertificateStatus};
 use conclave_pki::Identity;
-use conclave_transport::Connection;
+use conclave_transport::{Connection, RemoteAddress};
 
 use crate::error::{RequestError, unavailable};
 use crate::execute::commit::read_barrier;
@@ -90,7 +89,7 @@ pub(crate) fn note_expired(
     node: &Node,
     certificate: Identity,
     listener: &'static str,
-    remote: SocketAddr,
+    remote: RemoteAddress,
 ) {
     let serial = certificate.serial().to_owned();
     let reason = CertificateRefusal::Expired { serial };

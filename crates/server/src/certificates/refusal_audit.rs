@@ -57,6 +57,7 @@ fn event(hosted: &HostedDomain, refusals: &Refusals) -> SystemEvent {
     let mut caller = Caller {
         certificate_serial: certificate.serial().to_owned(),
         source_address: remote.to_string(),
+        proxy_address: remote.proxy,
         ..Caller::node(certificate.name())
     };
     if certificate.kind() == IdentityKind::Client {

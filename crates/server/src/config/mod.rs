@@ -6,6 +6,7 @@
 
 pub(crate) mod audit;
 mod backup;
+mod balancer;
 pub(crate) mod drill;
 mod error;
 mod limits;
@@ -31,6 +32,7 @@ use serde::Deserialize;
 
 use self::audit::{Audit, Destination, RawAudit};
 use self::backup::RawBackup;
+use self::balancer::{BalancerSettings, RawDrain};
 use self::drill::{DrillSettings, RawDrill};
 use self::error::check_range;
 use self::limits::{Limits, RawLimits};
@@ -44,6 +46,7 @@ use self::seal::{RawSeal, Seal};
 use self::tls::RawTls;
 
 pub(crate) use backup::BackupSchedule;
+pub(crate) use balancer::GRACE_MAX;
 pub use error::{ConfigError, Warnings};
 pub(crate) use listeners::is_host_port;
 pub use log::LogFormat;
@@ -55,13 +58,18 @@ struct RawConfig {
     data_dir: PathBuf,
     cache_dir: Option<PathBuf>,
     start_code_file: Option<PathBuf>,
-    domain: Option<String>,
+    #[serde(alias = "domain")]
+    domain_id: Option<String>,
     join_token: Option<PathBuf>,
     /// Always refused, with an error that names the replacement.
     region: Option<String>,
     #[serde(default)]
     zone: String,
     worker_threads: Option<u64>,
+    #[serde(default)]
+    proxy_protocol_from: Vec<String>,
+    #[serde(default)]
+    drain: RawDrain,
     api: RawListener,
     peer: RawListener,
     sigv4: Option<RawSigv4>,
@@ -113,6 +121,8 @@ pub struct Config {
     pub peer: ListenerAddresses,
     /// For AWS clients with access keys. `None`: the listener is off.
     pub sigv4: Option<SocketAddr>,
+    /// The PROXY protocol, and the grace of a drain.
+    pub balancer: BalancerSettings,
     /// The node's certificate, key and CA bundle.
     pub tls: TlsFiles,
     /// The folder `links` beside the configuration, with the TLS files of each link.
@@ -204,13 +214,14 @@ impl Config {
             seal: Seal::check(raw.seal, base_dir, &seal_file, &mut warnings)?,
             path: path.to_owned(),
             data_dir,
-            domain: raw.domain.map(|text| parse_domain_id(&text)).transpose()?,
+            domain: raw.domain_id.map(|text| parse_domain_id(&text)).transpose()?,
             join_token: raw.join_token.map(|path| base_dir.join(path)),
             zone: check_zone(raw.zone)?,
             worker_threads: worker_threads(raw.worker_threads)?,
             api: parse_listener("api.listen", "api.advertise", raw.api, &mut warnings)?,
             peer: parse_listener("peer.listen", "peer.advertise", raw.peer, &mut warnings)?,
             sigv4: raw.sigv4.map(|sigv4| sigv4.listen),
+            balancer: BalancerSettings::check(raw.proxy_protocol_from, raw.drain)?,
             tls: raw.tls.resolve(base_dir),
             links_dir: base_dir.join("links"),
             log: LogSettings::check(raw.log, &mut warnings)?,
@@ -275,7 +286,7 @@ impl Config {
 fn parse_domain_id(text: &str) -> Result<DomainId, ConfigError> {
     let expected =
         "takes a domain id: 32 hexadecimal digits, as `conclave operator init` printed them";
-    let refused = |_| ConfigError::Value { key: "domain", value: text.to_owned(), expected };
+    let refused = |_| ConfigError::Value { key: "domain_id", value: text.to_owned(), expected };
     text.parse().map_err(refused)
 }
 

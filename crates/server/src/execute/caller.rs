@@ -54,6 +54,7 @@ pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
         certificate: Some(Arc::clone(&connection.identity)),
         access_key_id: None,
         source_address: connection.remote.to_string(),
+        proxy_address: connection.remote.proxy,
         request_id: meta.request_id.clone(),
         retry_of: meta.retry_of(),
     }

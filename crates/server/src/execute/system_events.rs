@@ -83,6 +83,7 @@ impl SystemEvent {
             value: value.clone(),
         };
         let mut parameters: Vec<Pair> = self.parameters.iter().map(pair).collect();
+        parameters.extend(caller.proxy_parameter());
         parameters.sort_by(|a, b| a.name.cmp(&b.name));
         let outcome = if self.refused.is_empty() { Outcome::Success } else { Outcome::Refused };
         let mut entry = Entry {

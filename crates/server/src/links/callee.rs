@@ -162,6 +162,7 @@ impl ProvenCaller {
         Caller {
             certificate_serial: connection.identity.serial().to_owned(),
             source_address: connection.remote.to_string(),
+            proxy_address: connection.remote.proxy,
             ..link_caller(&self.peer.name)
         }
     }

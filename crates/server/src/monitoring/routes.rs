@@ -3,14 +3,15 @@
 //!
 //! - `/healthz`: 200 while the process responds.
 //! - `/readyz`: 200 if the node is open and has a quorum, otherwise 503. Only callers with a
-//!   certificate see the reason.
+//!   certificate see the reason. With `?drained=404`, a drained or stopping node answers 404, which
+//!   tells HAProxy to send no new connections, but to keep the open connections.
 //! - `/metrics`: Prometheus text.
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use prometheus_client::encoding::text::encode;
@@ -43,16 +44,23 @@ async fn healthy() -> &'static str {
 }
 
 /// Omits the reason, which may reveal node names and the progress of unsealing.
-async fn ready_without_reason(State(node): State<Arc<Node>>) -> (StatusCode, &'static str) {
-    match node.not_ready_reason() {
-        None => (StatusCode::OK, "ready\n"),
-        Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+async fn ready_without_reason(node: State<Arc<Node>>, uri: Uri) -> (StatusCode, String) {
+    match ready(node, uri).await {
+        (status @ (StatusCode::OK | StatusCode::BAD_REQUEST), text) => (status, text),
+        (status, _) => (status, "not ready\n".to_owned()),
     }
 }
 
-async fn ready(State(node): State<Arc<Node>>) -> (StatusCode, String) {
+async fn ready(State(node): State<Arc<Node>>, uri: Uri) -> (StatusCode, String) {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    let if_drained = match parameters.find_map(|pair| pair.strip_prefix("drained=")) {
+        None => StatusCode::SERVICE_UNAVAILABLE,
+        Some("404") => StatusCode::NOT_FOUND,
+        Some(_) => return (StatusCode::BAD_REQUEST, "drained takes only 404\n".to_owned()),
+    };
     match node.not_ready_reason() {
         None => (StatusCode::OK, "ready\n".to_owned()),
+        Some(reason) if node.gate.leaving_reason().is_some() => (if_drained, format!("{reason}\n")),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }

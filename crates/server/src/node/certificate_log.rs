@@ -3,13 +3,13 @@
 //! A caller can cause both at will, so both tables have a limit, and repetitions only count.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_kms::certificates::CertificateRefusal;
 use conclave_pki::Identity;
+use conclave_transport::RemoteAddress;
 use tracing::warn;
 
 /// A further certificate waits for its next use.
@@ -26,7 +26,7 @@ pub(crate) struct Refusals {
     pub(crate) reason: CertificateRefusal,
     /// `api` or `peer`.
     pub(crate) listener: &'static str,
-    pub(crate) remote: SocketAddr,
+    pub(crate) remote: RemoteAddress,
     pub(crate) count: u64,
     due: Instant,
 }
@@ -62,7 +62,7 @@ impl CertificateLog {
         certificate: &Arc<Identity>,
         reason: CertificateRefusal,
         listener: &'static str,
-        remote: SocketAddr,
+        remote: RemoteAddress,
     ) {
         self.refusals.fetch_add(1, Ordering::Relaxed);
         let mut refused = lock(&self.refused);

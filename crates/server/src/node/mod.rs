@@ -374,7 +374,7 @@ impl Node {
         let Some(hosted) = self.hosted() else {
             return Some("not a member of any domain".to_owned());
         };
-        if let Some(reason) = self.gate.closed_reason() {
+        if let Some(reason) = self.gate.leaving_reason() {
             return Some(reason.to_owned());
         }
         let readiness = hosted.replica.readiness();

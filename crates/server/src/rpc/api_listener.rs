@@ -2,7 +2,6 @@
 //! port.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use conclave_proto::v1::cluster_server::ClusterServer;
 use conclave_proto::v1::drills_server::DrillsServer;
 use conclave_proto::v1::standby_server::StandbyServer;
 use conclave_proto::v1::{aws_server, kms_server};
-use conclave_transport::{App, Connection};
+use conclave_transport::{App, Connection, RemoteAddress};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -81,11 +80,15 @@ impl App for ApiApp {
         must_leave(&self.node, response) && is_key_operation(path)
     }
 
+    async fn wait_for_drain(&self) {
+        self.node.gate.wait_for_end_of_grace().await;
+    }
+
     fn is_revoked(&self, peer: &Identity) -> bool {
         self.node.credentials.statuses.is_revoked(peer)
     }
 
-    fn on_expired_certificate(&self, peer: Identity, remote: SocketAddr) {
+    fn on_expired_certificate(&self, peer: Identity, remote: RemoteAddress) {
         note_expired(&self.node, peer, "api", remote);
     }
 
@@ -119,10 +122,12 @@ impl App for ApiApp {
 }
 
 /// Whether the client must reconnect, so that a TCP load balancer can choose another node for the
-/// retry. An overloaded but ready node keeps its connections, because handshakes would add load.
+/// retry, or for the next request after the grace of a drain. An overloaded but ready node keeps its
+/// connections, because handshakes would add load.
 pub(super) fn must_leave(node: &Node, response: &HttpResponse) -> bool {
     let is_old = response.extensions().get::<OldGroup>().is_some();
-    asks_for_retry(response) && (is_old || node.not_ready_reason().is_some())
+    node.gate.is_in_grace()
+        || (asks_for_retry(response) && (is_old || node.not_ready_reason().is_some()))
 }
 
 /// Whether the response is *unavailable* or *outcome unknown*. A unary gRPC method that fails has

@@ -10,7 +10,6 @@
 //! CA's key, or a member whose renewal this node has missed. Only the member has a proof.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use axum::Router;
@@ -20,7 +19,7 @@ use conclave_kms::certificates::CertificateStatus;
 use conclave_pki::Identity;
 use conclave_proto::peer::members_server::MembersServer;
 use conclave_replica::PeerCaller;
-use conclave_transport::{App, Connection};
+use conclave_transport::{App, Connection, RemoteAddress};
 use http::request::Parts;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -105,7 +104,7 @@ impl App for PeerApp {
         self.0.credentials.statuses.is_revoked(peer)
     }
 
-    fn on_expired_certificate(&self, peer: Identity, remote: SocketAddr) {
+    fn on_expired_certificate(&self, peer: Identity, remote: RemoteAddress) {
         note_expired(&self.0, peer, LISTENER, remote);
     }
 

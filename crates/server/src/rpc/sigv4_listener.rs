@@ -58,6 +58,10 @@ impl App for Sigv4App {
     fn closes_after(&self, _: &str, response: &HttpResponse) -> bool {
         must_leave(&self.node, response)
     }
+
+    async fn wait_for_drain(&self) {
+        self.node.gate.wait_for_end_of_grace().await;
+    }
 }
 
 async fn handle_request(
@@ -95,6 +99,7 @@ async fn handle_request(
             certificate: None,
             access_key_id: Some(access_key_id),
             source_address: connection.remote.to_string(),
+            proxy_address: connection.remote.proxy,
             request_id: meta.request_id.clone(),
             retry_of: meta.retry_of(),
         };

@@ -55,6 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = Listener {
         profile: API_PROFILE,
         quota: Quota { connections: CONNECTIONS_MAX, per_source: CONNECTIONS_MAX },
+        proxies: None,
         tls: certificates.watch(),
         app: Arc::new(EchoApp(
             router.route("/conclave.v1.Kms/Encrypt", post(handle_encrypt)).with_state(()),

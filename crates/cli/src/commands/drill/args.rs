@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use conclave_backup::Location;
+use conclave_client::Endpoint;
 use conclave_pki::RegionName;
 
 use crate::key_arg::OptionalKeyArg;
@@ -51,7 +52,7 @@ pub(crate) struct ReportArgs {
     #[arg(long)]
     pub(super) check: bool,
     /// The longest acceptable recovery time, such as 500ms or 2s. The default is 2s for the leader
-    /// or a node, 3s for a zone or a region, and 60s for a restore.
+    /// or a node, 3s for a zone or a region, 5s with --balancer, and 60s for a restore.
     #[arg(long = "rto", value_name = "DURATION", value_parser = parse_ms)]
     pub(super) rto_ms: Option<u64>,
     /// The directory for the report, as HTML and as JSON.
@@ -72,6 +73,11 @@ pub(crate) struct FailoverArgs {
     /// Cut off nodes with an HSM too, instead of stopping them.
     #[arg(long)]
     pub(super) isolate: bool,
+    /// Send the canary through this load balancer for the API port, such as https://kms.example.com:7400.
+    ///
+    /// The endpoints must still be the nodes, which the drill observes directly.
+    #[arg(long, value_name = "URL")]
+    pub(super) balancer: Option<Endpoint>,
 }
 
 #[derive(Debug, Args)]

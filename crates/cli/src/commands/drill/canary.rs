@@ -4,6 +4,9 @@
 //! decrypts at the next node, writes a tag, and reads the tags back at the next node. The clients
 //! fail over like the clients of any application. Each write stays for [`TAG_SLOTS`] rounds, so the
 //! reads after a failover find a write that the failover has lost.
+//!
+//! With a load balancer, each worker has a connection to the balancer instead. The probes of the
+//! targets always go to the nodes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,26 +56,31 @@ pub(super) struct Canary {
 struct Worker {
     node: String,
     /// Begins at the worker's node.
+    direct: Client,
+    /// Carries the load: `direct`, or a client of the load balancer.
     client: Client,
     key_id: String,
 }
 
 impl Canary {
     /// Connects a worker to each node, and creates the missing keys. Later drills reuse the keys.
-    pub(super) async fn prepare(app: &App, nodes: &[v1::NodeStatus]) -> Result<Self, CliError> {
+    pub(super) async fn prepare(
+        app: &App,
+        nodes: &[v1::NodeStatus],
+        balancer: Option<&Endpoint>,
+    ) -> Result<Self, CliError> {
         let control = app.client_without_request_id()?;
         let endpoints = nodes.iter().map(|node| node.api.parse());
         let mut endpoints = endpoints.collect::<Result<Vec<Endpoint>, _>>()?;
         let mut workers = Vec::new();
         for (number, node) in (1..).zip(nodes) {
-            // Failed attempts are expected, and need no warning.
-            let client = app.client_for(endpoints.clone())?.on_retryable_failure(|_| {});
+            let direct = quiet_client(app, endpoints.clone())?;
+            let client = match balancer {
+                Some(balancer) => quiet_client(app, vec![balancer.clone()])?,
+                None => direct.clone(),
+            };
             let key_id = find_or_create_key(&control, canary_alias(number)).await?;
-            workers.push(Worker {
-                node: node.id.clone(),
-                client: client.with_timeout(CALL_TIMEOUT),
-                key_id,
-            });
+            workers.push(Worker { node: node.id.clone(), direct, client, key_id });
             endpoints.rotate_left(1);
         }
         let canary = Self { workers, log: RefCell::default(), is_stopped: Cell::new(false) };
@@ -104,7 +112,7 @@ impl Canary {
 
     /// A client that begins at the node, for each node.
     pub(super) fn clients(&self) -> impl Iterator<Item = (&String, &Client)> {
-        self.workers.iter().map(|worker| (&worker.node, &worker.client))
+        self.workers.iter().map(|worker| (&worker.node, &worker.direct))
     }
 
     /// Runs the workers and probes the targets until [`Self::stop`], and then removes the tags.
@@ -175,7 +183,7 @@ impl Canary {
 
     /// Calls only the worker's node. A success also brings the worker back to that node.
     async fn probe(&self, worker: &Worker) {
-        let pinned = worker.client.at_first().with_timeout(PROBE_TIMEOUT);
+        let pinned = worker.direct.at_first().with_timeout(PROBE_TIMEOUT);
         while !self.is_stopped.get() {
             let began = Instant::now();
             let request =
@@ -186,6 +194,22 @@ impl Canary {
             tokio::time::sleep(PACE).await;
         }
     }
+}
+
+/// Requires an answer of a node through the load balancer.
+pub(super) async fn check_balancer(app: &App, balancer: &Endpoint) -> Result<(), CliError> {
+    let client = quiet_client(app, vec![balancer.clone()])?.only_open();
+    match client.status(v1::StatusRequest { local_only: true }).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(CliError::NotDone(format!(
+            "no node answers through the load balancer, so no drill began: {error}"
+        ))),
+    }
+}
+
+/// Failed attempts are expected, and need no warning.
+fn quiet_client(app: &App, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
+    Ok(app.client_for(endpoints)?.on_retryable_failure(|_| {}).with_timeout(CALL_TIMEOUT))
 }
 
 /// The alias of the key of worker `number`, from 1.

@@ -12,7 +12,7 @@ use conclave_proto::v1::{AbortDrillRequest, StartDrillRequest, StatusRequest, St
 use futures::future::join_all;
 
 use super::args::FailoverArgs;
-use super::canary::Canary;
+use super::canary::{Canary, check_balancer};
 use super::publish::{Publisher, Signals};
 use super::report::{Check, Report, Target};
 use super::verdict::{Interruption, Observations, judge};
@@ -38,16 +38,25 @@ pub(super) async fn run(
     let client = app.client_without_request_id()?;
     let publisher = Publisher::prepare(app, &client, &args.report).await?;
     let is_group = matches!(kind, "zone" | "region");
-    let rto_target_ms = args.report.rto_ms.unwrap_or(if is_group { 3_000 } else { 2_000 });
+    let rto_target_ms = args.report.rto_ms.unwrap_or(match args.balancer {
+        // The balancer's health checks must notice the fault too.
+        Some(_) => 5_000,
+        None if is_group => 3_000,
+        None => 2_000,
+    });
+    if let Some(balancer) = &args.balancer {
+        check_balancer(app, balancer).await?;
+    }
     let mut nodes = publisher.status.nodes.clone();
     nodes.retain(|node| node.is_voter());
     let canary = match args.report.check {
         true => None,
-        false => Some(Canary::prepare(app, &nodes).await?),
+        false => Some(Canary::prepare(app, &nodes, args.balancer.as_ref()).await?),
     };
     let mut signals = Signals::listen()?;
     let mut report = Report::new(kind, rto_target_ms);
     report.scope = is_group.then(|| target.to_owned());
+    report.balancer = args.balancer.as_ref().map(ToString::to_string);
     let request = StartDrillRequest {
         id: report.id.clone(),
         kind: kind.to_owned(),

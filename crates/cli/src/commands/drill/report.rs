@@ -40,6 +40,8 @@ pub(super) struct Report {
     pub(super) kind: &'static str,
     /// The name of the zone or the region that the drill takes away.
     pub(super) scope: Option<String>,
+    /// The URL of the load balancer through which the canary has called.
+    pub(super) balancer: Option<String>,
     #[serde(flatten)]
     pub(super) origin: Origin,
     pub(super) time: String,
@@ -186,9 +188,11 @@ impl Report {
         let mut rpo = format_rpo(self.lost_writes, self.backup_age_ms);
         rpo.extend(self.acknowledged_writes.map(|writes| format!(" of {writes} acknowledged")));
         let scope = self.scope.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+        let route = self.balancer.as_ref().map(|url| format!(", through the load balancer {url}"));
+        let route = route.unwrap_or_default();
         let Origin { principal, domain, domain_id, version, command_version } = &self.origin;
         [
-            ("drill", format!("{} ({}{scope}: {})", self.id, self.kind, self.subject())),
+            ("drill", format!("{} ({}{scope}: {}){route}", self.id, self.kind, self.subject())),
             ("time", self.time.clone()),
             ("run by", principal.clone()),
             ("domain", format!("{domain} ({domain_id})")),

@@ -3,6 +3,7 @@
 mod authentication;
 mod fairness;
 mod flawed_chain;
+mod load_balancer;
 mod rapid_reset;
 mod rotation;
 mod slow_connections;

@@ -26,6 +26,7 @@ pub(super) enum RawKms {
     Conclave {
         key_arn: String,
         endpoints: Vec<String>,
+        #[serde(rename = "domain_id", alias = "domain")]
         domain: String,
         ca: PathBuf,
         cert: PathBuf,
@@ -91,7 +92,7 @@ impl KmsSection<'_> {
             endpoints.ok_or_else(|| self.refuse("endpoints", "(not shown)", expected))?;
         let expected =
             "takes the id of the sealing domain: 32 hexadecimal digits, from its operators";
-        let domain = domain.parse().map_err(|_| self.refuse("domain", domain, expected))?;
+        let domain = domain.parse().map_err(|_| self.refuse("domain_id", domain, expected))?;
         Ok(ConclaveSettings { endpoints, domain, tls })
     }
 

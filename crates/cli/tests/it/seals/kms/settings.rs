@@ -61,7 +61,7 @@ fn unsafe_or_incomplete_settings_are_refused() {
         (AWS.replace("\"credentials\"", "'link/credentials'"), in_data_dir),
         (AWS.replace(source, "source = 'container', token_file = 'x/../data/token'"), in_data_dir),
         (CONCLAVE.replace("seal.key", "data/seal.key"), in_data_dir),
-        (CONCLAVE.replace("domain =", "# "), "missing field `domain`"),
+        (CONCLAVE.replace("domain =", "# "), "missing field `domain_id`"),
         (CONCLAVE.replace("0123456789abcdef0", "root"), "the id of the sealing domain"),
         (CONCLAVE.replace("\"https://r1.example.test:7400\"", ""), "1 to 32 API addresses"),
         (format!("{AWS}{}", AWS.replace("seal.kms", "seal.previous_kms")), "is also the key"),
