@@ -7,6 +7,14 @@ of AWS KMS, and writes every key operation to an audit log. The package has
 the node, the agent and the command-line client."
 maintainer="${CONCLAVE_MAINTAINER:-The Conclave maintainers <maintainers@conclave.invalid>}"
 
+# install_tools_for FORMAT
+install_tools_for() {
+  case "$1" in
+    rpm) have rpmbuild || install_packages rpm ;;
+    image) [ -d /usr/share/ca-certificates/mozilla ] || install_packages ca-certificates ;;
+  esac
+}
+
 # copy_payload FOLDER: hard links save the copies of a large binary. `sed -i` replaces a file, and so is safe.
 copy_payload() {
   mkdir -p "$(dirname "$1")"
@@ -61,7 +69,6 @@ END
 
 make_rpm() {
   local root="$work/rpm/root"
-  have rpmbuild || install_packages rpm
   copy_payload "$root/usr"
   add_needrestart_rule "$root"
   # The argument of a scriptlet is the number of versions that stay installed: 0 at a removal.
@@ -118,7 +125,6 @@ make_tar() {
 # The image takes the C library and the public CAs from the Debian packages of this machine.
 make_image() {
   local root="$work/image" package library
-  [ -d /usr/share/ca-certificates/mozilla ] || install_packages ca-certificates
   mkdir -p "$root"/{usr/{bin,lib/x86_64-linux-gnu,lib64,share/conclave},etc/ssl/certs,var/lib/dpkg/status.d}
   ln "$work/payload/bin/conclave" "$root/usr/bin/"
   cp "$work"/payload/share/conclave/{conclave.toml,crates.txt,licenses.txt} LICENSE "$root/usr/share/conclave/"

@@ -14,7 +14,7 @@ import sys
 
 Command = tuple[str, ...]
 
-HEADING = re.compile(r"^([A-Z][^\n:]*):\n(?= )", re.MULTILINE)
+HEADING = re.compile(r"^([A-Z][^\n:.,]{0,60}):\n(?= )", re.MULTILINE)
 # A line that begins a command, an option, an argument or an exit code. A description is indented further.
 ITEM = re.compile(r"^ {2,6}(\S.*?)(?: {2,}(.*))?$")
 SUBCOMMAND = re.compile(r"^  ([a-z][a-z0-9-]*)(?:  |$)", re.MULTILINE)
