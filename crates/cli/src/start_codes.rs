@@ -13,9 +13,9 @@
 //!    response.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::{fs, io};
 
 use clap::Args;
 use conclave_client::{Client, ClientError, Reply};
@@ -31,7 +31,12 @@ use conclave_seal::start_code::{Method, SHARE_SEPARATOR, encrypt_request};
 use prost::Message;
 use zeroize::Zeroizing;
 
-use crate::error::CliError;
+use crate::{error::CliError, files};
+
+/// The default of the setting `start_code_file`.
+pub(crate) const NODE_FILE: &str = "/run/conclave/start-code";
+/// A node's file has one line, with a name of at most 63 bytes and a code of 29 bytes.
+const NODE_FILE_BYTES_MAX: usize = 256;
 
 const NO_START_KEYS: &str = "the node does not send its start keys. Use a client certificate. If the node waits with a join \
     token, take `join_token` out of its configuration and start it again. Otherwise another machine may answer in its place";
@@ -51,7 +56,7 @@ pub(crate) struct StartCodes {
         env = "CONCLAVE_START_CODES",
         value_name = "FILE:…",
         value_delimiter = ':',
-        default_value = "/run/conclave/start-code",
+        default_value = NODE_FILE,
         hide_env_values = true
     )]
     files: Vec<PathBuf>,
@@ -59,9 +64,31 @@ pub(crate) struct StartCodes {
 
 /// `NAME=CODE` from the command line, or `NAME CODE` from a node's file.
 #[derive(Clone, Debug)]
-struct NamedCode {
-    name: NodeName,
-    code: StartCode,
+pub(crate) struct NamedCode {
+    pub(crate) name: NodeName,
+    pub(crate) code: StartCode,
+}
+
+impl NamedCode {
+    /// Reads the file that a node writes at each start.
+    ///
+    /// # Errors
+    /// If the file is absent, or has another content. The error never quotes the file.
+    pub(crate) fn read(file: &Path) -> Result<Self, CliError> {
+        const HINT: &str = "give --file with the start_code_file of the node's configuration";
+        let path = file.display();
+        let bytes = match files::read_input(Some(file), NODE_FILE_BYTES_MAX, HINT) {
+            Err(CliError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                return Err(CliError::NotDone(format!(
+                    "{path} does not exist: the node has not started, or waits with a join token. Otherwise {HINT}"
+                )));
+            }
+            read => read?,
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        let line = text.trim_start_matches('\u{feff}').trim();
+        line.parse().map_err(|_| CliError::Usage(format!("{path} holds no start code; {HINT}")))
+    }
 }
 
 impl FromStr for NamedCode {

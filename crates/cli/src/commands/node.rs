@@ -29,12 +29,25 @@ use crate::{
     commands::status::{members, node_json, nodes_table, state},
     error::CliError,
     output::{or_dash, table, with_meta},
-    start_codes::StartCodes,
+    start_codes::{self, NamedCode, StartCodes},
     values::Member,
 };
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
+    #[command(flatten)]
+    Member(Box<MemberCommand>),
+    /// Print the start code of the node on this machine or in this container. Needs no certificate.
+    StartCode {
+        /// The start_code_file of the node's configuration.
+        #[arg(long, value_name = "FILE", default_value = start_codes::NODE_FILE)]
+        file: PathBuf,
+    },
+}
+
+/// The commands that call the cluster.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MemberCommand {
     /// Add running nodes with empty data directories, all in one membership change.
     Add {
         /// The node's name and its peer listener.
@@ -151,25 +164,36 @@ impl AdmissionArgs {
 }
 
 pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError> {
+    match command {
+        NodeCommand::Member(command) => call_cluster(app, *command).await,
+        NodeCommand::StartCode { file } => {
+            let NamedCode { name, code } = NamedCode::read(&file)?;
+            let json = json!({ "name": name.as_ref(), "start_code": code.to_string() });
+            app.show(&json, |out| writeln!(out, "{name} {code}"))
+        }
+    }
+}
+
+async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        NodeCommand::Add { nodes, admission, force } => {
+        MemberCommand::Add { nodes, admission, force } => {
             let request = AddNodesRequest { force, ..admission.request_for(&nodes)? };
             add(app, &client, request).await
         }
-        NodeCommand::Remove { name, compromised: true, deal, .. } => {
+        MemberCommand::Remove { name, compromised: true, deal, .. } => {
             let client =
                 app.wait("waiting for the cluster", pin_to_other_node(&client, &name)).await?;
             deal::run(app, &client, &deal, Some(&name)).await
         }
-        NodeCommand::Remove { name, force, .. } => {
+        MemberCommand::Remove { name, force, .. } => {
             let request = RemoveNodeRequest { name: name.to_string(), force };
             let reply = app.wait("removing", client.remove_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
                 writeln!(out, "{name} is removed; stop it and wipe its data directory")
             })
         }
-        NodeCommand::Exclude { name } => {
+        MemberCommand::Exclude { name } => {
             let request = ExcludeNodeRequest { name: name.to_string() };
             let reply = app.wait("excluding", client.exclude_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
@@ -180,7 +204,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
                 )
             })
         }
-        NodeCommand::Drain { name } => {
+        MemberCommand::Drain { name } => {
             let request = DrainNodeRequest { name: name.to_string(), drained: true };
             let reply = app.wait("draining", client.drain_node(request)).await?;
             let spare = reply.value.spare_voters;
@@ -202,23 +226,23 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
                 )
             })
         }
-        NodeCommand::Undrain { name } => {
+        MemberCommand::Undrain { name } => {
             let request = DrainNodeRequest { name: name.to_string(), drained: false };
             let reply = app.wait("undraining", client.drain_node(request)).await?;
             let json = json!({ "name": name.as_ref(), "drained": false });
             app.show(&with_meta(json, &reply), |out| writeln!(out, "{name} serves again"))
         }
-        NodeCommand::Replace { node, admission } => {
+        MemberCommand::Replace { node, admission } => {
             let request = AddNodesRequest { replace: true, ..admission.request_for(&[node])? };
             add(app, &client, request).await
         }
-        NodeCommand::SetRegion { name, region, approvals, force } => {
+        MemberCommand::SetRegion { name, region, approvals, force } => {
             set_region(app, &client, region.location_of(&name), &approvals, force).await
         }
-        NodeCommand::Token { name, out, share_files, valid_hours } => {
+        MemberCommand::Token { name, out, share_files, valid_hours } => {
             create_join_token(app, &client, &name, &out, &share_files, valid_hours).await
         }
-        NodeCommand::List => {
+        MemberCommand::List => {
             let nodes = members(app, &client).await?;
             let listed: Vec<Value> = nodes.iter().map(node_json).collect();
             app.show(&json!({ "nodes": listed }), |out| {
@@ -302,7 +326,8 @@ async fn create_join_token(
 ) -> Result<(), CliError> {
     let domain = app.domain().ok_or_else(|| {
         CliError::Usage(
-            "set CONCLAVE_DOMAIN to the domain id: the new node enters this domain only".to_owned(),
+            "set CONCLAVE_DOMAIN_ID to the domain id: the new node enters this domain only"
+                .to_owned(),
         )
     })?;
     let request = StatusRequest { local_only: false };

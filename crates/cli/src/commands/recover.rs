@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::operator::{self, OperatorCommand, RecoverArgs, shares::read_shares},
+    commands::operator::{self, OperatorCommand, RecoverArgs, shares::read_or_prompt},
     error::CliError,
     output::{lines, or_dash, printable, with_meta},
     time::utc,
@@ -83,9 +83,10 @@ pub(crate) struct BeginArgs {
     /// The configuration of the new node. The command creates the configured data_dir.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// A file with an operator share; repeat for k shares. The shares stay on this machine, and
-    /// prove that the disk was not modified while the node was stopped.
-    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    /// A file with an operator share; repeat for k shares. By default, the command prompts for
+    /// shares. The shares stay on this machine, and prove that the disk was not modified while the
+    /// node was stopped.
+    #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
     /// Confirm without a prompt that the other disks are permanently gone, and accept the losses.
     #[arg(long)]
@@ -138,7 +139,7 @@ async fn inspect(app: &App, source: &RecoveryInput) -> Result<SourceSummary, Cli
 /// Creates the data directory. The losses are printed first, even with `--yes`.
 async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
-    let shares = read_shares(&args.share_files)?;
+    let shares = read_or_prompt(app, &args.share_files)?;
     let summary = inspect(app, &source).await?;
     let options = args.flags.options();
     recovery::check_target(&args.config, &summary.terms, &options)?;

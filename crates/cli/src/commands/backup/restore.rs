@@ -21,7 +21,7 @@ use super::{
 use crate::{
     app::App,
     commands::{
-        operator::shares::read_shares,
+        operator::shares::read_or_prompt,
         recover::{self, RecoveryFlags},
     },
     error::CliError,
@@ -38,8 +38,9 @@ pub(crate) struct RestoreArgs {
     /// The configuration of the new node. The command creates the configured data_dir.
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     config: Option<PathBuf>,
-    /// A file with an operator share; repeat for k shares. The shares stay on this machine.
-    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    /// A file with an operator share; repeat for k shares. By default, the command prompts for
+    /// shares. The shares stay on this machine.
+    #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
     /// A file from `conclave audit export` that is newer than the backup, to list the losses;
     /// repeat for incremental exports.
@@ -61,7 +62,7 @@ const OLD_NODES_WARNING: &str = "\nThe old nodes must never run again: two clust
 two histories. To rehearse a restore, use `conclave drill restore`.\n";
 
 pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
-    let shares = read_shares(&args.share_files)?;
+    let shares = read_or_prompt(app, &args.share_files)?;
     let repository = Repository::open(&args.location)?;
     let id = &repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default();
     let domain = domain_of(&shares)?;

@@ -1,9 +1,11 @@
-//! Reads and writes the files with operator shares.
+//! Reads and writes the files with operator shares, and prompts for shares.
 //!
 //! *Operator shares* are the Shamir shares with which people unseal nodes and approve actions.
 //! `operator init` and `operator deal` call `share_paths` first, and write the new shares before
 //! asking the node to commit the shares.
 
+use std::fmt::Display;
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -12,6 +14,7 @@ use conclave_seal::operator_share::OperatorShare;
 use zeroize::Zeroizing;
 
 use crate::{
+    app::App,
     error::CliError,
     files,
     values::{Recipient, ShareScheme},
@@ -19,6 +22,9 @@ use crate::{
 
 /// A share is one line of text.
 const SHARE_BYTES_MAX: usize = 4096;
+
+/// The number of mistyped shares after which a prompt gives up.
+pub(super) const TYPING_ERRORS_MAX: u32 = 5;
 
 /// The file beside new shares with their domain id.
 pub(super) const DOMAIN_ID_FILE: &str = "domain-id";
@@ -104,6 +110,68 @@ pub(super) fn write_domain_id(new_shares: &NewSharesArgs, domain_id: &str) -> Re
 
 pub(crate) fn read_shares(files: &[PathBuf]) -> Result<Vec<Zeroizing<String>>, CliError> {
     files.iter().map(|path| read_share(path)).collect()
+}
+
+/// Reads the share files. Without files, prompts for as many shares as the first share demands.
+pub(crate) fn read_or_prompt(
+    app: &App,
+    files: &[PathBuf],
+) -> Result<Vec<Zeroizing<String>>, CliError> {
+    if !files.is_empty() {
+        return read_shares(files);
+    }
+    let mut texts = Vec::new();
+    let mut shares = Vec::new();
+    let mut errors = 0;
+    loop {
+        let typed = prompt_for_share(texts.len() + 1)?;
+        if typed.is_empty() {
+            let message = format!("stopped after {} shares; nothing was changed", texts.len());
+            return Err(CliError::NotDone(message));
+        }
+        match parse_next_share(&typed, &shares) {
+            Ok(share) => {
+                let threshold = usize::from(share.threshold);
+                shares.push(share);
+                texts.push(typed);
+                app.print_note(&format!("{} of {threshold} shares", texts.len()));
+                if texts.len() >= threshold {
+                    return Ok(texts);
+                }
+            }
+            Err(problem) if errors < TYPING_ERRORS_MAX => {
+                errors += 1;
+                app.print_note(&format!("{problem}; try again, or press Enter to stop"));
+            }
+            Err(problem) => return Err(CliError::Usage(problem)),
+        }
+    }
+}
+
+/// Decodes a typed share, which must be a further share of the same set as `earlier`.
+fn parse_next_share(text: &str, earlier: &[OperatorShare]) -> Result<OperatorShare, String> {
+    let next = OperatorShare::from_text(text).map_err(|error| error.to_string())?;
+    if earlier.iter().any(|it| it.domain != next.domain || it.generation != next.generation) {
+        return Err("this share is of another domain or generation than the first".to_owned());
+    }
+    if earlier.iter().any(|it| it.share.x == next.share.x) {
+        return Err("this share was given already".to_owned());
+    }
+    Ok(next)
+}
+
+/// Reads a line from the terminal, without an echo.
+pub(super) fn prompt_for_share(number: impl Display) -> Result<Zeroizing<String>, CliError> {
+    if !std::io::stdin().is_terminal() {
+        let message =
+            "cannot prompt for shares without a terminal; give --share-file FILE for each share";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    let prompt = format!("Operator share {number} (not shown): ");
+    let typed = tokio::task::block_in_place(|| rpassword::prompt_password(prompt));
+    let failed = |source| CliError::File { verb: "read", path: "the terminal".into(), source };
+    let typed = Zeroizing::new(typed.map_err(failed)?);
+    Ok(Zeroizing::new(typed.trim().to_owned()))
 }
 
 /// Reads and decodes a share, to sign with the share on this machine.

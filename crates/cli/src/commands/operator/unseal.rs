@@ -7,24 +7,20 @@
 //! 2. `share-ready`: the node has its own share, and waits for the shares of other nodes.
 //! 3. `open`: the node has the root key and serves.
 
-use std::{io::IsTerminal, path::PathBuf};
+use std::path::PathBuf;
 
 use conclave_client::{Client, ClientError};
 use conclave_proto::NodeState;
 use conclave_proto::v1::UnsealProgress;
 use serde_json::json;
-use zeroize::Zeroizing;
 
-use super::shares::read_shares;
+use super::shares::{TYPING_ERRORS_MAX, prompt_for_share, read_shares};
 use crate::{
     app::App,
     error::CliError,
     output::{printable, with_meta},
     start_codes::StartKey,
 };
-
-/// The number of mistyped shares after which the prompt gives up.
-const TYPING_ERRORS_MAX: u32 = 5;
 
 pub(super) async fn run(
     app: &App,
@@ -62,20 +58,10 @@ async fn prompt_for_shares(
     client: &Client,
     start_key: &StartKey,
 ) -> Result<conclave_client::Reply<UnsealProgress>, CliError> {
-    if !std::io::stdin().is_terminal() {
-        let message =
-            "cannot prompt for shares without a terminal; give --share-file FILE for each share";
-        return Err(CliError::Usage(message.to_owned()));
-    }
     let mut errors = 0;
     let mut given = 0;
     loop {
-        let prompt = format!("Operator share {} (not shown): ", given + 1);
-        let typed = tokio::task::block_in_place(|| rpassword::prompt_password(prompt));
-        let typed =
-            typed.map(|typed| Zeroizing::new(typed.trim().to_owned())).map_err(|source| {
-                CliError::File { verb: "read", path: PathBuf::from("the terminal"), source }
-            })?;
+        let typed = prompt_for_share(given + 1)?;
         if typed.is_empty() {
             return Err(CliError::NotDone(format!(
                 "stopped after {given} shares; the node keeps them in memory until it stops"

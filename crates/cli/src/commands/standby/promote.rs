@@ -11,7 +11,7 @@ use conclave_server::recovery::{
 use serde_json::{Value, json};
 
 use crate::app::App;
-use crate::commands::operator::shares::read_shares;
+use crate::commands::operator::shares::read_or_prompt;
 use crate::commands::recover::{self, RecoveryFlags};
 use crate::error::CliError;
 use crate::output::printable;
@@ -22,8 +22,9 @@ pub(crate) struct PromoteArgs {
     /// The configuration of this standby. The node must be stopped.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// A file with an operator share; repeat for k shares. The shares stay on this machine.
-    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    /// A file with an operator share; repeat for k shares. By default, the command prompts for
+    /// shares. The shares stay on this machine.
+    #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
     /// Confirm without a prompt that these silent members are switched off, and accept the loss of
     /// their last writes.
@@ -34,7 +35,7 @@ pub(crate) struct PromoteArgs {
 }
 
 pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
-    let (shares, options) = (read_shares(&args.share_files)?, args.flags.options());
+    let (shares, options) = (read_or_prompt(app, &args.share_files)?, args.flags.options());
     let promotion = Promotion::prepare(&args.config, &shares, &options);
     let promotion = app.wait("reading", promotion).await?;
     let summary = promotion.summary().clone();

@@ -7,3 +7,4 @@ pub mod monitoring;
 mod restore;
 mod rolling_upgrade;
 mod upgrade;
+mod without_shell;
