@@ -195,7 +195,7 @@ fn first_operator(
 
 /// Whether the AWS SDKs take `name` as a region. The SDKs require a DNS label that is not a number,
 /// and read the word `fips` as a request for another endpoint.
-fn is_region_name(name: &str) -> bool {
+pub fn is_region_name(name: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let is_label = name.bytes().all(fits) && !name.starts_with('-') && !name.ends_with('-');
     let is_number = name.bytes().all(|byte| byte.is_ascii_digit());

@@ -5,10 +5,9 @@
 //! cluster does not know this key.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use conclave_aws::AwsError;
 use conclave_aws::sigv4::Signature;
@@ -18,8 +17,9 @@ use hyper::StatusCode;
 use hyper::http::request::Parts;
 use zeroize::Zeroizing;
 
+use super::port::unix_ms;
 use crate::error::CliError;
-use crate::files::{self, credentials_file};
+use crate::files::credentials_file;
 
 /// The id of the agent's key. The agent refuses files with other ids, so that it never takes over
 /// a file with credentials for AWS or for the cluster.
@@ -29,31 +29,17 @@ const FILE_BYTES_MAX: u64 = 4096;
 
 pub(crate) struct LocalAccessKey {
     secret: Secret,
-    /// The Unix time of the oldest valid signature.
-    valid_from_ms: u64,
 }
 
 impl LocalAccessKey {
     /// Reads the key, or generates the key on the first start. Clients therefore keep working
     /// across restarts of the agent.
-    ///
-    /// Call this function after binding the port. Another user may have had the port, and may have
-    /// recorded signed requests. So the function waits for the next second, and only signatures
-    /// from that second on are valid.
-    pub(crate) async fn activate(path: &Path) -> Result<Self, CliError> {
+    pub(crate) fn load_or_create(path: &Path) -> Result<Self, CliError> {
         if !path.exists() {
-            let secret = hex::encode(Key::generate(&mut SystemEntropy).expose());
-            files::write_output(
-                Some(path),
-                credentials_file(ID, &secret).as_bytes(),
-                files::SECRET,
-            )?;
+            let failed = |source| CliError::File { verb: "write", path: path.to_owned(), source };
+            create_file(path).map_err(failed)?;
         }
-        let secret = read_secret(path)?;
-        let now_ms = unix_ms();
-        let valid_from_ms = (now_ms + 1).next_multiple_of(1000);
-        tokio::time::sleep(Duration::from_millis(valid_from_ms - now_ms)).await;
-        Ok(Self { secret, valid_from_ms })
+        Ok(Self { secret: read_secret(path)? })
     }
 
     /// The secret access key, for the environment of `conclave dev`.
@@ -61,20 +47,40 @@ impl LocalAccessKey {
         String::from_utf8_lossy(self.secret.expose()).into_owned()
     }
 
-    /// Checks that the request is signed with this key, within 15 minutes of the local clock.
-    pub(super) fn verify(&self, head: &Parts, request: &AwsRequest) -> Result<(), AwsError> {
+    /// Checks that the request is signed with this key, within 15 minutes of the local clock, and
+    /// not before the Unix time `valid_from_ms`.
+    pub(super) fn verify(
+        &self,
+        head: &Parts,
+        request: &AwsRequest,
+        valid_from_ms: u64,
+    ) -> Result<(), AwsError> {
         let signature = Signature::parse(head, &request.body)?;
         if !signature.is_valid((signature.access_key_id == ID).then_some(&self.secret)) {
             return Err(AwsError::unrecognized_client());
         }
         signature.check_scope(request, unix_ms())?;
-        if signature.date_ms < self.valid_from_ms {
+        if signature.date_ms < valid_from_ms {
             // After this status, an SDK retries with a new signature.
             let message = "the request was signed before the agent started; retry";
             let error = AwsError::refusal("KMSInternalException", message);
             return Err(AwsError { status: StatusCode::SERVICE_UNAVAILABLE, ..error });
         }
         Ok(())
+    }
+}
+
+/// Creates a complete file with a new key and mode 600. If another agent creates the file at the
+/// same moment, the first file stays, and both agents use its key.
+fn create_file(path: &Path) -> io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let secret = Zeroizing::new(hex::encode(Key::generate(&mut SystemEntropy).expose()));
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    file.write_all(Zeroizing::new(credentials_file(ID, &secret)).as_bytes())?;
+    file.as_file().sync_all()?;
+    match file.persist_noclobber(path) {
+        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
+        _ => File::open(dir)?.sync_all(),
     }
 }
 
@@ -103,9 +109,4 @@ fn read_secret(path: &Path) -> Result<Secret, CliError> {
         }
         _ => refused("is not a file of the agent; give the name of a new file"),
     }
-}
-
-fn unix_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or_default()
 }

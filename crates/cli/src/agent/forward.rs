@@ -13,15 +13,14 @@ use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
 use tonic::Code;
 
-use super::credentials::LocalAccessKey;
+use super::entrance::Admission;
 use super::routes::Routes;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Forwarder {
     pub(super) routes: Arc<Routes>,
-    /// `None` on a Unix socket, where the kernel has checked the caller.
-    pub(super) access_key: Option<LocalAccessKey>,
+    pub(super) admission: Admission,
 }
 
 impl Forwarder {
@@ -64,9 +63,7 @@ impl Forwarder {
         let slow = |_| AwsError::refusal("RequestTimeoutException", "the body took too long");
         let request =
             tokio::time::timeout(BODY_TIMEOUT, exchange.read(head, body)).await.map_err(slow)??;
-        if let Some(access_key) = &self.access_key {
-            access_key.verify(head, &request)?;
-        }
+        self.admission.check(head, &request)?;
         Ok(request)
     }
 }

@@ -7,9 +7,12 @@
 //!
 //! With profiles, the agent serves several domains, and the region of a signature chooses among them.
 
+mod connections;
 mod credentials;
+mod entrance;
 mod forward;
 mod listener;
+mod port;
 mod routes;
 
 use std::net::SocketAddr;
@@ -21,10 +24,11 @@ use clap::{ArgGroup, Args, ValueEnum};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::connections::Connections;
 pub(crate) use self::credentials::{ID as ACCESS_KEY_ID, LocalAccessKey};
+pub(crate) use self::entrance::Entrance;
 use self::forward::Forwarder;
-use self::listener::Connections;
-pub(crate) use self::listener::Listener;
+pub(crate) use self::port::ReservedPort;
 pub(crate) use self::routes::Routes;
 use crate::tls_files::{Issuers, RenewalPolicy};
 use crate::{app::App, error::CliError};
@@ -39,7 +43,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "IP:PORT", group = "address", requires = "credentials_file", value_parser = parse_loopback)]
     listen: Option<SocketAddr>,
     /// The AWS credentials file for the clients of --listen. The agent creates a missing file, with
-    /// mode 600. Only this agent accepts the file's access key.
+    /// mode 600, before it opens the port. Only this agent accepts the file's access key.
     #[arg(long, value_name = "FILE", conflicts_with = "socket")]
     credentials_file: Option<PathBuf>,
     /// A Unix socket for HTTP, created with mode 600. Requests need no signature; with profiles,
@@ -86,24 +90,23 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
         None => {
             return Err(CliError::Usage(
                 "no domain id, so the agent could not tell a node from a thief of its TLS key; set \
-                 CONCLAVE_DOMAIN or --domain-id to the id that `conclave operator init` printed"
+                 CONCLAVE_DOMAIN_ID or --domain-id to the id that `conclave operator init` printed"
                     .to_owned(),
             ));
         }
     };
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
-    let listener = match (args.listen, args.socket) {
-        (Some(address), _) => Listener::on_port(address).await?,
-        (None, path) => {
-            Listener::on_socket(path.expect("clap requires an address"), args.allow_group)?
+    let entrance = match args.listen.zip(args.credentials_file) {
+        Some((address, path)) => {
+            let port = ReservedPort::reserve(address)?;
+            Entrance::with_key(port, LocalAccessKey::load_or_create(&path)?).await?
+        }
+        None => {
+            Entrance::on_socket(args.socket.expect("clap requires an address"), args.allow_group)?
         }
     };
-    let access_key = match &args.credentials_file {
-        Some(path) => Some(LocalAccessKey::activate(path).await?),
-        None => None,
-    };
-    let endpoint = listener.endpoint();
+    let endpoint = entrance.listener.endpoint();
     let mut json = json!({ "endpoint": endpoint });
     let regions = routes.regions();
     if !regions.is_empty() {
@@ -123,22 +126,20 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
             _ = interrupt.recv() => {}
         }
     };
-    serve(listener, access_key, routes, args.renew.policy(), &|line| app.print_note(line), stop)
-        .await;
+    serve(entrance, routes, args.renew.policy(), &|line| app.print_note(line), stop).await;
     Ok(())
 }
 
 /// Serves until `stop` completes, and then drains the connections. `log` gets the warnings.
 pub(crate) async fn serve(
-    listener: Listener,
-    access_key: Option<LocalAccessKey>,
+    Entrance { listener, admission }: Entrance,
     routes: Routes,
     renewal: Option<RenewalPolicy>,
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {
     let routes = Arc::new(routes);
-    let mut connections = Connections::new(Forwarder { routes: Arc::clone(&routes), access_key });
+    let mut connections = Connections::new(Forwarder { routes: Arc::clone(&routes), admission });
     let accepting = async {
         loop {
             connections.serve(listener.accept(log).await);

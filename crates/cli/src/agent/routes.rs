@@ -21,6 +21,8 @@ pub(crate) struct Routes {
     list: Vec<Route>,
     /// The region of unsigned requests.
     unsigned_region: Option<String>,
+    /// Whether the only domain serves the requests for all regions.
+    ignores_region: bool,
 }
 
 struct Route {
@@ -32,10 +34,16 @@ struct Route {
 
 impl Routes {
     /// Sends every request to one domain, whose nodes check the region.
-    pub(super) fn single(client: &Client, tls: TlsFiles) -> Self {
+    pub(crate) fn single(client: &Client, tls: TlsFiles) -> Self {
         // The health checks report failures, so calls report none.
         let client = client.balanced().on_retryable_failure(|_| ());
-        Self { list: vec![Route { region: None, client, tls }], unsigned_region: None }
+        let list = vec![Route { region: None, client, tls }];
+        Self { list, unsigned_region: None, ignores_region: false }
+    }
+
+    /// Sends every request to one domain, whatever region the request names.
+    pub(crate) fn single_for_any_region(client: &Client, tls: TlsFiles) -> Self {
+        Self { ignores_region: true, ..Self::single(client, tls) }
     }
 
     /// Serves each profile under its name. Opens no connection.
@@ -52,7 +60,11 @@ impl Routes {
             let region = Some(profile.name.clone());
             list.push(Route { region, client: client.balanced(), tls: profile.tls.clone() });
         }
-        Ok(Self { list, unsigned_region: unsigned_region.map(str::to_owned) })
+        Ok(Self {
+            list,
+            unsigned_region: unsigned_region.map(str::to_owned),
+            ignores_region: false,
+        })
     }
 
     /// Empty without profiles.
@@ -68,6 +80,9 @@ impl Routes {
         request: &mut AwsRequest,
     ) -> Result<&Client, AwsError> {
         if let [Route { region: None, client, .. }] = &self.list[..] {
+            if self.ignores_region {
+                request.region.clear();
+            }
             return Ok(client);
         }
         // An unreadable signature, or a signature in the query, may name another region than the

@@ -12,8 +12,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use conclave_client::{Client, ClientConfig, Endpoint};
-use conclave_pki::TlsFiles;
+use conclave_client::{Client, ClientConfig};
 use conclave_proto::v1;
 use conclave_seal::membership::Placement;
 use zeroize::Zeroizing;
@@ -66,7 +65,7 @@ pub(super) async fn initialize_cluster(
     let plan = v1::InitPlan {
         members,
         domain: topology.domain.clone(),
-        account: "000000000000".to_owned(),
+        account: topology.account.as_str().to_owned(),
         shares: OPERATOR_SHARES,
         threshold: OPERATOR_THRESHOLD,
         principal: "operator".to_owned(),
@@ -115,18 +114,8 @@ pub(super) async fn initialize_cluster(
 }
 
 fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {
-    let pki = layout.staged_pki();
-    let files = TlsFiles {
-        ca: pki.join("ca.pem"),
-        cert: pki.join(format!("{name}.pem")),
-        key: pki.join(format!("{name}.key")),
-    };
-    let endpoints = layout
-        .nodes
-        .iter()
-        .map(|node| format!("https://{}", node.api).parse())
-        .collect::<Result<Vec<Endpoint>, _>>()?;
-    let tls = load_tls(&files)?;
+    let endpoints = layout.parse_endpoints()?;
+    let tls = load_tls(&layout.staged_tls_files(name))?;
     Ok(Client::new(ClientConfig {
         endpoints,
         domain: None,

@@ -3,21 +3,24 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use conclave_client::{Client, Endpoint, TIMEOUT_DEFAULT};
 use conclave_pki::{
-    CertificateAuthority, ClusterName, NodeName, PrincipalName, create_ca, write_private,
+    CertificateAuthority, ClusterName, NodeName, PrincipalName, TlsFiles, create_ca, write_private,
     write_public,
 };
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::ports::Ports;
-use super::shell::{Environment, file_error};
+use super::shell::{ENV_FILE, Environment, file_error};
 use super::softhsm::SoftHsm;
 use super::topology::Site;
+use crate::app::ClientOptions;
 use crate::error::CliError;
+use crate::tls_files::load_tls;
 
 /// The cluster's name in its certificates.
 const CLUSTER: &str = "dev";
@@ -153,6 +156,20 @@ impl Layout {
         self.nodes.iter().map(|node| format!("https://{}", node.api)).collect()
     }
 
+    pub(super) fn parse_endpoints(&self) -> Result<Vec<Endpoint>, CliError> {
+        Ok(self.endpoints().iter().map(|url| url.parse()).collect::<Result<_, _>>()?)
+    }
+
+    /// A client with all roles, and its files. Call after [`Layout::publish_client_files`].
+    pub(super) fn dev_client(&self) -> Result<(Client, TlsFiles), CliError> {
+        let files = tls_files(&self.dir, DEV_PRINCIPAL);
+        let domain_id = self.identity.get().and_then(|(id, _)| id.parse().ok());
+        let domain_id = domain_id.ok_or(CliError::Protocol("the domain id is malformed"))?;
+        let options = ClientOptions { timeout: TIMEOUT_DEFAULT, recovery_file: None };
+        let client = options.create(self.parse_endpoints()?, Some(domain_id), load_tls(&files)?)?;
+        Ok((client, files))
+    }
+
     /// The table for a file of profiles in the parent directory.
     pub(super) fn profile(&self, name: &str) -> String {
         let (domain_id, audit_key) = self.identity.get().cloned().unwrap_or_default();
@@ -188,9 +205,9 @@ impl Layout {
         Ok(())
     }
 
-    /// The directory of the certificates before [`Layout::publish`].
-    pub(super) fn staged_pki(&self) -> PathBuf {
-        self.staging.join("pki")
+    /// The TLS files of a principal before [`Layout::publish_client_files`].
+    pub(super) fn staged_tls_files(&self, principal: &str) -> TlsFiles {
+        tls_files(&self.staging, principal)
     }
 
     /// Writes each operator share to a separate file.
@@ -208,8 +225,14 @@ impl Layout {
         let _ = self.identity.set((hex::encode(domain_id), audit_key));
     }
 
-    /// Writes `env` and `cluster.json`, then renames all client files into place.
-    pub(super) fn publish(&self, pids: &BTreeMap<String, u32>) -> Result<(), CliError> {
+    /// Writes `env`, then renames the files of the clients into place.
+    pub(super) fn publish_client_files(&self, environment: &Environment) -> Result<(), CliError> {
+        environment.write(&self.staging)?;
+        ["pki", "operator-shares", ENV_FILE].into_iter().try_for_each(|name| self.unstage(name))
+    }
+
+    /// Writes `cluster.json`. Scripts take this file as the sign that everything serves.
+    pub(super) fn publish_description(&self, pids: &BTreeMap<String, u32>) -> Result<(), CliError> {
         let nodes: Vec<_> = self
             .nodes
             .iter()
@@ -230,13 +253,13 @@ impl Layout {
             .collect();
         let cluster = format!("{:#}\n", json!({ "cluster": CLUSTER, "nodes": nodes }));
         write_public(&self.staging.join("cluster.json"), cluster.as_bytes())?;
-        write_public(&self.staging.join("env"), self.environment().to_script().as_bytes())?;
-        for name in ["pki", "operator-shares", "env", "cluster.json"] {
-            let to = self.dir.join(name);
-            fs::rename(self.staging.join(name), &to)
-                .map_err(|error| file_error("write", &to, error))?;
-        }
+        self.unstage("cluster.json")?;
         fs::remove_dir(&self.staging).map_err(|error| file_error("remove", &self.staging, error))
+    }
+
+    fn unstage(&self, name: &str) -> Result<(), CliError> {
+        let to = self.dir.join(name);
+        fs::rename(self.staging.join(name), &to).map_err(|error| file_error("write", &to, error))
     }
 
     /// The client environment for the principal with all roles.
@@ -252,7 +275,10 @@ impl Layout {
             ("CONCLAVE_CA_CERT", path("ca.pem".to_owned())),
             ("CONCLAVE_CLIENT_CERT", path(format!("{DEV_PRINCIPAL}.pem"))),
             ("CONCLAVE_CLIENT_KEY", path(format!("{DEV_PRINCIPAL}.key"))),
+            // Scripts read and override the older name. The newer name would take precedence, so
+            // the newer name is empty, which counts as absent.
             ("CONCLAVE_DOMAIN", domain_id),
+            ("CONCLAVE_DOMAIN_ID", String::new()),
             ("CONCLAVE_AUDIT_KEY", audit_key),
             // The user's own profiles would lead the commands to a real domain.
             ("CONCLAVE_PROFILE", String::new()),
@@ -263,6 +289,15 @@ impl Layout {
             variables.push(("CONCLAVE_SIGV4_ENDPOINTS", endpoints.join(",")));
         }
         Environment { set: variables.into_iter().collect(), unset: &[] }
+    }
+}
+
+fn tls_files(dir: &Path, principal: &str) -> TlsFiles {
+    let pki = dir.join("pki");
+    TlsFiles {
+        ca: pki.join("ca.pem"),
+        cert: pki.join(format!("{principal}.pem")),
+        key: pki.join(format!("{principal}.key")),
     }
 }
 

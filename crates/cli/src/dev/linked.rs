@@ -1,9 +1,6 @@
-//! The additions of `conclave dev --domains`: the links, the profiles and the agent.
+//! The additions of `conclave dev --domains`: the links and the profiles.
 
-use std::fs::File;
-use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use conclave_client::TIMEOUT_DEFAULT;
@@ -12,17 +9,16 @@ use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::operator_share::OperatorShare;
 use futures::future::try_join_all;
 
+use super::agent::CREDENTIALS_FILE;
 use super::init::Operators;
 use super::layout::Layout;
-use super::shell::{Environment, file_error};
+use super::shell::{ENV_FILE, Environment};
 use super::topology::Topology;
-use crate::agent::{self, ACCESS_KEY_ID, Listener, LocalAccessKey, Routes};
+use crate::agent::Routes;
 use crate::app::{ClientOptions, Profiles};
 use crate::error::CliError;
 use crate::files;
 
-const ENV_FILE: &str = "env";
-const CREDENTIALS_FILE: &str = "aws-credentials";
 /// The time limit until all links are active.
 const LINK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Each poll makes an audit entry.
@@ -107,59 +103,18 @@ fn ordered_pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
     all.filter(|(own, other)| own != other)
 }
 
-/// The agent for all domains. The agent runs inside `dev`, and so cannot outlive `dev`.
-pub(super) struct DevAgent {
-    dir: PathBuf,
-    listener: Listener,
-    access_key: LocalAccessKey,
-}
-
-impl DevAgent {
-    /// Takes a free port, and creates the access key.
-    pub(super) async fn bind(dir: &Path) -> Result<Self, CliError> {
-        let listener = Listener::on_port(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
-        let access_key = LocalAccessKey::activate(&dir.join(CREDENTIALS_FILE)).await?;
-        Ok(Self { dir: dir.to_owned(), listener, access_key })
-    }
-
-    /// Writes the profiles and `env`, after the domains have published their files. Returns the
-    /// variables, in which the first domain is the default, and the future that serves.
-    pub(super) fn publish(
-        self,
-        domains: &[Domain<'_>],
-    ) -> Result<(Environment, impl Future<Output = ()> + use<>), CliError> {
-        let Self { dir, listener, access_key } = self;
-        let path = dir.join("profiles.toml");
-        let tables: Vec<_> =
-            domains.iter().map(|(it, layout)| layout.profile(&it.domain)).collect();
-        files::write_output(Some(&path), tables.join("\n").as_bytes(), files::PUBLIC)?;
-        let profiles = Profiles::load(&path).map_err(CliError::Usage)?;
-        let options = ClientOptions { timeout: TIMEOUT_DEFAULT, recovery_file: None };
-        let routes = Routes::by_region(&profiles, None, &options)?;
-
-        let (first, layout) = domains[0];
-        let mut environment = layout.environment();
-        // These settings for real AWS would take precedence, or would travel with each request.
-        environment.unset = &["AWS_PROFILE", "AWS_SESSION_TOKEN"];
-        environment.set.extend([
-            ("CONCLAVE_PROFILES", path.display().to_string()),
-            ("AWS_ENDPOINT_URL_KMS", listener.endpoint()),
-            ("AWS_ENDPOINT_URL_STS", listener.endpoint()),
-            ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID.to_owned()),
-            ("AWS_SECRET_ACCESS_KEY", access_key.expose_secret()),
-            ("AWS_REGION", first.domain.clone()),
-            ("AWS_DEFAULT_REGION", first.domain.clone()),
-        ]);
-        let path = dir.join("agent.log");
-        let log_file = File::create(&path).map_err(|error| file_error("create", &path, error))?;
-        let script = environment.to_script();
-        files::write_output(Some(&dir.join(ENV_FILE)), script.as_bytes(), files::SECRET)?;
-        let serving = async move {
-            // A failure of the log cannot be reported anywhere.
-            let log = |line: &str| drop(writeln!(&log_file, "{line}"));
-            agent::serve(listener, Some(access_key), routes, None, &log, std::future::pending())
-                .await;
-        };
-        Ok((environment, serving))
-    }
+/// Writes the profiles into `dir`, after the domains have published their client files, and names
+/// the file in `environment`. Returns the agent's routes to the domains.
+pub(super) fn publish_profiles(
+    dir: &Path,
+    domains: &[Domain<'_>],
+    environment: &mut Environment,
+) -> Result<Routes, CliError> {
+    let path = dir.join("profiles.toml");
+    let tables: Vec<_> = domains.iter().map(|(it, layout)| layout.profile(&it.domain)).collect();
+    files::write_output(Some(&path), tables.join("\n").as_bytes(), files::PUBLIC)?;
+    environment.set.insert("CONCLAVE_PROFILES", path.display().to_string());
+    let profiles = Profiles::load(&path).map_err(CliError::Usage)?;
+    let options = ClientOptions { timeout: TIMEOUT_DEFAULT, recovery_file: None };
+    Routes::by_region(&profiles, None, &options)
 }

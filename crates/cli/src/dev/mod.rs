@@ -3,8 +3,11 @@
 //! With `--domains`, each domain is such a cluster in a folder of its own.
 //!
 //! Dead nodes are not restarted, and the nodes never outlive the `dev` process. Once the cluster
-//! serves, the command renames the client files into place and prints `ready`.
+//! serves, the command renames the client files into place, opens the agent's port, and prints
+//! `ready`.
 
+mod agent;
+mod exec;
 mod init;
 mod layout;
 mod linked;
@@ -20,15 +23,16 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use futures::future::{join_all, try_join_all};
-use tokio::signal::unix::{SignalKind, signal};
+use futures::future::{Either, join_all, try_join_all};
 
+use self::agent::{DevAgent, DevAgentArgs};
+use self::exec::StopSignals;
 use self::layout::Layout;
-use self::linked::DevAgent;
 use self::nodes::Nodes;
 use self::shell::{Directory, Environment};
 use self::softhsm::{DevSeal, SoftHsm};
 use self::topology::{Topology, TopologyArgs};
+use crate::agent::Routes;
 use crate::error::CliError;
 use crate::files::read_text;
 
@@ -40,6 +44,8 @@ pub(crate) struct DevArgs {
     dir: Option<PathBuf>,
     #[command(flatten)]
     topology: TopologyArgs,
+    #[command(flatten)]
+    agent: DevAgentArgs,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
@@ -52,7 +58,8 @@ pub(crate) struct DevArgs {
     /// A file with further sections for every node's configuration, such as [audit].
     #[arg(long, value_name = "FILE")]
     node_config: Option<PathBuf>,
-    /// Run a shell command against the cluster, then stop with the command's exit status.
+    /// Run a shell command against the cluster, then stop with the command's exit status. SIGTERM
+    /// and Ctrl-C also end the command.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
 }
@@ -79,9 +86,9 @@ struct Cluster {
 async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     let topologies = Topology::parse_all(&args.topology)?;
     linked::check_names(&topologies)?;
-    print_warning();
-    let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
+    let agent = DevAgent::reserve(&args.agent, topologies.len() > 1)?;
+    print_warnings(agent.as_ref().is_some_and(|agent| agent.has_dummy_credentials));
+    let mut signals = StopSignals::install().map_err(CliError::Runtime)?;
     let sections = args.node_config.as_deref().map(read_text).transpose()?;
     let softhsm = (args.seal == DevSeal::Pkcs11).then(SoftHsm::find).transpose()?;
     let directory = Directory::create(args.dir.as_deref())?;
@@ -103,61 +110,96 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     for (topology, layout) in topologies.into_iter().zip(layouts) {
         clusters.push(Cluster { nodes: Nodes::start(&layout)?, topology, layout });
     }
-    let outcome = tokio::select! {
-        outcome = initialize_and_run(args, &directory.path, &mut clusters) => outcome,
-        _ = terminate.recv() => Ok(ExitCode::SUCCESS),
-        _ = interrupt.recv() => Ok(ExitCode::SUCCESS),
-    };
+    let outcome = start_and_run(args, &directory.path, &mut clusters, agent, &mut signals).await;
     join_all(clusters.iter_mut().map(|cluster| cluster.nodes.stop())).await;
     outcome
 }
 
-async fn initialize_and_run(
+async fn start_and_run(
     args: &DevArgs,
     dir: &Path,
     clusters: &mut [Cluster],
+    agent: Option<DevAgent>,
+    signals: &mut StopSignals,
 ) -> Result<ExitCode, CliError> {
-    if let [Cluster { topology, layout, nodes }] = clusters {
-        init::initialize_cluster(layout, nodes, topology).await?;
-        layout.publish(&nodes.pids())?;
-        let environment = layout.environment();
-        return run_command(args, dir, &environment, clusters).await;
-    }
-    let starting = clusters.iter_mut().map(|Cluster { topology, layout, nodes }| {
-        init::initialize_cluster(layout, nodes, topology)
-    });
-    let (operators, agent) = tokio::try_join!(try_join_all(starting), DevAgent::bind(dir))?;
-    let domains: Vec<_> = clusters.iter().map(|it| (&it.topology, &it.layout)).collect();
-    linked::link_all(&domains, &operators).await?;
-    for Cluster { layout, nodes, .. } in clusters.iter() {
-        layout.publish(&nodes.pids())?;
-    }
-    let (environment, serving) = agent.publish(&domains)?;
+    let starting = async {
+        initialize(clusters).await?;
+        publish(dir, clusters, agent).await
+    };
+    let (environment, serving) = tokio::select! {
+        started = starting => started?,
+        signal = signals.next() => {
+            // A command that has never run must not look like a success.
+            let interrupted = exec::exit_code_of_signal(signal.as_raw());
+            return Ok(if args.exec.is_some() { interrupted } else { ExitCode::SUCCESS });
+        }
+    };
+    print_ready()?;
+    let running = async {
+        let Some(command) = &args.exec else {
+            signals.next().await;
+            return Ok(ExitCode::SUCCESS);
+        };
+        exec::run(environment.shell(command, dir), signals).await.map_err(CliError::Runtime)
+    };
     tokio::select! {
-        outcome = run_command(args, dir, &environment, clusters) => outcome,
+        outcome = running => outcome,
         () = serving => Err(CliError::Server("the agent has stopped".to_owned())),
+        _ = join_all(clusters.iter_mut().map(|cluster| cluster.nodes.reap())) => Ok(ExitCode::FAILURE),
     }
 }
 
-/// Prints `ready`, and runs `--exec`. Never returns without a command.
-async fn run_command(
-    args: &DevArgs,
-    dir: &Path,
-    environment: &Environment,
-    clusters: &mut [Cluster],
-) -> Result<ExitCode, CliError> {
-    print_ready()?;
-    let command = async {
-        let Some(command) = &args.exec else { return std::future::pending().await };
-        environment.shell(command, dir).status().await
-    };
-    tokio::select! {
-        status = command => {
-            let code = status.map_err(CliError::Runtime)?.code().unwrap_or(1);
-            Ok(ExitCode::from(u8::try_from(code).unwrap_or(1)))
-        }
-        _ = join_all(clusters.iter_mut().map(|cluster| cluster.nodes.reap())) => Ok(ExitCode::FAILURE),
+/// Initializes all domains, and links several domains to each other.
+async fn initialize(clusters: &mut [Cluster]) -> Result<(), CliError> {
+    let starting = clusters.iter_mut().map(|Cluster { topology, layout, nodes }| {
+        init::initialize_cluster(layout, nodes, topology)
+    });
+    let operators = try_join_all(starting).await?;
+    if clusters.len() > 1 {
+        linked::link_all(&domains(clusters), &operators).await?;
     }
+    Ok(())
+}
+
+/// Writes the files of the clients, then opens the agent's port, and writes `cluster.json` last.
+/// Returns the variables, in which the first domain is the default, and the future that serves.
+async fn publish(
+    dir: &Path,
+    clusters: &[Cluster],
+    agent: Option<DevAgent>,
+) -> Result<(Environment, impl Future<Output = ()> + use<>), CliError> {
+    let first = &clusters[0];
+    let mut environment = first.layout.environment();
+    let serving = if let Some(agent) = agent {
+        let key = agent.write_credentials(dir, &first.topology.domain, &mut environment)?;
+        let routes = if clusters.len() > 1 {
+            for Cluster { layout, .. } in clusters {
+                layout.publish_client_files(&layout.environment())?;
+            }
+            let routes = linked::publish_profiles(dir, &domains(clusters), &mut environment)?;
+            environment.write(dir)?;
+            routes
+        } else {
+            first.layout.publish_client_files(&environment)?;
+            let (client, tls) = first.layout.dev_client()?;
+            match agent.has_dummy_credentials {
+                true => Routes::single_for_any_region(&client, tls),
+                false => Routes::single(&client, tls),
+            }
+        };
+        Either::Left(agent.open(dir, key, routes).await?)
+    } else {
+        first.layout.publish_client_files(&environment)?;
+        Either::Right(std::future::pending())
+    };
+    for Cluster { layout, nodes, .. } in clusters {
+        layout.publish_description(&nodes.pids())?;
+    }
+    Ok((environment, serving))
+}
+
+fn domains(clusters: &[Cluster]) -> Vec<(&Topology, &Layout)> {
+    clusters.iter().map(|cluster| (&cluster.topology, &cluster.layout)).collect()
 }
 
 #[expect(clippy::print_stdout, reason = "scripts wait for this exact line")]
@@ -168,9 +210,17 @@ fn print_ready() -> Result<(), CliError> {
 }
 
 #[expect(clippy::print_stderr, reason = "for the person at the terminal")]
-fn print_warning() {
+fn print_warnings(has_dummy_credentials: bool) {
     eprintln!(
         "conclave dev: THROW-AWAY KEYS. The CA key, the operator shares and all other keys are stored\n\
          together in one directory on this machine. Never put anything real into it."
     );
+    eprintln!(
+        "conclave dev: Unlike a real cluster, deletion protection is OFF, so keys in use can be deleted."
+    );
+    if has_dummy_credentials {
+        eprintln!(
+            "conclave dev: The agent accepts ANY credentials, so every user of this machine can use the keys."
+        );
+    }
 }

@@ -6,7 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::error::CliError;
-use crate::files::export_line;
+use crate::files::{self, export_line};
+
+pub(super) const ENV_FILE: &str = "env";
 
 /// A directory that was new or empty.
 pub(super) struct Directory {
@@ -49,8 +51,8 @@ pub(super) struct Environment {
 }
 
 impl Environment {
-    /// The text of the file `env`.
-    pub(super) fn to_script(&self) -> String {
+    /// Writes the file `env` into `dir`. The file is private if the file has an access key.
+    pub(super) fn write(&self, dir: &Path) -> Result<(), CliError> {
         let mut script = String::new();
         for name in self.unset {
             let _ = writeln!(script, "unset {name}");
@@ -58,7 +60,9 @@ impl Environment {
         for (name, value) in &self.set {
             script += &export_line(name, value);
         }
-        script
+        let has_secret = self.set.contains_key("AWS_SECRET_ACCESS_KEY");
+        let mode = if has_secret { files::SECRET } else { files::PUBLIC };
+        files::write_output(Some(&dir.join(ENV_FILE)), script.as_bytes(), mode)
     }
 
     /// Builds a shell command with these variables, and with this binary on the PATH.

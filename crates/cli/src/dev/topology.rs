@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use conclave_pki::RegionName;
+use conclave_policy::AccountId;
 use conclave_proto::record::{self, Member};
+use conclave_seal::init::{DomainInitError, is_region_name};
 use conclave_seal::membership::{Placement, PlacementError, SurvivalGoal};
 
 use crate::error::CliError;
@@ -12,11 +14,17 @@ use crate::error::CliError;
 const NODES_DEFAULT: usize = 3;
 const NODES_MAX: u16 = 9;
 const DOMAINS: std::ops::RangeInclusive<usize> = 2..=3;
-/// The name of a single domain, and the default region.
+/// The default name of a single domain.
 const LOCAL: &str = "local";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct TopologyArgs {
+    /// The name of the domain, which is the region in ARNs and for AWS clients, such as us-east-1.
+    #[arg(long, alias = "domain", value_name = "NAME", default_value = LOCAL, value_parser = parse_domain_name, conflicts_with = "domains")]
+    domain_name: RegionName,
+    /// The account in ARNs: 12 digits.
+    #[arg(long, value_name = "DIGITS", default_value = "000000000000", value_parser = parse_account)]
+    account: AccountId,
     /// Start 2 or 3 linked domains, such as eu,us, with profiles and an agent. Each domain has its
     /// own CA and its own folder, and allows only the region with the domain's name.
     #[arg(long, value_delimiter = ',', value_name = "NAME,...", conflicts_with_all = ["regions", "home"])]
@@ -24,7 +32,7 @@ pub(super) struct TopologyArgs {
     /// The number of nodes in a domain. By default, the length of --regions or of --zones, or else 3.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
-    /// The region of each node, such as eu,eu,us. By default, every node has the region local.
+    /// The region of each node, such as eu,eu,us. By default, the name of the domain.
     #[arg(long, value_delimiter = ',', value_name = "REGION,...")]
     regions: Vec<RegionName>,
     /// The zone of each node, such as a,a,b,b,c. By default, each node has a zone with its name.
@@ -50,6 +58,7 @@ pub(super) struct Site {
 /// A domain from [`TopologyArgs`]. The nodes meet the goal of the placement.
 pub(super) struct Topology {
     pub(super) domain: String,
+    pub(super) account: AccountId,
     pub(super) sites: Vec<Site>,
     pub(super) placement: Option<Placement>,
 }
@@ -58,12 +67,16 @@ impl Topology {
     /// A single domain, or the domains of `--domains` in the given order.
     pub(super) fn parse_all(args: &TopologyArgs) -> Result<Vec<Self>, CliError> {
         if args.domains.is_empty() {
-            return Ok(vec![Self::parse(args, &LOCAL.parse()?)?]);
+            return Ok(vec![Self::parse(args, &args.domain_name)?]);
         }
         let distinct: BTreeSet<_> = args.domains.iter().collect();
         if distinct.len() != args.domains.len() || !DOMAINS.contains(&distinct.len()) {
             let problem = "--domains needs 2 or 3 different names, such as eu,us";
             return Err(CliError::Usage(problem.to_owned()));
+        }
+        if let Some(name) = args.domains.iter().find(|name| !is_region_name(name.as_ref())) {
+            let rule = DomainInitError::DomainName;
+            return Err(CliError::Usage(format!("--domains has the name {name}, but {rule}")));
         }
         args.domains.iter().map(|domain| Self::parse(args, domain)).collect()
     }
@@ -78,8 +91,25 @@ impl Topology {
         }
         let is_placed = args.survive.is_some() || args.home.is_some() || !args.domains.is_empty();
         let placement = is_placed.then(|| place(&sites, args));
-        Ok(Self { domain: domain.to_string(), placement: placement.transpose()?, sites })
+        Ok(Self {
+            domain: domain.to_string(),
+            account: args.account.clone(),
+            placement: placement.transpose()?,
+            sites,
+        })
     }
+}
+
+fn parse_domain_name(text: &str) -> Result<RegionName, String> {
+    if text.contains(',') {
+        return Err("give one name; for several linked domains, use --domains".to_owned());
+    }
+    let name = text.parse().ok().filter(|_| is_region_name(text));
+    name.ok_or_else(|| DomainInitError::DomainName.to_string())
+}
+
+fn parse_account(text: &str) -> Result<AccountId, DomainInitError> {
+    AccountId::parse(text).ok_or(DomainInitError::Account)
 }
 
 fn count_nodes(args: &TopologyArgs) -> Result<usize, CliError> {

@@ -1,0 +1,85 @@
+//! The agent's loopback port, before the port accepts connections.
+//!
+//! A script that waits for the port expects the credentials to exist and to work. So the agent
+//! first reserves the port, then writes its files, and opens the port last.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use tokio::net::TcpSocket;
+
+use super::listener::{BACKLOG, Listener};
+use crate::error::CliError;
+
+/// A bound port that still refuses connections.
+pub(crate) struct ReservedPort {
+    socket: TcpSocket,
+    address: SocketAddr,
+    /// The Unix time since which no other process can have the port. `None` if closed connections
+    /// linger on the port, because such a port can be reserved only without excluding others.
+    exclusive_since_ms: Option<u64>,
+}
+
+impl ReservedPort {
+    /// Fails if another process listens on `address`. Port 0 stands for any free port.
+    pub(crate) fn reserve(address: SocketAddr) -> Result<Self, CliError> {
+        let bind = |is_exclusive: bool| -> io::Result<Self> {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            socket.set_reuseaddr(!is_exclusive)?;
+            socket.bind(address)?;
+            let address = socket.local_addr()?;
+            Ok(Self { socket, address, exclusive_since_ms: is_exclusive.then(unix_ms) })
+        };
+        bind(true).or_else(|_| bind(false)).map_err(|error| listen_error(address, &error))
+    }
+
+    /// The URL for AWS clients.
+    pub(crate) fn endpoint(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    /// Starts to accept connections.
+    pub(super) fn open(self) -> Result<Listener, CliError> {
+        let Self { socket, address, .. } = self;
+        // The connections inherit the option, so that their remains do not block the next start.
+        let listener = socket.set_reuseaddr(true).and_then(|()| socket.listen(BACKLOG));
+        Ok(Listener::Port(listener.map_err(|error| listen_error(address, &error))?, address))
+    }
+
+    /// Opens the port, and returns the Unix time of the oldest signature that the agent may accept.
+    ///
+    /// Another user may have had the port, and may have recorded signed requests. A signature has
+    /// its time in whole seconds, so the function waits for the first second in which only this
+    /// process has the port.
+    pub(super) async fn open_for_signatures(self) -> Result<(Listener, u64), CliError> {
+        if let Some(since_ms) = self.exclusive_since_ms {
+            let valid_from_ms = wait_for_second_after(since_ms).await;
+            return Ok((self.open()?, valid_from_ms));
+        }
+        let listener = self.open()?;
+        Ok((listener, wait_for_second_after(unix_ms()).await))
+    }
+}
+
+pub(super) fn unix_ms() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or_default()
+}
+
+/// Returns the start of that second, in Unix milliseconds.
+async fn wait_for_second_after(time_ms: u64) -> u64 {
+    let second_ms = (time_ms + 1).next_multiple_of(1000);
+    // The limit matters if the clock has been set back.
+    let wait_ms = second_ms.saturating_sub(unix_ms()).min(1000);
+    tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+    second_ms
+}
+
+fn listen_error(address: SocketAddr, error: &io::Error) -> CliError {
+    let advice = match error.kind() {
+        io::ErrorKind::AddrInUse => "stop the program that has the port, or choose another port",
+        _ => "choose another port",
+    };
+    CliError::Usage(format!("cannot listen on {address}: {error}; {advice}"))
+}
