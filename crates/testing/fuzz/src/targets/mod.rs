@@ -13,6 +13,7 @@ mod raft;
 mod records;
 mod residency;
 mod residency_history;
+mod setup;
 mod share;
 mod text;
 mod wire;
@@ -25,6 +26,7 @@ pub const TARGETS: &[Target] = &[
     wire::CLUSTER_REQUEST,
     wire::PEER_REQUEST,
     wire::PEER_RESPONSE,
+    wire::proxy_header::PROXY_HEADER,
     domain_proof::DOMAIN_PROOF,
     link::LINK_REQUEST,
     link::LINK_RESPONSE,
@@ -50,6 +52,8 @@ pub const TARGETS: &[Target] = &[
     share::ENROLMENT_TOKEN,
     residency::RESIDENCY_CHANGE,
     text::CONFIG_TOML,
+    setup::CLUSTER_DESCRIPTION,
+    setup::SETUP_FILE,
     text::CERTIFICATE,
     text::CERTIFICATE_PATH,
     text::NAMES_AND_ADDRESSES,

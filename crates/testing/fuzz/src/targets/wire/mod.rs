@@ -1,6 +1,7 @@
 //! Targets for gRPC messages from clients and peers.
 
 pub(super) mod kms;
+pub(super) mod proxy_header;
 
 use std::sync::LazyLock;
 

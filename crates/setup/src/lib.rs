@@ -1,0 +1,19 @@
+//! The pure part of `conclave cluster`: parsers and generators of text, without I/O.
+//!
+//! A [`Description`] is the file `cluster.toml`, which an operator writes; `docs/cluster.toml` is
+//! the reference. A [`SetupFile`] carries the configuration and the certificates of one node to
+//! its machine, and holds no secret.
+
+mod description;
+mod host;
+mod node_config;
+mod setup_file;
+mod text;
+mod tool_config;
+
+pub use description::{Balancer, Client, DESCRIPTION_BYTES_MAX, Description, MONITOR, Node, Ports};
+pub use host::Host;
+pub use node_config::{differing_settings, node_config, read_domain_id, with_domain_id};
+pub use setup_file::{SETUP_BYTES_MAX, SetupFile};
+pub use text::SetupError;
+pub use tool_config::{haproxy_config, prometheus_config};

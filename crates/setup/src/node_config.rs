@@ -1,0 +1,134 @@
+//! Writes, compares and edits the `conclave.toml` of a node.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use conclave_pki::domain::DomainId;
+use toml::{Table, Value};
+
+use crate::description::{Description, Node};
+use crate::text::{SetupError, parse_toml, refuse};
+
+const HEADER: &str = "# Written by `conclave cluster configure`. Make lasting changes in the cluster's description.\n";
+const DATA_DIR_DEFAULT: &str = "/var/lib/conclave";
+/// Stands for the node's name in every text of the settings.
+const NAME_PLACEHOLDER: &str = "{node}";
+/// The setting with the domain id, and its old name.
+const DOMAIN_ID_KEYS: [&str; 2] = ["domain_id", "domain"];
+
+/// The configuration of `node`. The TLS files lie beside the configuration.
+pub fn node_config(description: &Description, node: &Node) -> String {
+    let mut config = table([("data_dir", DATA_DIR_DEFAULT.into())]);
+    if let Some(balancer) = &description.balancer {
+        let addresses: Vec<_> = balancer.addresses.iter().map(ToString::to_string).collect();
+        config.insert("proxy_protocol_from".to_owned(), addresses.into());
+    }
+    merge(&mut config, &description.settings);
+    merge(&mut config, &node.settings);
+    config.iter_mut().for_each(|(_, value)| insert_name(value, node.name.as_ref()));
+
+    let listen = |port| Value::from(SocketAddr::new(node.listen, port).to_string());
+    for (key, port) in [("api", node.ports.api), ("peer", node.ports.peer)] {
+        let advertise = node.address.with_port(port).into();
+        let listener = table([("listen", listen(port)), ("advertise", advertise)]);
+        config.insert(key.to_owned(), listener.into());
+    }
+    let mut probe = table([("listen", listen(node.ports.probe))]);
+    if !node.listen.to_canonical().is_loopback() {
+        probe.insert("allow_remote".to_owned(), true.into());
+    }
+    config.insert("probe".to_owned(), probe.into());
+    let file = |extension: &str| Value::from(format!("{}.{extension}", node.name));
+    let tls = table([("ca", "ca.pem".into()), ("cert", file("pem")), ("key", file("key"))]);
+    config.insert("tls".to_owned(), tls.into());
+    if let Some(zone) = &node.zone {
+        config.insert("zone".to_owned(), zone.as_str().into());
+    }
+    format!("{HEADER}{config}")
+}
+
+/// The domain id in a configuration.
+///
+/// # Errors
+/// If the text is not TOML, or the setting is no domain id.
+pub fn read_domain_id(config: &str) -> Result<Option<DomainId>, SetupError> {
+    let settings: Table = parse_toml(config)?;
+    let Some(value) = DOMAIN_ID_KEYS.iter().find_map(|key| settings.get(*key)) else {
+        return Ok(None);
+    };
+    let id = value.as_str().unwrap_or_default().parse::<DomainId>();
+    id.map(Some).map_err(|error| SetupError(format!("domain_id: {error}")))
+}
+
+/// The configuration with `id` in place of any earlier domain id. Comments and the order stay.
+///
+/// # Errors
+/// If the text is not TOML, or has a form in which an edit by lines would change other settings.
+pub fn with_domain_id(config: &str, id: DomainId) -> Result<String, SetupError> {
+    let config = config.trim_start_matches('\u{feff}');
+    let mut expected: Table = parse_toml(config)?;
+    for key in DOMAIN_ID_KEYS {
+        expected.remove(key);
+    }
+    expected.insert("domain_id".to_owned(), id.to_string().into());
+
+    let mut edited = format!("domain_id = \"{id}\"\n");
+    let mut is_top_level = true;
+    for line in config.split_inclusive('\n') {
+        is_top_level &= !line.trim_start().starts_with('[');
+        let key = line.split('=').next().unwrap_or_default().trim();
+        if !(is_top_level && DOMAIN_ID_KEYS.contains(&key)) {
+            edited.push_str(line);
+        }
+    }
+    match parse_toml::<Table>(&edited) {
+        Ok(found) if found == expected => Ok(edited),
+        _ => refuse("cannot replace the domain id safely; edit the setting `domain_id` by hand"),
+    }
+}
+
+/// The dotted names of the settings in which two configurations differ.
+///
+/// # Errors
+/// If a text is not TOML.
+pub fn differing_settings(old: &str, new: &str) -> Result<Vec<String>, SetupError> {
+    Ok(differing_keys(&parse_toml(old)?, &parse_toml(new)?))
+}
+
+fn differing_keys(old: &Table, new: &Table) -> Vec<String> {
+    let mut names = Vec::new();
+    for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+        match (old.get(key), new.get(key)) {
+            (Some(Value::Table(old)), Some(Value::Table(new))) => {
+                names.extend(differing_keys(old, new).iter().map(|name| format!("{key}.{name}")));
+            }
+            (old, new) if old != new => names.push(key.clone()),
+            _ => {}
+        }
+    }
+    names
+}
+
+fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
+    entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+/// Merges tables key by key. Any other value of `overrides` replaces the value in `base`.
+fn merge(base: &mut Table, overrides: &Table) {
+    for (key, value) in overrides {
+        if let (Some(Value::Table(inner)), Value::Table(overrides)) = (base.get_mut(key), value) {
+            merge(inner, overrides);
+        } else {
+            base.insert(key.clone(), value.clone());
+        }
+    }
+}
+
+fn insert_name(value: &mut Value, name: &str) {
+    match value {
+        Value::String(text) => *text = text.replace(NAME_PLACEHOLDER, name),
+        Value::Array(items) => items.iter_mut().for_each(|item| insert_name(item, name)),
+        Value::Table(table) => table.iter_mut().for_each(|(_, item)| insert_name(item, name)),
+        _ => {}
+    }
+}
