@@ -1,0 +1,109 @@
+"""Checks the rendered manifests of each variant, and the refusal of dangerous values. Needs only helm."""
+
+import tomllib
+
+from chart import CHART, NODES, guide_values, refusal, render, run, selects, template_command, value_flags, variants
+
+PLACEHOLDERS = {f"KEY_OF_{node.upper()}": f"key-of-{node}" for node in NODES} | {"ID_OF_THE_SEALING_DOMAIN": "a" * 32}
+PEM = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n"
+BASE = [guide_values("values.yaml", PLACEHOLDERS), {"tls": {"ca": PEM}, "seal": {"ca": PEM}}]
+
+
+def pods_of(objects):
+    return {name: found["spec"]["template"] for (kind, name), found in objects.items() if kind == "StatefulSet"}
+
+
+def secret_names(value):
+    """Yields every Secret that a part of a pod names, whether as a volume, a projection or a variable."""
+    if isinstance(value, list):
+        for item in value:
+            yield from secret_names(item)
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            if key in ("secret", "secretRef", "secretKeyRef"):
+                yield item.get("secretName") or item["name"]
+            yield from secret_names(item)
+
+
+def check_isolation(objects):
+    """Each pod has only its own credentials, and no rights in Kubernetes."""
+    assert not {kind for kind, _ in objects} & {"Secret", "Role", "RoleBinding", "ClusterRoleBinding"}
+    keys = set()
+    for name, pod in pods_of(objects).items():
+        spec = pod["spec"]
+        seal = tomllib.loads(objects["ConfigMap", name]["data"]["conclave.toml"])["seal"]["kms"]
+        has_role = "role_arn" in seal.get("credentials", {})
+        own = {f"{name}-tls"} if has_role else {f"{name}-tls", f"{name}-seal"}
+        assert set(secret_names(spec)) - {"backups"} == own, name
+        assert objects["StatefulSet", name]["spec"]["replicas"] == 1
+        assert spec["serviceAccountName"] == name and ("ServiceAccount", name) in objects
+        assert spec["automountServiceAccountToken"] is False
+        (container,) = spec["containers"]
+        assert container["securityContext"]["readOnlyRootFilesystem"] and "command" not in container
+        assert not any(key.startswith("subPath") for mount in container["volumeMounts"] for key in mount)
+        keys.add(seal["key_arn"])
+    assert len(keys) == len(pods_of(objects))
+
+
+def check_availability(objects):
+    """No change restarts a pod by itself, the budget covers every pod, and only readiness depends on the seal."""
+    pods = pods_of(objects)
+    budget = objects["PodDisruptionBudget", "conclave"]["spec"]
+    assert budget["minAvailable"] == len(pods) - 1
+    for name, pod in pods.items():
+        assert objects["StatefulSet", name]["spec"]["updateStrategy"] == {"type": "OnDelete"}
+        assert selects(budget["selector"]["matchLabels"], pod)
+        assert [other for other in pods if selects(objects["Service", other]["spec"]["selector"], pod)] == [name]
+        container = pod["spec"]["containers"][0]
+        startup, liveness, readiness = (container[f"{kind}Probe"] for kind in ("startup", "liveness", "readiness"))
+        assert [probe["httpGet"]["path"] for probe in (startup, liveness, readiness)] == ["/health"] * 2 + ["/ready"]
+        assert startup["periodSeconds"] * startup["failureThreshold"] >= 3600
+
+
+def check_placement_and_network(objects):
+    zones = {pod["spec"]["nodeSelector"]["topology.kubernetes.io/zone"] for pod in pods_of(objects).values()}
+    assert len(zones) == 3
+    rules = objects["NetworkPolicy", "conclave"]["spec"]["ingress"]
+    ((peers,),) = [rule["from"] for rule in rules if {"port": 7401} in rule["ports"]]
+    assert peers == {"podSelector": objects["PodDisruptionBudget", "conclave"]["spec"]["selector"]}
+    assert all(rule["from"] for rule in rules if {"port": 7402} in rule["ports"])
+
+
+def check_refusals():
+    first_key = BASE[0]["nodes"]["n1"]["keyArn"]
+    role = {"roleArn": "arn:aws:iam::111122223333:role/all"}
+    for values, message in [
+        ({"nodes": {"n2": {"keyArn": first_key}}}, "n1 and n2 share"),
+        ({"seal": {"provider": "aws"}, "nodes": {"n1": role, "n3": role}}, "n1 and n3 share"),
+        ({"nodes": {"n1": role}}, "needs seal.provider aws"),
+        ({"nodes": {"n2": {"zone": "eu-west-1a"}}}, "no majority survives"),
+        ({"nodes": {"n4": {"keyArn": first_key + "4"}}}, "n4 has no zone"),
+        ({"nodes": {"n1": {"keyArn": "alias/seal"}}}, "keyArn"),
+        ({"tls": {"ca": ""}}, "tls.ca has no PEM certificate"),
+        ({"tls": {"ca": PEM + "-----BEGIN PRIVATE KEY-----"}}, "has a private key"),
+        ({"tls": {"certManager": {"enabled": True}}}, "needs cluster"),
+        ({"domainId": "a" * 32}, "is the id of the sealing domain"),
+        ({"domainId": "eu"}, "domainId"),
+        ({"domainID": "b" * 32}, "domainID"),
+        ({"extraConfig": "worker_threads = 2"}, "extraConfig"),
+        ({"extraEnv": [{"name": "SHARE", "value": "conclave-operator-share-1:AAAA:0"}]}, "never store a share"),
+    ]:
+        error = refusal(*template_command(*BASE, values))
+        assert message in error, f"{values}: {error}"
+
+
+def main():
+    run("helm", "lint", "--strict", CHART, *value_flags(*BASE))
+    for name, layers in variants(PLACEHOLDERS).items():
+        objects = render(*BASE, *layers)
+        check_isolation(objects)
+        check_availability(objects)
+        if name != "trial":
+            check_placement_and_network(objects)
+        print(f"ok  variant {name}: {len(objects)} objects")
+    check_refusals()
+    print("ok  dangerous values are refused")
+
+
+if __name__ == "__main__":
+    main()
