@@ -137,9 +137,10 @@ fn a_sealed_node_closes_connections_on_both_listeners() {
 #[test]
 fn grpc_clients_behind_a_load_balancer_leave_a_drained_node() {
     let cluster = Cluster::start(3);
-    let (serving, drained) = (cluster.leader(), cluster.follower());
+    let drained = cluster.follower();
+    let serving = cluster.nodes.iter().find(|node| node.id != drained).unwrap();
     run(cluster.cli().args(["node", "drain", &drained]));
-    let (first, later) = (&cluster.node(&drained).api, &cluster.node(&serving).api);
+    let (first, later) = (&cluster.node(&drained).api, &serving.api);
     Runtime::new().unwrap().block_on(async {
         // A plain gRPC client, with retries of its own.
         let (certificate, ca) = (Certificate::load(&cluster.pki(), "dev"), Ca::of(&cluster.pki()));
