@@ -11,7 +11,7 @@ use rcgen::{
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
-use x509_parser::certificate::X509Certificate;
+use x509_parser::{asn1_rs::Tag, certificate::X509Certificate};
 use zeroize::Zeroizing;
 
 use crate::pem_text;
@@ -110,6 +110,7 @@ pub struct IssuingChain {
     not_before: i64,
     not_after: i64,
     may_issue_nodes: bool,
+    subject_prefix: DistinguishedName,
 }
 
 impl IssuingChain {
@@ -130,7 +131,15 @@ impl IssuingChain {
             not_after = not_after.min(certificate.validity().not_after.timestamp());
         }
         let public_key = parsed[0].public_key().raw.to_vec();
-        Ok(Self { certificates, public_key, not_before, not_after, may_issue_nodes })
+        let subject_prefix = read_subject_prefix(&parsed[0])?;
+        Ok(Self {
+            certificates,
+            public_key,
+            not_before,
+            not_after,
+            may_issue_nodes,
+            subject_prefix,
+        })
     }
 
     /// The chain without any text around the certificates.
@@ -289,6 +298,8 @@ impl IssuingCa {
         let not_after = self.chain.not_after.min(now + i64::from(lifetime));
         let validity = Validity { not_before: now - BACKDATED_SECS, not_after };
         let mut params = issue::params(name.to_owned(), &validity)?;
+        params.distinguished_name = self.chain.subject_prefix.clone();
+        params.distinguished_name.push(DnType::CommonName, name);
         params.serial_number = Some(serial.to_vec().into());
         params.subject_alt_names = vec![issue::uri_name(identity::uri(cluster, kind, name))?];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -358,6 +369,38 @@ fn ca_subject(key: &impl PublicKeyData) -> DistinguishedName {
     subject.push(DnType::OrganizationalUnitName, ISSUING_CA_UNIT);
     subject.push(DnType::CommonName, format!("{ISSUING_CA_UNIT} {key_id}"));
     subject
+}
+
+/// The attributes before the CA's organizational unit, such as `O=Example`. Every issued subject
+/// begins with these attributes, and so meets the same name constraints as the CA. `ST` is left out,
+/// because a node's `ST` is its region.
+fn read_subject_prefix(ca: &X509Certificate<'_>) -> Result<DistinguishedName, IssuingError> {
+    // rcgen keeps one value for each type, so any other subject would change as an issuer's name.
+    let unfit =
+        || IssuingError::Unfit("needs a subject with each attribute only once, as plain text");
+    let (mut prefix, mut kinds, mut is_prefix) = (DistinguishedName::new(), Vec::new(), true);
+    for component in ca.subject().iter() {
+        let [attribute] = component.iter().collect::<Vec<_>>()[..] else { return Err(unfit()) };
+        let oid: Vec<u64> = attribute.attr_type().iter().ok_or_else(unfit)?.collect();
+        let (kind, text) = (DnType::from_oid(&oid), attribute.as_str().map_err(|_| unfit())?);
+        let value = match attribute.attr_value().tag() {
+            Tag::Utf8String => DnValue::Utf8String(text.to_owned()),
+            Tag::PrintableString => DnValue::PrintableString(text.try_into()?),
+            Tag::Ia5String => DnValue::Ia5String(text.try_into()?),
+            _ => return Err(unfit()),
+        };
+        if kinds.contains(&kind) {
+            return Err(unfit());
+        }
+        kinds.push(kind.clone());
+        match kind {
+            DnType::OrganizationalUnitName | DnType::CommonName => is_prefix = false,
+            DnType::StateOrProvinceName => {}
+            _ if is_prefix => prefix.push(kind, value),
+            _ => {}
+        }
+    }
+    Ok(prefix)
 }
 
 /// Returns whether the CA may issue certificates for servers.

@@ -7,10 +7,11 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
 use x509_parser::certificate::X509Certificate;
 
+use super::{certificate::Certificate, constraints};
 use crate::{identity, pem_text::pem_text};
 
 /// Why the chain of an issuing CA does not suit the trusted CAs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CaChainError {
     /// A signature is wrong, or an issuer is missing or is no CA.
     #[error(
@@ -28,9 +29,12 @@ pub enum CaChainError {
          reissue-ca`, or leave --node-lifetime out"
     )]
     RootPathLength,
+    /// A CA above forbids the subject of the issuing CA.
+    #[error("{0}; sign the request with the permitted attributes at the start of the subject")]
+    Constraint(String),
 }
 
-/// Checks the signatures and the path lengths from the first certificate of `chain_pem` up to a CA
+/// Checks signatures, path lengths and name constraints from the first certificate of `chain_pem` up to a CA
 /// in `ca_file`. The path length of the trusted CA counts only `for_nodes`.
 ///
 /// # Errors
@@ -54,8 +58,12 @@ pub fn check_ca_chain(
         };
         let roots: Vec<_> = trusted.iter().filter(|ca| has_signed(ca, certificate)).collect();
         if !roots.is_empty() {
-            let is_allowed = !for_nodes || roots.into_iter().all(allows_path);
-            return is_allowed.then_some(()).ok_or(CaChainError::RootPathLength);
+            let is_allowed = !for_nodes || roots.iter().copied().all(allows_path);
+            if !is_allowed {
+                return Err(CaChainError::RootPathLength);
+            }
+            let mut above = chain[1..=position].iter().chain([roots[0]]);
+            return above.try_for_each(|ca| check_names(ca, &chain[0]));
         }
         let issuer = chain.get(position + 1).filter(|it| it.is_ca() && has_signed(it, certificate));
         if !allows_path(issuer.ok_or(CaChainError::Untrusted)?) {
@@ -63,6 +71,12 @@ pub fn check_ca_chain(
         }
     }
     Err(CaChainError::Untrusted)
+}
+
+fn check_names(ca: &X509Certificate<'_>, below: &X509Certificate<'_>) -> Result<(), CaChainError> {
+    let [ca, below] = [ca.as_raw(), below.as_raw()].map(Certificate::parse);
+    let (ca, below) = ca.zip(below).ok_or(CaChainError::Untrusted)?;
+    constraints::check(&ca, &below).map_err(|error| CaChainError::Constraint(error.to_string()))
 }
 
 fn has_signed(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {

@@ -1,5 +1,6 @@
 //! The commands `certificate` and `pki sign-ca`, and the files of a client.
 
+mod company_ca;
 mod enrolment;
 mod long_commands;
 mod renewal;
