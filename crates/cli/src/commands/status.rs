@@ -33,6 +33,8 @@ const OPEN_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 /// Replaces the error text of a node that has proved nothing, and may be an impostor.
 const NO_STATUS: &str = "the node answers with an error; see the log on its machine";
+/// Every valid certificate may ask for the status, so a denial is about the certificate.
+pub(super) const CERTIFICATE_REFUSED: &str = "the node refuses your client certificate, for example because it is revoked; `conclave key list` shows the reason";
 
 /// Prints the status of all nodes.
 ///
@@ -78,7 +80,10 @@ pub(super) async fn fetch(
         Some(status) => Ok((status, app.domain().is_some())),
         None => {
             let reply = app.wait("waiting for the cluster", client.status(request)).await;
-            Ok((reply.map_err(|error| error.keep_verified(|_, _| None, NO_STATUS))?.value, false))
+            let explain = |name: &str, _: &str| {
+                (name == "AccessDeniedException").then(|| CERTIFICATE_REFUSED.to_owned())
+            };
+            Ok((reply.map_err(|error| error.keep_verified(explain, NO_STATUS))?.value, false))
         }
     }
 }

@@ -55,6 +55,11 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
             (kind, name, serial)
         }
     };
+    let owner = owner(&kind, &name);
+    let mut warnings = Vec::new();
+    if args.unseen {
+        warnings.extend(find_doubt(app, &serial, &owner).await);
+    }
     let request = RevokeCertificateRequest {
         kind: kind.clone(),
         name: name.clone(),
@@ -63,7 +68,11 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         allow_unseen: args.unseen || args.file.is_some(),
     };
     let reply = app.wait("revoking", client.revoke_certificate(request)).await?;
-    let (revoked, owner) = (&reply.value, owner(&kind, &name));
+    let revoked = &reply.value;
+    if owner == own.name() && revoked.revoked_serials.iter().any(|serial| serial == own.serial()) {
+        let text = "your own certificate is revoked; get a new one with `conclave pki issue`";
+        warnings.push(text.to_owned());
+    }
     let json = json!({
         "kind": kind,
         "name": name,
@@ -71,14 +80,33 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         "deleted_access_keys": revoked.deleted_access_keys,
         "older_access_keys": revoked.older_access_keys,
         "unconfirmed_nodes": revoked.unconfirmed_nodes,
+        "warnings": warnings,
     });
     app.show(&with_meta(json, &reply), |out| write_result(out, &owner, revoked))?;
-    if owner == own.name() && revoked.revoked_serials.iter().any(|serial| serial == own.serial()) {
-        app.print_warning(
-            "warning: your own certificate is revoked; get a new one with `conclave pki issue`",
-        );
+    for warning in warnings {
+        app.print_warning(&format!("warning: {}", printable(&warning)));
     }
     Ok(())
+}
+
+/// A warning if nothing confirms the pair of serial and owner: a typing error revokes nothing real.
+async fn find_doubt(app: &App, serial: &str, expected: &str) -> Option<String> {
+    // A caller without the right to list may still revoke.
+    let inventory = fetch_inventory(app).await.unwrap_or_default();
+    // An unseen revocation has an entry without dates.
+    let seen = inventory.iter().filter(|it| it.serial == serial && it.not_after_ms != 0);
+    let owners: Vec<_> = seen.map(|it| owner(&it.kind, &it.name)).collect();
+    match owners.first() {
+        _ if owners.iter().any(|it| it == expected) => None,
+        Some(other) => Some(format!(
+            "the domain knows the serial {serial} as a certificate of {other}, which still works; \
+             to stop that certificate, run `conclave certificate revoke` with that name"
+        )),
+        None => Some(format!(
+            "nothing confirms that {expected} has a certificate {serial}; after a typing error in \
+             either, the real certificate still works"
+        )),
+    }
 }
 
 fn write_result(

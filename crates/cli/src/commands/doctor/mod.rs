@@ -67,6 +67,8 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
     let began_ms = now_ms();
     let (status, is_proven) = match status::fetch(app, &client, false).await {
         Ok(fetched) => fetched,
+        // A refused certificate says nothing about the quorum.
+        Err(error) if error.to_string().contains(status::CERTIFICATE_REFUSED) => return Err(error),
         Err(error) => {
             let message = format!("no node answers: {error}");
             let next = "start the nodes, and check the endpoints, the network and your certificate";

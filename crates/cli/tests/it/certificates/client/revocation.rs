@@ -20,7 +20,7 @@ fn a_revocation_stops_one_certificate_and_a_restore_says_how_to_repeat_it() {
     assert!(listed[0]["last_use_ms"].is_u64() && listed[1].is_null(), "{listed}");
     assert_eq!(list(" --expiring 1h"), json!([]));
     assert_eq!(list(" --expiring 3650d"), listed);
-    succeed(&cluster, "backup create --to backups");
+    json(&mut command_as(&cluster, "pki/auditor", "access-key list")).unwrap();
 
     for (arguments, code, cause) in [
         ("0123", 1, "has not seen"),
@@ -31,10 +31,21 @@ fn a_revocation_stops_one_certificate_and_a_restore_says_how_to_repeat_it() {
     ] {
         assert_fails(command(&cluster, &format!("certificate revoke {arguments}")), code, cause);
     }
+    for (line, warning) in [
+        ("0123 --principal nobody".to_owned(), "nothing confirms"),
+        (format!("{} --principal nobody", serial_in(&cluster, "pki/auditor.pem")), "of auditor"),
+    ] {
+        let revoked = succeed(&cluster, &format!("certificate revoke --unseen {line}"));
+        assert!(revoked["warnings"][0].as_str().unwrap().contains(warning), "{revoked}");
+    }
+    succeed(&cluster, "backup create --to backups");
     let revoked = succeed(&cluster, &format!("certificate revoke {serial} --reason leak"));
     assert_eq!(revoked["revoked_serials"], json!([serial]));
     assert_eq!(revoked["deleted_access_keys"], json!([access_key]));
     assert_fails(key_user("access-key list"), 1, "is revoked");
+    for line in ["status", "doctor"] {
+        assert_fails(key_user(line), 1, "refuses your client certificate");
+    }
     assert_eq!(list("")[0]["state"], "revoked");
 
     for out in ["spare", "unused"] {
