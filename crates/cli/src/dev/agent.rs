@@ -30,7 +30,7 @@ pub(super) struct DevAgentArgs {
     /// Serve the AWS API at http://127.0.0.1:PORT, and set the variables of the AWS clients. With
     /// 0, any free port is taken; see AWS_ENDPOINT_URL_KMS.
     #[arg(long, value_name = "PORT")]
-    agent: Option<u16>,
+    pub(super) agent: Option<u16>,
     /// Let --agent accept any access key and any region, as test suites send them. Every user of
     /// this machine can then use the keys. With --domains, the region still chooses the domain.
     #[arg(long, requires = "agent")]

@@ -45,8 +45,32 @@ impl StopSignals {
     }
 }
 
+/// The exit codes of `dev` after a signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SignalCodes {
+    /// 0 after a stop of `dev`, and 1 if a signal has ended only the command. Scripts for release
+    /// 822d0acf expect these codes.
+    Released,
+    /// The codes of a shell, so that a cancelled test suite never looks like a success.
+    Shell,
+}
+
+impl SignalCodes {
+    /// The exit code if the signal `number` stops `dev` before the command has begun.
+    pub(super) fn before_command(self, number: i32) -> ExitCode {
+        match self {
+            Self::Released => ExitCode::SUCCESS,
+            Self::Shell => exit_code_of_signal(number),
+        }
+    }
+}
+
 /// Runs `command` to its end, and returns its exit code.
-pub(super) async fn run(mut command: Command, signals: &mut StopSignals) -> io::Result<ExitCode> {
+pub(super) async fn run(
+    mut command: Command,
+    signals: &mut StopSignals,
+    codes: SignalCodes,
+) -> io::Result<ExitCode> {
     // Without the attribute, only the processes with a dead parent escape.
     let _ = set_child_subreaper(Some(getpid()));
     let mut exits = unix::signal(SignalKind::child())?;
@@ -68,13 +92,15 @@ pub(super) async fn run(mut command: Command, signals: &mut StopSignals) -> io::
     }
     let status = job.shell.wait().await?;
     Ok(match status.signal() {
+        _ if codes == SignalCodes::Released && signal.is_some() => ExitCode::SUCCESS,
+        Some(_) if codes == SignalCodes::Released => ExitCode::FAILURE,
         Some(number) => exit_code_of_signal(number),
         None => status.code().and_then(|it| u8::try_from(it).ok()).unwrap_or(1).into(),
     })
 }
 
 /// The exit code by which a shell reports the end by a signal.
-pub(super) fn exit_code_of_signal(number: i32) -> ExitCode {
+fn exit_code_of_signal(number: i32) -> ExitCode {
     u8::try_from(128 + number).unwrap_or(1).into()
 }
 

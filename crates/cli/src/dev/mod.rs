@@ -26,7 +26,7 @@ use clap::Args;
 use futures::future::{Either, join_all, try_join_all};
 
 use self::agent::{DevAgent, DevAgentArgs};
-use self::exec::StopSignals;
+use self::exec::{SignalCodes, StopSignals};
 use self::layout::Layout;
 use self::nodes::Nodes;
 use self::shell::{Directory, Environment};
@@ -122,17 +122,15 @@ async fn start_and_run(
     agent: Option<DevAgent>,
     signals: &mut StopSignals,
 ) -> Result<ExitCode, CliError> {
+    let is_test_suite = args.exec.is_some() && args.agent.agent.is_some();
+    let codes = if is_test_suite { SignalCodes::Shell } else { SignalCodes::Released };
     let starting = async {
         initialize(clusters).await?;
         publish(dir, clusters, agent).await
     };
     let (environment, serving) = tokio::select! {
         started = starting => started?,
-        signal = signals.next() => {
-            // A command that has never run must not look like a success.
-            let interrupted = exec::exit_code_of_signal(signal.as_raw());
-            return Ok(if args.exec.is_some() { interrupted } else { ExitCode::SUCCESS });
-        }
+        signal = signals.next() => return Ok(codes.before_command(signal.as_raw())),
     };
     print_ready()?;
     let running = async {
@@ -140,7 +138,7 @@ async fn start_and_run(
             signals.next().await;
             return Ok(ExitCode::SUCCESS);
         };
-        exec::run(environment.shell(command, dir), signals).await.map_err(CliError::Runtime)
+        exec::run(environment.shell(command, dir), signals, codes).await.map_err(CliError::Runtime)
     };
     tokio::select! {
         outcome = running => outcome,

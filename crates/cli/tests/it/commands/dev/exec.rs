@@ -67,3 +67,13 @@ fn an_orphan_of_the_command_does_not_stay_as_a_zombie() {
     wait_for("the orphan to be reaped", LONG, || is_gone(&pids[0]).then_some(()));
     assert_eq!(dev.end_by("-INT").code(), Some(130));
 }
+
+#[test]
+fn without_an_agent_the_exit_codes_are_those_of_the_release() {
+    let root = tempfile::tempdir().unwrap();
+    let mut stopped = dev(&root.path().join("a"), 1);
+    stopped.args(["--exec", "exec sleep 100"]);
+    assert_eq!(start(stopped).end_by("-TERM").code(), Some(0));
+    let killed = dev(&root.path().join("b"), 1).args(["--exec", "kill -9 $$"]).output().unwrap();
+    assert_eq!(killed.status.code(), Some(1));
+}
