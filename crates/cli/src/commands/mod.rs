@@ -6,6 +6,7 @@ pub(crate) mod alias;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod certificate;
+pub(crate) mod cluster;
 pub(crate) mod completions;
 mod copies;
 pub(crate) mod crypto;

@@ -24,5 +24,6 @@ mod membership;
 mod operations;
 mod regions;
 mod seals;
+mod setup;
 mod silent;
 mod tls;

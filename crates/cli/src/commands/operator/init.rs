@@ -8,32 +8,44 @@
 //!    with which people unseal nodes. The domain does not exist yet.
 //! 3. Write the operator shares and the domain id to files.
 //! 4. *Commit*: the node creates the domain.
+//! 5. With the description of a cluster: save the domain's variables, and create the principals.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_client::Client;
-use conclave_proto::v1::InitPlan;
+use conclave_client::{Client, Endpoint};
+use conclave_pki::domain::DomainId;
+use conclave_proto::v1::{CreatePrincipalRequest, InitPlan};
 use serde_json::json;
 
 use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{
     app::App,
+    commands::cluster::workspace::Workspace,
     commands::placement::{InitialPlacement, goal_line, placement_json},
     error::CliError,
+    files,
     output::{printable, with_meta},
     start_codes::StartCodes,
     values::{Member, ShareScheme},
 };
 
+/// The file in the folder `setup` with the domain id and the audit key.
+const DOMAIN_ENV_FILE: &str = "domain.env";
+
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
+    /// Take the members, names, shares, regions and first principals from the description of a
+    /// cluster, or from a folder with cluster.toml.
+    #[arg(long = "in", value_name = "FILE",
+          conflicts_with_all = ["members", "domain_name", "account", "shares", "regions", "survive", "home"])]
+    description: Option<PathBuf>,
     /// An initial member and its peer listener; repeat for each node.
-    #[arg(long = "member", value_name = "NAME=HOST:PORT", required = true)]
+    #[arg(long = "member", value_name = "NAME=HOST:PORT", required_unless_present = "description")]
     members: Vec<Member>,
     /// The name of the first domain, used as the region in ARNs.
-    #[arg(long, default_value = "local")]
-    domain: String,
+    #[arg(long, alias = "domain", value_name = "NAME", default_value = "local")]
+    domain_name: String,
     /// The account in ARNs: 12 digits.
     #[arg(long, default_value = "000000000000")]
     account: String,
@@ -47,18 +59,25 @@ pub(crate) struct InitArgs {
 
 /// Initializes the cluster. The shares are written to disk before the commit, because a cluster
 /// without operator shares could never be unsealed again.
-pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliError> {
+pub(super) async fn run(app: &App, client: &Client, mut args: InitArgs) -> Result<(), CliError> {
+    let workspace = args.description.as_deref().map(Workspace::load).transpose()?;
+    let principal = app.tls()?.identity().name().to_owned();
+    let mut placement = args.placement.to_record()?;
+    if let Some(workspace) = &workspace {
+        adopt_description(&mut args, workspace, &principal)?;
+        placement = workspace.description.placement.as_ref().map(|it| it.to_record());
+    }
     let paths = share_paths(&args.new_shares)?;
 
     let members = args.members.iter().map(|member| member.to_proto(&args.start_codes));
     let plan = InitPlan {
         members: members.collect::<Result<_, _>>()?,
-        domain: args.domain.clone(),
+        domain: args.domain_name.clone(),
         account: args.account.clone(),
         shares: args.new_shares.shares.total,
         threshold: args.new_shares.shares.threshold,
-        principal: app.tls()?.identity().name().to_owned(),
-        placement: args.placement.to_record()?,
+        principal,
+        placement,
     };
     let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
     let mut prepared = app.wait("preparing", start_key.prepare_init(client, &plan)).await?;
@@ -96,12 +115,15 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
             writeln!(out, "Goal {}", goal_line(placement))?;
         }
         writeln!(out, "\nGive the domain id to each client, so that the client refuses impostors:")?;
-        writeln!(out, "  export CONCLAVE_DOMAIN={domain_id}")?;
+        writeln!(out, "  export CONCLAVE_DOMAIN_ID={domain_id}")?;
         writeln!(
             out,
             "Add the id to each node's configuration, so that the node joins no other cluster:"
         )?;
-        writeln!(out, "  domain = \"{domain_id}\"")?;
+        match workspace {
+            Some(_) => writeln!(out, "  conclave cluster set-domain-id {domain_id}")?,
+            None => writeln!(out, "  domain_id = \"{domain_id}\"")?,
+        }
         writeln!(out, "\nKeep the audit key, which verifies the audit log, outside the cluster:")?;
         writeln!(out, "  export CONCLAVE_AUDIT_KEY='{key}'")?;
         writeln!(
@@ -121,8 +143,73 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
             out,
             "  conclave operator unseal --endpoints https://NODE:PORT --share-file FILE …"
         )?;
-        writeln!(out, "\nNext, create principals: `conclave principal create NAME --role ROLE`")
+        if workspace.is_none() {
+            writeln!(out, "\nNext, create principals: `conclave principal create NAME --role ROLE`")?;
+        }
+        Ok(())
+    })?;
+    // The result comes first, so that a failure below cannot look like a failed init.
+    let Some(workspace) = workspace else { return Ok(()) };
+    finish_description(app, &workspace, &domain_id, key).await.map_err(|error| {
+        CliError::NotDone(format!(
+            "the cluster is initialized, so keep the shares. But a later step has failed: {error}\n\
+             Export the variables above, and create the missing clients with `conclave principal create`"
+        ))
     })
+}
+
+/// Replaces the flags with the values of the description.
+fn adopt_description(
+    args: &mut InitArgs,
+    workspace: &Workspace,
+    principal: &str,
+) -> Result<(), CliError> {
+    let description = &workspace.description;
+    if description.operator.as_ref() != principal {
+        return Err(workspace.refuse(format!(
+            "the operator is {}, but the client certificate names {principal}; use the operator's certificate",
+            description.operator
+        )));
+    }
+    for node in &description.nodes {
+        let member = format!("{}={}", node.name, node.address.with_port(node.ports.peer));
+        args.members.push(member.parse::<Member>().map_err(|error| workspace.refuse(error))?);
+    }
+    args.domain_name.clone_from(&description.domain_name);
+    args.account.clone_from(&description.account);
+    args.new_shares.shares = workspace.shares.unwrap_or(args.new_shares.shares);
+    Ok(())
+}
+
+/// Saves the variables of the new domain, and creates the principals of the description.
+async fn finish_description(
+    app: &App,
+    workspace: &Workspace,
+    domain_id: &str,
+    audit_key: &str,
+) -> Result<(), CliError> {
+    let env = files::export_line("CONCLAVE_DOMAIN_ID", domain_id)
+        + &files::export_line("CONCLAVE_AUDIT_KEY", audit_key);
+    let path = workspace.setup_dir().join(DOMAIN_ENV_FILE);
+    files::create_private_dir(&workspace.setup_dir())?;
+    files::write_output(Some(&path), env.as_bytes(), files::PUBLIC)?;
+    // A warning is a note that JSON output omits.
+    app.print_warning(&format!("\n{} has both variables.", path.display()));
+
+    let id: DomainId = domain_id.parse().map_err(|_| CliError::Protocol("no domain id"))?;
+    let endpoints: Result<Vec<Endpoint>, _> =
+        workspace.endpoints().iter().map(|url| url.parse()).collect();
+    let client = app.client_options().create(endpoints?, Some(id), app.tls()?)?;
+    for described in &workspace.description.clients {
+        let name = &described.name;
+        let roles: Vec<_> = described.roles.iter().map(|role| role.name().to_owned()).collect();
+        let note = format!("Created the principal {name}: {}", roles.join(", "));
+        let request =
+            CreatePrincipalRequest { name: name.to_string(), roles, ..Default::default() };
+        app.wait("creating the principals", client.create_principal(request)).await?;
+        app.print_warning(&note);
+    }
+    Ok(())
 }
 
 /// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a

@@ -114,7 +114,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
     // `approve` works offline, without endpoints and certificates.
     let connect = || app.client().map(|client| client.at_first());
     match command {
-        OperatorCommand::Init(args) => init::run(app, &connect()?, &args).await,
+        OperatorCommand::Init(args) => init::run(app, &connect()?, args).await,
         OperatorCommand::Prove { share_files } => prove::run(app, &share_files).await,
         OperatorCommand::Unseal { share_files, all: true, start_codes } => {
             unseal_all::run(app, &share_files, &start_codes).await

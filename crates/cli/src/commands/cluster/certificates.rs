@@ -1,0 +1,254 @@
+//! Finds or issues the certificates that a description needs.
+//!
+//! A certificate `NAME.pem` in the CA's folder stays as long as it fits the description and the
+//! request. So a company's CA can supply all certificates, and a second run needs no CA key.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use conclave_pki::{
+    CertificateAuthority, CertificateRequest, IdentityKind, PrincipalName, PrivateKeyPem,
+    RegionName, create_ca, is_for_host, verify_certificate, write_private,
+};
+use conclave_setup::Node;
+
+use super::workspace::{Workspace, refuse};
+use crate::{error::CliError, files};
+
+/// As for `conclave pki init`.
+const CA_DAYS: u32 = 3650;
+
+/// A file to write. The command writes nothing until all inputs have passed their checks.
+pub(super) struct NewFile {
+    pub(super) path: PathBuf,
+    pub(super) purpose: String,
+    contents: Contents,
+}
+
+enum Contents {
+    Public(String),
+    Private(PrivateKeyPem),
+}
+
+impl NewFile {
+    pub(super) fn public(path: PathBuf, purpose: impl Into<String>, text: String) -> Self {
+        Self { path, purpose: purpose.into(), contents: Contents::Public(text) }
+    }
+
+    fn private(path: PathBuf, purpose: impl Into<String>, key: PrivateKeyPem) -> Self {
+        Self { path, purpose: purpose.into(), contents: Contents::Private(key) }
+    }
+
+    /// Replaces an older public file, but never a key.
+    pub(super) fn write(&self) -> Result<(), CliError> {
+        self.path.parent().map_or(Ok(()), files::create_private_dir)?;
+        match &self.contents {
+            Contents::Public(text) => {
+                files::write_output(Some(&self.path), text.as_bytes(), files::PUBLIC)
+            }
+            Contents::Private(key) => Ok(write_private(&self.path, key.expose().as_bytes())?),
+        }
+    }
+}
+
+/// The contents that a certificate must have.
+struct Subject<'a> {
+    kind: IdentityKind,
+    name: &'a str,
+    region: Option<&'a RegionName>,
+    hosts: Vec<String>,
+    request: Option<CertificateRequest>,
+}
+
+/// The CA's folder, with the files that this run adds.
+pub(super) struct CertificateFolder<'a> {
+    workspace: &'a Workspace,
+    dir: &'a Path,
+    days: u32,
+    now: SystemTime,
+    pub(super) ca_pem: String,
+    /// Loaded for the first new certificate.
+    ca: Option<CertificateAuthority>,
+    pub(super) new_files: Vec<NewFile>,
+}
+
+impl<'a> CertificateFolder<'a> {
+    /// Uses the CA in `dir`. `days` is the validity period of new certificates.
+    pub(super) fn open(
+        workspace: &'a Workspace,
+        dir: &'a Path,
+        days: u32,
+    ) -> Result<Self, CliError> {
+        let path = dir.join("ca.pem");
+        if !path.exists() {
+            return Err(CliError::Usage(format!(
+                "{} is missing; name the CA's folder with --pki, or give --new-ca for a new cluster",
+                path.display()
+            )));
+        }
+        let ca_pem = files::read_pem_text(&path)?.to_string();
+        let now = SystemTime::now();
+        Ok(Self { workspace, dir, days, now, ca_pem, ca: None, new_files: Vec::new() })
+    }
+
+    /// Like [`Self::open`], with a new CA.
+    pub(super) fn create(
+        workspace: &'a Workspace,
+        dir: &'a Path,
+        days: u32,
+    ) -> Result<Self, CliError> {
+        let (cert, key) = (dir.join("ca.pem"), dir.join("ca.key"));
+        if cert.exists() || key.exists() {
+            return Err(CliError::Usage(format!(
+                "{} has a CA already; leave --new-ca out to use this CA",
+                dir.display()
+            )));
+        }
+        let now = SystemTime::now();
+        let issued = create_ca(&workspace.description.cluster, CA_DAYS, now)?;
+        let ca_pem = issued.certificate_pem;
+        let ca = Some(CertificateAuthority::load(&ca_pem, issued.key_pem.expose())?);
+        let new_files = vec![
+            NewFile::private(key, "the CA key: keep it offline", issued.key_pem),
+            NewFile::public(cert, "the CA certificate, for every client", ca_pem.clone()),
+        ];
+        Ok(Self { workspace, dir, days, now, ca_pem, ca, new_files })
+    }
+
+    /// The certificate of `node` as PEM. The node's key is never made here.
+    pub(super) fn provide_node(&mut self, node: &Node) -> Result<String, CliError> {
+        let name = node.name.as_ref();
+        let subject = Subject {
+            kind: IdentityKind::Node,
+            name,
+            region: node.region.as_ref(),
+            hosts: self.workspace.description.hosts_of(node),
+            request: self.read_request(name)?,
+        };
+        let mismatch = match self.find(&subject)? {
+            Ok(pem) => return Ok(pem),
+            Err(mismatch) => mismatch,
+        };
+        let Some(request) = &subject.request else {
+            return Err(CliError::Usage(format!(
+                "{mismatch}, and there is no request; run `conclave cluster request {name}` on the node's machine, and save the output as {}",
+                self.request_path(name).display()
+            )));
+        };
+        let (days, now) = (self.days, self.now);
+        let ca = self.load_ca(&mismatch)?;
+        let pem = ca.sign_node(&node.name, subject.region, &subject.hosts, days, now, request)?;
+        self.add_certificate(name, pem.clone());
+        Ok(pem)
+    }
+
+    /// Provides the certificate of a client. A new client without a request gets its key here.
+    pub(super) fn provide_client(&mut self, client: &PrincipalName) -> Result<(), CliError> {
+        let name = client.as_ref();
+        let request = self.read_request(name)?;
+        let subject =
+            Subject { kind: IdentityKind::Client, name, region: None, hosts: Vec::new(), request };
+        let Err(mismatch) = self.find(&subject)? else { return Ok(()) };
+        let (days, now, key) = (self.days, self.now, self.dir.join(format!("{name}.key")));
+        let pem = match &subject.request {
+            Some(request) => self.load_ca(&mismatch)?.sign_client(client, days, now, request)?,
+            None if key.exists() || self.certificate_path(name).exists() => {
+                return Err(CliError::Usage(format!(
+                    "{mismatch}; save a request of {name} as {}, or move {name}.pem and {name}.key away",
+                    self.request_path(name).display()
+                )));
+            }
+            None => {
+                let issued = self.load_ca(&mismatch)?.issue_client(client, days, now)?;
+                let purpose = format!("the key of {name}, for use on this machine");
+                self.new_files.push(NewFile::private(key, purpose, issued.key_pem));
+                issued.certificate_pem
+            }
+        };
+        self.add_certificate(name, pem);
+        Ok(())
+    }
+
+    pub(super) fn request_path(&self, name: &str) -> PathBuf {
+        self.workspace.beside(&format!("{name}.csr"))
+    }
+
+    fn certificate_path(&self, name: &str) -> PathBuf {
+        self.dir.join(format!("{name}.pem"))
+    }
+
+    fn add_certificate(&mut self, name: &str, pem: String) {
+        let purpose = format!("the certificate of {name}");
+        self.new_files.push(NewFile::public(self.certificate_path(name), purpose, pem));
+    }
+
+    fn read_request(&self, name: &str) -> Result<Option<CertificateRequest>, CliError> {
+        let path = self.request_path(name);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let request = CertificateRequest::from_pem(&files::read_pem_text(&path)?);
+        request.map(Some).map_err(|error| refuse(&path, error))
+    }
+
+    /// The existing certificate of `subject`, or the reason why a new certificate is needed.
+    fn find(&self, subject: &Subject<'_>) -> Result<Result<String, String>, CliError> {
+        let path = self.certificate_path(subject.name);
+        if !path.exists() {
+            return Ok(Err(format!("{} is missing", path.display())));
+        }
+        let pem = files::read_pem_text(&path)?.to_string();
+        Ok(match self.check_fits(&pem, subject) {
+            Ok(()) => Ok(pem),
+            Err(reason) => Err(format!("{} does not fit: {reason}", path.display())),
+        })
+    }
+
+    fn check_fits(&self, pem: &str, subject: &Subject<'_>) -> Result<(), String> {
+        let identity = verify_certificate(self.ca_pem.as_bytes(), pem.as_bytes(), self.now)
+            .map_err(|error| error.to_string())?;
+        let Subject { kind, name, region, hosts, request } = subject;
+        if identity.cluster() != &self.workspace.description.cluster
+            || identity.kind() != *kind
+            || identity.name() != *name
+        {
+            return Err(format!("the certificate names {identity}"));
+        }
+        if *kind == IdentityKind::Node && identity.region() != *region {
+            let [found, wanted] =
+                [identity.region(), *region].map(|it| it.map_or("none", AsRef::as_ref));
+            return Err(format!("its region is {found}, but the description says {wanted}"));
+        }
+        if let Some(host) = hosts.iter().find(|host| !is_for_host(&identity, host)) {
+            return Err(format!("the certificate lacks the host {host}"));
+        }
+        if request.as_ref().is_some_and(|request| !request.has_key_of(&identity)) {
+            return Err(format!("the request {name}.csr has another key"));
+        }
+        Ok(())
+    }
+
+    /// `need` says which certificate needs the CA key.
+    fn load_ca(&mut self, need: &str) -> Result<&CertificateAuthority, CliError> {
+        let key = self.dir.join("ca.key");
+        let ca = match self.ca.take() {
+            Some(ca) => ca,
+            None if key.exists() => {
+                CertificateAuthority::load(&self.ca_pem, &files::read_pem_text(&key)?)?
+            }
+            None => {
+                return Err(CliError::Usage(format!(
+                    "{need}; get this certificate from your CA, or provide {}",
+                    key.display()
+                )));
+            }
+        };
+        if ca.cluster() != &self.workspace.description.cluster {
+            let (dir, cluster) = (self.dir.display(), ca.cluster());
+            return Err(self
+                .workspace
+                .refuse(format!("cluster: the CA in {dir} is for {cluster}")));
+        }
+        Ok(self.ca.insert(ca))
+    }
+}

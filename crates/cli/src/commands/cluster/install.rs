@@ -1,0 +1,211 @@
+//! `conclave cluster install` and `set-domain-id`: change the files of a node on its machine.
+//!
+//! Both commands check the new files under temporary names, so a refusal changes no file.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use clap::Args;
+use conclave_backup::Location;
+use conclave_pki::domain::DomainId;
+use conclave_pki::{IdentityKind, MaterialError, TlsMaterial, read_private};
+use conclave_server::Config;
+use conclave_setup::{
+    SETUP_BYTES_MAX, SetupFile, differing_settings, read_domain_id, with_domain_id,
+};
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use super::machine::{Machine, MachineArgs, failed};
+use super::workspace::refuse;
+use crate::{app::App, error::CliError, files, output::printable};
+
+const CONFIG_FILE: &str = "conclave.toml";
+
+#[derive(Debug, Args)]
+pub(crate) struct InstallArgs {
+    /// The node's setup file; standard input by default.
+    #[arg(long = "in", value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Replace differing files even if the node belongs to a domain. Old files stay as FILE.previous.
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    machine: MachineArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SetDomainIdArgs {
+    /// The domain id from `conclave operator init`.
+    id: DomainId,
+    #[command(flatten)]
+    machine: MachineArgs,
+}
+
+/// A file of the node, before and after the command.
+struct FileUpdate {
+    path: PathBuf,
+    old: Option<String>,
+    new: String,
+}
+
+impl FileUpdate {
+    fn new(path: PathBuf, new: String) -> Result<Self, CliError> {
+        Ok(Self { old: read_if_present(&path)?, path, new })
+    }
+
+    fn differs(&self) -> bool {
+        self.old.as_ref() != Some(&self.new)
+    }
+
+    fn apply(&self, machine: &Machine) -> Result<(), CliError> {
+        if let Some(old) = &self.old {
+            let mut previous = self.path.clone().into_os_string();
+            previous.push(".previous");
+            files::write_output(Some(Path::new(&previous)), old.as_bytes(), files::SECRET)?;
+        }
+        machine.commit(machine.stage(&self.new)?, &self.path)
+    }
+}
+
+pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
+    let source = args.file.as_deref().unwrap_or(Path::new("standard input"));
+    let (bytes, _) = files::read_start(args.file.as_deref(), SETUP_BYTES_MAX + 1)?;
+    let setup = SetupFile::parse(&bytes).map_err(|error| refuse(source, error))?;
+    let machine = Machine::open(&args.machine)?;
+    check_key(&machine, &setup)?;
+
+    let SetupFile { node, config, certificate, ca } = setup;
+    let ca = FileUpdate::new(machine.path("ca.pem"), ca)?;
+    let certificate = FileUpdate::new(machine.path(&format!("{node}.pem")), certificate)?;
+    let mut config = FileUpdate::new(machine.path(CONFIG_FILE), config)?;
+    keep_domain_id(&mut config)?;
+
+    let staged = [machine.stage(&ca.new)?, machine.stage(&certificate.new)?];
+    let candidate = with_tls_files(&config.new, &staged).map_err(|error| refuse(source, error))?;
+    let candidate = machine.stage(&candidate)?;
+    let parsed = Config::load(candidate.path()).map_err(|error| refuse(source, error))?;
+    let old_data_dir = Config::load(&config.path).ok().map(|old| old.data_dir);
+    let mut is_member = false;
+    for data_dir in old_data_dir.iter().chain([&parsed.data_dir]) {
+        is_member |= has_domain(data_dir)?;
+    }
+
+    let updates: Vec<_> =
+        [&ca, &certificate, &config].into_iter().filter(|it| it.differs()).collect();
+    if is_member && !args.replace && !updates.is_empty() {
+        return Err(refuse_to_replace(&updates, &config));
+    }
+    provide_dirs(&machine, &parsed)?;
+    let warnings = machine.check_config(candidate.path())?;
+    updates.iter().try_for_each(|update| update.apply(&machine))?;
+
+    let paths: Vec<_> = updates.iter().map(|update| &update.path).collect();
+    let json = json!({ "node": node.as_ref(), "files": paths, "warnings": warnings });
+    app.show(&json, |out| {
+        warnings.iter().try_for_each(|line| writeln!(out, "warning: {line}"))?;
+        let path = config.path.display();
+        match (updates.is_empty(), is_member) {
+            (true, _) => writeln!(out, "{node}: {path} and the certificates are up to date"),
+            (false, true) if !config.differs() => {
+                writeln!(out, "{node}: installed the certificates, which a running node loads")
+            }
+            (false, true) => writeln!(out, "{node}: installed {path}. Next: restart the node"),
+            (false, false) => writeln!(out, "{node}: installed {path}. Next: start the node"),
+        }
+    })
+}
+
+/// The check refuses an id that contradicts the shares in the node's data directory.
+pub(super) fn set_domain_id(app: &App, args: &SetDomainIdArgs) -> Result<(), CliError> {
+    let machine = Machine::open(&args.machine)?;
+    let (path, id) = (machine.path(CONFIG_FILE), args.id);
+    let edited = with_domain_id(&files::read_text(&path)?, id).map_err(|it| refuse(&path, it))?;
+    let staged = machine.stage_like(&edited, &path)?;
+    let warnings = machine.check_config(staged.path())?;
+    machine.commit(staged, &path)?;
+    app.show(&json!({ "config": path, "domain_id": id.to_string(), "warnings": warnings }), |out| {
+        warnings.iter().try_for_each(|line| writeln!(out, "warning: {line}"))?;
+        writeln!(out, "{} has the domain id {id}. No restart is needed.", path.display())
+    })
+}
+
+/// Checks that the certificate is valid, and belongs to the key on this machine.
+fn check_key(machine: &Machine, setup: &SetupFile) -> Result<(), CliError> {
+    let SetupFile { node, certificate, ca, .. } = setup;
+    let path = machine.path(&format!("{node}.key"));
+    let shown = path.display();
+    if !path.exists() {
+        return Err(CliError::Usage(format!(
+            "the setup file is for {node}, but this machine has no {shown}; give the setup file of this machine"
+        )));
+    }
+    let (key, kinds) = (read_private(&path)?, [IdentityKind::Node]);
+    let now = SystemTime::now();
+    match TlsMaterial::from_pem(ca.as_bytes(), certificate.as_bytes(), &key, &kinds, now) {
+        Ok(_) => Ok(()),
+        Err(MaterialError::KeyMismatch) => Err(CliError::Usage(format!(
+            "the certificate in the setup file does not fit {shown}; repeat `conclave cluster request {node}`, which keeps the key, and `conclave cluster configure`"
+        ))),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The description does not know the domain id, and the node must not lose the protection.
+fn keep_domain_id(config: &mut FileUpdate) -> Result<(), CliError> {
+    let refused =
+        |error| refuse(&config.path, format!("{error}; correct the file, or move it away"));
+    let Some(old) = &config.old else { return Ok(()) };
+    if let Some(id) = read_domain_id(old).map_err(refused)? {
+        config.new = with_domain_id(&config.new, id).map_err(refused)?;
+    }
+    Ok(())
+}
+
+/// The configuration with the staged CA file and the staged certificate.
+fn with_tls_files(config: &str, staged: &[NamedTempFile; 2]) -> Result<String, &'static str> {
+    let mut settings: toml::Table = config.parse().map_err(|_| "the configuration is not TOML")?;
+    let tls = settings.get_mut("tls").and_then(toml::Value::as_table_mut);
+    let tls = tls.ok_or("the configuration lacks [tls]")?;
+    for (key, file) in ["ca", "cert"].into_iter().zip(staged) {
+        tls.insert(key.to_owned(), file.path().display().to_string().into());
+    }
+    Ok(settings.to_string())
+}
+
+/// Whether the data directory holds a domain, even a damaged or unfinished domain.
+fn has_domain(data_dir: &Path) -> Result<bool, CliError> {
+    match data_dir.join("domains").read_dir() {
+        Ok(mut entries) => Ok(entries.next().is_some()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(failed("read", data_dir)(error)),
+    }
+}
+
+fn refuse_to_replace(updates: &[&FileUpdate], config: &FileUpdate) -> CliError {
+    let paths: Vec<_> = updates.iter().map(|update| update.path.display().to_string()).collect();
+    let old = config.old.as_deref().unwrap_or_default();
+    let settings = match differing_settings(old, &config.new) {
+        Ok(names) if !names.is_empty() => format!(" (settings: {})", names.join(", ")),
+        _ => String::new(),
+    };
+    CliError::NotDone(printable(&format!(
+        "this node belongs to a domain, and the setup file would change {}{settings}. Nothing was changed. If you want these changes, give --replace",
+        paths.join(", ")
+    )))
+}
+
+/// Creates the folders that the node's user cannot create.
+fn provide_dirs(machine: &Machine, config: &Config) -> Result<(), CliError> {
+    let mut dirs = vec![config.data_dir.as_path(), config.cache_dir.as_path()];
+    dirs.extend(config.start_code_file.parent());
+    if let Some(Location::Folder(dir)) = config.backup.as_ref().map(|backup| &backup.to) {
+        dirs.push(dir);
+    }
+    dirs.into_iter().try_for_each(|dir| machine.provide_dir(dir))
+}
+
+fn read_if_present(path: &Path) -> Result<Option<String>, CliError> {
+    path.exists().then(|| files::read_text(path)).transpose()
+}

@@ -1,0 +1,48 @@
+//! `conclave cluster`: sets up machines from the *description* of a cluster, `cluster.toml`.
+//!
+//! 1. `request`, on each machine, creates the node's private key, which never leaves the machine.
+//! 2. `configure`, on the operator's machine, writes a *setup file* for each node.
+//! 3. `install`, on each machine, unpacks the setup file.
+//! 4. After `conclave operator init`, `set-domain-id` binds each machine to the new domain.
+//!
+//! No command calls a node. The crate `conclave-setup` has the parsers and the generators.
+
+mod certificates;
+mod configure;
+mod install;
+mod machine;
+mod request;
+pub(crate) mod workspace;
+
+use clap::Subcommand;
+
+use self::configure::ConfigureArgs;
+use self::install::{InstallArgs, SetDomainIdArgs};
+use self::request::RequestArgs;
+use crate::{app::App, error::CliError};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// On a node's machine: create the node's private key, and print a certificate request.
+    ///
+    /// Save the output as NAME.csr beside the description. A second run keeps the key.
+    Request(RequestArgs),
+    /// Write a setup file for each node, from the description and the certificate requests.
+    ///
+    /// The folder `setup` beside the description also gets the variables for the command line, and
+    /// configurations for Prometheus and HAProxy. A second run keeps the certificates that still fit.
+    Configure(ConfigureArgs),
+    /// On a node's machine: check a setup file, and install the configuration and the certificates.
+    Install(InstallArgs),
+    /// On a node's machine: add the domain id to the configuration, so that the node joins no other cluster.
+    SetDomainId(SetDomainIdArgs),
+}
+
+pub(crate) fn run(app: &App, command: &ClusterCommand) -> Result<(), CliError> {
+    match command {
+        ClusterCommand::Request(args) => request::run(app, args),
+        ClusterCommand::Configure(args) => configure::run(app, args),
+        ClusterCommand::Install(args) => install::run(app, args),
+        ClusterCommand::SetDomainId(args) => install::set_domain_id(app, args),
+    }
+}

@@ -1,0 +1,31 @@
+//! `conclave cluster request`: creates the private key of a node on its machine.
+
+use clap::Args;
+use conclave_pki::{NodeName, create_request, create_request_for, write_private};
+use serde_json::json;
+
+use super::machine::{Machine, MachineArgs};
+use super::workspace::refuse;
+use crate::{app::App, error::CliError, files};
+
+#[derive(Debug, Args)]
+pub(crate) struct RequestArgs {
+    /// The node's name in the description.
+    name: NodeName,
+    #[command(flatten)]
+    machine: MachineArgs,
+}
+
+pub(super) fn run(app: &App, RequestArgs { name, machine }: &RequestArgs) -> Result<(), CliError> {
+    let machine = Machine::open(machine)?;
+    let key = machine.path(&format!("{name}.key"));
+    if key.symlink_metadata().is_err() {
+        write_private(&key, create_request()?.key_pem.expose().as_bytes())?;
+    }
+    let request = create_request_for(&files::read_pem_text(&key)?).map_err(|_| {
+        refuse(&key, "no usable private key; if no node uses the file, move the file away")
+    })?;
+    machine.hand_over(&key)?;
+    let json = json!({ "node": name.as_ref(), "key": key, "request_pem": request });
+    app.show(&json, |out| write!(out, "{request}"))
+}

@@ -1,0 +1,6 @@
+//! `conclave cluster`: from a description to running nodes.
+
+mod description;
+mod first_start;
+mod install;
+mod site;
