@@ -1,10 +1,11 @@
 //! The top level of the command line: the commands and their help texts.
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::global::{GlobalOptions, choose_domain_variable, find_ignored_domain_variable};
 use crate::{
-    agent::AgentArgs, bench::BenchArgs, commands, dev::DevArgs, flag_warnings::find_warnings,
-    global::GlobalOptions, server::ServerArgs,
+    agent::AgentArgs, bench::BenchArgs, commands, dev::DevArgs, flag_warnings::find_warnings, help,
+    server::ServerArgs,
 };
 
 /// A replicated key management service.
@@ -23,48 +24,14 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the arguments of the process. Exits after printing help or a usage error.
     pub(crate) fn parse_or_exit() -> Self {
-        let mut command = hide_global_options(Self::command())
-            .after_help(format!("{OPTIONS_POINTER}\n\n{EXIT_CODES}"))
-            .mut_subcommand("options", |options| options.override_help(global_options_help()));
+        let mut command = help::lay_out(choose_domain_variable(Self::command()));
         let matches = command.get_matches_mut();
         let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-        Self { warnings: find_warnings(&command, &matches), ..cli }
+        let mut warnings = find_warnings(&command, &matches);
+        warnings.extend(find_ignored_domain_variable());
+        Self { warnings, ..cli }
     }
 }
-
-/// The text of `conclave help options`.
-pub(crate) fn global_options_help() -> String {
-    GlobalOptions::augment_args(clap::Command::new("options"))
-        .disable_help_flag(true)
-        .next_line_help(true)
-        .help_template("Every command accepts these options.\n\n{all-args}")
-        .render_help()
-        .to_string()
-}
-
-/// Replaces the global options with [`OPTIONS_POINTER`] in the help of a whole command tree.
-fn hide_global_options(command: clap::Command) -> clap::Command {
-    command
-        .mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg })
-        .after_help(OPTIONS_POINTER)
-        .mut_subcommands(hide_global_options)
-}
-
-const OPTIONS_POINTER: &str =
-    "For endpoints, certificates, JSON output and timeouts, see `conclave help options`.";
-
-const EXIT_CODES: &str = "\
-Exit codes:
-  0  success
-  1  the service refused the request, or `policy`, `apply`, `doctor`, `drill`, `residency` or `hsm check` found a problem
-  2  usage: wrong flags, or a local file that cannot be read or written
-  3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
-  4  outcome unknown: the request was sent and may have been applied
-  5  verification failed
-  6  no quorum: `status` or `doctor` found that the domain cannot serve
-
-With --output json, results are one JSON object on stdout and errors are one JSON object on stderr:
-  {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -74,6 +41,9 @@ pub(crate) enum Command {
     Server(ServerArgs),
     /// Serve AWS clients on this machine, with the client certificate and all nodes.
     Agent(AgentArgs),
+    /// Set up the machines of a cluster from a short description.
+    #[command(subcommand)]
+    Cluster(commands::cluster::ClusterCommand),
     /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
     Pki(commands::pki::PkiCommand),

@@ -1,5 +1,6 @@
 //! The options that every command accepts.
 
+use std::env::var_os;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,10 @@ use conclave_client::{Endpoint, EndpointError, RequestId};
 use conclave_pki::domain::DomainId;
 
 use crate::output::Format;
+
+const DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DOMAIN_ID";
+/// The hidden alias of [`DOMAIN_ID_VARIABLE`], for programs written against release 822d0acf.
+const OLD_DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DOMAIN";
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
@@ -27,7 +32,7 @@ pub(crate) struct GlobalOptions {
     #[arg(long, env = "CONCLAVE_ENDPOINTS", global = true, value_name = "URL,…")]
     pub(crate) endpoints: Option<String>,
     /// The domain id from `operator init`. Only open nodes of the domain get requests.
-    #[arg(long, env = "CONCLAVE_DOMAIN", global = true, value_name = "ID")]
+    #[arg(long, env = DOMAIN_ID_VARIABLE, global = true, value_name = "ID")]
     pub(crate) domain_id: Option<DomainId>,
     /// A file that remembers recoveries and promotions, so that no later run uses the old nodes.
     #[arg(long, env = "CONCLAVE_RECOVERY_FILE", global = true, value_name = "FILE")]
@@ -72,6 +77,23 @@ impl GlobalOptions {
         let text = self.endpoints.as_deref().unwrap_or_default();
         text.split(',').filter(|part| !part.trim().is_empty()).map(str::parse).collect()
     }
+}
+
+/// Lets `--domain-id` read the old variable unless the new variable has a value. clap has no aliases
+/// for variables.
+pub(crate) fn choose_domain_variable(command: Command) -> Command {
+    if var_os(DOMAIN_ID_VARIABLE).is_some_and(|id| !id.is_empty()) {
+        return command;
+    }
+    command.mut_arg("domain_id", |arg| arg.env(OLD_DOMAIN_ID_VARIABLE))
+}
+
+/// A warning if the two variables have different ids.
+pub(crate) fn find_ignored_domain_variable() -> Option<String> {
+    let (new, old) = (DOMAIN_ID_VARIABLE, OLD_DOMAIN_ID_VARIABLE);
+    let [id, old_id] = [new, old].map(|name| var_os(name).filter(|id| !id.is_empty()));
+    let is_same = id?.eq_ignore_ascii_case(old_id?);
+    (!is_same).then(|| format!("{old} is ignored, because {new} has another id; unset {old}"))
 }
 
 /// The flags that say how to reach a single domain.

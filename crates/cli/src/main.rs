@@ -15,6 +15,7 @@ mod error;
 mod files;
 mod flag_warnings;
 mod global;
+mod help;
 mod key_arg;
 mod output;
 mod recovery_file;
@@ -89,6 +90,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     | Command::Backup(_)
     | Command::Recover(_)
     | Command::Standby(_)
+    | Command::Cluster(_)
     | Command::Pki(_)
     | Command::Hsm(_)
     | Command::Certificate(_)
@@ -102,6 +104,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
             Err(CliError::Usage("dev and server run by themselves".to_owned()))
         }
         Command::Agent(args) => agent::run(app, args).await,
+        Command::Cluster(command) => commands::cluster::run(app, &command),
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Certificate(command) => commands::certificate::run(app, command).await,
         Command::Hsm(command) => commands::hsm::run(app, command).await,
@@ -138,7 +141,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Bench(args) => bench::run(app, &args).await,
         Command::Completions(args) => commands::completions::run(&args, Cli::command()),
         Command::Options => {
-            files::write_output(None, args::global_options_help().as_bytes(), files::PUBLIC)
+            files::write_output(None, help::global_options_help().as_bytes(), files::PUBLIC)
         }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn attach(
     domain: Option<DomainId>,
 ) -> Result<(), CliError> {
     let domain = domain.ok_or_else(|| {
-        let message = "--recovery-file needs the domain id; set CONCLAVE_DOMAIN or --domain-id";
+        let message = "--recovery-file needs the domain id; set CONCLAVE_DOMAIN_ID or --domain-id";
         CliError::Usage(message.to_owned())
     })?;
     let failed = |source| CliError::File { verb: "open", path: path.to_owned(), source };

@@ -223,7 +223,7 @@ pub enum ProofError {
     Sealed,
     /// The node belongs to another domain.
     #[error(
-        "the node claims to belong to domain {found}, not to {expected}; check the endpoint, and compare CONCLAVE_DOMAIN with what `conclave operator init` or `conclave operator deal` printed last"
+        "the node claims to belong to domain {found}, not to {expected}; check the endpoint, and compare CONCLAVE_DOMAIN_ID with what `conclave operator init` or `conclave operator deal` printed last"
     )]
     OtherDomain {
         /// The domain of the node.

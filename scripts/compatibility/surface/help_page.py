@@ -39,8 +39,8 @@ def parse_help(text: str) -> HelpPage:
     page = HelpPage()
     positions: dict[str, str] = {}
     for title, body in SECTION.findall(text + "\n"):
-        if title == "Commands":
-            page.subcommands = [name for name in re.findall(r"^  (\S+)", body, re.MULTILINE) if name != "help"]
+        if title.startswith("Commands"):
+            page.subcommands += [name for name in re.findall(r"^  (\S+)", body, re.MULTILINE) if name != "help"]
             continue
         for item in ITEM_START.split(body)[1:]:
             argument = _parse_argument(item, positions)

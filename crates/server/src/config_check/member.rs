@@ -58,13 +58,14 @@ fn check_seal(config: &Config, seal: &SealId, warnings: &mut Warnings) {
     if *seal == SealId::Pkcs11 && config.seal.pkcs11.is_none() {
         warnings.add("seal.pkcs11", "is missing, but an HSM encrypts this node's share, so the node would stay sealed; put the section back");
     }
+    // The node may be about to change to the seal `kms`.
+    if config.domain.is_none() && config.seal.kms_keys().next().is_some() {
+        let text = format!("is missing, so under a KMS the node would stay sealed: {NO_DOMAIN_ID}");
+        warnings.add("domain_id", text);
+    }
     let Some(key) = seal.kms_key() else { return };
     if !config.seal.kms_keys().any(|(_, settings)| settings.key == *key) {
         warnings.add("seal.kms", format!("the key {key} encrypts this node's share, so the node would stay sealed; name this key in [seal.kms] or [seal.previous_kms]"));
-    }
-    if config.domain.is_none() {
-        warnings
-            .add("domain", format!("is missing, so the node would stay sealed: {NO_DOMAIN_ID}"));
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) const NO_HSM: &str =
 pub(crate) const KMS_FAILED: &str = "its KMS cannot unwrap its share";
 
 /// Why a KMS must not open the node.
-pub(crate) const NO_DOMAIN_ID: &str = "the seal kms needs the id of the node's own domain; add the line domain = \"…\" from `conclave operator init` at the top of the configuration";
+pub(crate) const NO_DOMAIN_ID: &str = "the seal kms needs the id of the node's own domain; add the line domain_id = \"…\" from `conclave operator init` at the top of the configuration";
 
 /// Whether the status of a node says that no HSM or KMS unwraps the node's share.
 pub(crate) fn reports_seal_failure(detail: &str) -> bool {

@@ -70,7 +70,7 @@ fn receive_root_key(
         // Any holder of a node certificate can offer a domain, and this text goes into the log.
         // Omit the offered id, so no operator copies an attacker's id into the configuration.
         RootKeyError::Domain(ProofError::OtherDomain { .. }) if node.config.domain.is_some() => {
-            precondition("the offered domain differs from the `domain` line in the configuration")
+            precondition("the offered domain differs from `domain_id` in the configuration")
         }
         _ => permission_denied(
             "the root key is not for this process, or does not come from an open node of the domain",

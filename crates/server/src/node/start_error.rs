@@ -41,7 +41,7 @@ pub enum StartError {
     },
     /// The data directory or an admission belongs to a different domain than the configuration.
     #[error(
-        "this is domain {found}, and the configuration has domain = \"{expected}\": use the data directory of that domain, or correct the line. If this node was away during `conclave operator deal`, set the domain id from before until the node has its new share"
+        "this is domain {found}, and the configuration has domain_id = \"{expected}\": use the data directory of that domain, or correct the line. If this node was away during `conclave operator deal`, set the domain id from before until the node has its new share"
     )]
     OtherDomain {
         /// The domain of the data directory or admission.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{app::App, error::CliError, output::lines, time::utc};
 
 pub(super) fn require_domain(app: &App) -> Result<DomainId, CliError> {
-    let message = "no domain id to check the signature with; set CONCLAVE_DOMAIN or --domain-id \
+    let message = "no domain id to check the signature with; set CONCLAVE_DOMAIN_ID or --domain-id \
                    to the id that `conclave operator init` printed";
     app.domain().ok_or_else(|| CliError::Usage(message.to_owned()))
 }

@@ -143,7 +143,7 @@ fn env_script(token: &EnrolmentToken<'_>, tls: &TlsFiles) -> String {
     let endpoints: Vec<_> = token.endpoints.iter().map(Endpoint::to_string).collect();
     [
         export_line("CONCLAVE_ENDPOINTS", &endpoints.join(",")),
-        export_line("CONCLAVE_DOMAIN", &token.domain.to_string()),
+        export_line("CONCLAVE_DOMAIN_ID", &token.domain.to_string()),
         export_line("CONCLAVE_CA_CERT", &tls.ca.to_string_lossy()),
         export_line("CONCLAVE_CLIENT_CERT", &tls.cert.to_string_lossy()),
         export_line("CONCLAVE_CLIENT_KEY", &tls.key.to_string_lossy()),

@@ -35,7 +35,7 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
     let domain = app.domain().ok_or_else(|| {
         CliError::Usage(
             "no domain id, so the new client could not tell a node from a thief of its TLS key; \
-             set CONCLAVE_DOMAIN or --domain-id to the id that `conclave operator init` printed"
+             set CONCLAVE_DOMAIN_ID or --domain-id to the id that `conclave operator init` printed"
                 .to_owned(),
         )
     })?;

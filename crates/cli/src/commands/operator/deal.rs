@@ -77,7 +77,7 @@ pub(crate) async fn run(
         Err(error) => {
             app.print_note(&format!(
                 "Keep the old operator shares and the shares in {dir}: either set may be valid. A new set is valid only if \
-                 `conclave status` succeeds with CONCLAVE_DOMAIN set to the id in the file {DOMAIN_ID_FILE} beside this set. \
+                 `conclave status` succeeds with CONCLAVE_DOMAIN_ID set to the id in the file {DOMAIN_ID_FILE} beside this set. \
                  Otherwise run the command again with the old shares and another directory. Destroy no set until a new set \
                  passes this check; an error message proves nothing."
             ));
@@ -120,8 +120,8 @@ pub(crate) async fn run(
         writeln!(
             out,
             "\nThe domain has a new id. Clients with an older id still work, but a thief with old keys can pose as the cluster to them.\n\
-             For each client:\n  export CONCLAVE_DOMAIN={domain_id}\n\
-             For the configuration of each node, once `conclave status` shows no node without a share:\n  domain = \"{domain_id}\""
+             For each client:\n  export CONCLAVE_DOMAIN_ID={domain_id}\n\
+             For the configuration of each node, once `conclave status` shows no node without a share:\n  domain_id = \"{domain_id}\""
         )
     })
 }

@@ -63,16 +63,30 @@ fn neither_client_nor_node_accepts_another_domain() {
     let output = String::from_utf8(list.output().unwrap().stderr).unwrap();
     assert!(output.contains(&format!("not to {OTHER_DOMAIN}")), "{output}");
 
+    // The new variable has precedence, unless it is empty.
+    let own = cluster.env()["CONCLAVE_DOMAIN"].clone();
+    for (new, old, code, message) in [
+        (OTHER_DOMAIN, own.as_str(), 3, "not to"),
+        ("", OTHER_DOMAIN, 3, "not to"),
+        (&own, OTHER_DOMAIN, 0, "CONCLAVE_DOMAIN is ignored"),
+    ] {
+        let mut list = cluster.cli();
+        list.env("CONCLAVE_DOMAIN_ID", new).env("CONCLAVE_DOMAIN", old);
+        let output = list.args(["--timeout", "3", "key", "list"]).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(code) && error.contains(message), "{output:?}");
+    }
+
     cluster.kill("n1");
     let config = cluster.node("n1").config.clone();
     let text = std::fs::read_to_string(&config).unwrap();
-    let with = |domain: &str| std::fs::write(&config, format!("domain = \"{domain}\"\n{text}"));
-    with(OTHER_DOMAIN).unwrap();
+    let with = |key: &str, id: &str| std::fs::write(&config, format!("{key} = \"{id}\"\n{text}"));
+    with("domain_id", OTHER_DOMAIN).unwrap();
     cluster.launch("n1", &[]);
     wait_for("the node to refuse its data directory", LONG, || {
         cluster.log_of("n1").contains("this is domain").then_some(())
     });
-    with(&cluster.env()["CONCLAVE_DOMAIN"].clone()).unwrap();
+    with("domain", &own).unwrap();
     cluster.restart("n1");
     cluster.unseal("n1");
 }

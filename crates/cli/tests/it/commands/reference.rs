@@ -53,7 +53,9 @@ fn the_configuration_reference_has_exactly_the_keys_that_a_node_accepts() {
         let output = conclave().args(["server", "--check", "--config"]).arg(file.path()).output();
         let error = String::from_utf8(output.unwrap().stderr).unwrap();
         let (_, expected) = error.split_once("`unknown`, expected").expect(&error);
-        expected.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+        // `domain` is the hidden alias of `domain_id`.
+        let keys = expected.split('`').skip(1).step_by(2).filter(|key| *key != "domain");
+        keys.map(str::to_owned).collect()
     };
     for (header, documented) in keys_by_header {
         let accepted = if header == "[seal.kms]" {

@@ -20,6 +20,17 @@ listed keys and # together => kms/src/model/residency RULES_BYTES_MAX
 one certificate | # => kms/src/model/certificate_family.rs MEMBERS_MAX
 signing request | # => pki/src/issuing.rs REQUEST_BYTES_MAX
 issuing CA | # => pki/src/issuing.rs CHAIN_BYTES_MAX
+description of a cluster | #, => setup/src DESCRIPTION_BYTES_MAX
+with # nodes => setup/src NODES_MAX
+# clients and => setup/src CLIENTS_MAX
+# addresses of balancers => setup/src BALANCER_ADDRESSES_MAX
+a setup file | # => setup/src SETUP_BYTES_MAX
+takes # entries => server/src/config/balancer.rs NETWORKS_MAX
+wider than /#, => transport/src/proxy IPV4_PREFIX_MIN
+or /# for IPv6 => transport/src/proxy IPV6_PREFIX_MIN
+header has at most # bytes => transport/src/proxy HEADER_BYTES_MAX
+must arrive within #. => transport/src/proxy HEADER_TIMEOUT
+# connections may wait => transport/src/proxy WAITING_MAX
 # concurrent TLS handshakes => transport/src HANDSHAKES_MAX
 # from one address => transport/src HANDSHAKES_PER_SOURCE_MAX
 reserves # descriptors => transport/src RESERVED
@@ -118,7 +129,7 @@ share text | # => seal/src/operator/share.rs = "conclave-operator-share-#:";
 #[test]
 fn every_figure_in_the_limits_equals_its_constant() {
     let rest = compare_numbers("reference/limits.md", LIMITS);
-    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|\[decision [^)]*").unwrap();
+    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|IPv6|\[decision [^)]*").unwrap();
     let rest = no_limits.replace_all(&rest, "");
     assert!(!rest.contains(|c: char| c.is_ascii_digit()), "a figure is not in `LIMITS`: {rest}");
 }

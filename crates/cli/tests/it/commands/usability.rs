@@ -18,7 +18,9 @@ fn global_options_are_shown_once() {
         let help = stdout(conclave(), line);
         assert!(help.contains("--ca-cert") && help.contains("CONCLAVE_ENDPOINTS"), "{help}");
     }
-    for (command, help) in help_texts("") {
+    let texts = help_texts("");
+    assert!(texts.iter().any(|(command, _)| command == " key create"));
+    for (command, help) in texts {
         assert!(!help.contains("--ca-cert"), "{command}: {help}");
         assert!(help.contains("conclave help options"), "{command}: {help}");
     }
@@ -272,7 +274,9 @@ fn names_of(key: &Value) -> [String; 5] {
 fn help_texts(command: &str) -> Vec<(String, String)> {
     let help = stdout(conclave(), &format!("{command} -h"));
     let mut texts = vec![(command.to_owned(), help.clone())];
-    for name in section(&help, "Commands:").filter(|name| !["help", "options"].contains(name)) {
+    let headings = help.lines().filter(|line| line.starts_with("Commands") && line.ends_with(':'));
+    let names = headings.flat_map(|heading| section(&help, heading));
+    for name in names.filter(|name| !["help", "options"].contains(name)) {
         texts.extend(help_texts(&format!("{command} {name}")));
     }
     texts

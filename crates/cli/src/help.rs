@@ -1,0 +1,117 @@
+//! The layout of the help texts.
+
+use std::fmt::Write;
+
+use clap::{Args, Command};
+
+use crate::global::GlobalOptions;
+
+/// The headings of `conclave --help`, each with its commands. clap has only a single list.
+const GROUPS: [(&str, &[&str]); 7] = [
+    ("Commands to run Conclave", &["dev", "server", "agent"]),
+    (
+        "Commands for keys and data",
+        &["key", "alias", "grant", "encrypt", "decrypt", "re-encrypt", "data-key", "random"],
+    ),
+    (
+        "Commands for access",
+        &[
+            "principal",
+            "role",
+            "policy",
+            "apply",
+            "access",
+            "schedule",
+            "approval",
+            "mfa",
+            "access-key",
+            "certificate",
+        ],
+    ),
+    (
+        "Commands to set up and change a cluster",
+        &["cluster", "pki", "hsm", "operator", "node", "domain", "link", "upgrade"],
+    ),
+    ("Commands to watch a cluster", &["status", "doctor", "audit", "residency", "bench"]),
+    ("Commands for disasters", &["backup", "drill", "recover", "standby"]),
+    ("Commands for help", &["options", "completions"]),
+];
+
+const OPTIONS_POINTER: &str =
+    "For endpoints, certificates, JSON output and timeouts, see `conclave help options`.";
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  success
+  1  the service refused the request, or `policy`, `apply`, `doctor`, `drill`, `residency` or `hsm check` found a problem
+  2  usage: wrong flags, or a local file that cannot be read or written
+  3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
+  4  outcome unknown: the request was sent and may have been applied
+  5  verification failed
+  6  no quorum: `status` or `doctor` found that the domain cannot serve
+
+With --output json, results are one JSON object on stdout and errors are one JSON object on stderr:
+  {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";
+
+/// Groups the commands at the top level, and shows the global options on a page of their own.
+pub(crate) fn lay_out(command: Command) -> Command {
+    let groups = render_groups(&command);
+    hide_global_options(command)
+        .help_template(format!(
+            "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}Options:\n{{options}}{{after-help}}"
+        ))
+        .after_help(format!(
+            "`conclave help COMMAND` describes a command.\n{OPTIONS_POINTER}\n\n{EXIT_CODES}"
+        ))
+        .mut_subcommand("options", |options| options.override_help(global_options_help()))
+}
+
+/// The text of `conclave help options`.
+pub(crate) fn global_options_help() -> String {
+    GlobalOptions::augment_args(Command::new("options"))
+        .disable_help_flag(true)
+        .next_line_help(true)
+        .help_template("Every command accepts these options.\n\n{all-args}")
+        .render_help()
+        .to_string()
+}
+
+fn render_groups(command: &Command) -> String {
+    let width = command.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or_default();
+    let mut text = String::new();
+    for (heading, names) in GROUPS {
+        let _ = writeln!(text, "{heading}:");
+        for found in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let about = found.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(text, "  {:width$}  {about}", found.get_name());
+        }
+        text.push('\n');
+    }
+    text
+}
+
+/// Replaces the global options with [`OPTIONS_POINTER`] in the help of a whole command tree.
+fn hide_global_options(command: Command) -> Command {
+    command
+        .mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg })
+        .after_help(OPTIONS_POINTER)
+        .mut_subcommands(hide_global_options)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::args::Cli;
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let command = Cli::command();
+        let mut all: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
+        let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        all.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, all);
+    }
+}
