@@ -1,6 +1,7 @@
 # What a reader does by hand, for the hints in the guides. Every shell of scripts/docs/newcomer has these functions.
 
 shares=(--share-file=share-{1,2,3})
+export AWS_EC2_METADATA_DISABLED=true AWS_PAGER=""
 
 # on NODE COMMAND: runs the command on a server, as root.
 on() { ssh -n "$1.example.test" sudo bash -ec "$(printf %q "${*:2}")"; }
