@@ -99,6 +99,6 @@ start_siem() {
   scp -q pki/{ca.pem,siem.pem,siem.key} "$1.example.test:" && on "$1" 'install -D -t /etc/siem ca.pem siem.*; systemctl restart rsyslog' || return
   for node in n1 n2 n3; do
     scp -q pki/siem-client.* "$node.example.test:" &&
-      on "$node" 'install -m 600 -o conclave siem-client.* /etc/conclave/; cp ca.pem /etc/conclave/siem-ca.pem' || return
+      on "$node" 'install -m 600 -o conclave siem-client.* /etc/conclave/; cp /etc/conclave/ca.pem /etc/conclave/siem-ca.pem' || return
   done
 }
