@@ -145,6 +145,8 @@ impl Drop for SoftTpm {
 }
 
 fn spawn(dir: &Path) -> Child {
+    // swtpm prints a line for each command, which would hide the output of a test.
+    let log = std::fs::File::create(dir.join("log")).expect("the directory can be written");
     let dir = dir.display();
     Command::new("swtpm")
         .args(["socket", "--tpm2", "--flags", "not-need-init,startup-clear"])
@@ -153,6 +155,7 @@ fn spawn(dir: &Path) -> Child {
         .args(["--ctrl", &format!("type=unixio,path={dir}/socket.ctrl")])
         .envs(library_path())
         .stdin(Stdio::null())
+        .stderr(log)
         .spawn()
         .expect(NEEDED)
 }

@@ -64,6 +64,8 @@ fn three_nodes_open_with_their_own_tpms_and_with_nothing_else() {
     let rotated =
         json(cluster.cli().args(["--output", "json", "operator", "rotate-root"])).unwrap();
     assert_eq!(rotated["missing"], serde_json::json!([]), "{rotated}");
+    // A dealing that conflicts with the last change of a seal starts over, with the next epoch.
+    let epoch = rotated["share_epoch"].as_u64().unwrap();
     for id in ALL {
         wait_for("the older key to be destroyed", LONG, || {
             cluster.log_of(id).contains("were destroyed in the token").then_some(())
@@ -77,7 +79,8 @@ fn three_nodes_open_with_their_own_tpms_and_with_nothing_else() {
         tpm.lose_power();
     }
     let labels = tpms[2].labels();
-    assert!(labels.len() == 2 && labels.iter().all(|label| label.ends_with("/2")), "{labels:?}");
+    let is_newest = |label: &String| label.ends_with(&format!("/{epoch}"));
+    assert!(labels.len() == 2 && labels.iter().all(is_newest), "{labels:?}");
     for id in ALL {
         cluster.launch(id, &[]);
     }
@@ -106,7 +109,7 @@ fn three_nodes_open_with_their_own_tpms_and_with_nothing_else() {
     cluster.kill("n3");
 
     // Somebody with the public key encrypts a share of their choice.
-    let file = cluster.domain_dir("n3").join("shares/2");
+    let file = cluster.domain_dir("n3").join(format!("shares/{epoch}"));
     let genuine = std::fs::read(&file).unwrap();
     let stored = StoredShare::parse(&genuine).unwrap();
     let wrapped = stored.share.wrapped();
