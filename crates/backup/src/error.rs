@@ -13,6 +13,11 @@ pub enum BackupError {
          AWS_METADATA_ENDPOINT for the role of an EC2 instance"
     )]
     NoCredentials(String),
+    #[error(
+        "cannot open {0}: this binary was built without S3; install a package, or build with \
+         `--features s3`"
+    )]
+    BuiltWithoutS3(String),
     /// The repository cannot be opened, listed or changed.
     #[error(
         "cannot {verb} {location}: {reason}; check the location, the permissions and the free space"

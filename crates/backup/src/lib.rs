@@ -14,7 +14,7 @@
 //! the manifest has a hash of every other object.
 //!
 //! - `manifest`: signs, parses and authenticates manifests.
-//! - `repository`: opens a location, and finds manifests. `storage` and `local` do the I/O.
+//! - `repository`: opens a location, and finds manifests. `storage`, `local` and `s3` do the I/O.
 //! - `verify`: checks a backup against its manifest, and downloads a backup.
 //! - `create` and `retention`: add and remove backups.
 
@@ -24,7 +24,8 @@ mod local;
 mod manifest;
 mod repository;
 mod retention;
-mod s3_variables;
+#[cfg(feature = "s3")]
+mod s3;
 mod storage;
 mod verify;
 

@@ -15,7 +15,9 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use crate::error::{BackupError, Defect};
 use crate::local::LocalStorage;
 use crate::manifest::{MANIFEST_BYTES_MAX, SignedManifest};
-use crate::storage::{ObjectReader, Storage, has_s3_credentials};
+#[cfg(feature = "s3")]
+use crate::s3::{S3Storage, has_credentials};
+use crate::storage::{ObjectReader, Storage};
 
 /// The address of a repository.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,7 +85,13 @@ impl Repository {
     pub fn open(location: &Location) -> Result<Self, BackupError> {
         let storage = match location {
             Location::Folder(path) => LocalStorage::open(path).map(Arc::new).map(Storage::Folder),
-            Location::S3 { bucket, prefix } if has_s3_credentials() => Storage::s3(bucket, prefix),
+            #[cfg(not(feature = "s3"))]
+            Location::S3 { .. } => return Err(BackupError::BuiltWithoutS3(location.to_string())),
+            #[cfg(feature = "s3")]
+            Location::S3 { bucket, prefix } if has_credentials() => {
+                S3Storage::open(bucket, prefix).map(Storage::S3)
+            }
+            #[cfg(feature = "s3")]
             Location::S3 { .. } => return Err(BackupError::NoCredentials(location.to_string())),
         };
         let storage = storage.map_err(|error| location.failed("open", error))?;

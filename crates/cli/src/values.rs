@@ -1,7 +1,6 @@
 //! Parsers for option values, such as `NAME=VALUE`, `NAME=HOST:PORT` and `3-of-5`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
 use conclave_client::Endpoint;
@@ -113,35 +112,6 @@ impl FromStr for ShareScheme {
         Ok(Self { threshold, total })
     }
 }
-
-/// The age public key (`age1…`) of an operator who receives a share.
-#[derive(Clone)]
-pub(crate) struct Recipient(age::x25519::Recipient);
-
-impl Recipient {
-    /// Encrypts `secret` into the age file format.
-    pub(crate) fn encrypt(&self, secret: &[u8]) -> Result<Vec<u8>, RecipientError> {
-        age::encrypt(&self.0, secret).map_err(|_| RecipientError)
-    }
-}
-
-impl fmt::Debug for Recipient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.to_string())
-    }
-}
-
-impl FromStr for Recipient {
-    type Err = RecipientError;
-
-    fn from_str(text: &str) -> Result<Self, RecipientError> {
-        text.parse().map(Self).map_err(|_| RecipientError)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("invalid age recipient; give the public key from age-keygen, which begins with age1")]
-pub(crate) struct RecipientError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("write K-of-M, for instance 3-of-5: any K of M people can unseal, M at most 16")]

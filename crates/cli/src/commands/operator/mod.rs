@@ -15,6 +15,7 @@ pub(crate) mod approvals;
 pub(crate) mod deal;
 mod init;
 mod prove;
+mod recipient;
 pub(crate) mod shares;
 mod unseal;
 mod unseal_all;

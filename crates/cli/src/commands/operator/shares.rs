@@ -13,12 +13,8 @@ use conclave_pki::write_private;
 use conclave_seal::operator_share::OperatorShare;
 use zeroize::Zeroizing;
 
-use crate::{
-    app::App,
-    error::CliError,
-    files,
-    values::{Recipient, ShareScheme},
-};
+use super::recipient::Recipient;
+use crate::{app::App, error::CliError, files, values::ShareScheme};
 
 /// A share is one line of text.
 const SHARE_BYTES_MAX: usize = 4096;

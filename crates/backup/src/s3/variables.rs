@@ -58,6 +58,19 @@ fn is_http_url(text: &str) -> bool {
     has_scheme && text.parse::<http::Uri>().is_ok_and(|uri| uri.scheme().is_some())
 }
 
+/// Whether the environment names a source of credentials. Without a source, `object_store` would
+/// ask the metadata service of a cloud, which the operator may not intend.
+pub(crate) fn has_credentials() -> bool {
+    let sources: [&[&str]; 5] = [
+        &["AWS_ACCESS_KEY_ID"],
+        &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+        &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+        &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+        &["AWS_METADATA_ENDPOINT"],
+    ];
+    sources.iter().any(|names| names.iter().all(|name| std::env::var_os(name).is_some()))
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::ffi::OsStringExt;
