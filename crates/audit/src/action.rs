@@ -22,6 +22,11 @@ impl ActionName {
         }
     }
 
+    /// The name in lower case.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Whether `action`, the action of an entry, is this action.
     pub fn matches(&self, action: &str) -> bool {
         self.0.eq_ignore_ascii_case(action)

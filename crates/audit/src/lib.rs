@@ -11,6 +11,7 @@
 //! From the bottom up:
 //!
 //! - [`entry`]: the encoding of an audit entry, and the commitment.
+//! - [`annotation`]: results and the texts of policies in an entry.
 //! - [`chain`] and [`tree`]: the hash chain, and the Merkle tree over the chain's hashes.
 //! - [`segment`]: the format on disk.
 //! - [`note`] and [`checkpoint`]: the domain's signature over the log.
@@ -20,13 +21,16 @@
 //! - [`event`]: the format for a SIEM.
 //! - [`residency`]: where keys could have been, according to the entries.
 //! - [`action`]: the spellings of an action in a search.
+//! - [`index`]: the conditions of a search, and the index that finds the matching entries.
 
 pub mod action;
+pub mod annotation;
 pub mod chain;
 pub mod checkpoint;
 pub mod entry;
 pub mod event;
 pub mod export;
+pub mod index;
 pub mod note;
 pub mod receipt;
 pub mod residency;

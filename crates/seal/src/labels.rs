@@ -28,6 +28,7 @@
 //! | operator signing seed (Ed25519) | an operator share's y | `conclave/operator-sign/v1` domain generation x |
 //! | key of the proof of being open | root key | `conclave/open/v1` |
 //! | idempotency secret | index key | `conclave/token-key/v1` domain |
+//! | term key of the audit index | index key | `conclave/audit-term-key/v1` domain |
 //!
 //! | context (associated data, HPKE info or signed message) | content |
 //! |---|---|
@@ -43,6 +44,7 @@
 //! | share request, signed | `conclave/share-ask/v1` len·role len·domain len·epoch len·requester len·releaser len·nonce len·hpke-key |
 //! | share response, HPKE info | `conclave/share-answer/v1` SHA-256(signed message) |
 //! | audit entry, AAD | `conclave/audit-entry/v1` domain key-number(4) |
+//! | part of the audit index, AAD | `conclave/audit-index/v1` domain format(1) level(1) span(8) chain-hash(32) run-id(16) part(4) |
 //! | proof of being open, MAC | from-client(1) exporter(32) name |
 //! | proof of a member, signed by the identity key | `conclave/member/v1` from-client(1) exporter(32) name |
 //! | root key for a new node, signed by the identity key | the HPKE info, then the encrypted key |
@@ -260,6 +262,14 @@ pub(crate) fn share_response_info(share_request_message: &[u8]) -> Vec<u8> {
 pub(crate) fn audit_aad(domain: DomainId, key_number: u32) -> Vec<u8> {
     let label: &[u8] = b"conclave/audit-entry/v1";
     [label, &domain.0, &key_number.to_be_bytes()].concat()
+}
+
+pub(crate) fn audit_term_key(index_key: &Key, domain: DomainId) -> Key {
+    hkdf::derive(index_key, &[b"conclave/audit-term-key/v1", &domain.0])
+}
+
+pub(crate) fn audit_index_aad(domain: DomainId, context: &[u8]) -> Vec<u8> {
+    [b"conclave/audit-index/v1", &domain.0[..], context].concat()
 }
 
 /// The context of a request to a start key, and of the response.

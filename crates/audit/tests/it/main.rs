@@ -4,11 +4,14 @@
 
 mod access;
 mod chain;
+mod cloudtrail;
 mod common;
 mod entry;
 mod event;
 mod export;
+mod format_1;
 mod history;
+mod index;
 mod note;
 mod receipt;
 mod residency;

@@ -2,6 +2,7 @@
 
 mod destination;
 mod profiles;
+pub(crate) mod progress;
 
 use std::{
     future::Future,
@@ -19,12 +20,11 @@ use serde::Serialize;
 
 use self::destination::{Destination, load_profiles};
 pub(crate) use self::profiles::{Profile, Profiles};
+use self::progress::{SPINNER_AFTER, SPINNERS};
 use crate::global::{CONNECTION_FLAGS, GlobalOptions};
+use crate::output::{Format, stderr, stdout_for_json, stdout_for_text};
 use crate::tls_files::{have_common_file, load_tls, reload_forever};
-use crate::{error::CliError, output::Format, recovery_file};
-
-/// Shorter waits show no spinner.
-const SPINNER_AFTER: Duration = Duration::from_millis(400);
+use crate::{error::CliError, recovery_file};
 
 /// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
@@ -36,7 +36,7 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) fn new(global: GlobalOptions) -> Self {
-        Self { global, destination: OnceLock::new(), spinners: MultiProgress::new() }
+        Self { global, destination: OnceLock::new(), spinners: SPINNERS.clone() }
     }
 
     pub(crate) fn output(&self) -> Format {
@@ -204,17 +204,25 @@ impl App {
         json: &impl Serialize,
         table: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), CliError> {
-        let mut out = io::stdout().lock();
-        let written = match self.global.output {
-            Format::Json => serde_json::to_writer(&mut out, json)
-                .map_err(io::Error::from)
-                .and_then(|()| out.write_all(b"\n")),
-            Format::Table => table(&mut out),
-        };
-        // A broken pipe is not an error: a reader such as `head` has read enough.
-        match written.and_then(|()| out.flush()) {
-            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(CliError::Stdout(error)),
-            _ => Ok(()),
+        match self.global.output {
+            Format::Json => print(stdout_for_json(), |out| {
+                serde_json::to_writer(&mut *out, json)?;
+                writeln!(out)
+            }),
+            Format::Table => print(stdout_for_text(), table),
+        }
+    }
+
+    /// Like [`App::show`], with a stored JSON `document` instead of a table. A file gets the
+    /// document unchanged.
+    pub(crate) fn show_document(
+        &self,
+        json: &impl Serialize,
+        document: &str,
+    ) -> Result<(), CliError> {
+        match self.global.output {
+            Format::Json => self.show(json, |_| Ok(())),
+            Format::Table => print(stdout_for_json(), |out| writeln!(out, "{document}")),
         }
     }
 
@@ -240,7 +248,7 @@ impl App {
     /// Prints a note on stderr, so that stdout contains only the result.
     pub(crate) fn print_note(&self, text: &str) {
         // A failure of stderr cannot be reported anywhere.
-        let _ = writeln!(io::stderr(), "{text}");
+        let _ = writeln!(stderr(), "{text}");
     }
 
     /// Prints a note before an error. JSON output omits the note, because scripts expect a single
@@ -269,11 +277,9 @@ impl App {
         let failed =
             |source| CliError::File { verb: "read", path: "standard input".into(), source };
         if io::stdin().is_terminal() {
-            write!(io::stderr(), "{prompt}").map_err(failed)?;
+            write!(stderr(), "{prompt}").map_err(failed)?;
         }
-        let mut line = String::new();
-        io::stdin().read_line(&mut line).map_err(failed)?;
-        Ok(line.trim().to_owned())
+        Ok(conclave_input::read_typed_line()?.to_string())
     }
 
     /// Prints text that the user reviews before a change. With JSON output, the text goes to
@@ -341,12 +347,23 @@ impl ClientOptions<'_> {
     }
 }
 
+fn print(
+    mut out: impl Write,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Result<(), CliError> {
+    // A broken pipe is not an error: a reader such as `head` has read enough.
+    match write(&mut out).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(CliError::Stdout(error)),
+        _ => Ok(()),
+    }
+}
+
 /// Prints the first failed attempt of the process, so that the user does not wait in silence.
 fn warn_once(spinners: &MultiProgress, failure: &EndpointFailure, timeout: Duration) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {
         let seconds = timeout.as_secs();
         let warning = format!("warning: {failure}\nRetrying for up to {seconds} s (--timeout).");
-        let _ = spinners.suspend(|| writeln!(io::stderr(), "{warning}"));
+        let _ = spinners.suspend(|| writeln!(stderr(), "{warning}"));
     });
 }

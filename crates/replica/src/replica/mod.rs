@@ -277,6 +277,15 @@ impl Replica {
             .inspect_err(|error| stop_if_damaged(&self.core, error))
     }
 
+    /// Takes the newly applied chain entries `range` from memory, which is much cheaper than
+    /// [`Self::chain_entries`]. For a single reader: the entries and all older ones are then gone.
+    pub fn take_recent_chain_entries(
+        &self,
+        range: std::ops::Range<u64>,
+    ) -> Option<Vec<ChainEntry>> {
+        self.core.applied.take_recent_chain_entries(range)
+    }
+
     /// Lets other nodes go first in elections, for example because this node is sealed or about to
     /// stop. The node still votes, and leads if no other node does.
     pub fn set_yield_leadership(&self, yield_leadership: bool) {

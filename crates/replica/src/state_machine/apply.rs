@@ -10,6 +10,7 @@
 //! replies for the leader's callers. Every error is fatal, because the replica would diverge.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
@@ -21,6 +22,7 @@ use tokio::sync::{mpsc, watch};
 use super::content::{AppliedContent, Record, RestoredState};
 use super::error::{ApplyError, RecordError};
 use super::index::{BlobIndex, IndexBatch};
+use super::recent::RecentEntries;
 use super::view::AppliedView;
 use crate::audit_log::{AuditLog, AuditLogError};
 use crate::clock::ClusterClock;
@@ -36,6 +38,7 @@ pub(crate) const CHECKPOINTS_KEPT: usize = 64;
 pub(crate) struct AppliedState {
     pub(super) content: RwLock<AppliedContent>,
     audit_log: Mutex<AuditLog>,
+    recent_entries: Mutex<RecentEntries>,
     applied_index: watch::Sender<u64>,
     checkpoints: Mutex<VecDeque<StateCheckpoint>>,
     /// The id of the proposer's client session. The proposer gets only the outcomes of this
@@ -82,6 +85,7 @@ impl AppliedState {
                 pre_images: None,
             }),
             audit_log: Mutex::new(audit_log),
+            recent_entries: Mutex::default(),
             applied_index,
             checkpoints: Mutex::default(),
             own_session: AtomicU64::new(0),
@@ -114,6 +118,10 @@ impl AppliedState {
         }
         let plan = self.audit_log().plan_verified(first, end)?;
         plan.run()
+    }
+
+    pub(crate) fn take_recent_chain_entries(&self, range: Range<u64>) -> Option<Vec<ChainEntry>> {
+        self.recent_entries.lock().unwrap_or_else(PoisonError::into_inner).take(range)
     }
 
     /// Whether the disk still has audit segments that are archived according to the applied state.
@@ -172,6 +180,9 @@ impl AppliedState {
                 audit_log.append(*segment, chain_entry)?;
             }
             audit_log.write()?;
+            let mut recent = self.recent_entries.lock().unwrap_or_else(PoisonError::into_inner);
+            round.chain_entries.drain(..).for_each(|(_, chain_entry)| recent.push(chain_entry));
+            drop(recent);
             content.index.apply(batch)?;
             round.applied_index = content.state.applied().0;
         }

@@ -12,6 +12,7 @@ mod content;
 mod error;
 mod frozen;
 mod index;
+mod recent;
 #[cfg(test)]
 pub(crate) mod tests;
 mod view;

@@ -13,9 +13,11 @@
 //!
 //! - `load` reads a keyring from the records.
 //! - `entries` encrypts audit entries, and `import_token` encrypts import tokens.
+//! - `audit_index` encrypts the search index of the audit log.
 //! - [`rotation`] and [`reencryption`] replace the domain key.
 //! - [`unknown_fields`] keeps the fields of a newer version in rewritten records.
 
+mod audit_index;
 mod entries;
 mod import_token;
 mod key_epochs;

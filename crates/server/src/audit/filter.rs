@@ -3,36 +3,41 @@
 //! An empty listing reads as "this never happened". So the filter accepts a name in the spellings
 //! of policies, events and error messages, and refuses a value that cannot match.
 
+use std::sync::Arc;
+
 use conclave_audit::action::ActionName;
+use conclave_audit::index::{MORE_RESOURCES_MAX, Query, ResourceName};
 use conclave_kms::KeyId;
-use conclave_proto::audit::{Entry, Outcome};
+use conclave_proto::audit::Outcome;
 use conclave_proto::v1::ListAuditRequest;
 
 use crate::error::{RequestError, invalid};
 
 /// Longest filter value, bytes.
 const FILTER_LEN_MAX: usize = 2_048;
+/// The bytes of all further resources, which the audit entry of the listing must hold.
+const MORE_RESOURCES_LEN_MAX: usize = 32 << 10;
 
 /// The validated parameters of a listing.
 pub(crate) struct Filter {
     pub(crate) first: u64,
     pub(crate) limit: u64,
     pub(crate) newest_first: bool,
+    pub(crate) wants_progress: bool,
+    pub(crate) query: Arc<Query>,
     /// The texts are as the caller wrote them.
     request: ListAuditRequest,
-    /// The name of a principal, or an access key id.
-    principal: Option<String>,
-    action: Option<ActionName>,
-    resource: Option<ResourceFilter>,
-    outcome: Option<Outcome>,
-    until_ms: u64,
 }
 
 impl Filter {
     pub(crate) fn parse(request: &ListAuditRequest) -> Result<Self, RequestError> {
         let texts = [&request.principal, &request.action, &request.resource, &request.request_id];
-        if texts.iter().any(|text| text.len() > FILTER_LEN_MAX) {
+        let more = &request.more_resources;
+        if texts.into_iter().chain(more).any(|text| text.len() > FILTER_LEN_MAX) {
             return Err(invalid("a filter has at most 2048 bytes"));
+        }
+        if more.len() > MORE_RESOURCES_MAX || more.concat().len() > MORE_RESOURCES_LEN_MAX {
+            return Err(invalid("more_resources has at most 64 names, with 32 KiB in all"));
         }
         let outcome = match request.outcome.to_ascii_lowercase().as_str() {
             "" => None,
@@ -45,24 +50,29 @@ impl Filter {
         if request.since_ms > until_ms {
             return Err(invalid("since_ms is after until_ms, so no entry can match"));
         }
+        let query = Query {
+            period_ms: request.since_ms..=until_ms,
+            request_id: Some(request.request_id.clone()).filter(|id| !id.is_empty()),
+            caller: given(&request.principal).map(parse_principal).transpose()?,
+            action: given(&request.action).map(parse_action).transpose()?,
+            resources: resources(request).filter_map(|it| given(it)).flat_map(spellings).collect(),
+            outcome,
+            emergency: request.emergency,
+        };
         Ok(Self {
             first: request.first,
             limit: if request.limit == 0 { u64::MAX } else { request.limit },
             newest_first: request.newest_first,
-            principal: given(&request.principal).map(parse_principal).transpose()?,
-            action: given(&request.action).map(parse_action).transpose()?,
-            resource: given(&request.resource).map(ResourceFilter::parse),
-            outcome,
-            until_ms,
+            wants_progress: request.progress,
+            query: Arc::new(query),
             request: request.clone(),
         })
     }
 
     /// Refuses the ARN of a user or a role outside `account`, the domain's account.
     pub(crate) fn check_account(&self, account: &str) -> Result<(), RequestError> {
-        let texts = [&self.request.principal, &self.request.resource];
-        match texts.into_iter().filter_map(|it| split_iam_arn(it.trim())).find(|it| it.0 != account)
-        {
+        let texts = [&self.request.principal].into_iter().chain(resources(&self.request));
+        match texts.filter_map(|it| split_iam_arn(it.trim())).find(|it| it.0 != account) {
             Some((other, _)) => Err(invalid(format!(
                 "the filter names the account {other:?}, and this domain has the account {account}"
             ))),
@@ -76,6 +86,7 @@ impl Filter {
             ("principal", &self.request.principal),
             ("action", &self.request.action),
             ("resource", &self.request.resource),
+            ("moreResources", &self.request.more_resources.join(",")),
             ("requestId", &self.request.request_id),
         ]
         .into_iter()
@@ -83,59 +94,29 @@ impl Filter {
         .map(|(name, value)| (name.to_owned(), value.clone()))
         .collect()
     }
+}
 
-    pub(crate) fn matches(&self, time_ms: u64, entry: &Entry) -> bool {
-        let ListAuditRequest { request_id, emergency, since_ms, .. } = &self.request;
-        let is_emergency = !entry.temporary_roles.is_empty() || entry.action == "RequestRole";
-        let is_caller = |name: &String| {
-            [&entry.principal, &entry.access_key_id].iter().any(|it| it.eq_ignore_ascii_case(name))
-        };
-        self.principal.as_ref().is_none_or(is_caller)
-            && self.action.as_ref().is_none_or(|action| action.matches(&entry.action))
-            && (request_id.is_empty() || *request_id == entry.request_id)
-            && self.resource.as_ref().is_none_or(|resource| resource.matches(entry))
-            && self.outcome.is_none_or(|outcome| outcome == entry.outcome())
-            && (!emergency || is_emergency)
-            && (*since_ms..=self.until_ms).contains(&time_ms)
-    }
+fn resources(request: &ListAuditRequest) -> impl Iterator<Item = &String> {
+    [&request.resource].into_iter().chain(&request.more_resources)
 }
 
 /// The names under which the log may have a resource.
-struct ResourceFilter {
-    names: Vec<String>,
-    /// The end of the ARN, for a key or an alias.
-    arn_end: Option<String>,
-}
-
-impl ResourceFilter {
-    fn parse(text: &str) -> Self {
-        let mut names = vec![text.to_owned()];
-        // The log has a key id in lower case.
-        let key_id = |id: &str| KeyId::parse(id).map_or_else(|| id.to_owned(), |id| id.to_string());
-        names.extend(
-            text.split_once(":key/").map(|(start, id)| format!("{start}:key/{}", key_id(id))),
-        );
-        names.extend(text.strip_prefix("node/").map(str::to_owned));
-        let identity = split_iam_arn(text).map_or(text, |(_, identity)| identity);
-        names.extend(name_after("user/", identity).map(|name| format!("principal/{name}")));
-        names.extend(name_after("role/", identity).map(|name| format!("role/{name}")));
-        let arn_end = match text.split_once('/') {
-            None => Some(format!(":key/{}", key_id(text))),
-            Some(("key", id)) => Some(format!(":key/{}", key_id(id))),
-            Some(("alias", _)) => Some(format!(":{text}")),
-            Some(_) => None,
-        };
-        Self { names, arn_end }
-    }
-
-    fn matches(&self, entry: &Entry) -> bool {
-        // The checks have the key behind an alias, also for a denial.
-        let checked = entry.checks.iter().map(|check| &check.resource);
-        entry.resources.iter().chain(checked).any(|found| {
-            self.names.contains(found)
-                || self.arn_end.as_ref().is_some_and(|end| found.ends_with(end))
-        })
-    }
+fn spellings(text: &str) -> Vec<ResourceName> {
+    let mut names = vec![text.to_owned()];
+    // The log has a key id in lower case.
+    let key_id = |id: &str| KeyId::parse(id).map_or_else(|| id.to_owned(), |id| id.to_string());
+    names.extend(text.split_once(":key/").map(|(start, id)| format!("{start}:key/{}", key_id(id))));
+    names.extend(text.strip_prefix("node/").map(str::to_owned));
+    let identity = split_iam_arn(text).map_or(text, |(_, identity)| identity);
+    names.extend(name_after("user/", identity).map(|name| format!("principal/{name}")));
+    names.extend(name_after("role/", identity).map(|name| format!("role/{name}")));
+    let arn_end = match text.split_once('/') {
+        None => Some(format!("key/{}", key_id(text))),
+        Some(("key", id)) => Some(format!("key/{}", key_id(id))),
+        Some(("alias", _)) => Some(text.to_owned()),
+        Some(_) => None,
+    };
+    names.into_iter().map(ResourceName::Exact).chain(arn_end.map(ResourceName::ArnEnd)).collect()
 }
 
 /// A value of only spaces is given, and matches nothing.
@@ -181,7 +162,7 @@ pub(crate) fn is_valid_audit_filter(request: &ListAuditRequest) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use conclave_proto::audit::Pair;
+    use conclave_proto::audit::{Entry, Pair};
 
     use super::*;
 
@@ -195,6 +176,10 @@ mod tests {
             "principal" => &mut request.principal,
             "action" => &mut request.action,
             "resource" => &mut request.resource,
+            "more_resources" => {
+                request.resource = "other".to_owned();
+                request.more_resources.push_mut(String::new())
+            }
             _ => &mut request.outcome,
         } = value.replace("IAM", &format!("arn:aws:iam::{ACCOUNT}"));
         let [key, alias] = [format!("key/{KEY_ID}"), "alias/Pay".to_owned()]
@@ -209,7 +194,7 @@ mod tests {
         };
         let filter = Filter::parse(&request).map_err(|error| error.message)?;
         filter.check_account(ACCOUNT).map_err(|error| error.message)?;
-        Ok(filter.matches(0, &entry))
+        Ok(filter.query.matches(0, &entry))
     }
 
     #[test]
@@ -233,6 +218,7 @@ mod tests {
                 "alias/Pay principal/bob IAM:user/bob role/pay IAM:role/team/pay n1 node/n1",
                 "alias/pay Pay bob IAM:user/pay IAM:role/bob",
             ),
+            ("more_resources", "alias/Pay node/n1", "alias/pay"),
             ("outcome", "denied Denied", "success"),
         ] {
             for (values, expected) in [(found, true), (missed, false)] {
@@ -259,6 +245,10 @@ mod tests {
         ] {
             assert!(finds(field, value).is_err_and(|error| error.contains(cause)), "{value}");
         }
+        for more_resources in [vec!["a".to_owned(); 65], vec!["a".repeat(2_048); 17]] {
+            let request = ListAuditRequest { more_resources, ..Default::default() };
+            assert!(!is_valid_audit_filter(&request));
+        }
         let backwards = ListAuditRequest { since_ms: 2, until_ms: 1, ..Default::default() };
         assert!(!is_valid_audit_filter(&backwards));
     }
@@ -269,7 +259,9 @@ mod tests {
             Filter::parse(&ListAuditRequest { emergency: true, ..Default::default() }).unwrap();
         let found = [("Decrypt", 0), ("Decrypt", 1), ("RequestRole", 0)].map(|(action, roles)| {
             let temporary_roles = vec![Pair::default(); roles];
-            filter.matches(0, &Entry { action: action.into(), temporary_roles, ..Entry::default() })
+            filter
+                .query
+                .matches(0, &Entry { action: action.into(), temporary_roles, ..Entry::default() })
         });
         assert_eq!(found, [false, true, true]);
     }

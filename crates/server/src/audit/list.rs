@@ -1,57 +1,100 @@
 //! Listings: the decrypted entries that match a filter.
+//!
+//! The index names the blocks that may contain a match. Every entry of a listing comes from the
+//! verified log.
 
-use conclave_proto::v1::ListAuditResponse;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use conclave_proto::audit::ChainEntry;
+use conclave_proto::v1::{ListAuditProgress, ListAuditResponse};
 use tokio::sync::mpsc;
 
 use crate::audit::filter::Filter;
 use crate::audit::read::decrypt_entry;
-use crate::audit::reader::{AuditRead, PAGE_ENTRIES};
-use crate::error::RequestError;
+use crate::audit::reader::AuditRead;
+use crate::error::{RequestError, unavailable};
+
+/// The time between two progress reports. A report also keeps the client's timeout from ending a
+/// long search without results.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+
+type Sender = mpsc::Sender<Result<ListAuditResponse, RequestError>>;
 
 pub(crate) async fn stream_list(
     read: &AuditRead,
     filter: &Filter,
-    send: &mpsc::Sender<Result<ListAuditResponse, RequestError>>,
+    send: &Sender,
 ) -> Result<(), RequestError> {
     let hosted = &read.hosted;
     filter.check_account(&hosted.info().map(|info| info.account.clone()).unwrap_or_default())?;
-    let first = filter.first.max(hosted.audit_start()?.head.size);
     let size = hosted.replica.view().state().head().size;
-    let mut left = filter.limit;
-    let (mut low, mut high) = (first.min(size), size);
-    while low < high && left > 0 {
-        let (from, to) = if filter.newest_first {
-            (low.max(high.saturating_sub(PAGE_ENTRIES)), high)
-        } else {
-            (low, high.min(low + PAGE_ENTRIES))
-        };
-        let mut entries = read.page(from, to).await?;
-        if filter.newest_first {
-            entries.reverse();
-            high = from;
-        } else {
-            low = to;
-        }
-        for chain_entry in entries {
-            let entry = decrypt_entry(hosted, &chain_entry)?.entry;
-            if !filter.matches(chain_entry.time_ms, &entry) {
-                continue;
+    let first = filter.first.max(hosted.audit_start()?.head.size).min(size);
+    let (mut rest, mut left) = (first..size, filter.limit);
+    let mut reported = Instant::now();
+    report_progress(filter, size - first, send).await?;
+    while !rest.is_empty() {
+        let candidates = read.candidates(&filter.query, rest, filter.newest_first).await?;
+        rest = candidates.rest;
+        for range in candidates.ranges {
+            let mut entries = read.page(range.start, range.end).await?;
+            hosted.scanned_entries.fetch_add(entries.len() as u64, Ordering::Relaxed);
+            if filter.newest_first {
+                entries.reverse();
             }
-            let found = ListAuditResponse {
-                index: chain_entry.index,
-                time_ms: chain_entry.time_ms,
-                log_index: chain_entry.log_index,
-                position: chain_entry.position,
-                entry: Some(entry),
-            };
-            if send.send(Ok(found)).await.is_err() {
-                return Ok(());
+            for chain_entry in &entries {
+                let Some(found) = select(read, filter, chain_entry)? else { continue };
+                send_response(send, found).await?;
+                left -= 1;
+                if left == 0 {
+                    return Ok(());
+                }
             }
-            left -= 1;
-            if left == 0 {
-                return Ok(());
+            if reported.elapsed() >= REPORT_INTERVAL {
+                reported = Instant::now();
+                let remaining =
+                    if filter.newest_first { range.start - first } else { size - range.end };
+                report_progress(filter, remaining, send).await?;
             }
         }
     }
     Ok(())
+}
+
+/// The response for an entry that matches.
+fn select(
+    read: &AuditRead,
+    filter: &Filter,
+    chain_entry: &ChainEntry,
+) -> Result<Option<ListAuditResponse>, RequestError> {
+    let ChainEntry { index, time_ms, log_index, position, .. } = *chain_entry;
+    // The time is not encrypted.
+    if !filter.query.period_ms.contains(&time_ms) {
+        return Ok(None);
+    }
+    let entry = decrypt_entry(&read.hosted, chain_entry)?.entry;
+    Ok(filter.query.matches(time_ms, &entry).then_some(ListAuditResponse {
+        index,
+        time_ms,
+        log_index,
+        position,
+        entry: Some(entry),
+        progress: None,
+    }))
+}
+
+async fn report_progress(
+    filter: &Filter,
+    remaining: u64,
+    send: &Sender,
+) -> Result<(), RequestError> {
+    if !filter.wants_progress {
+        return Ok(());
+    }
+    let progress = Some(ListAuditProgress { remaining });
+    send_response(send, ListAuditResponse { progress, ..Default::default() }).await
+}
+
+async fn send_response(send: &Sender, response: ListAuditResponse) -> Result<(), RequestError> {
+    send.send(Ok(response)).await.map_err(|_| unavailable("the reader has disconnected"))
 }

@@ -5,6 +5,7 @@ pub(crate) mod archive;
 pub(crate) mod cursors;
 pub(crate) mod export;
 pub(crate) mod filter;
+pub(crate) mod index;
 pub(crate) mod list;
 pub(crate) mod read;
 pub(crate) mod reader;

@@ -1,13 +1,17 @@
 //! A caller's read of the audit log, with the limits that keep callers fair.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use conclave_audit::index::{Candidates, Query};
+use conclave_crypto::with_wiped_stack;
 use conclave_kms::{Caller, Request as KmsRequest};
 use conclave_proto::audit::ChainEntry;
 use conclave_store::Revision;
 
+use crate::audit::index::host::IndexHost;
 use crate::audit::read::read_chain_entries;
-use crate::error::RequestError;
+use crate::error::{RequestError, unavailable};
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::hosted::HostedDomain;
 
@@ -33,5 +37,23 @@ impl AuditRead {
     pub(crate) async fn page(&self, first: u64, end: u64) -> Result<Vec<ChainEntry>, RequestError> {
         let _turn = DISK_READS.take_turn(&self.caller.principal).await?;
         read_chain_entries(&self.hosted, first, end).await
+    }
+
+    /// Asks the index for the next entries of `rest` that may match, in turn like [`Self::page`].
+    pub(crate) async fn candidates(
+        &self,
+        query: &Arc<Query>,
+        rest: Range<u64>,
+        newest_first: bool,
+    ) -> Result<Candidates, RequestError> {
+        let turn = DISK_READS.take_turn(&self.caller.principal).await?;
+        let (hosted, query) = (Arc::clone(&self.hosted), Arc::clone(query));
+        let look_up = move || {
+            // Hold the turn until the lookup ends, even if the caller has given up.
+            let (_held, host) = (turn, IndexHost::new(&hosted));
+            with_wiped_stack(|| hosted.audit_index.candidates(&host, &query, rest, newest_first))
+        };
+        let candidates = tokio::task::spawn_blocking(look_up).await;
+        candidates.map_err(|_| unavailable("reading the audit index ended unexpectedly"))
     }
 }

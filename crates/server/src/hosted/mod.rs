@@ -24,9 +24,10 @@ pub(crate) mod share_check;
 mod standby;
 pub(crate) mod status_texts;
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
+use conclave_audit::index::Index;
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_kms::{Cache, DomainInfo};
 use conclave_replica::Replica;
@@ -61,6 +62,10 @@ pub(crate) struct HostedDomain {
     pub(crate) auto_seals: AutoSeals,
     pub(crate) cache: Cache,
     pub(crate) shipping_failures: ShippingFailures,
+    /// The search index of the audit log. Holds only ciphertext and times.
+    pub(crate) audit_index: Index,
+    /// The audit entries that searches have read.
+    pub(crate) scanned_entries: AtomicU64,
     /// Wakes the share reconciler after a change of a share, a root key or a share epoch.
     pub(crate) shares_changed: Arc<Notify>,
     /// Counted only on the leader.
@@ -109,6 +114,8 @@ impl HostedDomain {
             auto_seals: AutoSeals::start(config, domain, me, credentials.name()),
             cache: Cache::default(),
             shipping_failures: ShippingFailures::default(),
+            audit_index: Index::default(),
+            scanned_entries: AtomicU64::new(0),
             shares_changed: Arc::default(),
             reencryption: ReencryptionProgress::default(),
             releaser,

@@ -1,7 +1,11 @@
-//! The metrics of shipping and archiving.
+//! The metrics of searches, shipping and archiving.
 
+use std::sync::atomic::Ordering;
+
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::registry::Registry;
 
+use crate::audit::index::host::kept_entries;
 use crate::hosted::HostedDomain;
 use crate::monitoring::families::{gauges, label, optional_gauge};
 use crate::node::Node;
@@ -10,6 +14,7 @@ pub(super) fn register_audit(registry: &mut Registry, node: &Node, hosted: &Host
     let archived = hosted.audit_start().ok().map(|start| start.head.size);
     let help = "Audit entries that archiving has removed from the nodes";
     optional_gauge(registry, "audit_archived_entries", help, archived);
+    register_searches(registry, hosted);
 
     let size = hosted.replica.view().state().head().size;
     let (mut lags, mut failures) = (Vec::new(), Vec::new());
@@ -23,4 +28,26 @@ pub(super) fn register_audit(registry: &mut Registry, node: &Node, hosted: &Host
     gauges(registry, "audit_shipping_lag_entries", help, lags);
     let help = "How long this leader has failed to ship to the target";
     gauges(registry, "audit_shipping_failing_seconds", help, failures);
+}
+
+fn register_searches(registry: &mut Registry, hosted: &HostedDomain) {
+    let (index, scanned) = (&hosted.audit_index, hosted.scanned_entries.load(Ordering::Relaxed));
+    for (name, help, value) in [
+        ("audit_scanned_entries", "Audit entries that searches have read", scanned),
+        (
+            "audit_indexed_entries",
+            "Audit entries that were read for the index",
+            index.indexed_entries(),
+        ),
+        (
+            "audit_index_rebuilds",
+            "Damaged, missing or outdated files of the index",
+            index.rebuilds(),
+        ),
+    ] {
+        registry.register(name, help, ConstCounter::new(value));
+    }
+    let lag = kept_entries(hosted).ok().map(|kept| index.lag(&kept));
+    let help = "Audit entries in complete blocks that the index lacks";
+    optional_gauge(registry, "audit_index_lag_entries", help, lag);
 }

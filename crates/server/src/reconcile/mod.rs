@@ -22,6 +22,7 @@ use self::scheduler::run_due_actions;
 use self::share_check::run_share_checks;
 use self::shares::{reconcile_hsm, reconcile_shares};
 use crate::admin::client_hold::{REPORT_INTERVAL, report_hold};
+use crate::audit::index::upkeep::keep_audit_index;
 use crate::audit::shipping::start_shipping;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
@@ -56,6 +57,11 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("backup", both(), run_backup_job);
     tasks.keep_running("links", (Arc::clone(node), Arc::clone(hosted), tasks.clone()), serve_links);
+    tasks.keep_running(
+        "audit index",
+        (node.findings.clone(), Arc::clone(hosted)),
+        keep_audit_index,
+    );
     start_renewal(node, hosted, tasks);
     start_shipping(node, hosted, tasks);
 }

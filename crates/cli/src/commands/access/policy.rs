@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     app::App,
+    commands::audit::search::Search,
     error::CliError,
     output::{lines, or_dash},
     time::utc,
@@ -60,7 +61,7 @@ async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
 
 async fn find_entries(client: &Client, request_id: &str) -> Result<Vec<Entry>, CliError> {
     let request = ListAuditRequest { request_id: request_id.to_owned(), ..Default::default() };
-    let mut stream = client.list_audit(request).await?.value;
+    let mut stream = Search::start(client, request).await?;
     let mut entries = Vec::new();
     while let Some(item) = stream.next().await? {
         entries.extend(item.entry);

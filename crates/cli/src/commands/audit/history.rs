@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{BufRead, BufReader, Read},
+    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -11,9 +11,16 @@ use conclave_audit::{
     export::{Line, MAX_LINE},
 };
 use conclave_client::Client;
+use conclave_input::{Input, InputError, Limit};
 
 use super::{approvals::ApprovalVerifier, stream::ExportStream};
-use crate::{app::App, error::CliError};
+use crate::{
+    app::{App, progress::Progress},
+    error::CliError,
+    files::skipped,
+};
+
+pub(super) const EXPORT_LINE: Limit = Limit::new("a line of an audit file", MAX_LINE);
 
 /// Checks the hashes, the checkpoints and the signatures of approvers.
 pub(crate) struct HistoryReader {
@@ -39,13 +46,15 @@ impl HistoryReader {
         mut visit: impl FnMut(&Line, Option<&Head>),
     ) -> Result<(), CliError> {
         for path in paths {
-            read_export(path, |bytes| match Line::parse(bytes) {
+            read_export(path, |bytes| match self.verifier.parse_line(bytes) {
                 Ok(line) => {
                     visit(&line, self.verifier.head());
                     self.push(&line)
                 }
                 // The verifier names the defect.
-                Err(_) => Ok(self.verifier.push(bytes)?),
+                Err(_) => self.verifier.push(bytes).map_err(|finding| {
+                    CliError::Unproven(format!("{}: {finding}", path.display()))
+                }),
             })?;
         }
         Ok(())
@@ -59,7 +68,11 @@ impl HistoryReader {
     ) -> Result<(), CliError> {
         let (header, mut stream) = ExportStream::begin(client, None, false).await?;
         let mut next = Some(Line::Header(header));
+        let mut progress = Progress::start();
         while let Some(line) = next {
+            if let Line::Entry(entry) = &line {
+                progress.update(|| format!("at entry {}", entry.index));
+            }
             visit(&line, self.verifier.head());
             self.push(&line)?;
             next = stream.next().await?;
@@ -78,32 +91,63 @@ impl HistoryReader {
     }
 }
 
-/// Passes the lines of an export to `take`, without verifying the lines.
+/// Passes the clean lines of an export to `take`, without verifying the lines.
 pub(crate) fn read_export(
     path: &Path,
-    take: impl FnMut(&[u8]) -> Result<(), CliError>,
+    mut take: impl FnMut(&[u8]) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    if path.metadata().is_ok_and(|found| found.is_file() && found.len() == 0) {
-        return Err(CliError::Unproven(format!("the export {} is empty", path.display())));
+    let mut lines = Input::open(path)?.lines(EXPORT_LINE).map_err(unproven)?;
+    let (mut progress, mut count) = (Progress::start(), 0_u64);
+    while let Some(line) = lines.next_line().map_err(unproven)? {
+        count += 1;
+        progress
+            .update(|| format!("reading {:?}: line {count}", path.file_name().unwrap_or_default()));
+        // An editor may drop the last line end. A line that was cut off stays without one.
+        let ended = (!line.ends_with(b"\n")).then(|| [line, b"\n"].concat());
+        take(ended.as_deref().filter(|ended| Line::parse(ended).is_ok()).unwrap_or(line))?;
     }
-    for_each_line(path, open(path)?, take)
+    match count == 0 {
+        true => Err(CliError::Unproven(format!("the export {} is empty", path.display()))),
+        false => Ok(()),
+    }
+}
+
+/// A signed file with unreadable content fails its check.
+pub(super) fn unproven(error: InputError) -> CliError {
+    match error {
+        InputError::Io { .. } => error.into(),
+        other => CliError::Unproven(other.to_string()),
+    }
 }
 
 pub(super) fn open(path: &Path) -> Result<File, CliError> {
     File::open(path).map_err(|source| CliError::File { verb: "read", path: path.into(), source })
 }
 
-/// Passes the lines, including newlines, to `take`. A line above [`MAX_LINE`] comes in pieces.
+/// Passes the clean lines of a file that may have foreign content, such as a shared log, to `take`.
+/// Unreadable parts of a regular file get a warning. A device may never end, and is refused.
 pub(super) fn for_each_line(
     path: &Path,
-    file: impl Read,
+    file: impl Read + Send,
     mut take: impl FnMut(&[u8]) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
-    let (mut file, mut line) = (BufReader::new(file), Vec::new());
-    while (&mut file).take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line).map_err(failed)? > 0 {
-        take(&line)?;
-        line.clear();
+    let skip = |error: InputError| {
+        if matches!(error, InputError::Io { .. }) || !path.is_file() {
+            return Err(CliError::from(error));
+        }
+        skipped::warn(&format!("skipped: {error}"));
+        Ok(())
+    };
+    let mut lines = match Input::from_reader(path, file).lines(EXPORT_LINE) {
+        Ok(lines) => lines,
+        Err(error) => return skip(error),
+    };
+    loop {
+        match lines.next_line() {
+            Ok(Some(line)) => take(line)?,
+            Ok(None) => return Ok(()),
+            Err(error @ InputError::NotText { .. }) => return skip(error),
+            Err(error) => skip(error)?,
+        }
     }
-    Ok(())
 }

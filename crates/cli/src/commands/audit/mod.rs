@@ -9,6 +9,7 @@ mod heads;
 pub(crate) mod history;
 mod list;
 mod receipt;
+pub(crate) mod search;
 mod shipping;
 mod stream;
 mod verify;

@@ -162,6 +162,29 @@ fn audit_list_finds_a_destroyed_key() {
 }
 
 #[test]
+fn audit_list_finds_the_aliases_of_a_key_at_a_node_that_ignores_further_resources() {
+    let world = CliFixture::with_node(|call| match call.path.rsplit('/').next().unwrap() {
+        "DescribeKey" => {
+            let (arn, aliases) = ("arn:key/1".into(), vec!["alias/pay".into()]);
+            let key_metadata = Some(v1::KeyMetadata { arn, aliases, ..Default::default() });
+            ScriptedResponse::of(&v1::DescribeKeyResponse { key_metadata })
+        }
+        "Head" => ScriptedResponse::of(&v1::AuditHeadResponse::default()),
+        _ => {
+            let (index, resource) = match call.decode::<v1::ListAuditRequest>().resource.as_str() {
+                "" => (8, "arn:alias/pay"),
+                _ => (7, "arn:key/1"),
+            };
+            let resources = vec![resource.into()];
+            let entry = Some(conclave_proto::audit::Entry { resources, ..Default::default() });
+            ScriptedResponse::of(&v1::ListAuditResponse { index, entry, ..Default::default() })
+        }
+    });
+    let found = world.json(&["audit", "list", "--key", "pay"]);
+    assert!(found["entries"][0]["index"] == 8 && found["entries"][1].is_null(), "{found}");
+}
+
+#[test]
 fn the_first_failure_appears_while_the_command_still_retries() {
     let world = CliFixture::without_node();
     let mut child = world.command(&["key", "list"]).stderr(Stdio::piped()).spawn().unwrap();

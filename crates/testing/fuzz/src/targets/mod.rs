@@ -2,17 +2,18 @@
 
 use crate::Target;
 
+mod audit;
 mod aws;
 mod disk;
 mod domain_proof;
 mod export;
+mod format_1;
 mod json;
 mod link;
 mod policy;
 mod raft;
 mod records;
 mod residency;
-mod residency_history;
 mod setup;
 mod share;
 mod text;
@@ -36,8 +37,11 @@ pub const TARGETS: &[Target] = &[
     raft::LOG_RECORD,
     disk::SNAPSHOT_FILE,
     disk::AUDIT_SEGMENT,
+    audit::index::AUDIT_INDEX,
     disk::DATA_DIRECTORY,
     disk::HSM_WRAPPED,
+    format_1::FORMAT_1_DISK,
+    format_1::FORMAT_1_EXPORT,
     records::ENCRYPTED_RECORD,
     records::PUBLIC_RECORD,
     export::EXPORT_FILE,
@@ -45,21 +49,24 @@ pub const TARGETS: &[Target] = &[
     export::AUDIT_ENTRY,
     export::AUDIT_RECEIPT,
     export::AUDIT_EVENTS,
-    residency_history::RESIDENCY_HISTORY,
+    audit::residency_history::RESIDENCY_HISTORY,
     share::OPERATOR_SHARE,
     share::RESUME_STATEMENT,
     share::CIPHERTEXT,
     share::ENROLMENT_TOKEN,
     residency::RESIDENCY_CHANGE,
+    text::SAVED_TEXT,
     text::CONFIG_TOML,
     setup::CLUSTER_DESCRIPTION,
     setup::SETUP_FILE,
     text::CERTIFICATE,
     text::CERTIFICATE_PATH,
     text::NAMES_AND_ADDRESSES,
+    text::TIME_AND_DURATION,
     policy::KEY_POLICY,
     aws::SIGNED_REQUEST,
     aws::ENVELOPE,
     aws::BER_KEY,
     aws::KMS_SEAL,
+    aws::S3_RESPONSE,
 ];

@@ -1,7 +1,9 @@
 //! The audit log for auditors and SIEMs: exports, receipts, shipping and archiving.
 
 mod archive;
+mod cloudtrail;
 mod exports;
+mod index;
 pub mod shipping;
 
 use std::process::Command;

@@ -6,7 +6,7 @@ use conclave_proto::audit::{Entry, Outcome, Pair};
 
 use crate::Target;
 
-pub(super) const RESIDENCY_HISTORY: Target = Target {
+pub(crate) const RESIDENCY_HISTORY: Target = Target {
     name: "residency_history",
     run: fold,
     valid: || vec![HISTORY.into()],
