@@ -1,5 +1,7 @@
 //! Makes a backup: fetches the data from a node, stores the data, and reads everything back.
 
+use std::io::Cursor;
+
 use conclave_pki::domain::DomainId;
 use conclave_proto::v1::create_backup_response::Chunk;
 use futures::TryStreamExt;
@@ -9,6 +11,7 @@ use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 use crate::error::{BackupError, Defect};
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
 use crate::repository::{Repository, manifest_object};
+use crate::root::Root;
 
 /// An open node: in this process for a scheduled backup, or behind the gRPC API.
 pub trait BackupSource: Sync {
@@ -61,22 +64,22 @@ impl Repository {
                 Err(error) => return Err(error.into()),
             }
             let file = source.segment(segment).await?;
-            self.write(&segment.object(), file.as_slice()).await?;
+            self.write(&segment.object(), Cursor::new(&file)).await?;
             self.segment_file(manifest, segment).await?;
             written_bytes += file.len() as u64;
         }
         self.write(&manifest.snapshot_object(), snapshot).await?;
         self.download_snapshot(manifest).await?;
         let id = &manifest.id;
-        self.write(&manifest_object(id), manifest_file.as_slice()).await?;
+        self.write(&manifest_object(Root::Given, id), Cursor::new(&manifest_file)).await?;
         // Until now, the retention of another writer was free to delete a shared object.
         for object in manifest.objects() {
             if let Err(defect) = self.reader(&object).await {
-                self.delete(&manifest_object(id)).await?;
+                self.delete(&manifest_object(Root::Given, id)).await?;
                 return Err(defect.of(id).into());
             }
         }
-        let stored = self.manifest(id).await.map_err(|defect| defect.of(id))?;
+        let stored = self.manifest_under(Root::Given, id).await.map_err(|defect| defect.of(id))?;
         let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();
         Ok(CreatedBackup { manifest, written_bytes, repaired })
     }

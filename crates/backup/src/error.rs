@@ -18,10 +18,8 @@ pub enum BackupError {
          `--features s3`"
     )]
     BuiltWithoutS3(String),
-    /// The repository cannot be opened, listed or changed.
-    #[error(
-        "cannot {verb} {location}: {reason}; check the location, the permissions and the free space"
-    )]
+    /// The repository cannot be opened, listed or changed. `reason` ends with the next step.
+    #[error("cannot {verb} {location}: {reason}")]
     Storage { verb: &'static str, location: String, reason: String },
     #[error("cannot use a temporary file: {0}; check the free space, or set TMPDIR")]
     Scratch(#[from] std::io::Error),

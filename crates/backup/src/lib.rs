@@ -15,6 +15,7 @@
 //!
 //! - `manifest`: signs, parses and authenticates manifests.
 //! - `repository`: opens a location, and finds manifests. `storage`, `local` and `s3` do the I/O.
+//! - `root`: the second prefix under which a bucket can have older backups.
 //! - `verify`: checks a backup against its manifest, and downloads a backup.
 //! - `create` and `retention`: add and remove backups.
 
@@ -24,6 +25,7 @@ mod local;
 mod manifest;
 mod repository;
 mod retention;
+mod root;
 #[cfg(feature = "s3")]
 mod s3;
 mod storage;
@@ -33,4 +35,7 @@ pub use create::{BackupSource, CreatedBackup};
 pub use error::{BackupError, Defect};
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
 pub use repository::{Location, Repository};
+pub use retention::Pruned;
+#[cfg(feature = "s3")]
+pub use s3::xml as s3_xml;
 pub use verify::{DownloadedBackup, VerifiedSegments, read_segment};

@@ -10,6 +10,7 @@ use prost::Message;
 use time::OffsetDateTime;
 
 use crate::error::Defect;
+use crate::root::Root;
 
 /// The version of the manifest and of the repository's layout.
 pub const FORMAT: u32 = 1;
@@ -42,6 +43,8 @@ pub struct Manifest {
     /// The length of the snapshot file.
     pub snapshot_bytes: u64,
     pub(crate) snapshot_sha256: Hash,
+    /// Where the manifest was found. Not a part of the signed content.
+    root: Root,
 }
 
 /// A file of the audit log. The hashes determine every byte of the file.
@@ -55,6 +58,8 @@ pub struct Segment {
     pub hash_before: Hash,
     /// The chain's hash after the last entry.
     pub hash: Hash,
+    /// The root of the manifest. The copies under two roots are verified separately.
+    root: Root,
 }
 
 /// A manifest whose signature is not checked yet.
@@ -89,13 +94,17 @@ impl SignedManifest {
     /// # Errors
     /// If the file is malformed, or has a newer format.
     pub fn parse(file: &[u8]) -> Result<Self, Defect> {
+        Self::parse_under(Root::Given, file)
+    }
+
+    pub(crate) fn parse_under(root: Root, file: &[u8]) -> Result<Self, Defect> {
         let undecodable = || Defect::Malformed("the file cannot be decoded");
         let signed = SignedBackupManifest::decode(file).map_err(|_| undecodable())?;
         if signed.proof.is_empty() || signed.encode_to_vec() != file {
             return Err(undecodable());
         }
         let manifest = BackupManifest::decode(&*signed.manifest).map_err(|_| undecodable())?;
-        Ok(Self { content: Manifest::parse(manifest)?, signed })
+        Ok(Self { content: Manifest::parse(root, manifest)?, signed })
     }
 
     /// The content, if an open node of `domain` has signed it.
@@ -134,7 +143,7 @@ impl Manifest {
     }
 
     pub(crate) fn snapshot_object(&self) -> String {
-        format!("snapshots/{}.snap", hex::encode(self.snapshot_sha256))
+        self.root.object(&format!("snapshots/{}.snap", hex::encode(self.snapshot_sha256)))
     }
 
     /// The paths of the snapshot and the segments.
@@ -142,7 +151,7 @@ impl Manifest {
         self.segments.iter().map(Segment::object).chain([self.snapshot_object()])
     }
 
-    fn parse(manifest: BackupManifest) -> Result<Self, Defect> {
+    fn parse(root: Root, manifest: BackupManifest) -> Result<Self, Defect> {
         if manifest.format != FORMAT {
             return Err(Defect::Format(manifest.format));
         }
@@ -155,7 +164,7 @@ impl Manifest {
         let mut segments = Vec::new();
         for segment in &manifest.segments {
             let (entries, hash) = (first..segment.end, array(&segment.hash)?);
-            segments.push(Segment { number: segment.number, entries, hash_before, hash });
+            segments.push(Segment { number: segment.number, entries, hash_before, hash, root });
             (first, hash_before) = (segment.end, hash);
         }
         if (first, hash_before) != (checkpoint.size, checkpoint.head)
@@ -175,13 +184,14 @@ impl Manifest {
             segments,
             snapshot_bytes: manifest.snapshot_bytes,
             snapshot_sha256: array(&manifest.snapshot_sha256)?,
+            root,
         })
     }
 }
 
 impl Segment {
     pub(crate) fn object(&self) -> String {
-        format!("audit/{:08}-{}.seg", self.number, hex::encode(self.hash))
+        self.root.object(&format!("audit/{:08}-{}.seg", self.number, hex::encode(self.hash)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The place that holds the backups of a domain: a folder, or a prefix in an S3 bucket.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::DirBuilder;
 use std::io::ErrorKind;
@@ -10,11 +10,12 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek};
 
 use crate::error::{BackupError, Defect};
 use crate::local::LocalStorage;
 use crate::manifest::{MANIFEST_BYTES_MAX, SignedManifest};
+use crate::root::Root;
 #[cfg(feature = "s3")]
 use crate::s3::{S3Storage, has_credentials};
 use crate::storage::{ObjectReader, Storage};
@@ -64,7 +65,16 @@ impl fmt::Display for Location {
 
 impl Location {
     pub(crate) fn failed(&self, verb: &'static str, reason: impl ToString) -> BackupError {
-        BackupError::Storage { verb, location: self.to_string(), reason: reason.to_string() }
+        let advice = match self {
+            Self::Folder(_) => "; check the location, the permissions and the free space",
+            // Each failure of S3 has its own advice.
+            Self::S3 { .. } => "",
+        };
+        BackupError::Storage {
+            verb,
+            location: self.to_string(),
+            reason: reason.to_string() + advice,
+        }
     }
 }
 
@@ -74,7 +84,7 @@ pub struct Repository {
     pub(crate) location: Location,
     /// The folder for downloads. By default, the temporary folder of the system.
     pub scratch: PathBuf,
-    storage: Storage,
+    pub(crate) storage: Storage,
 }
 
 impl Repository {
@@ -89,7 +99,7 @@ impl Repository {
             Location::S3 { .. } => return Err(BackupError::BuiltWithoutS3(location.to_string())),
             #[cfg(feature = "s3")]
             Location::S3 { bucket, prefix } if has_credentials() => {
-                S3Storage::open(bucket, prefix).map(Storage::S3)
+                S3Storage::open(bucket, prefix).map(Box::new).map(Storage::S3)
             }
             #[cfg(feature = "s3")]
             Location::S3 { .. } => return Err(BackupError::NoCredentials(location.to_string())),
@@ -115,12 +125,10 @@ impl Repository {
     /// # Errors
     /// If the store fails.
     pub async fn ids(&self) -> Result<Vec<String>, BackupError> {
-        let objects = self.list("backups").await?;
-        let ids = objects.iter().filter_map(|(object, _)| {
-            let id = object.strip_prefix("backups/")?.strip_suffix(".manifest")?;
-            Some((parse_id(id)?, id))
-        });
-        Ok(BTreeMap::from_iter(ids).into_values().map(str::to_owned).collect())
+        let manifests = self.list_manifests(self.roots().await?).await?;
+        let mut ids = Vec::from_iter(manifests.into_iter().map(|(id, _)| id));
+        ids.dedup();
+        Ok(ids)
     }
 
     /// The ids of all backups, oldest first, or only `wanted`. Never empty.
@@ -129,7 +137,7 @@ impl Repository {
     /// If no backup matches.
     pub async fn select(&self, wanted: Option<&str>) -> Result<Vec<String>, BackupError> {
         let location = self.location.to_string();
-        // One odd name can make the listing of a bucket fail, so an id needs no listing.
+        // An id needs no listing, so a restore works even if the listing fails.
         let Some(id) = wanted.map(str::to_owned) else {
             let ids = self.ids().await?;
             return if ids.is_empty() { Err(BackupError::NoBackup(location)) } else { Ok(ids) };
@@ -147,19 +155,69 @@ impl Repository {
     /// # Errors
     /// If the manifest is unreadable or malformed, or belongs to another backup.
     pub async fn manifest(&self, id: &str) -> Result<SignedManifest, Defect> {
-        let object = manifest_object(id);
-        let manifest = SignedManifest::parse(&self.read(&object, MANIFEST_BYTES_MAX).await?)?;
+        let found = self.manifest_under(Root::Given, id).await;
+        if let Err(Defect::Missing { object }) = &found {
+            let roots = self.roots().await.map_err(|error| Defect::unreadable(object, error))?;
+            if roots.contains(&Root::Encoded) {
+                return self.manifest_under(Root::Encoded, id).await;
+            }
+        }
+        found
+    }
+
+    pub(crate) async fn manifest_under(
+        &self,
+        root: Root,
+        id: &str,
+    ) -> Result<SignedManifest, Defect> {
+        let object = manifest_object(root, id);
+        let file = self.read(&object, MANIFEST_BYTES_MAX).await?;
+        let manifest = SignedManifest::parse_under(root, &file)?;
         match &manifest.unauthenticated().id {
             found if found == id => Ok(manifest),
             found => Err(Defect::altered(&object, format!("the file describes backup {found}"))),
         }
     }
 
+    /// The roots that can have backups. Credentials for only the given prefix have never written to
+    /// the encoded prefix, so a refusal there is no error.
+    pub(crate) async fn roots(&self) -> Result<&'static [Root], BackupError> {
+        if !self.storage.has_encoded_root() {
+            return Ok(&[Root::Given]);
+        }
+        match self.storage.list(&Root::Encoded.object("backups")).await {
+            Ok(_) => Ok(&[Root::Given, Root::Encoded]),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(&[Root::Given]),
+            Err(error) => Err(self.location.failed("list", error)),
+        }
+    }
+
+    /// The id and the root of each manifest, oldest first. A copied backup is there twice.
+    pub(crate) async fn list_manifests(
+        &self,
+        roots: &[Root],
+    ) -> Result<Vec<(String, Root)>, BackupError> {
+        let mut manifests = BTreeSet::new();
+        for &root in roots {
+            for (object, _) in self.list(root, "backups").await? {
+                if let Some((_, name)) = object.split_once('/')
+                    && let Some(id) = name.strip_suffix(".manifest")
+                    && let Some((time, log_index)) = parse_id(id)
+                {
+                    manifests.insert((time.to_owned(), log_index, id.to_owned(), root));
+                }
+            }
+        }
+        Ok(manifests.into_iter().map(|(_, _, id, root)| (id, root)).collect())
+    }
+
     pub(crate) async fn list(
         &self,
-        subfolder: &'static str,
+        root: Root,
+        subfolder: &str,
     ) -> Result<Vec<(String, SystemTime)>, BackupError> {
-        self.storage.list(subfolder).await.map_err(|error| self.location.failed("list", error))
+        let objects = self.storage.list(&root.object(subfolder)).await;
+        objects.map_err(|error| self.location.failed("list", error))
     }
 
     /// Opens an object, and returns the length too.
@@ -188,7 +246,7 @@ impl Repository {
     pub(crate) async fn write(
         &self,
         object: &str,
-        content: impl AsyncRead + Unpin,
+        content: impl AsyncRead + AsyncSeek + Unpin,
     ) -> Result<(), BackupError> {
         let written = self.storage.write(object, content).await;
         written.map_err(|error| self.location.failed("write to", format!("{object}: {error}")))
@@ -207,6 +265,6 @@ fn parse_id(id: &str) -> Option<(&str, u64)> {
     time.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T').then_some((time, log_index))
 }
 
-pub(crate) fn manifest_object(id: &str) -> String {
-    format!("backups/{id}.manifest")
+pub(crate) fn manifest_object(root: Root, id: &str) -> String {
+    root.object(&format!("backups/{id}.manifest"))
 }

@@ -1,69 +1,166 @@
 //! Deletes old backups, and the objects that no backup needs any more.
 
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::num::NonZero;
 use std::time::Duration;
 
 use crate::create::CreatedBackup;
 use crate::error::{BackupError, Defect};
 use crate::local::PARTIAL;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, SignedManifest};
 use crate::repository::{Repository, manifest_object};
+use crate::root::Root;
 use crate::storage::blocking;
 use crate::verify::{VerifiedSegments, read_segment};
 
 /// An object without a manifest may belong to a running backup, until the object has this age.
 const ORPHAN_AGE: Duration = Duration::from_secs(2 * 24 * 3_600);
 
+const VERB: &str = "delete old backups in";
+
+/// The outcome of [`Repository::prune`].
+#[derive(Debug, Default)]
+pub struct Pruned {
+    /// The ids of the deleted backups, newest first.
+    pub deleted: Vec<String>,
+    /// Whether the bucket has versioning or Object Lock. Deleted backups then stay as old versions.
+    pub keeps_versions: bool,
+}
+
+/// The decision about each manifest. A manifest is named by its id and its root.
+#[derive(Default)]
+struct RetentionPlan {
+    /// The manifests to delete, newest first.
+    expired: Vec<(String, Root)>,
+    /// All other manifests that were read.
+    staying: BTreeSet<(String, Root)>,
+    /// The objects of the expired manifests.
+    released: BTreeSet<String>,
+    /// The objects of the staying manifests.
+    needed: BTreeSet<String>,
+}
+
 impl Repository {
-    /// Keeps `new` and the newest other valid backups, `keep` in total. Returns the deleted ids.
+    /// Keeps `new` and the newest other valid backups, `keep` in total.
     ///
     /// Damaged or planted backups do not count, so they cannot displace valid backups. Backups of
     /// another cluster stay, and so do backups of a history that a restore has abandoned.
     ///
     /// # Errors
-    /// If the store fails, or a manifest is unreadable. The remaining backups are complete.
+    /// If the store fails or refuses a deletion, or a manifest is unreadable. The remaining backups
+    /// are complete.
     pub async fn prune(
         &self,
         new: &CreatedBackup,
         keep: NonZero<usize>,
-    ) -> Result<Vec<String>, BackupError> {
-        let new = &new.manifest;
-        let mut verified = VerifiedSegments::from_iter(new.segments.iter().cloned());
-        let mut needed = BTreeSet::from_iter(new.objects());
-        let (mut kept, mut expired, mut released) = (1, Vec::new(), BTreeSet::new());
-        for id in self.ids().await?.into_iter().rev().filter(|id| *id != new.id) {
-            let signed = match self.manifest(&id).await {
-                Ok(signed) => signed,
-                // Such a manifest may be valid, and may need any object.
-                Err(defect @ (Defect::Unreadable { .. } | Defect::Format(_))) => {
-                    return Err(self.location.failed("delete old backups in", defect.of(&id)));
-                }
-                Err(_) => continue,
-            };
-            if let Ok(old) = signed.authenticate(new.domain) {
-                if kept < keep.get() {
-                    kept += usize::from(self.verify_hashes(old, &mut verified).await.is_ok());
-                } else if self.extends(new, old).await? {
-                    released.extend(old.objects());
-                    expired.push(id);
-                    continue;
-                }
-            }
-            needed.extend(signed.unauthenticated().objects());
+    ) -> Result<Pruned, BackupError> {
+        let roots = self.roots().await?;
+        let RetentionPlan { expired, staying, released, mut needed } =
+            self.plan_retention(roots, &new.manifest, keep).await?;
+        let mut objects = Vec::new();
+        for &root in roots {
+            objects.extend(self.list(root, "snapshots").await?);
+            objects.extend(self.list(root, "audit").await?);
         }
-        let objects = [self.list("snapshots").await?, self.list("audit").await?].concat();
-        for id in &expired {
-            self.delete(&manifest_object(id)).await?;
+        let (mut deleted, mut refusals) = (Vec::new(), Vec::new());
+        for (id, root) in expired {
+            if self.try_delete(manifest_object(root, &id), &mut refusals).await? {
+                deleted.push(id);
+            }
+        }
+        deleted.dedup();
+        // A lock may have kept a manifest, and another writer may have added a manifest.
+        for (id, root) in self.list_manifests(roots).await? {
+            if !staying.contains(&(id.clone(), root))
+                && let Some(signed) = self.usable_manifest(root, &id).await?
+            {
+                needed.extend(signed.unauthenticated().objects());
+            }
         }
         for (object, changed) in objects {
             let is_orphan =
                 changed.elapsed().is_ok_and(|age| age > ORPHAN_AGE) && is_own_name(&object);
             if !needed.contains(&object) && (released.contains(&object) || is_orphan) {
-                self.delete(&object).await?;
+                self.try_delete(object, &mut refusals).await?;
             }
         }
-        Ok(expired)
+        let Some((object, error)) = refusals.first() else {
+            return Ok(Pruned { deleted, keeps_versions: self.storage.keeps_versions() });
+        };
+        let done = if deleted.is_empty() { "none".to_owned() } else { deleted.join(", ") };
+        let count = refusals.len();
+        let reason =
+            format!("deleted backups: {done}; refused deletions: {count}, first {object}: {error}");
+        Err(self.location.failed(VERB, reason))
+    }
+
+    async fn plan_retention(
+        &self,
+        roots: &[Root],
+        new: &Manifest,
+        keep: NonZero<usize>,
+    ) -> Result<RetentionPlan, BackupError> {
+        let mut verified = VerifiedSegments::from_iter(new.segments.iter().cloned());
+        let mut plan = RetentionPlan::default();
+        plan.staying.insert((new.id.clone(), Root::Given));
+        plan.needed.extend(new.objects());
+        let mut valid_ids = BTreeSet::from([new.id.clone()]);
+        for (id, root) in self.list_manifests(roots).await?.into_iter().rev() {
+            if plan.staying.contains(&(id.clone(), root)) {
+                continue;
+            }
+            let Some(signed) = self.usable_manifest(root, &id).await? else { continue };
+            // The copy of a kept backup under the other root stays too, and does not count.
+            if let Ok(old) = signed.authenticate(new.domain)
+                && !valid_ids.contains(&id)
+            {
+                if valid_ids.len() < keep.get() {
+                    if self.verify_hashes(old, &mut verified).await.is_ok() {
+                        valid_ids.insert(id.clone());
+                    }
+                } else if self.extends(new, old).await? {
+                    plan.released.extend(old.objects());
+                    plan.expired.push((id, root));
+                    continue;
+                }
+            }
+            plan.needed.extend(signed.unauthenticated().objects());
+            plan.staying.insert((id, root));
+        }
+        Ok(plan)
+    }
+
+    /// `None` for a file that is gone, or is no manifest.
+    async fn usable_manifest(
+        &self,
+        root: Root,
+        id: &str,
+    ) -> Result<Option<SignedManifest>, BackupError> {
+        match self.manifest_under(root, id).await {
+            // Such a manifest may be valid, and may need any object.
+            Err(defect @ (Defect::Unreadable { .. } | Defect::Format(_))) => {
+                Err(self.location.failed(VERB, defect.of(id)))
+            }
+            found => Ok(found.ok()),
+        }
+    }
+
+    /// Returns whether the object is gone. A refusal only goes to `refusals`, because the locks of
+    /// other objects may have ended.
+    async fn try_delete(
+        &self,
+        object: String,
+        refusals: &mut Vec<(String, io::Error)>,
+    ) -> Result<bool, BackupError> {
+        match self.storage.delete(&object).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                refusals.push((object, error));
+                Ok(false)
+            }
+            Err(error) => Err(self.location.failed(VERB, format!("{object}: {error}"))),
+        }
     }
 
     /// Whether the audit log of `new` continues the audit log of `old`. Also true if `old` ends in

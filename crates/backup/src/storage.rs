@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use tokio::io::{AsyncBufRead, AsyncRead, AsyncWriteExt};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncSeek, AsyncWriteExt};
 
 use crate::local::LocalStorage;
 #[cfg(feature = "s3")]
@@ -17,15 +17,30 @@ pub(crate) type ObjectReader = Box<dyn AsyncBufRead + Send + Unpin>;
 pub(crate) enum Storage {
     Folder(Arc<LocalStorage>),
     #[cfg(feature = "s3")]
-    S3(S3Storage),
+    S3(Box<S3Storage>),
 }
 
 impl Storage {
+    /// Whether objects can be under [`crate::root::Root::Encoded`].
+    pub(crate) fn has_encoded_root(&self) -> bool {
+        match self {
+            Self::Folder(_) => false,
+            #[cfg(feature = "s3")]
+            Self::S3(s3) => s3.has_encoded_root(),
+        }
+    }
+
+    /// Whether the storage has shown that deleted objects stay as old versions.
+    pub(crate) fn keeps_versions(&self) -> bool {
+        match self {
+            Self::Folder(_) => false,
+            #[cfg(feature = "s3")]
+            Self::S3(s3) => s3.keeps_versions(),
+        }
+    }
+
     /// The objects in a subfolder, with the time of their last change.
-    pub(crate) async fn list(
-        &self,
-        subfolder: &'static str,
-    ) -> io::Result<Vec<(String, SystemTime)>> {
+    pub(crate) async fn list(&self, subfolder: &str) -> io::Result<Vec<(String, SystemTime)>> {
         match self {
             Self::Folder(folder) => in_folder(folder, subfolder, LocalStorage::list).await,
             #[cfg(feature = "s3")]
@@ -53,11 +68,11 @@ impl Storage {
     pub(crate) async fn write(
         &self,
         object: &str,
-        content: impl AsyncRead + Unpin,
+        content: impl AsyncRead + AsyncSeek + Unpin,
     ) -> io::Result<()> {
-        let mut content = tokio::io::BufReader::with_capacity(1 << 20, content);
         match self {
             Self::Folder(folder) => {
+                let mut content = tokio::io::BufReader::with_capacity(1 << 20, content);
                 let (new, file) = in_folder(folder, object, LocalStorage::create).await?;
                 let mut file = tokio::fs::File::from_std(file);
                 tokio::io::copy_buf(&mut content, &mut file).await?;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_backup::{
-    BackupError, BackupSource, Location, Manifest, Repository, Segment, VerifiedSegments,
+    BackupError, BackupSource, Location, Manifest, Pruned, Repository, Segment, VerifiedSegments,
 };
 use conclave_proto::v1::create_backup_response::Chunk;
 use futures::StreamExt;
@@ -104,8 +104,12 @@ impl BackupJob<'_> {
         };
         self.record(&created.manifest, &name).await?;
         *newest = Some(created.manifest.clone());
-        let deleted = repository.prune(&created, self.schedule.keep).await?;
+        let Pruned { deleted, keeps_versions } =
+            repository.prune(&created, self.schedule.keep).await?;
         info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
+        if keeps_versions && !deleted.is_empty() {
+            info!(%location, "the bucket keeps versions, so deleted backups stay until a lifecycle rule expires them");
+        }
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
-use conclave_backup::{BackupSource, Location, Repository, Segment};
+use conclave_backup::{BackupSource, Location, Pruned, Repository, Segment};
 use conclave_client::Client;
 use conclave_proto::v1::{
     CreateBackupRequest, ReadSegmentRequest, RecordBackupRequest, create_backup_response::Chunk,
@@ -18,6 +18,9 @@ use crate::{app::App, error::CliError, output::printable};
 
 /// How long a failed backup waits for its audit entry. The cluster may be the cause of the failure.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+const VERSIONS_NOTE: &str = "The bucket keeps versions: the data stays until its lock, if any, has \
+ended and a lifecycle rule expires old versions.";
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
@@ -54,18 +57,24 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
     let location = location.as_ref().unwrap_or(&args.to).to_string();
     let backup = Some(created.manifest.to_record(location));
     source.client.record_backup(RecordBackupRequest { backup, failure: String::new() }).await?;
-    let deleted = match args.keep {
-        Some(keep) => repository.prune(&created, keep).await.map_err(|error| {
-            let (id, error) = (&created.manifest.id, printable(&error.to_string()));
-            CliError::NotDone(format!("backup {id} was written and verified, but: {error}"))
-        })?,
-        None => Vec::new(),
+    let Pruned { deleted, keeps_versions } = match args.keep {
+        Some(keep) => app
+            .wait("deleting old backups", repository.prune(&created, keep))
+            .await
+            .map_err(|error| {
+                let (id, error) = (&created.manifest.id, printable(&error.to_string()));
+                CliError::NotDone(format!("backup {id} was written and verified, but: {error}"))
+            })?,
+        None => Pruned::default(),
     };
 
     let mut json = to_json(&created.manifest);
     json["written_bytes"] = json!(created.written_bytes);
     json["repaired"] = created.repaired.iter().map(ToString::to_string).collect();
     json["deleted"] = json!(deleted);
+    if args.keep.is_some() {
+        json["bucket_keeps_versions"] = json!(keeps_versions);
+    }
     app.show(&json, |out| {
         write!(out, "{}", to_text(&created.manifest))?;
         writeln!(
@@ -73,7 +82,13 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
             "Wrote {} bytes to {}, and verified the backup.",
             created.written_bytes, args.to
         )?;
-        deleted.iter().try_for_each(|id| writeln!(out, "Deleted the old backup {id}."))
+        if !keeps_versions || deleted.is_empty() {
+            return deleted.iter().try_for_each(|id| writeln!(out, "Deleted the old backup {id}."));
+        }
+        for id in &deleted {
+            writeln!(out, "Marked the old backup {id} as deleted.")?;
+        }
+        writeln!(out, "{VERSIONS_NOTE}")
     })
 }
 

@@ -5,7 +5,12 @@ use conclave_backup::{Defect, Location, Repository};
 use serde_json::json;
 
 use super::summary::to_json;
-use crate::{app::App, error::CliError, output::table, time::utc};
+use crate::{
+    app::App,
+    error::CliError,
+    output::{printable, table},
+    time::utc,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -17,10 +22,15 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
     let repository = Repository::open(&args.location)?;
     let (mut backups, mut rows) = (Vec::new(), Vec::new());
     for id in repository.select(None).await? {
-        let Ok(signed) = repository.manifest(&id).await else {
-            backups.push(json!({ "id": id, "signature": "unreadable" }));
-            rows.push([&id, "-", "-", "-", "-", "unreadable"].map(str::to_owned));
-            continue;
+        let signed = match repository.manifest(&id).await {
+            Ok(signed) => signed,
+            Err(defect) => {
+                let cause = defect.to_string();
+                app.print_warning(&format!("warning: backup {id}: {}", printable(&cause)));
+                backups.push(json!({ "id": id, "signature": "unreadable", "cause": cause }));
+                rows.push([&id, "-", "-", "-", "-", "unreadable"].map(str::to_owned));
+                continue;
+            }
         };
         let signature = match app.domain().map(|domain| signed.authenticate(domain)) {
             None => "not checked",

@@ -6,5 +6,7 @@ mod drill;
 pub mod monitoring;
 mod restore;
 mod rolling_upgrade;
+#[cfg(feature = "s3")]
+mod s3;
 mod upgrade;
 mod without_shell;

@@ -2,6 +2,7 @@
 //! imported private keys, and the credentials and key names of the seal `kms`.
 
 use conclave_aws::sigv4::Signature;
+use conclave_backup::s3_xml::{StoreError, without_foreign_objects};
 use conclave_crypto::{Key, ber};
 use conclave_envelope::{Context, Decryptor, EncryptedDataKey, encrypt};
 use conclave_remote_kms::{AwsCredentials, ServiceUrl};
@@ -10,6 +11,9 @@ use conclave_seal::kms::KmsKeyArn;
 use crate::Target;
 use crate::fixture::entropy;
 use crate::input::{split_selector, with_selector};
+
+pub(super) const S3_RESPONSE: Target =
+    Target { name: "s3_response", run: s3_response, valid: s3_responses, smoke_cases: 5_000 };
 
 pub(super) const SIGNED_REQUEST: Target =
     Target { name: "signed_request", run: signed_request, valid: requests, smoke_cases: 10_000 };
@@ -107,4 +111,24 @@ fn kms_seal_inputs() -> Vec<Vec<u8>> {
         "https://kms.example.test:7443",
     ];
     (0..).zip(texts).map(|(selector, text)| with_selector(selector, text.as_bytes())).collect()
+}
+
+/// An error is short and safe for a log, and a filtered listing never grows.
+fn s3_response(input: &[u8]) -> bool {
+    let StoreError { code, message } = StoreError::parse(input);
+    for text in [&code, &message] {
+        assert!(text.len() <= 300 && text.bytes().all(|byte| (b' '..=b'~').contains(&byte)));
+    }
+    let listing = without_foreign_objects(input);
+    let input_len = String::from_utf8_lossy(input).len();
+    assert!(listing.as_ref().is_none_or(|listing| listing.len() <= input_len));
+    listing.is_some() || !code.is_empty()
+}
+
+fn s3_responses() -> Vec<Vec<u8>> {
+    let error = "<Error><Code>AccessDenied</Code><Message>&quot;No&quot;</Message></Error>";
+    let listing = "<ListBucketResult><Contents><Key>p/audit/1.seg</Key></Contents>\
+                   <Contents><Key>p/audit/&#x1;</Key></Contents>\
+                   <CommonPrefixes><Prefix>p/audit//</Prefix></CommonPrefixes></ListBucketResult>";
+    vec![error.into(), listing.into()]
 }

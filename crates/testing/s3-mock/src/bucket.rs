@@ -1,0 +1,184 @@
+//! The objects of the store, and its answers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A small page, so that clients must follow continuation tokens.
+const KEYS_PER_PAGE: usize = 3;
+
+/// A rule of a test. `Some` replaces the store's response.
+type Rule = Box<dyn FnMut(&Request) -> Option<Response> + Send>;
+
+/// The content and the habits of the store. Like Google Cloud Storage, the store has no bulk
+/// deletion, and answers 404 to the deletion of a missing object. All objects are years old.
+#[derive(Default)]
+pub struct Bucket {
+    /// The current objects, by key.
+    pub objects: BTreeMap<String, Vec<u8>>,
+    /// The parts of the unfinished uploads, by key and number.
+    pub uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
+    /// As Amazon S3 with a default retention: responses have versions, and uploads need a checksum.
+    pub has_object_lock: bool,
+    /// Slows the bodies of responses down.
+    pub pause_per_byte: Duration,
+    rule: Option<Rule>,
+}
+
+/// A request, with the key and the query decoded.
+#[expect(missing_docs, reason = "the parts of an HTTP request")]
+pub struct Request {
+    pub method: String,
+    pub key: String,
+    pub query: BTreeMap<String, String>,
+    pub headers: BTreeMap<String, String>,
+    pub body: Vec<u8>,
+}
+
+/// A response of the store.
+#[derive(Clone)]
+pub struct Response {
+    pub(crate) status: u16,
+    pub(crate) headers: String,
+    pub(crate) body: Vec<u8>,
+    pub(crate) is_silent: bool,
+}
+
+impl Request {
+    /// Whether a header has or announces a checksum.
+    pub fn has_checksum(&self) -> bool {
+        self.headers.keys().any(|name| name.starts_with("x-amz-checksum-"))
+    }
+
+    /// The key, or the prefix of a listing.
+    pub fn target(&self) -> &str {
+        self.query.get("prefix").unwrap_or(&self.key)
+    }
+}
+
+impl Response {
+    /// A response with any body.
+    pub fn new(status: u16, body: impl Into<Vec<u8>>) -> Self {
+        Self { status, headers: "etag: \"1\"\r\n".to_owned(), body: body.into(), is_silent: false }
+    }
+
+    /// An S3 error.
+    pub fn error(status: u16, code: &str) -> Self {
+        Self::new(status, format!("<Error><Code>{code}</Code><Message>No.</Message></Error>"))
+    }
+
+    /// No response: the connection stays open.
+    pub fn silence() -> Self {
+        Self { is_silent: true, ..Self::new(0, "") }
+    }
+
+    /// Adds a header.
+    pub fn with_header(mut self, name: &str, value: &str) -> Self {
+        self.headers += &format!("{name}: {value}\r\n");
+        self
+    }
+}
+
+impl Bucket {
+    /// Shows each request to `rule` first. Replaces the earlier rule.
+    pub fn set_rule(&mut self, rule: impl FnMut(&Request) -> Option<Response> + Send + 'static) {
+        self.rule = Some(Box::new(rule));
+    }
+
+    /// The keys that begin with `prefix`.
+    pub fn keys(&self, prefix: &str) -> Vec<String> {
+        self.objects.keys().filter(|key| key.starts_with(prefix)).cloned().collect()
+    }
+
+    pub(crate) fn answer(&mut self, request: &Request) -> Response {
+        if let Some(response) = self.rule.as_mut().and_then(|rule| rule(request)) {
+            return response;
+        }
+        let response = self.perform(request);
+        if self.has_object_lock && response.status < 300 {
+            return response.with_header("x-amz-version-id", "v1");
+        }
+        response
+    }
+
+    fn perform(&mut self, request: &Request) -> Response {
+        let Request { key, query, body, .. } = request;
+        let is_upload = query.contains_key("uploadId");
+        match request.method.as_str() {
+            "PUT" if self.has_object_lock && !request.has_checksum() => {
+                Response::error(400, "InvalidRequest")
+            }
+            "PUT" if is_upload => {
+                let number = query["partNumber"].parse().expect("a part has a number");
+                self.uploads.entry(key.clone()).or_default().insert(number, body.clone());
+                Response::new(200, "")
+            }
+            "PUT" => {
+                self.objects.insert(key.clone(), body.clone());
+                Response::new(200, "")
+            }
+            "POST" if query.contains_key("uploads") => {
+                self.uploads.insert(key.clone(), BTreeMap::new());
+                Response::new(200, "<Result><UploadId>1</UploadId></Result>")
+            }
+            "POST" if is_upload => {
+                let parts =
+                    Vec::from_iter(self.uploads.remove(key).unwrap_or_default().into_values());
+                self.objects.insert(key.clone(), parts.concat());
+                Response::new(200, "<Result><ETag>1</ETag></Result>")
+            }
+            "DELETE" if is_upload => {
+                self.uploads.remove(key);
+                Response::new(204, "")
+            }
+            "DELETE" => match self.objects.remove(key) {
+                Some(_) => Response::new(204, ""),
+                None => Response::error(404, "NoSuchKey"),
+            },
+            "GET" if query.contains_key("list-type") => self.list(request),
+            "GET" | "HEAD" => self.read(request),
+            _ => Response::error(501, "NotImplemented"),
+        }
+    }
+
+    fn read(&self, request: &Request) -> Response {
+        let Some(object) = self.objects.get(&request.key) else {
+            return Response::error(404, "NoSuchKey");
+        };
+        let range = request.headers.get("range");
+        let range = range.and_then(|range| range.strip_prefix("bytes=")?.split_once('-'));
+        let Some((Ok(first), Ok(last))) = range.map(|it| (it.0.parse::<usize>(), it.1.parse()))
+        else {
+            return Response::new(200, object.clone());
+        };
+        Response::new(206, &object[first..=last])
+            .with_header("content-range", &format!("bytes {first}-{last}/{}", object.len()))
+    }
+
+    fn list(&self, request: &Request) -> Response {
+        let prefix = request.target();
+        let keys = self.keys(prefix);
+        let start = request.query.get("continuation-token").and_then(|token| token.parse().ok());
+        let start = start.unwrap_or(0);
+        let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
+        let mut rows = String::new();
+        for key in keys.iter().skip(start).take(KEYS_PER_PAGE) {
+            rows += &match key[prefix.len()..].split_once('/') {
+                Some((folder, _)) => {
+                    let folder = escape(&format!("{prefix}{folder}/"));
+                    format!("<CommonPrefixes><Prefix>{folder}</Prefix></CommonPrefixes>")
+                }
+                None => format!(
+                    "<Contents><Key>{}</Key><Size>{}</Size>\
+                     <LastModified>2020-01-01T00:00:00.000Z</LastModified></Contents>",
+                    escape(key),
+                    self.objects[key].len()
+                ),
+            };
+        }
+        let next = start + KEYS_PER_PAGE;
+        if next < keys.len() {
+            rows += &format!("<NextContinuationToken>{next}</NextContinuationToken>");
+        }
+        Response::new(200, format!("<ListBucketResult>{rows}</ListBucketResult>"))
+    }
+}
