@@ -10,10 +10,13 @@ use conclave_client::{Endpoint, EndpointError, RequestId};
 use conclave_pki::domain::DomainId;
 
 use crate::output::Format;
+use crate::time::{SECOND, count_of};
 
 const DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DOMAIN_ID";
 /// The hidden alias of [`DOMAIN_ID_VARIABLE`], for programs written against release 822d0acf.
 const OLD_DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DOMAIN";
+/// The id that `conclave dev` has put into both variables. A script may change either of the two.
+pub(crate) const DEV_DOMAIN_ID_VARIABLE: &str = "CONCLAVE_DEV_DOMAIN_ID";
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
@@ -54,7 +57,7 @@ pub(crate) struct GlobalOptions {
     pub(crate) output: Format,
     /// The timeout of a call, including retries.
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 30,
-          value_parser = clap::value_parser!(u64).range(1..=3600))]
+          value_parser = count_of::<u64>(SECOND, 1..=3600))]
     pub(crate) timeout: u64,
     /// The request id, to repeat a request whose outcome is unknown; random by default.
     #[arg(long, global = true, value_name = "ID")]
@@ -82,7 +85,7 @@ impl GlobalOptions {
 /// Lets `--domain-id` read the old variable unless the new variable has a value. clap has no aliases
 /// for variables.
 pub(crate) fn choose_domain_variable(command: Command) -> Command {
-    if var_os(DOMAIN_ID_VARIABLE).is_some_and(|id| !id.is_empty()) {
+    if chosen_id(DOMAIN_ID_VARIABLE).is_some() {
         return command;
     }
     command.mut_arg("domain_id", |arg| arg.env(OLD_DOMAIN_ID_VARIABLE))
@@ -91,9 +94,15 @@ pub(crate) fn choose_domain_variable(command: Command) -> Command {
 /// A warning if the two variables have different ids.
 pub(crate) fn find_ignored_domain_variable() -> Option<String> {
     let (new, old) = (DOMAIN_ID_VARIABLE, OLD_DOMAIN_ID_VARIABLE);
-    let [id, old_id] = [new, old].map(|name| var_os(name).filter(|id| !id.is_empty()));
+    let [id, old_id] = [new, old].map(chosen_id);
     let is_same = id?.eq_ignore_ascii_case(old_id?);
     (!is_same).then(|| format!("{old} is ignored, because {new} has another id; unset {old}"))
+}
+
+/// The id in a variable, unless the id comes from `conclave dev`.
+fn chosen_id(variable: &str) -> Option<OsString> {
+    var_os(variable)
+        .filter(|id| !id.is_empty() && var_os(DEV_DOMAIN_ID_VARIABLE).as_ref() != Some(id))
 }
 
 /// The flags that say how to reach a single domain.

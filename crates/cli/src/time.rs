@@ -1,9 +1,15 @@
-//! Formats and parses times, always in UTC.
+//! Formats times in UTC, and adapts the grammar of [`conclave_input::time`] to flags.
 
-use std::{str::FromStr, time::SystemTime};
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+use std::time::{Duration, SystemTime};
 
-use thiserror::Error;
+use conclave_input::time::{Direction, Time, TimeError, parse_count, parse_duration, parse_time};
 use time::{UtcDateTime, format_description::BorrowedFormatItem, macros::format_description};
+
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
+pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 
 const FORMAT: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
@@ -44,10 +50,13 @@ impl PastTime {
 }
 
 impl FromStr for PastTime {
-    type Err = PastTimeError;
+    type Err = TimeError;
 
-    fn from_str(text: &str) -> Result<Self, PastTimeError> {
-        parse_relative(text).or_else(|| parse_absolute(text)).ok_or(PastTimeError)
+    fn from_str(text: &str) -> Result<Self, TimeError> {
+        Ok(match parse_time(text, Direction::Past)? {
+            Time::Absolute(time) => Self::At(time.unix_ms),
+            Time::Relative(duration) => Self::Ago(to_ms(duration)?),
+        })
     }
 }
 
@@ -71,33 +80,40 @@ impl FutureTime {
 }
 
 impl FromStr for FutureTime {
-    type Err = FutureTimeError;
+    type Err = TimeError;
 
-    fn from_str(text: &str) -> Result<Self, FutureTimeError> {
-        match text.parse() {
-            Ok(PastTime::At(ms)) => Ok(Self::At(ms)),
-            Ok(PastTime::Ago(ms)) => Ok(Self::In(ms)),
-            Err(PastTimeError) => Err(FutureTimeError),
-        }
+    fn from_str(text: &str) -> Result<Self, TimeError> {
+        Ok(match parse_time(text, Direction::Future)? {
+            Time::Absolute(time) => Self::At(time.unix_ms),
+            Time::Relative(duration) => Self::In(to_ms(duration)?),
+        })
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error(
-    "write a time as 2026-03-01T12:00:00Z or 2026-03-01 (UTC), or as 90s, 15m, 2h, 7d from now"
-)]
-pub(crate) struct FutureTimeError;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("write a time as 2026-03-01T12:00:00Z or 2026-03-01 (UTC), or as 90s, 15m, 2h, 7d ago")]
-pub(crate) struct PastTimeError;
-
-/// Parses a duration such as `90s`, `15m`, `2h` or `7d` into seconds.
+/// Parses a duration such as `90s`, `15m`, `2h` or `7d` into whole seconds.
 pub(crate) fn parse_seconds(text: &str) -> Result<u32, String> {
-    let Some(PastTime::Ago(ms)) = parse_relative(text) else {
-        return Err("write a duration as 90s, 15m, 2h or 7d".to_owned());
-    };
-    u32::try_from(ms / 1000).map_err(|_| "the duration is too long".to_owned())
+    let seconds = parse_duration(text).and_then(|duration| match duration.subsec_nanos() {
+        0 => u32::try_from(duration.as_secs()).map_err(|_| TimeError::Overflow),
+        _ => Err(TimeError::NotWhole { unit: "seconds" }),
+    });
+    seconds.map_err(|error| error.to_string())
+}
+
+/// Parses a duration such as `500ms` or `2s` into milliseconds.
+pub(crate) fn parse_ms(text: &str) -> Result<u64, TimeError> {
+    parse_duration(text).and_then(to_ms)
+}
+
+/// The parser for a flag that names its unit. `--days` takes `14`, `14d` and `2w` alike.
+pub(crate) fn count_of<T: TryFrom<u64>>(
+    unit: Duration,
+    allowed: RangeInclusive<u64>,
+) -> impl Fn(&str) -> Result<T, String> + Clone {
+    move |text| {
+        let count = parse_count(text, unit).map_err(|error| error.to_string())?;
+        let checked = T::try_from(count).ok().filter(|_| allowed.contains(&count));
+        checked.ok_or_else(|| format!("{count} is not in {}..={}", allowed.start(), allowed.end()))
+    }
 }
 
 /// Formats seconds for [`parse_seconds`], in the largest unit that leaves no remainder.
@@ -118,28 +134,8 @@ pub(crate) fn now_secs() -> i64 {
     i64::try_from(now_ms() / 1000).unwrap_or(i64::MAX)
 }
 
-fn parse_relative(text: &str) -> Option<PastTime> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let unit_ms = match unit {
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return None,
-    };
-    digits(number).and_then(|number| number.checked_mul(unit_ms)).map(PastTime::Ago)
-}
-
-fn parse_absolute(text: &str) -> Option<PastTime> {
-    let midnight = if text.contains('T') { "" } else { "T00:00:00Z" };
-    let time = UtcDateTime::parse(&format!("{text}{midnight}"), FORMAT).ok()?;
-    let secs = u64::try_from(time.unix_timestamp()).ok()?;
-    Some(PastTime::At(secs * 1000))
-}
-
-fn digits(text: &str) -> Option<u64> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    digits.then(|| text.parse().ok()).flatten()
+fn to_ms(duration: Duration) -> Result<u64, TimeError> {
+    u64::try_from(duration.as_millis()).map_err(|_| TimeError::Overflow)
 }
 
 #[cfg(test)]
@@ -164,23 +160,19 @@ mod tests {
         ] {
             assert_eq!(text.parse(), Ok(when), "{text}");
         }
-        for bad in [
-            "",
-            "s",
-            "-1s",
-            "2025-02-29",
-            "2026-3-1",
-            "2026-03-01T12:00:00",
-            "1969-12-31",
-            "2026-03-01T24:00:00Z",
-            "99999999999999999999s",
-            "é",
-        ] {
-            assert_eq!(bad.parse::<PastTime>(), Err(PastTimeError), "{bad}");
-            assert_eq!(bad.parse::<FutureTime>(), Err(FutureTimeError), "{bad}");
-        }
-        let now = SystemTime::UNIX_EPOCH + std::time::Duration::from_millis(5);
+        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(5);
         assert_eq!("2d".parse::<FutureTime>().map(|until| until.ms(now)), Ok(172_800_005));
         assert_eq!("1970-01-02".parse::<FutureTime>().map(|until| until.ms(now)), Ok(86_400_000));
+    }
+
+    #[test]
+    fn a_flag_never_rounds_a_duration_to_its_unit() {
+        assert_eq!(parse_seconds("1h 30m"), Ok(5_400));
+        assert!(parse_seconds("1500ms").unwrap_err().contains("whole number of seconds"));
+        assert!(parse_seconds("200years").unwrap_err().contains("too long"));
+        let days = count_of::<i32>(DAY, 7..=30);
+        assert_eq!([days("14"), days("2w")], [Ok(14), Ok(14)]);
+        assert_eq!(days("5w"), Err("35 is not in 7..=30".to_owned()));
+        assert!(days("200h").unwrap_err().contains("whole number of days"));
     }
 }

@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 
 use super::operation::Operation;
 use crate::key_arg::OptionalKeyArg;
+use crate::time::{SECOND, count_of};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchArgs {
@@ -19,7 +20,7 @@ pub(crate) struct BenchArgs {
     #[arg(long, value_enum, default_value_t = Api::Grpc)]
     pub(crate) api: Api,
     /// The duration of the measurement, after one second of warm-up.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, default_value_t = 10, value_parser = count_of::<u64>(SECOND, 1..=3600))]
     pub(crate) seconds: u64,
     /// Bytes of plaintext.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u16).range(0..=4096))]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use conclave_backup::Location;
 use serde::Deserialize;
 
-use crate::config::error::{ConfigError, Warnings, check_range};
+use crate::config::error::{ConfigError, Warnings, check_duration, check_range};
 
 /// `[backup]` before validation.
 #[derive(Debug, Deserialize)]
@@ -51,11 +51,8 @@ impl BackupSchedule {
         };
         let value = raw.every.unwrap_or_else(|| "6h".to_owned());
         let allowed = Duration::from_secs(1)..=Duration::from_secs(366 * 24 * 3_600);
-        let Some(every) = humantime::parse_duration(&value).ok().filter(|it| allowed.contains(it))
-        else {
-            let expected = "takes a duration from one second to one year, such as \"6h\"";
-            return Err(ConfigError::Value { key: "backup.every", value, expected });
-        };
+        let expected = "takes a duration from one second to one year, such as \"6h\"";
+        let every = check_duration("backup.every", value, allowed, expected, warnings)?;
         let keep = check_range("backup.keep", raw.keep, 28, 1, 10_000)?;
         Ok(Self { to, every, keep: NonZero::new(keep as usize).expect("checked above") })
     }

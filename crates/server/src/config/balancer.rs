@@ -5,7 +5,7 @@ use std::time::Duration;
 use conclave_transport::{Network, NetworkError};
 use serde::Deserialize;
 
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, Warnings, check_duration};
 
 /// The listener searches the list for each connection.
 const NETWORKS_MAX: usize = 64;
@@ -31,7 +31,11 @@ pub struct BalancerSettings {
 }
 
 impl BalancerSettings {
-    pub(super) fn check(listed: Vec<String>, drain: RawDrain) -> Result<Self, ConfigError> {
+    pub(super) fn check(
+        listed: Vec<String>,
+        drain: RawDrain,
+        warnings: &mut Warnings,
+    ) -> Result<Self, ConfigError> {
         let key = "proxy_protocol_from";
         if listed.len() > NETWORKS_MAX {
             let value = format!("{} entries", listed.len());
@@ -48,7 +52,7 @@ impl BalancerSettings {
             }
         }
         let drain_grace = match drain.grace {
-            Some(value) => parse_grace(value)?,
+            Some(value) => parse_grace(value, warnings)?,
             None if proxy_protocol_from.is_empty() => Duration::ZERO,
             None => GRACE_BEHIND_PROXY,
         };
@@ -56,8 +60,7 @@ impl BalancerSettings {
     }
 }
 
-fn parse_grace(value: String) -> Result<Duration, ConfigError> {
-    let grace = humantime::parse_duration(&value).ok().filter(|grace| *grace <= GRACE_MAX);
+fn parse_grace(value: String, warnings: &mut Warnings) -> Result<Duration, ConfigError> {
     let expected = "takes a duration from 0s to 20s, such as 3s";
-    grace.ok_or(ConfigError::Value { key: "drain.grace", value, expected })
+    check_duration("drain.grace", value, Duration::ZERO..=GRACE_MAX, expected, warnings)
 }

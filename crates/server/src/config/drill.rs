@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use conclave_input::time::parse_date;
 use serde::Deserialize;
 use time::Date;
-use time::format_description::well_known::Iso8601;
 
 use crate::config::error::{ConfigError, check_range};
 
@@ -35,13 +35,7 @@ pub struct DrillSettings {
 impl DrillSettings {
     pub(super) fn check(raw: &RawDrill) -> Result<Self, ConfigError> {
         let RawDrill { spare_voters_min, backup_hours_max, pause_secs, blocked_dates } = raw;
-        let blocked_dates = blocked_dates.iter().map(|text| {
-            parse_dates(text).ok_or_else(|| ConfigError::Value {
-                key: "drill.blocked_dates",
-                value: text.clone(),
-                expected: "takes dates such as 2027-03-31, and ranges such as 2026-12-20..2027-01-06",
-            })
-        });
+        let blocked_dates = blocked_dates.iter().map(|text| parse_dates(text));
         Ok(Self {
             spare_voters_min: check_range("drill.spare_voters_min", *spare_voters_min, 0, 0, 255)?,
             backup_hours_max: check_range(
@@ -57,10 +51,18 @@ impl DrillSettings {
     }
 }
 
-fn parse_dates(text: &str) -> Option<RangeInclusive<Date>> {
+fn parse_dates(text: &str) -> Result<RangeInclusive<Date>, ConfigError> {
+    let key = "drill.blocked_dates";
+    let parse = |date| {
+        parse_date(date).map_err(|source| ConfigError::Time { key, value: text.to_owned(), source })
+    };
     let (first, last) = text.split_once("..").unwrap_or((text, text));
-    let [first, last] = [first, last].map(|date| Date::parse(date, &Iso8601::DATE).ok());
-    Some(first?..=last?).filter(|dates| !dates.is_empty())
+    let dates = parse(first)?..=parse(last)?;
+    if dates.is_empty() {
+        let expected = "takes a range with the earlier date first, such as 2026-12-20..2027-01-06";
+        return Err(ConfigError::Value { key, value: text.to_owned(), expected });
+    }
+    Ok(dates)
 }
 
 #[cfg(test)]
@@ -70,10 +72,10 @@ mod tests {
     #[test]
     fn blocked_dates_are_days_or_ordered_ranges() {
         for good in ["2027-03-31", "2026-12-20..2027-01-06"] {
-            assert!(parse_dates(good).is_some(), "{good}");
+            assert!(parse_dates(good).is_ok(), "{good}");
         }
         for bad in ["", "2027-02-30", "31.03.2027", "2027-01-06..2026-12-20", "2027-01-06.."] {
-            assert!(parse_dates(bad).is_none(), "{bad}");
+            assert!(parse_dates(bad).is_err(), "{bad}");
         }
     }
 }

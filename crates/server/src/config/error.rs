@@ -1,7 +1,11 @@
 //! Errors and warnings about the configuration file.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::time::Duration;
+
+use conclave_input::time::{TimeError, parse_duration_setting};
 
 /// The settings that cannot mean what was written, each with the effect and the next step.
 ///
@@ -36,16 +40,21 @@ pub enum ConfigError {
         /// The error of the operating system.
         source: std::io::Error,
     },
+    /// The file is too large, or not text.
+    #[error("the configuration is unusable: {0}")]
+    Content(conclave_input::InputError),
     /// The file is not TOML, or has an unknown key.
-    #[error("the configuration {path} is not valid: {source}")]
+    #[error("the configuration {path} is not valid: {problem}")]
     Parse {
         /// The file.
         path: PathBuf,
-        /// Where and why.
-        source: Box<toml::de::Error>,
+        /// The line and the reason.
+        problem: String,
+        /// The reason alone.
+        reason: String,
     },
     /// A value is out of its range.
-    #[error("{key} = {value}: {expected}")]
+    #[error("{key} = {value:.500}: {expected}")]
     Value {
         /// The key, as written in the file.
         key: &'static str,
@@ -53,6 +62,16 @@ pub enum ConfigError {
         value: String,
         /// A description of the valid values.
         expected: &'static str,
+    },
+    /// A value is no time or duration.
+    #[error("{key} = {value}: {source}")]
+    Time {
+        /// The key, as written in the file.
+        key: &'static str,
+        /// The configured value.
+        value: String,
+        /// The mistake.
+        source: TimeError,
     },
     /// Like [`Self::Value`], for a setting that several sections have.
     #[error("{key} = {value}: {expected}")]
@@ -64,6 +83,27 @@ pub enum ConfigError {
         /// A description of the valid values.
         expected: &'static str,
     },
+}
+
+/// Parses a duration that must lie in `allowed`. `expected` describes this range.
+pub(super) fn check_duration(
+    key: &'static str,
+    value: String,
+    allowed: RangeInclusive<Duration>,
+    expected: &'static str,
+    warnings: &mut Warnings,
+) -> Result<Duration, ConfigError> {
+    match parse_duration_setting(&value) {
+        Ok((duration, ambiguity)) if allowed.contains(&duration) => {
+            if let Some(ambiguity) = ambiguity {
+                let read = humantime::format_duration(duration);
+                warnings.add(key, format!("counts as {read}, but {ambiguity}"));
+            }
+            Ok(duration)
+        }
+        Ok((_, None)) => Err(ConfigError::Value { key, value, expected }),
+        Ok((_, Some(source))) | Err(source) => Err(ConfigError::Time { key, value, source }),
+    }
 }
 
 /// Returns `value`, or else `default`, if the number lies in `min..=max`.

@@ -25,6 +25,7 @@ use std::num::NonZero;
 use std::path::{Path, PathBuf};
 
 use conclave_backup::Location;
+use conclave_input::{InputError, Limit, read_text, syntax_error};
 use conclave_memory::PageKind;
 use conclave_pki::TlsFiles;
 use conclave_pki::domain::DomainId;
@@ -61,7 +62,7 @@ struct RawConfig {
     #[serde(alias = "domain")]
     domain_id: Option<String>,
     join_token: Option<PathBuf>,
-    /// Always refused, with an error that names the replacement.
+    /// A setting of release b0f2417, which only causes a warning.
     region: Option<String>,
     #[serde(default)]
     zone: String,
@@ -151,6 +152,9 @@ pub struct Config {
     pub warnings: Warnings,
 }
 
+/// The commented reference has about 15 KiB.
+const CONFIG_BYTES_MAX: usize = 1 << 20;
+const CONFIG_FILE: Limit = Limit::new("a configuration", CONFIG_BYTES_MAX);
 const WORKER_THREADS_MAX: usize = 1_024;
 /// Longest zone name, bytes.
 const ZONE_LEN_MAX: usize = 63;
@@ -161,22 +165,28 @@ impl Config {
     /// # Errors
     /// If the file cannot be read or parsed, or a value is out of range.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+        let text = Self::read_text(path).map_err(|error| match error {
+            InputError::Io { path, source } => ConfigError::Read { path, source },
+            other => ConfigError::Content(other),
+        })?;
         let base_dir = path.parent().unwrap_or(Path::new("."));
         Self::parse(&text, path, base_dir)
     }
 
+    /// The clean text of a configuration file, unchecked.
+    ///
+    /// # Errors
+    /// If the file cannot be read, is too large, or is not text.
+    pub fn read_text(path: &Path) -> Result<String, InputError> {
+        Ok(read_text(path, CONFIG_FILE)?.to_string())
+    }
+
     pub(crate) fn parse(text: &str, path: &Path, base_dir: &Path) -> Result<Self, ConfigError> {
-        let raw: RawConfig = toml::from_str(text).map_err(|source| ConfigError::Parse {
+        let raw: RawConfig = toml::from_str(text).map_err(|error| ConfigError::Parse {
             path: path.to_owned(),
-            source: Box::new(source),
+            problem: syntax_error(text, error.span().unwrap_or_default().start, error.message()),
+            reason: error.message().to_owned(),
         })?;
-        if let Some(value) = raw.region {
-            let expected = "is not a setting: remove the line, and put the region into the node's \
-                            certificate with `conclave pki issue node NAME --region REGION`";
-            return Err(ConfigError::Value { key: "region", value, expected });
-        }
         let data_dir = base_dir.join(raw.data_dir);
         let trusted = |key, given: Option<PathBuf>, default: &str| {
             let path = base_dir.join(given.unwrap_or_else(|| default.into()));
@@ -199,6 +209,9 @@ impl Config {
             trusted(key, Some(path), "").map_err(|_| ConfigError::Value { key, value, expected })
         };
         let mut warnings = Warnings::default();
+        if raw.region.is_some_and(|region| !region.is_empty()) {
+            warnings.add("region", "is ignored, because the node's certificate has the region; remove the line, and see `conclave pki issue node NAME --region REGION`");
+        }
         let mut config = Self {
             backup: raw
                 .backup
@@ -221,14 +234,17 @@ impl Config {
             api: parse_listener("api.listen", "api.advertise", raw.api, &mut warnings)?,
             peer: parse_listener("peer.listen", "peer.advertise", raw.peer, &mut warnings)?,
             sigv4: raw.sigv4.map(|sigv4| sigv4.listen),
-            balancer: BalancerSettings::check(raw.proxy_protocol_from, raw.drain)?,
+            balancer: BalancerSettings::check(raw.proxy_protocol_from, raw.drain, &mut warnings)?,
             tls: raw.tls.resolve(base_dir),
             links_dir: base_dir.join("links"),
             log: LogSettings::check(raw.log, &mut warnings)?,
             raft: RaftTimes::check(&raw.raft)?,
             limits: Limits::check(&raw.limits)?,
             secret_pages: raw.memory.best_pages(),
-            restart_readiness: RestartReadinessSettings::check(raw.restart_readiness)?,
+            restart_readiness: RestartReadinessSettings::check(
+                raw.restart_readiness,
+                &mut warnings,
+            )?,
             probe: raw.probe.as_ref().map(|raw| Probe::check(raw, &mut warnings)).transpose()?,
             drill: DrillSettings::check(&raw.drill)?,
             warnings,
@@ -352,10 +368,38 @@ mod tests {
     }
 
     #[test]
+    fn every_setting_of_release_b0f2417_is_accepted() {
+        let old = include_str!("b0f2417.toml");
+        for (from, to) in [
+            ("", ""),
+            ("token_label = \"n1\"", "token_serial = \"0123456789abcdef\""),
+            ("token_label = \"n1\"", "slot = 0"),
+            ("pin_file", "pin_env"),
+            ("pin_file", "pin_credential"),
+        ] {
+            let warnings = parse(&old.replacen(from, to, 1)).unwrap().warnings;
+            let region = warnings.iter().find(|(key, _)| *key == "region");
+            assert!(region.is_some_and(|(_, text)| text.contains("--region")), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn an_ambiguous_duration_is_named() {
+        let with_age = |age| parse(&format!("{GOOD}\nrestart_readiness.proof_age_max = '{age}'"));
+        let released = with_age("3M").unwrap();
+        assert_eq!(released.restart_readiness.proof_age_max.as_secs(), 3 * 2_630_016);
+        let mut warnings = released.warnings.iter();
+        assert!(warnings.any(|(_, text)| text.starts_with("counts as 3months, but M could")));
+        for (age, cause) in [("30M", "minutes or months"), ("30", "no unit"), ("3y", "to 730d")] {
+            let error = with_age(age).unwrap_err().to_string();
+            assert!(error.contains("proof_age_max") && error.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
     fn an_invalid_value_is_refused_with_its_key() {
         for (from, to, names) in [
             ("zone", "znoe", "znoe"),
-            ("zone", "region", "--region REGION"),
             ("data_dir", "cache_dir = 'data'\ndata_dir", "cache_dir"),
             (
                 "data_dir",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, Warnings, check_duration};
 
 const HOUR: u64 = 60 * 60;
 const DAY: u64 = 24 * HOUR;
@@ -31,14 +31,16 @@ pub struct RestartReadinessSettings {
 }
 
 impl RestartReadinessSettings {
-    pub(super) fn check(raw: RawRestartReadiness) -> Result<Self, ConfigError> {
+    pub(super) fn check(
+        raw: RawRestartReadiness,
+        warnings: &mut Warnings,
+    ) -> Result<Self, ConfigError> {
         let long = (730 * DAY, "takes a duration from 1s to 730d, such as 25h or 90d");
         let short = (12 * HOUR, "takes a duration from 1s to 12h, such as 15m");
-        let check = |key, text: Option<String>, default, (max, expected): (u64, _)| {
+        let mut check = |key, text: Option<String>, default, (max, expected): (u64, _)| {
             let Some(value) = text else { return Ok(Duration::from_secs(default)) };
             let allowed = Duration::from_secs(1)..=Duration::from_secs(max);
-            let duration = humantime::parse_duration(&value).ok().filter(|it| allowed.contains(it));
-            duration.ok_or(ConfigError::Value { key, value, expected })
+            check_duration(key, value, allowed, expected, warnings)
         };
         Ok(Self {
             proof_age_max: check(

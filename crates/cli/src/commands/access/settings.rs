@@ -15,7 +15,7 @@ use crate::{
     commands::operator::approvals::{ApprovalArgs, give_role},
     error::CliError,
     output::{lines, or_dash, with_meta},
-    time::{FutureTime, duration, parse_seconds, utc},
+    time::{DAY, FutureTime, count_of, duration, parse_seconds, utc},
 };
 
 #[derive(Debug, Subcommand)]
@@ -65,7 +65,7 @@ pub(crate) struct SetArgs {
     #[arg(long, value_parser = ["strict", "aws"])]
     mode: Option<String>,
     /// Forbid the deletion of a key that was used in the last DAYS days; 0 ends the protection.
-    #[arg(long, value_name = "DAYS")]
+    #[arg(long, value_name = "DAYS", value_parser = count_of::<u32>(DAY, 0..=u32::MAX.into()))]
     deletion_protection_days: Option<u32>,
     /// A principal who may approve requests; repeat for several. Replaces all approvers.
     #[arg(long = "approver", value_name = "NAME")]

@@ -10,13 +10,10 @@ use std::{
 
 use clap::Args;
 use conclave_audit::{Utc, action::ActionName};
+use conclave_input::time::{Direction, Precision, Time, TimeError, Timestamp, parse_time};
 use conclave_kms::Action;
 
-use crate::{
-    error::CliError,
-    key_arg::is_alias,
-    time::{PastTime, PastTimeError},
-};
+use crate::{error::CliError, key_arg::is_alias, time::PastTime};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -93,7 +90,7 @@ fn is_known_action(text: &str) -> bool {
     ActionName::parse(text).is_some_and(|wanted| names.any(|name| wanted.matches(name)))
 }
 
-/// A [`PastTime`], or a time with milliseconds as in events and receipts.
+/// A [`PastTime`] with its precision, which decides where a period ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AuditTime {
     /// Midnight, in milliseconds since the Unix epoch.
@@ -104,21 +101,15 @@ pub(super) enum AuditTime {
 }
 
 impl FromStr for AuditTime {
-    type Err = PastTimeError;
+    type Err = TimeError;
 
-    fn from_str(text: &str) -> Result<Self, PastTimeError> {
-        if let Some((second, digits)) = text.strip_suffix('Z').and_then(|it| it.split_once('.')) {
-            let PastTime::At(ms) = format!("{second}Z").parse::<PastTime>()? else {
-                return Err(PastTimeError);
-            };
-            let is_ms = digits.len() == 3 && digits.bytes().all(|byte| byte.is_ascii_digit());
-            let fraction: u64 = digits.parse().ok().filter(|_| is_ms).ok_or(PastTimeError)?;
-            return Ok(Self::Exact(PastTime::At(ms + fraction)));
-        }
-        Ok(match text.parse::<PastTime>()? {
-            PastTime::At(ms) if text.contains('T') => Self::Second(ms),
-            PastTime::At(ms) => Self::Date(ms),
-            ago @ PastTime::Ago(_) => Self::Exact(ago),
+    fn from_str(text: &str) -> Result<Self, TimeError> {
+        Ok(match parse_time(text, Direction::Past)? {
+            Time::Absolute(Timestamp { unix_ms, precision: Precision::Day }) => Self::Date(unix_ms),
+            Time::Absolute(Timestamp { unix_ms, precision: Precision::Second }) => {
+                Self::Second(unix_ms)
+            }
+            _ => Self::Exact(text.parse()?),
         })
     }
 }
@@ -215,14 +206,14 @@ mod tests {
 
     #[test]
     fn a_printed_time_finds_its_entry() {
-        for (printed, first, last) in
-            [("2026-03-01T12:00:00Z", 0, 999), ("2026-03-01T12:00:00.112Z", 112, 112)]
-        {
+        for (printed, first, last) in [
+            ("2026-03-01T12:00:00Z", 0, 999),
+            ("2026-03-01T12:00:00.112Z", 112, 112),
+            ("2026-03-01T13:00:00.112000+01:00", 112, 112),
+            ("1772366400112", 112, 112),
+        ] {
             let found = period(printed, printed).unwrap();
             assert_eq!(found.since_ms.zip(found.until_ms), Some((NOW_MS + first, NOW_MS + last)));
-        }
-        for bad in ["2026-03-01T12:00:00.1Z", "2026-03-01T12:00:00.+12Z", "2026-03-01.112Z"] {
-            assert_eq!(bad.parse::<AuditTime>(), Err(PastTimeError), "{bad}");
         }
     }
 

@@ -8,7 +8,7 @@ use conclave_client::Endpoint;
 use conclave_pki::RegionName;
 
 use crate::key_arg::OptionalKeyArg;
-use crate::time::parse_seconds;
+use crate::time::parse_ms;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DrillCommand {
@@ -98,12 +98,4 @@ pub(crate) struct RestoreArgs {
     pub(super) region: Option<RegionName>,
     #[command(flatten)]
     pub(super) key: OptionalKeyArg,
-}
-
-fn parse_ms(text: &str) -> Result<u64, String> {
-    let ms = match text.strip_suffix("ms") {
-        Some(number) => number.parse().ok(),
-        None => parse_seconds(text).ok().map(|seconds| u64::from(seconds) * 1000),
-    };
-    ms.ok_or_else(|| "write a duration as 500ms, 2s or 5m".to_owned())
 }

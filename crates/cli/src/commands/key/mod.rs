@@ -22,6 +22,7 @@ use self::policy::KeyPolicyCommand;
 use self::rotation::RotationCommand;
 use self::show::{describe, show_change, show_metadata, show_tombstone};
 use self::signing::{MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
+use crate::time::{DAY, count_of};
 use crate::{
     app::App,
     error::CliError,
@@ -65,7 +66,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         key: KeyArg,
         /// The waiting period, 7 to 30 days.
-        #[arg(long, value_parser = clap::value_parser!(i32).range(7..=30))]
+        #[arg(long, value_parser = count_of::<i32>(DAY, 7..=30))]
         days: i32,
     },
     /// Cancel a scheduled deletion. The key stays disabled.

@@ -11,6 +11,7 @@ use conclave_proto::v1::{
 use serde_json::{Value, json};
 
 use super::show::{show_change, show_change_with};
+use crate::time::{DAY, count_of};
 use crate::{
     app::App,
     commands::copies::{Copies, is_multi_region},
@@ -32,7 +33,7 @@ pub(crate) enum RotationCommand {
         #[command(flatten)]
         key: KeyArg,
         /// The rotation period, 90 to 2560 days.
-        #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(i32).range(90..=2560))]
+        #[arg(long, default_value_t = 365, value_parser = count_of::<i32>(DAY, 90..=2560))]
         days: i32,
     },
     /// Disable automatic rotation. Older versions still decrypt.

@@ -19,6 +19,7 @@ use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
+use conclave_input::{Limit, read_text, split_tokens};
 use conclave_kms::residency::{CHANGE_TEXT_BYTES_MAX, RuleChange};
 use conclave_pki::{NodeName, RegionName, domain::DomainId};
 use conclave_proto::seal::{
@@ -34,14 +35,14 @@ use super::shares::parse_share;
 use crate::app::App;
 use crate::commands::pki::ca_terms::LifetimeArgs;
 use crate::error::CliError;
-use crate::files;
+use crate::files::printed::json_field;
 use crate::output::indented;
 use crate::start_codes::StartCodes;
-use crate::time::FutureTime;
+use crate::time::{FutureTime, HOUR, count_of};
 use crate::values::ShareScheme;
 
-/// An approval is one line of text.
-const APPROVAL_BYTES_MAX: usize = 4096;
+/// Room for the approvals of all operators for several nodes.
+const APPROVAL_BYTES_MAX: usize = 64 << 10;
 const HINT: &str = "give a file that `conclave operator approve` wrote";
 
 /// The options that supply approvals to a command.
@@ -69,7 +70,7 @@ impl ApprovalArgs {
             }
         }
         for file in &self.approvals {
-            approvals.push(read(file)?);
+            approvals.extend(read(file)?);
         }
         Ok(approvals)
     }
@@ -89,9 +90,7 @@ impl FromStr for Hours {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let max = VALID_MS_MAX / HOUR_MS;
-        let hours = text.parse().ok().filter(|hours| (1..=max).contains(hours));
-        hours.map(Self).ok_or_else(|| format!("write a whole number of hours, 1 to {max}"))
+        count_of(HOUR, 1..=VALID_MS_MAX / HOUR_MS)(text).map(Self)
     }
 }
 
@@ -307,9 +306,16 @@ pub(crate) fn give_role(principal: &str, role: &str, until_ms: u64) -> Action {
 /// The action of changing the residency rules. Shows the change that the operator is about to sign.
 fn change_residency(app: &App, file: &Path) -> Result<Action, CliError> {
     let hint = "give a file that `conclave apply --plan --save-change` wrote";
-    let bytes = files::read_input(Some(file), CHANGE_TEXT_BYTES_MAX, hint)?;
-    let Some(change) = std::str::from_utf8(&bytes).ok().and_then(RuleChange::from_text) else {
-        return Err(CliError::Usage(format!("{} holds no change; {hint}", file.display())));
+    let limit = Limit::new("a change of residency rules", CHANGE_TEXT_BYTES_MAX).with_hint(hint);
+    let changes =
+        split_tokens(&read_text(file, limit)?, &[RuleChange::TEXT_PREFIX]).map_err(|error| {
+            CliError::Usage(format!("{} holds no change: {error}; {hint}", file.display()))
+        })?;
+    let Some(change) = RuleChange::from_text(&changes[0]).filter(|_| changes.len() == 1) else {
+        return Err(CliError::Usage(format!(
+            "{} holds no change, or several; {hint}",
+            file.display()
+        )));
     };
     app.print_note(&format!(
         "Hand on the approval only if you agree to this change of the residency rules:\n{}",
@@ -330,8 +336,14 @@ pub(crate) fn sign(
     Ok(approval::sign(action, &share, now_ms, hours.0 * HOUR_MS))
 }
 
-fn read(file: &Path) -> Result<SignedApproval, CliError> {
-    let bytes = files::read_input(Some(file), APPROVAL_BYTES_MAX, HINT)?;
-    let approval = std::str::from_utf8(&bytes).ok().and_then(approval::from_text);
-    approval.ok_or_else(|| CliError::Usage(format!("{} holds no approval; {HINT}", file.display())))
+/// Reads at least one approval.
+fn read(file: &Path) -> Result<Vec<SignedApproval>, CliError> {
+    let text = read_text(file, Limit::new("approvals", APPROVAL_BYTES_MAX).with_hint(HINT))?;
+    let text = json_field(&text, &["approval"]).unwrap_or_else(|| text.to_string());
+    let refused = |problem: &str| {
+        CliError::Usage(format!("{} holds no approval: {problem}; {HINT}", file.display()))
+    };
+    let lines = split_tokens(&text, &[approval::PREFIX]).map_err(|it| refused(&it.to_string()))?;
+    let approvals: Option<_> = lines.iter().map(|line| approval::from_text(line)).collect();
+    approvals.ok_or_else(|| refused("the text is cut off or mistyped, or other text follows"))
 }

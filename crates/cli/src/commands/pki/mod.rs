@@ -20,7 +20,7 @@ use crate::{
     error::CliError,
     files::{self, read_pem_text},
     output::lines,
-    time::utc_secs,
+    time::{DAY, count_of, utc_secs},
 };
 
 const CA_CERT: &str = "ca.pem";
@@ -385,6 +385,6 @@ fn summary_lines(summary: &CertificateSummary) -> String {
     ])
 }
 
-fn days() -> clap::builder::RangedU64ValueParser<u32> {
-    clap::builder::RangedU64ValueParser::new().range(1..=u64::from(DAYS_MAX))
+fn days() -> impl Fn(&str) -> Result<u32, String> + Clone {
+    count_of(DAY, 1..=u64::from(DAYS_MAX))
 }

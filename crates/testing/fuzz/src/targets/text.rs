@@ -1,10 +1,13 @@
-//! Targets for configuration, certificates, names and addresses.
+//! Targets for saved text, configuration, certificates, names, addresses and times.
 
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_client::{Endpoint, RequestId, Revision};
+use conclave_input::time::{Direction, Time, parse_date, parse_duration, parse_time};
+use conclave_input::{Input, Limit, decode_text, decode_verbatim, split_tokens, syntax_error};
 use conclave_kms::params::PrincipalName;
 use conclave_kms::{AliasName, KeyId, KeyRef};
 use conclave_pki::{ClusterName, Identity, IdentityKind, NodeName, TlsMaterial, inspect};
@@ -25,6 +28,44 @@ pub(super) const CERTIFICATE_PATH: Target =
 
 pub(super) const NAMES_AND_ADDRESSES: Target =
     Target { name: "names_and_addresses", run: names, valid: valid_names, smoke_cases: 36_000 };
+
+pub(super) const SAVED_TEXT: Target =
+    Target { name: "saved_text", run: saved_text, valid: saved_texts, smoke_cases: 5_000 };
+
+const PREFIXES: [&str; 2] = ["conclave-join-1:", "conclave-approval-1:"];
+
+/// The readers of a whole text and of a stream agree, and a token is stable once restored.
+fn saved_text(saved: &[u8]) -> bool {
+    let input = || Input::from_reader(Path::new("input"), saved);
+    let limit = Limit::new("a text", 2 * saved.len());
+    let _ = (decode_verbatim(saved), input().pem(), input().text(Limit::new("a text", 16)));
+    let Ok(text) = decode_text(saved) else {
+        assert!(input().text(limit).is_err());
+        return false;
+    };
+    assert!(!text.contains(['\r', '\0']) && !text.starts_with('\u{feff}'));
+    assert_eq!(input().text(limit).expect("a text within the limit"), text);
+    let mut lines = input().lines(limit).expect("a text has lines");
+    for line in text.split_inclusive('\n').filter(|line| !line.trim_ascii().is_empty()) {
+        assert_eq!(lines.next_line().expect("a short line"), Some(line.as_bytes()));
+    }
+    assert_eq!(lines.next_line().expect("the end"), None);
+    if let Ok(tokens) = split_tokens(&text, &PREFIXES) {
+        let printed = tokens.iter().map(|token| format!("{}\n", **token)).collect::<String>();
+        assert_eq!(split_tokens(&printed, &PREFIXES), Ok(tokens));
+    }
+    assert!(syntax_error(&text, saved.len() / 2, &text).len() < 8 << 10);
+    true
+}
+
+fn saved_texts() -> Vec<Vec<u8>> {
+    let text = "\u{feff}# 🔑 = 1\r\n> Conclave-join-1:AB_c\r\n\r\n> d-9 conclave-approval-1:Zg\n";
+    vec![
+        text.into(),
+        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        text.encode_utf16().skip(1).flat_map(u16::to_be_bytes).collect(),
+    ]
+}
 
 fn config_toml(input: &[u8]) -> bool {
     std::str::from_utf8(input).is_ok_and(conclave_server::fuzzing::config)
@@ -179,4 +220,38 @@ fn valid_names() -> Vec<Vec<u8>> {
         "alias/demo",
     ];
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
+}
+
+pub(super) const TIME_AND_DURATION: Target =
+    Target { name: "time_and_duration", run: time_and_duration, valid: times, smoke_cases: 20_000 };
+
+fn time_and_duration(input: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(input) else { return false };
+    if let Ok(date) = parse_date(text).map(|date| date.to_string()) {
+        assert!(date.starts_with(['+', '-']) || parse_date(&date).is_ok(), "{date}");
+    }
+    let [past, future] = [Direction::Past, Direction::Future].map(|it| parse_time(text, it));
+    if let Ok(Time::Absolute(_)) = past {
+        assert_eq!(past, future, "a time of the calendar has no direction");
+        assert!(parse_duration(text).is_err(), "a text has two readings");
+    }
+    if let Ok(duration) = parse_duration(text) {
+        assert_eq!(parse_duration(&format!("{duration:?}")), Ok(duration));
+    }
+    past.is_ok() || future.is_ok()
+}
+
+fn times() -> Vec<Vec<u8>> {
+    let times = [
+        "2026-03-01",
+        "2026-03-01T12:00:00Z",
+        "2026-03-01 13:00:00.112000+01:00",
+        "20260301T120000Z",
+        "1772366400.112",
+        "\"1772366400112\"",
+        "1day 1.5h 500ms",
+        "2 months ago",
+        "in 90s",
+    ];
+    times.map(Into::into).to_vec()
 }
