@@ -1,11 +1,13 @@
 //! The top level of the command line: the commands and their help texts.
 
+use std::io::Write;
+
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::global::{GlobalOptions, choose_domain_variable, find_ignored_domain_variable};
 use crate::{
     agent::AgentArgs, bench::BenchArgs, commands, dev::DevArgs, flag_warnings::find_warnings, help,
-    server::ServerArgs,
+    old_syntax, output, server::ServerArgs,
 };
 
 /// A replicated key management service.
@@ -24,13 +26,25 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the arguments of the process. Exits after printing help or a usage error.
     pub(crate) fn parse_or_exit() -> Self {
-        let mut command = help::lay_out(choose_domain_variable(Self::command()));
-        let matches = command.get_matches_mut();
+        let build = || help::lay_out(choose_domain_variable(Self::command()));
+        let words: Vec<_> = std::env::args_os().collect();
+        let (command, matches) =
+            old_syntax::parse(build, &words).unwrap_or_else(|error| exit_with(&error));
         let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let mut warnings = find_warnings(&command, &matches);
         warnings.extend(find_ignored_domain_variable());
         Self { warnings, ..cli }
     }
+}
+
+/// Prints help or a usage error. clap's own output would pass on the escape sequences of an argument.
+fn exit_with(error: &clap::Error) -> ! {
+    if !error.use_stderr() {
+        error.exit();
+    }
+    // If stderr fails, the exit code still reports the error.
+    let _ = write!(output::stderr(), "{error}");
+    std::process::exit(error.exit_code())
 }
 
 #[derive(Debug, Subcommand)]
@@ -71,6 +85,8 @@ pub(crate) enum Command {
     /// Follow and finish an upgrade to a new version.
     #[command(subcommand)]
     Upgrade(commands::upgrade::UpgradeCommand),
+    /// Migrate a data directory of commit b0f2417 (format 1) to a new node, offline.
+    Migrate(commands::migrate::MigrateArgs),
     /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
     Recover(commands::recover::RecoverCommand),

@@ -15,7 +15,7 @@ use conclave_server::recovery::RecoverError;
 use serde_json::json;
 use thiserror::Error;
 
-use crate::output::{Format, printable};
+use crate::output::{Format, printable, stderr};
 
 #[derive(Debug, Error)]
 pub(crate) enum CliError {
@@ -119,7 +119,7 @@ impl CliError {
             .to_string(),
         };
         // If stderr fails, the exit code still reports the error.
-        let _ = writeln!(io::stderr(), "{line}");
+        let _ = writeln!(stderr(), "{line}");
         ExitCode::from(self.exit_code())
     }
 

@@ -1,8 +1,14 @@
-//! Helpers for table and JSON output.
+//! The standard streams, and helpers for table and JSON output.
+//!
+//! Messages and tables leave through [`stderr`] and [`stdout_for_text`], which escape control
+//! characters. So no command needs to clean the text from a file, a user or a node.
+
+use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use comfy_table::{Cell, Table, presets};
 use conclave_client::Reply;
+use conclave_input::terminal::{TextWriter, is_control};
 use serde_json::{Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -11,6 +17,23 @@ pub(crate) enum Format {
     Table,
     /// For scripts.
     Json,
+}
+
+/// Standard error, for every error, warning and prompt.
+pub(crate) fn stderr() -> impl Write {
+    TextWriter(io::stderr().lock())
+}
+
+/// Standard output, for tables and sentences. Also escapes in a pipe, which may end in a pager.
+pub(crate) fn stdout_for_text() -> impl Write {
+    TextWriter(io::stdout())
+}
+
+/// Standard output, for JSON. A file or a pipe gets the exact bytes, and a terminal gets the same
+/// value with escapes.
+pub(crate) fn stdout_for_json() -> Box<dyn Write + Send> {
+    let out = io::stdout();
+    if out.is_terminal() { Box::new(TextWriter(out)) } else { Box::new(out) }
 }
 
 /// Adds the request id and the revision of `reply` to a JSON result.
@@ -47,12 +70,10 @@ pub(crate) fn lines<const N: usize>(pairs: [(&str, String); N]) -> String {
         .concat()
 }
 
-/// Replaces control characters and changes of the text direction, so that untrusted text cannot control the terminal.
+/// Replaces control characters, tabs and line ends included, so that a value keeps to its line and
+/// its column.
 pub(crate) fn printable(text: &str) -> String {
-    let reorders = |c| matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.chars()
-        .map(|c| if c.is_control() || reorders(c) { char::REPLACEMENT_CHARACTER } else { c })
-        .collect()
+    text.chars().map(|c| if is_control(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
 /// Escapes control characters and invisible characters, such as a right-to-left override. Unlike

@@ -5,16 +5,18 @@
 //! new id anyway.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::Path;
 
 use conclave_client::Client;
+use conclave_input::{Input, Limit, decode_text};
 use conclave_pki::domain::DomainId;
 
 use crate::error::CliError;
 
 /// Each recovery adds about 50 bytes.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: usize = 1 << 20;
+const FILE: Limit = Limit::new("a recovery file", FILE_BYTES_MAX);
 
 /// Gives `client` the time from the file, and appends each higher time. Creates a missing file.
 pub(crate) fn attach(
@@ -28,8 +30,8 @@ pub(crate) fn attach(
     })?;
     let failed = |source| CliError::File { verb: "open", path: path.to_owned(), source };
     let file = OpenOptions::new().read(true).append(true).create(true).open(path);
-    let (file, mut bytes) = (file.map_err(failed)?, Vec::new());
-    (&file).take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
+    let file = file.map_err(failed)?;
+    let bytes = Input::from_reader(path, &file).bytes(FILE)?;
     let shown = path.display().to_string();
     let seen_ms = parse(&bytes, domain).map_err(|problem| {
         CliError::Usage(format!(
@@ -40,7 +42,7 @@ pub(crate) fn attach(
         if let Err(error) = append(&file, domain, ms) {
             // A failure of stderr cannot be reported anywhere.
             let _ = writeln!(
-                io::stderr(),
+                crate::output::stderr(),
                 "warning: cannot write {shown} ({error}), so a later run may use the old group"
             );
         }
@@ -56,12 +58,13 @@ fn append(mut file: &File, domain: DomainId, recovery_ms: u64) -> io::Result<()>
 
 /// The highest time of `domain`, or 0.
 fn parse(bytes: &[u8], domain: DomainId) -> Result<u64, String> {
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("it has more than {FILE_BYTES_MAX} bytes"));
+    let text = decode_text(bytes).map_err(|error| error.to_string())?;
+    // An appended line would mix two encodings.
+    if bytes.contains(&0) {
+        return Err("it is in UTF-16, and the command appends UTF-8".to_owned());
     }
-    let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text")?;
     let mut highest_ms = 0;
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').split(['\n', '\r'])) {
+    for (number, line) in (1..).zip(text.lines()) {
         let parsed = match line.split_whitespace().collect::<Vec<_>>()[..] {
             [] => continue,
             [id, ms] => id.parse::<DomainId>().ok().zip(ms.parse::<u64>().ok()),

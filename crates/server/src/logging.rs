@@ -1,5 +1,6 @@
 //! The node's log, on standard error.
 
+use conclave_input::terminal::LogWriter;
 use tracing::warn;
 use tracing_subscriber::EnvFilter;
 
@@ -12,7 +13,7 @@ pub(crate) fn start_logging(config: &Config) {
     // The report of a failed write would go to standard error too, and panic. A full disk or a
     // closed pipe must cost log lines, not the node.
     let builder = tracing_subscriber::fmt().log_internal_errors(false);
-    let builder = builder.with_env_filter(filter).with_writer(std::io::stderr);
+    let builder = builder.with_env_filter(filter).with_writer(|| LogWriter(std::io::stderr()));
     // Keep an existing subscriber, as installed by tests.
     let _ = match config.log.format {
         LogFormat::Text => builder.with_ansi(false).try_init(),

@@ -9,7 +9,7 @@
 //! 4. After `begin --hold-clients`, `admit-clients` lets the applications in.
 
 use std::{
-    io::{self, BufRead, IsTerminal, Write},
+    io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
 };
 
@@ -198,11 +198,9 @@ pub(crate) fn confirm(domain: &str) -> Result<(), CliError> {
     }
     let read =
         |source| CliError::File { verb: "read", path: PathBuf::from("the terminal"), source };
-    write!(io::stderr(), "Type the domain's name ({}) to continue: ", printable(domain))
+    write!(crate::output::stderr(), "Type the domain's name ({}) to continue: ", printable(domain))
         .map_err(read)?;
-    let mut typed = String::new();
-    io::stdin().lock().read_line(&mut typed).map_err(read)?;
-    match typed.trim() == domain {
+    match *conclave_input::read_typed_line()? == domain {
         true => Ok(()),
         false => Err(CliError::NotDone("not confirmed; nothing was created".to_owned())),
     }

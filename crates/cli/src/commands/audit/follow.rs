@@ -5,7 +5,7 @@
 
 use std::{
     fs::{File, OpenOptions},
-    io::{self, BufWriter, Write},
+    io::{BufWriter, Write},
     os::unix::fs::OpenOptionsExt,
     path::Path,
     time::Duration,
@@ -16,14 +16,15 @@ use conclave_audit::{
     export::{Header, Line},
 };
 use conclave_client::{Client, ClientError};
+use conclave_input::Input;
 use conclave_pki::TlsMaterial;
 use tokio::sync::Notify;
 
 use super::{
-    history::{HistoryReader, for_each_line},
+    history::{EXPORT_LINE, HistoryReader},
     stream::ExportStream,
 };
-use crate::{app::App, error::CliError, files::SECRET};
+use crate::{app::App, error::CliError, files::SECRET, output::stdout_for_json};
 
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 /// Most exports fit into the buffer, so a stopped command rarely leaves an incomplete export.
@@ -38,7 +39,7 @@ pub(super) async fn run(
     let client = app.client_without_request_id()?;
     let file: Box<dyn Write> = match out {
         Some(path) => Box::new(resume_file(path, &mut history)?),
-        None => Box::new(io::stdout()),
+        None => stdout_for_json(),
     };
     let path = out.unwrap_or(Path::new("standard output"));
     let mut follower =
@@ -127,20 +128,21 @@ fn resume_file(path: &Path, history: &mut HistoryReader) -> Result<File, CliErro
         return Err(CliError::NotDone(format!("another command writes to {}", path.display())));
     }
     let (mut complete, mut is_torn) = (0, false);
-    for_each_line(path, &file, |bytes| {
+    let mut lines = Input::from_reader(path, &file).exact_lines(EXPORT_LINE);
+    while let Some(bytes) = lines.next_line()? {
         match Line::parse(bytes) {
             Ok(line) if !is_torn => history.push(&line)?,
             Err(_) if !is_torn && complete > 0 && !bytes.ends_with(b"\n") => is_torn = true,
             _ => {
                 return Err(CliError::Usage(format!(
-                    "{} is not an export from byte {complete} on; name another file",
+                    "{} is not an export from byte {complete} on, or was saved again in another encoding or with other line ends; name another file",
                     path.display()
                 )));
             }
         }
         complete += if is_torn { 0 } else { bytes.len() as u64 };
-        Ok(())
-    })?;
+    }
+    drop(lines);
     file.set_len(complete).map_err(failed)?;
     Ok(file)
 }

@@ -3,16 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use conclave_input::Limit;
+use conclave_policy::POLICY_BYTES_MAX;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest};
 use serde_json::{Value, json};
 
 use crate::{
-    app::App, commands::access::review::warn_about_key_policy, error::CliError, files::read_input,
+    app::App, commands::access::review::warn_about_key_policy, error::CliError, files::printed,
     key_arg::KeyArg, output::with_meta,
 };
 
-/// The same limit as in the service.
-const POLICY_BYTES_MAX: usize = 32 << 10;
+const POLICY: Limit = Limit::new("a policy", POLICY_BYTES_MAX).with_hint("shorten the policy");
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyPolicyCommand {
@@ -40,7 +41,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
             let reply = app.wait("waiting for the cluster", client.get_key_policy(request)).await?;
             let text = &reply.value.policy;
             let policy: Value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
-            app.show(&with_meta(json!({ "policy": policy }), &reply), |out| writeln!(out, "{text}"))
+            app.show_document(&with_meta(json!({ "policy": policy }), &reply), text)
         }
         KeyPolicyCommand::Put { key, file, bypass_lockout_check } => {
             let policy = read_policy(file.as_deref())?;
@@ -62,7 +63,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
 
 /// Reads a key policy from a file, or from standard input.
 pub(super) fn read_policy(file: Option<&Path>) -> Result<String, CliError> {
-    let bytes = read_input(file, POLICY_BYTES_MAX, "shorten the policy")?;
-    String::from_utf8(bytes.to_vec())
-        .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))
+    let policy = printed::read_policy(file)?;
+    POLICY.check(file.unwrap_or(Path::new("standard input")), policy.len())?;
+    Ok(policy)
 }
