@@ -17,6 +17,7 @@ mod flag_warnings;
 mod global;
 mod help;
 mod key_arg;
+mod old_syntax;
 mod output;
 mod recovery_file;
 mod server;
@@ -48,6 +49,7 @@ const UNLOCKED_SECRETS: &str = "secrets were in memory that could not be locked,
 fn main() -> ExitCode {
     let cli = Cli::parse_or_exit();
     let app = App::new(cli.global);
+    files::skipped::set_format(app.output());
     let mut warnings = cli.warnings;
     warnings.iter().for_each(|warning| app.print_warning(&format!("warning: {warning}")));
     let is_node = matches!(cli.command, Command::Server(_));
@@ -62,6 +64,7 @@ fn main() -> ExitCode {
             .and_then(|runtime| runtime.block_on(run(&app, command)))
             .map(|()| ExitCode::SUCCESS),
     };
+    warnings.extend(files::skipped::warnings());
     // A node reports unlocked secrets in its log.
     if !is_node && conclave_memory::usage().on_heap_total > 0 {
         app.print_warning(&format!("warning: {UNLOCKED_SECRETS}"));
@@ -88,6 +91,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
     | Command::Link(_)
     | Command::Access(_)
     | Command::Backup(_)
+    | Command::Migrate(_)
     | Command::Recover(_)
     | Command::Standby(_)
     | Command::Cluster(_)
@@ -114,6 +118,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Link(command) => commands::link::run(app, command).await,
         Command::Backup(command) => commands::backup::run(app, command).await,
         Command::Upgrade(command) => commands::upgrade::run(app, command).await,
+        Command::Migrate(args) => commands::migrate::run(app, &args).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
         Command::Standby(command) => commands::standby::run(app, command).await,
         Command::Status => commands::status::run(app).await,

@@ -6,7 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -20,24 +20,58 @@ use conclave_pki::{
 
 use super::args::BenchArgs;
 use super::operation::{BenchClient, BenchRequest, Operation};
+use crate::app::App;
 use crate::error::CliError;
+
+/// The value of `--compare` that stands for the echo server, wherever the program is installed.
+pub(crate) const ECHO_PROGRAM: &str = "conclave-echo";
 
 /// The number of samples of the disk latency.
 const APPENDS: usize = 500;
 const APPEND_BYTES: usize = 4096;
 
 pub(super) struct Baseline {
-    pub(super) echo: Measurement,
+    /// `None` if [`ECHO_PROGRAM`] is not installed.
+    pub(super) echo: Option<Measurement>,
     pub(super) fdatasync_p50_us: u32,
 }
 
 /// Measures the disk and the echo server.
 pub(super) async fn measure(
+    app: &App,
     args: &BenchArgs,
     echo_program: &Path,
     duration: Duration,
 ) -> Result<Baseline, CliError> {
     let fdatasync_p50_us = fdatasync_p50_us(&args.dir)?;
+    let echo = match find_program(echo_program) {
+        Some(program) => Some(measure_echo(args, &program, duration).await?),
+        None => {
+            app.print_warning(&format!(
+                "warning: {ECHO_PROGRAM} is not installed, so only the disk is compared; build the program, and give its path to --compare"
+            ));
+            None
+        }
+    };
+    Ok(Baseline { echo, fdatasync_p50_us })
+}
+
+/// Searches [`ECHO_PROGRAM`] in `PATH` and beside this program. Any other path stays as given.
+fn find_program(given: &Path) -> Option<PathBuf> {
+    if given != Path::new(ECHO_PROGRAM) {
+        return Some(given.to_owned());
+    }
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let in_path = std::env::split_paths(&path).map(|dir| dir.join(given));
+    let beside = std::env::current_exe().map(|program| program.with_file_name(given));
+    in_path.chain(beside).find(|program| program.is_file())
+}
+
+async fn measure_echo(
+    args: &BenchArgs,
+    echo_program: &Path,
+    duration: Duration,
+) -> Result<Measurement, CliError> {
     let keys = tempfile::tempdir().map_err(CliError::Runtime)?;
     create_certificates(keys.path())?;
     let mut server = Command::new(echo_program)
@@ -71,7 +105,7 @@ pub(super) async fn measure(
     // The echo server exits when its standard input closes.
     drop(server.stdin.take());
     let _ = server.wait();
-    Ok(Baseline { echo, fdatasync_p50_us })
+    Ok(echo)
 }
 
 fn create_certificates(dir: &Path) -> Result<(), CliError> {

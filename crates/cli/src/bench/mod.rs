@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use self::args::Api;
 pub(crate) use self::args::BenchArgs;
 use self::aws_client::AwsClient;
+pub(crate) use self::baseline::ECHO_PROGRAM;
 use self::operation::{BenchClient, BenchRequest, Operation};
 use self::report::Report;
 use crate::app::App;
@@ -60,7 +61,7 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
         retire_key(app, &client, key_id).await;
     }
     let baseline = match &args.compare {
-        Some(echo_program) => Some(baseline::measure(args, echo_program, duration).await?),
+        Some(echo_program) => Some(baseline::measure(app, args, echo_program, duration).await?),
         None => None,
     };
     let primitive = args.op.primitive_per_second(&args.plaintext())?;

@@ -13,6 +13,8 @@ use crate::error::CliError;
 pub(super) struct Report {
     op: String,
     api: String,
+    /// The name of `api` in release b0f2417.
+    face: String,
     clients: u16,
     size: u16,
     seconds: u64,
@@ -40,9 +42,11 @@ impl Report {
         baseline: Option<Baseline>,
         primitive_per_second: Option<f64>,
     ) -> Self {
+        let echo = baseline.as_ref().and_then(|baseline| baseline.echo.as_ref());
         Self {
             op: format!("{:?}", args.op),
             api: format!("{:?}", args.api),
+            face: format!("{:?}", args.api),
             clients: args.clients,
             size: args.size,
             seconds: args.seconds,
@@ -52,8 +56,8 @@ impl Report {
             p999_us: measured.quantile_us(0.999),
             errors: measured.errors,
             first_error: measured.first_error.clone(),
-            echo_ops_per_second: baseline.as_ref().map(|c| c.echo.ops_per_second()),
-            echo_p50_us: baseline.as_ref().map(|c| c.echo.quantile_us(0.5)),
+            echo_ops_per_second: echo.map(Measurement::ops_per_second),
+            echo_p50_us: echo.map(|echo| echo.quantile_us(0.5)),
             fdatasync_p50_us: baseline.as_ref().map(|c| c.fdatasync_p50_us),
             primitive_per_second,
         }

@@ -187,7 +187,7 @@ async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError>
             deal::run(app, &client, &deal, Some(&name)).await
         }
         MemberCommand::Remove { name, force, .. } => {
-            let request = RemoveNodeRequest { name: name.to_string(), force };
+            let request = RemoveNodeRequest { name: name.to_string(), force, compromised: false };
             let reply = app.wait("removing", client.remove_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
                 writeln!(out, "{name} is removed; stop it and wipe its data directory")

@@ -335,6 +335,8 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "state": node.state,
         "seal": node.seal,
         "hsm_status": Some(&node.hsm_status).filter(|text| !text.is_empty()),
+        // The name in release b0f2417.
+        "token": Some(&node.hsm_status).filter(|text| !text.is_empty()),
         "kms_seal": node.kms_seal.as_ref().map(|it| {
             json!({ "key_arn": it.key_arn, "problem": Some(&it.problem).filter(|text| !text.is_empty()) })
         }),
@@ -361,6 +363,8 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "state_digest": node.state_digest,
         "certificate_not_after": expiry(node.certificate_not_after),
         "ca_not_after": expiry(node.ca_not_after),
+        // The name in release b0f2417.
+        "authority_not_after": expiry(node.ca_not_after),
         "findings": node.findings.iter().map(|it| {
             json!({ "kind": it.kind().code(), "subject": it.subject, "detail": it.detail })
         }).collect::<Vec<_>>(),
@@ -391,6 +395,8 @@ fn to_json(status: &StatusResponse) -> Value {
         "domain_key_since": utc(status.domain_key_since_ms),
         "older_domain_keys": status.older_domain_keys,
         "records_to_reencrypt": status.records_to_reencrypt,
+        // The name in release b0f2417.
+        "records_to_reseal": status.records_to_reencrypt,
         "feature_level": status.feature_level,
         "audit_verifier_key": status.audit_verifier_key,
         "nodes": status.nodes.iter().map(node_json).collect::<Vec<_>>(),
@@ -462,5 +468,16 @@ mod tests {
             vec![NodeStatus { id: "n1".to_owned(), raft_id: 7, ..NodeStatus::default() }];
         let json = to_json(&status);
         assert_eq!((&json["leader"], &json["nodes"][0]["raft_id"]), (&json!("n1"), &json!(7)));
+    }
+
+    #[test]
+    fn the_fields_of_release_b0f2417_keep_their_values() {
+        let node =
+            NodeStatus { hsm_status: "ready".to_owned(), ca_not_after: 1, ..NodeStatus::default() };
+        let (nodes, records_to_reencrypt) = (vec![node], Some(7));
+        let json = to_json(&StatusResponse { nodes, records_to_reencrypt, ..Default::default() });
+        assert_eq!(json["records_to_reseal"], 7);
+        assert_eq!(json["nodes"][0]["token"], "ready");
+        assert_eq!(json["nodes"][0]["authority_not_after"], "1970-01-01T00:00:01Z");
     }
 }

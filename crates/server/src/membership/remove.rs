@@ -35,11 +35,17 @@ use crate::peer::dialer::RequiredProof;
 /// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
 pub(crate) async fn remove_node(
     procedure: &AdminProcedure<'_>,
-    RemoveNodeRequest { name, force }: &RemoveNodeRequest,
+    RemoveNodeRequest { name, force, compromised }: &RemoveNodeRequest,
 ) -> Result<(), RequestError> {
     let hosted = procedure.hosted;
     // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
     let began = procedure.begin(&[name]).await?.log_index;
+    // A program of release b0f2417 must not take a plain removal for the replacement of all keys.
+    if *compromised {
+        return Err(precondition(
+            "the removal of a stolen node needs the approvals of operators; run `conclave node remove --compromised`",
+        ));
+    }
     let _admin_lock = procedure.lock_and_refresh().await?;
     // A Raft id is the log index of the node's admission, so an id above `began` belongs to a node
     // that joined after the first attempt of this command.

@@ -17,6 +17,7 @@ use crate::monitoring::audit_metrics::register_audit;
 use crate::monitoring::families::{gauges, label, optional_gauge};
 use crate::monitoring::links::register_links;
 use crate::monitoring::load::{register_load, register_process};
+use crate::monitoring::old_names::with_old_name;
 use crate::monitoring::placement::register_placement;
 use crate::monitoring::restart_readiness::register_restart_readiness;
 use crate::monitoring::standby::register_standby;
@@ -128,12 +129,9 @@ fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
     gauge(registry, "domain_key", "The domain key in use", epochs.current.into(), keys.clone());
     gauge(registry, "domain_keys_older", "Older domain keys that are not retired", older, keys);
     let left = hosted.reencryption.left(epochs.current);
-    optional_gauge(
-        registry,
-        "records_to_reencrypt_records",
-        "Records under older domain keys",
-        left,
-    );
+    for name in with_old_name("records_to_reencrypt_records") {
+        optional_gauge(registry, name, "Records under older domain keys", left);
+    }
 }
 
 fn register_findings(registry: &mut Registry, node: &Node) {
@@ -208,9 +206,13 @@ fn register_listener(registry: &mut Registry, name: &str, counters: &ListenerCou
 }
 
 fn counter(registry: &mut Registry, name: &str, help: &str, value: u64) {
-    registry.register(name, help, ConstCounter::new(value));
+    for name in with_old_name(name) {
+        registry.register(name, help, ConstCounter::new(value));
+    }
 }
 
 fn gauge(registry: &mut Registry, name: &str, help: &str, value: i64, unit: Unit) {
-    registry.register_with_unit(name, help, unit, ConstGauge::new(value));
+    for name in with_old_name(name) {
+        registry.register_with_unit(name, help, unit.clone(), ConstGauge::new(value));
+    }
 }

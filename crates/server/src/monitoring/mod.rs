@@ -5,6 +5,7 @@ mod families;
 mod links;
 mod load;
 mod metrics;
+mod old_names;
 mod placement;
 pub(crate) mod probe;
 mod restart_readiness;

@@ -48,7 +48,7 @@ fn a_denial_with_a_very_long_name_is_audited() {
     let refused = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut client = ClusterClient::new(channel(&cluster.node("n1").api, &own, &ca));
         client
-            .remove_node(RemoveNodeRequest { name: "n".repeat(3_000), force: false })
+            .remove_node(RemoveNodeRequest { name: "n".repeat(3_000), ..Default::default() })
             .await
             .unwrap_err()
     });
@@ -57,6 +57,15 @@ fn a_denial_with_a_very_long_name_is_audited() {
     let denied = json(list.args(["--output", "json", "audit", "list", "--outcome", "denied"]));
     let denied = denied.unwrap().to_string();
     assert!(denied.contains("(3000 bytes)"), "{denied}");
+
+    // A program of release b0f2417 must not get a plain removal instead.
+    let operator = Certificate::load(&cluster.pki(), "operator");
+    let refused = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut client = ClusterClient::new(channel(&cluster.node("n1").api, &operator, &ca));
+        let request = RemoveNodeRequest { name: "n1".to_owned(), compromised: true, force: false };
+        client.remove_node(request).await.unwrap_err()
+    });
+    assert!(refused.message().contains("node remove --compromised"), "{refused}");
 }
 
 #[test]
