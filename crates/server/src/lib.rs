@@ -89,7 +89,7 @@ use crate::links::question::ask_link;
 use crate::logging::start_logging;
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
-use crate::monitoring::probe::serve_probes;
+use crate::monitoring::probe::{serve_probes, serve_probes_during};
 use crate::monitoring::routes::probe_router;
 use crate::next_start::watch_start_files;
 use crate::node::{Node, NodeHooks};
@@ -149,7 +149,7 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
     let peer_listener = bind(config.peer.listen)?;
     let sigv4_listener = config.sigv4.map(bind).transpose()?;
     let probe_listener = match config.probe {
-        Some(probe) => Some((bind(probe.listen)?, probe.metrics)),
+        Some(probe) => Some((Arc::new(bind(probe.listen)?), probe.metrics)),
         None => None,
     };
     let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Signals)?;
@@ -173,13 +173,15 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
             format!("the file descriptors allow only {}; raise LimitNOFILE", quota.connections);
         findings.raise(FindingKind::SettingIgnored, "limits.connections", detail);
     }
-    let node = Node::start(config, certificates, tested, hooks, findings, tasks.clone()).await?;
+    let start = Node::start(config, certificates, tested, hooks, findings, tasks.clone());
+    let probes = probe_listener.as_ref().map(|(listener, _)| Arc::clone(listener));
+    let node = serve_probes_during(probes, start).await?;
     let certificates = &node.certificates;
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
     start_node_tasks(&node, path, hangup);
     if let Some((listener, metrics)) = probe_listener {
         let router = probe_router(Arc::clone(&node), metrics);
-        tasks.keep_running("probe listener", (Arc::new(listener), router), serve_probes);
+        tasks.keep_running("probe listener", (listener, router), serve_probes);
     }
     let proxies = &node.config.balancer.proxy_protocol_from;
     let api = Listener {
@@ -265,9 +267,11 @@ const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Ends the process without running the destructors of libraries. The PKCS#11 module has a hanging
 /// call, and its destructor could deadlock. The node's own resources are already closed.
-fn kill_own_process() {
+fn kill_own_process() -> ! {
     warn!("the HSM does not answer; ending without it, by SIGKILL");
     let _ = kill_process(getpid(), Signal::KILL);
+    // The kernel drops the signal for the first process of a container.
+    std::process::abort();
 }
 
 fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {

@@ -19,6 +19,8 @@ use tokio::sync::Semaphore;
 use tower::ServiceExt;
 use tracing::{debug, warn};
 
+use crate::monitoring::routes::starting_router;
+
 /// Further concurrent connections are closed.
 const CONNECTIONS_MAX: usize = 64;
 /// Covers both the request and the response.
@@ -26,6 +28,20 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The smallest buffer size accepted by hyper.
 const HEAD_BYTES_MAX: usize = 8 * 1024;
 const HEADERS_MAX: usize = 32;
+
+/// Awaits `start`, and meanwhile reports the node as alive but not ready. A large state loads for
+/// longer than a supervisor waits for a liveness probe.
+pub(crate) async fn serve_probes_during<T>(
+    listener: Option<Arc<TcpListener>>,
+    start: impl Future<Output = T>,
+) -> T {
+    let Some(listener) = listener else { return start.await };
+    // A task of its own answers even while `start` blocks its thread.
+    let serving = tokio::spawn(serve_probes((listener, starting_router())));
+    let started = start.await;
+    serving.abort();
+    started
+}
 
 pub(crate) async fn serve_probes((listener, app): (Arc<TcpListener>, Router)) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -67,4 +83,28 @@ async fn serve_connection(stream: TcpStream, app: Router) -> Result<(), hyper::E
         .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(stream), service)
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_starting_node_is_alive_but_not_ready() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let start = async {
+            for (path, status) in [("healthz", 200), ("health", 200), ("readyz", 503)] {
+                let mut stream = TcpStream::connect(address).await.unwrap();
+                let request = format!("GET /{path} HTTP/1.1\r\nhost: x\r\n\r\n");
+                stream.write_all(request.as_bytes()).await.unwrap();
+                let mut line = [0; 12];
+                stream.read_exact(&mut line).await.unwrap();
+                assert_eq!(line, format!("HTTP/1.1 {status}").as_bytes(), "{path}");
+            }
+        };
+        serve_probes_during(Some(Arc::new(listener)), start).await;
+    }
 }

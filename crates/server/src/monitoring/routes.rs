@@ -39,6 +39,14 @@ pub(crate) fn probe_router(node: Arc<Node>, with_metrics: bool) -> Router {
     router.with_state(node)
 }
 
+/// The routes for callers without a certificate, while the node loads its state.
+pub(super) fn starting_router() -> Router {
+    Router::new()
+        .route("/healthz", get(healthy))
+        .route("/health", get(healthy))
+        .fallback(async || (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"))
+}
+
 async fn healthy() -> &'static str {
     "ok\n"
 }

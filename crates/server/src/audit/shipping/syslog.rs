@@ -9,21 +9,25 @@
 //! is late as well, but not for a small batch. So a late reply counts only if the end of the batch,
 //! sent again, gets a prompt reply. After a failure, batches are so small that the end is the whole.
 
+mod receiver_trust;
+
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_audit::Utc;
+use conclave_input::read_pem;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+use self::receiver_trust::ReceiverTrust;
 use crate::audit::shipping::batch::BATCH_BYTES_MAX;
 use crate::config::audit::SyslogSettings;
 
@@ -138,26 +142,25 @@ fn small_end(events: &[(u64, String)]) -> &[(u64, String)] {
 
 /// Reads the files for each connection, so that renewed certificates need no restart.
 fn load_tls(settings: &SyslogSettings) -> io::Result<ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    for ca in read_certificates(&settings.ca)? {
-        roots.add(ca).map_err(|error| unusable(&settings.ca, error))?;
-    }
+    let trust = ReceiverTrust::new(read_certificates(&settings.ca)?);
+    let trust = trust.map_err(|error| unusable(&settings.ca, error))?;
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
-        .with_root_certificates(roots);
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(trust));
     let Some((cert, key)) = &settings.identity else { return Ok(builder.with_no_client_auth()) };
     // The parser's error could quote the key.
-    let private = PrivateKeyDer::from_pem_file(key);
+    let private =
+        PrivateKeyDer::from_pem_slice(read_pem(key).map_err(io::Error::other)?.as_bytes());
     let private = private.map_err(|_| unusable(key, "cannot read a private key in PEM format"))?;
     let chain = read_certificates(cert)?;
     builder.with_client_auth_cert(chain, private).map_err(|error| unusable(cert, error))
 }
 
 fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let bytes = std::fs::read(path).map_err(|error| unusable(path, error))?;
-    let text = conclave_pki::pem_text(&bytes);
-    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let text = read_pem(path).map_err(io::Error::other)?;
+    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     certificates.map_err(|error| unusable(path, error))
 }
 
