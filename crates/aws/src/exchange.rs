@@ -76,6 +76,7 @@ impl Exchange {
             region: scope_region(head).unwrap_or_default().to_owned(),
             is_retry: attempt_number(head).is_some_and(|number| number > 1),
             body: bytes,
+            user_agent: header_text(head, "user-agent").unwrap_or_default().to_owned(),
         })
     }
 
@@ -89,10 +90,14 @@ impl Exchange {
         let (status, body) = match result {
             Ok(body) => (StatusCode::OK, body),
             Err(error) if self.is_sts => (error.status, sts::error_body(&error, &self.request_id)),
-            Err(AwsError { status, name, message }) => (
-                status,
-                serde_json::json!({ "__type": name, "message": message }).to_string().into(),
-            ),
+            Err(AwsError { status, name, message }) => {
+                let mut body = serde_json::json!({ "__type": name });
+                // As in AWS KMS, where SDKs then report an absent message.
+                if !message.is_empty() {
+                    body["message"] = message.into();
+                }
+                (status, body.to_string().into())
+            }
         };
         let mut response = Response::new(Full::from(body));
         *response.status_mut() = status;

@@ -212,8 +212,9 @@ fn canonical_request(head: &Parts, signed_headers: &str, body: &[u8]) -> Result<
     Ok(text)
 }
 
+/// Signers treat a tab like a space.
 fn collapse_spaces(value: &[u8]) -> Vec<u8> {
-    let words = value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
+    let words = value.split(|byte| matches!(byte, b' ' | b'\t')).filter(|word| !word.is_empty());
     words.collect::<Vec<_>>().join(&b' ')
 }
 

@@ -20,6 +20,8 @@ pub type Context = BTreeMap<String, String>;
 pub const RESERVED_PREFIX: &str = "aws-crypto-";
 
 const VERSION: u8 = 2;
+/// In version 1, this byte stands between the version and the suite.
+const VERSION_1_TYPE: u8 = 0x80;
 pub(crate) const UNSIGNED_SUITE: [u8; 2] = [0x04, 0x78];
 pub(crate) const SIGNED_SUITE: [u8; 2] = [0x05, 0x78];
 const FRAMED: u8 = 2;
@@ -30,9 +32,14 @@ const DATA_KEYS_MAX: u16 = 32;
 /// A frame must fit into memory, because only a complete frame can be authenticated.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
 
-/// Whether `start` is the beginning of a message. The first three bytes decide.
+/// Whether `start` is the beginning of a message. The first four bytes decide. A message in version
+/// 1 of the format counts too, so that its reader learns that the version is unsupported.
 pub fn is_message(start: &[u8]) -> bool {
-    matches!(*start, [VERSION, a, b, ..] if [UNSIGNED_SUITE, SIGNED_SUITE].contains(&[a, b]))
+    match *start {
+        [1, VERSION_1_TYPE, 0..=3, 0x14 | 0x46 | 0x78, ..] => true,
+        [VERSION, a, b, ..] => [UNSIGNED_SUITE, SIGNED_SUITE].contains(&[a, b]),
+        _ => false,
+    }
 }
 
 /// A data key, as the KMS has encrypted it.
@@ -77,7 +84,10 @@ impl Header {
     pub(crate) fn read(source: &mut Source<impl Read>) -> Result<Self, EnvelopeError> {
         let start @ [_, suite @ ..] = source.array::<3>()?;
         if !is_message(&start) {
-            return Err(EnvelopeError::Unsupported("a message without key commitment"));
+            return Err(EnvelopeError::Unsupported(match start {
+                [1, VERSION_1_TYPE, _] => "a message in format version 1, without key commitment,",
+                _ => "a message without key commitment",
+            }));
         }
         let message_id = source.array()?;
         let context = parse_context(&source.field()?)?;

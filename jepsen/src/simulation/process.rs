@@ -101,7 +101,9 @@ impl Process {
                 TxnOutcome::Conflict { log_index, .. } => self.wait_applied(log_index.0).await,
                 TxnOutcome::AlreadyApplied { revision, response } => {
                     self.wait_applied(revision.log_index.0).await;
-                    let reply = self.with_ctx(caller, |ctx| replay(ctx, request, &response))?;
+                    let repeated = plan.reply.as_ref().err();
+                    let reply =
+                        self.with_ctx(caller, |ctx| replay(ctx, request, &response, repeated))?;
                     return Some((revision, reply.expect("the first response is readable")));
                 }
             }

@@ -5,7 +5,8 @@
 
 use std::fs;
 
-use conclave_aws::sigv4::Signature;
+use conclave_aws::sigv4::{Signature, Signer};
+use conclave_aws::{AwsError, Exchange};
 use conclave_crypto::Secret;
 use conclave_proto::v1::AwsRequest;
 use http::request::Parts;
@@ -95,4 +96,27 @@ fn a_signature_counts_for_15_minutes_and_for_its_service() {
     assert!(!check("kms", false, DATE_MS - skew_ms - 1));
     assert!(!check("kms", false, DATE_MS + skew_ms + 1));
     assert!(!check("sts", false, DATE_MS) && !check("kms", true, DATE_MS));
+}
+
+#[test]
+fn a_tab_in_a_header_is_signed_as_a_space() {
+    let secret = Secret::copy_from(SECRET);
+    let (mut head, _) = parse("POST / HTTP/1.1\nHost:h\nX-Note:a b\n\n").unwrap();
+    let signer = Signer { access_key_id: "ID", secret: &secret, region: "eu", service: "kms" };
+    signer.sign(&mut head, b"", std::time::SystemTime::now()).unwrap();
+    for (value, is_valid) in [("a\tb", true), ("a \t b", true), ("ab", false)] {
+        head.headers.insert("x-note", value.parse().unwrap());
+        assert_eq!(Signature::parse(&head, b"").unwrap().is_valid(Some(&secret)), is_valid);
+    }
+}
+
+#[test]
+fn an_empty_message_is_left_out() {
+    let (head, _) = parse(&vanilla()).unwrap();
+    for (message, has_message) in [("", false), ("why", true)] {
+        let error = AwsError::refusal("InvalidCiphertextException", message);
+        let body = format!("{:?}", Exchange::new(&head).respond(Err(error), None).body());
+        assert!(body.contains("InvalidCiphertextException"), "{body}");
+        assert_eq!(body.contains("message"), has_message, "{body}");
+    }
 }

@@ -265,15 +265,11 @@ def invalid_rotations():
         "The on-demand rotations limit has been reached for the given keyId. "
         f"No more on-demand rotations can be performed for this key: {key}"
     )
-    # boto3 retries this error, and the message for a retry is truncated to 128 bytes.
     once = client(ENDPOINTS[1], retries={"total_max_attempts": 1}).rotate_key_on_demand
     refused("rotations", once, "LimitExceededException", message, KeyId=key)
-
-    def is_truncated_message(actual):
-        return actual.endswith("…") and message.startswith(actual[:-1]) and len(actual.encode()) <= 128
-
+    # boto3 retries this error, and shows the message of the last attempt.
     again = node().rotate_key_on_demand
-    refused("rotations, tried again", again, "LimitExceededException", is_truncated_message, KeyId=key)
+    refused("rotations, tried again", again, "LimitExceededException", message, KeyId=key)
 
 
 def dry_runs_do_nothing():

@@ -166,9 +166,8 @@ def a_second_material_waits_for_its_rotation():
     expect_that("another", ids[0] != ids[1])
 
     def in_the_way(actual):
-        key = arn.rsplit("/", 1)[1]
         return actual.startswith("New key material (id: ") and actual.endswith(
-            f") cannot be imported into KMS key {key}, because another key material (id: {ids[1]}) "
+            f") cannot be imported into KMS key {arn}, because another key material (id: {ids[1]}) "
             "is pending rotation."
         )
 

@@ -66,3 +66,11 @@ fn frames_cannot_be_dropped_swapped_or_taken_from_another_message() {
         assert!(decrypt(&[header, &frames.concat()].concat(), &key(1)).is_err());
     }
 }
+
+#[test]
+fn version_1_is_called_unsupported() {
+    let message = [&[0x01, 0x80, 0x03, 0x78][..], &[0; 100]].concat();
+    assert!(is_message(&message));
+    let error = decrypt(&message, &key(1)).unwrap_err().to_string();
+    assert!(error.contains("version 1") && error.contains("not supported"), "{error}");
+}

@@ -14,7 +14,7 @@
 
 use std::fmt;
 
-use conclave_crypto::Entropy;
+use conclave_crypto::{Entropy, sha256};
 use conclave_proto::record;
 use conclave_seal::Keyring;
 use prost::Message;
@@ -112,6 +112,9 @@ pub(crate) struct IdempotencyRecord {
     /// See [`WriteOutcome::secret`].
     #[prost(bytes = "vec", tag = "11")]
     secret: Vec<u8>,
+    /// The first 16 bytes of the SHA-256 of the whole message, if `message` is truncated.
+    #[prost(bytes = "vec", tag = "12")]
+    message_digest: Vec<u8>,
 }
 
 impl IdempotencyRecord {
@@ -136,7 +139,11 @@ impl IdempotencyRecord {
             }
             Err(refusal) => {
                 stored.exception = refusal.exception() as i32;
-                stored.message = truncate_message(refusal.message());
+                let message = refusal.message();
+                if message.len() > MESSAGE_BYTES_MAX {
+                    stored.message_digest = digest_message(&message);
+                }
+                stored.message = truncate_message(message);
             }
         }
         stored
@@ -164,8 +171,12 @@ impl IdempotencyRecord {
         Ok(outcome)
     }
 
-    pub(crate) fn refusal(&self) -> Option<Refusal> {
-        let message = self.message.clone();
+    /// The stored refusal. A retry is usually refused with the same words, so `repeated`, the
+    /// retry's own refusal, restores a truncated message.
+    pub(crate) fn refusal(&self, repeated: Option<&Refusal>) -> Option<Refusal> {
+        let is_whole = |message: &String| digest_message(message) == self.message_digest;
+        let whole = repeated.map(Refusal::message).filter(is_whole);
+        let message = whole.unwrap_or_else(|| self.message.clone());
         match self.exception() {
             // The getter also returns `Unspecified` for a number unknown to this release. Only the
             // number 0 means success.
@@ -191,6 +202,10 @@ impl IdempotencyRecord {
         let plaintext = keyring.decrypt_idempotency_record(idempotency_key, encrypted)?;
         Self::decode(plaintext.expose()).map_err(|_| DecideError::MalformedIdempotencyRecord)
     }
+}
+
+fn digest_message(message: &str) -> Vec<u8> {
+    sha256(&[message.as_bytes()])[..16].to_vec()
 }
 
 fn truncate_message(mut message: String) -> String {
@@ -228,7 +243,7 @@ mod tests {
             "0a103333333333333333333333333333333310051a10111111111111111111111111111111112003\
              28e8073002"
         );
-        assert!(stored.refusal().is_none());
+        assert!(stored.refusal(None).is_none());
         assert_eq!(stored.outcome().unwrap(), outcome);
 
         let stored =
@@ -237,7 +252,7 @@ mod tests {
             hex::encode(stored.encode_to_vec()),
             "0a102222222222222222222222222222222210053808420e4b2069732064697361626c65642e"
         );
-        assert_eq!(stored.refusal().unwrap().reason(), "DisabledException: K is disabled.");
+        assert_eq!(stored.refusal(None).unwrap().reason(), "DisabledException: K is disabled.");
 
         let outcome = WriteOutcome { item_id: vec![0x44; 4], ..WriteOutcome::empty(5) };
         let stored = IdempotencyRecord::new([0x22; 16], 5, Ok(&outcome));
@@ -260,6 +275,16 @@ mod tests {
     fn a_truncated_message_has_no_partial_command() {
         let message = format!("Run `conclave principal set-roles{}`", " --role auditor".repeat(9));
         assert_eq!(truncate_message(message), "Run …");
+    }
+
+    #[test]
+    fn only_the_same_words_restore_a_truncated_message() {
+        let [first, other] =
+            ["a", "b"].map(|end| Refusal::RotationLimit { arn: "k".repeat(200) + end });
+        let stored = IdempotencyRecord::new([0; 16], 5, Err(&first));
+        let message = |repeated| stored.refusal(repeated).unwrap().message();
+        assert_eq!(message(Some(&first)), first.message());
+        assert_eq!([message(Some(&other)), message(None)], [stored.message.as_str(); 2]);
     }
 
     #[test]

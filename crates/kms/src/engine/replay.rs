@@ -15,7 +15,7 @@ use crate::model::refusal::Refusal;
 use crate::model::refusal::invalid::Invalid;
 
 /// Rebuilds the first attempt's reply from the encrypted idempotency record. Refuses a different
-/// request with a reused request id.
+/// request with a reused request id. `repeated` is the refusal in the retry's own plan, if any.
 ///
 /// # Errors
 /// [`DecideError`] if the record cannot be decrypted or decoded.
@@ -23,13 +23,14 @@ pub fn replay(
     ctx: &RequestContext<'_>,
     request: &Request,
     encrypted: &[u8],
+    repeated: Option<&Refusal>,
 ) -> Result<Result<Response, Refusal>, DecideError> {
     let request_id = ctx.caller.request_id.as_str();
     let idempotency_key = ctx.keyring.idempotency_key(&ctx.caller.principal, request_id);
     let stored = IdempotencyRecord::decrypt(ctx.keyring, &idempotency_key, encrypted)?;
     match &request.kind {
         RequestKind::Write(operation, fingerprint) if stored.fingerprint == fingerprint => {
-            match stored.refusal() {
+            match stored.refusal(repeated) {
                 Some(refusal) => Ok(Err(refusal)),
                 None => Ok(Ok(operation.response(&stored.outcome()?, ctx.domain))),
             }

@@ -54,6 +54,33 @@ impl fmt::Display for GrantId {
     }
 }
 
+/// The id of a grant, as a request names it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum GrantRef {
+    Own(GrantId),
+    /// The 64 hex digits that AWS KMS gives a grant. The id is well-formed, but no grant has it.
+    Foreign([u8; 32]),
+}
+
+impl GrantRef {
+    pub(crate) fn parse(text: &str) -> Result<Self, Refusal> {
+        let mut foreign = [0; 32];
+        match hex::decode_to_slice(text, &mut foreign) {
+            Ok(()) => Ok(Self::Foreign(foreign)),
+            Err(_) => GrantId::parse(text).map(Self::Own),
+        }
+    }
+}
+
+impl fmt::Display for GrantRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Own(id) => id.fmt(f),
+            Self::Foreign(id) => f.write_str(&hex::encode(id)),
+        }
+    }
+}
+
 /// An operation allowed by a grant. Keep the variants in alphabetical order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]

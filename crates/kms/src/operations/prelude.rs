@@ -10,7 +10,7 @@ pub(super) use crate::engine::response::Response;
 pub(super) use crate::engine::txn_builder::{Abort, TxnBuilder};
 pub(super) use crate::model::action::Action;
 pub(super) use crate::model::aws_enum::AwsEnum;
-pub(super) use crate::model::grant::GrantId;
+pub(super) use crate::model::grant::{GrantId, GrantRef};
 pub(super) use crate::model::key_ref::{DomainInfo, KeyId, KeyRef};
 pub(super) use crate::model::key_state::{KeyState, Transition};
 pub(super) use crate::model::material::KeyPair;

@@ -140,9 +140,9 @@ fn a_refusal_is_final_for_its_request_id() {
     assert!(result.line().starts_with("key PendingDeletion"));
 }
 
-/// A long message is truncated to fit into the idempotency record.
+/// The message is too long for the idempotency record.
 #[test]
-fn a_long_refusal_is_stored_truncated() {
+fn a_retry_gets_the_whole_text_of_a_long_refusal() {
     let mut service = Service::new();
     let alias = format!("alias/{}", "a".repeat(250));
     service.key(&alias);
@@ -150,8 +150,8 @@ fn a_long_refusal_is_stored_truncated() {
     let first = service.call_as(&ada(), &request).reply.unwrap_err();
     let again = service.call_as(&ada(), &request).reply.unwrap_err();
     assert_eq!(again.name(), "AlreadyExistsException");
-    assert!(first.message().starts_with(again.message().trim_end_matches('…')));
-    assert!(again.message().len() <= 128);
+    assert!(first.message().len() > 256);
+    assert_eq!(again.message(), first.message());
 }
 
 /// The derived key id prevents a duplicate even after the idempotency key has expired.
@@ -285,7 +285,7 @@ fn an_idempotency_record_lasts_until_its_domain_key_is_retired() {
         panic!("the idempotency key has expired")
     };
     let store = service.store.clone();
-    let result = replay(&service.ctx(&store, &ada()), &request, &response);
+    let result = replay(&service.ctx(&store, &ada()), &request, &response, None);
     let unknown = DecideError::IdempotencyRecord(IdempotencyRecordError::UnknownEpoch { epoch: 1 });
     assert_eq!(result.unwrap_err().to_string(), unknown.to_string());
 }

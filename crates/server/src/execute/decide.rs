@@ -171,10 +171,11 @@ pub(super) fn replay_first_response(
     caller: &Caller,
     request: &Request,
     encrypted: &[u8],
+    repeated: Option<&Refusal>,
 ) -> Result<Result<Response, Refusal>, RequestError> {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
     let replayed = |_: &AppliedView<'_>, ctx: &mut RequestContext<'_>| match replay(
-        ctx, request, encrypted,
+        ctx, request, encrypted, repeated,
     ) {
         Err(DecideError::IdempotencyRecord(IdempotencyRecordError::UnknownEpoch { .. })) => {
             Err(outcome_unknown(

@@ -209,7 +209,9 @@ async fn decide_and_commit(
         // This call is a retry. An earlier attempt with the same request id was committed, so the
         // store has skipped our transaction, and returns the stored reply of that attempt.
         Some(stored) => {
-            (replay_first_response(hosted, caller, request, &stored)?, ReplyScope::AllAttempts)
+            let repeated = value.0.as_ref().err();
+            let reply = replay_first_response(hosted, caller, request, &stored, repeated)?;
+            (reply, ReplyScope::AllAttempts)
         }
     };
     Ok(Progress::Committed(CommittedRequest { reply, revision, scope }))

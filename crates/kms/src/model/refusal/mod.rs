@@ -193,10 +193,10 @@ pub enum Refusal {
     )]
     DuplicateKeyMaterial,
     #[error(
-        "New key material (id: {new}) cannot be imported into KMS key {key}, because another key \
+        "New key material (id: {new}) cannot be imported into KMS key {arn}, because another key \
          material (id: {pending}) is pending rotation."
     )]
-    OtherMaterialPending { new: String, key: String, pending: String },
+    OtherMaterialPending { new: String, arn: String, pending: String },
     #[error("Key material '{id}' of key '{arn}' does not exist")]
     UnknownKeyMaterial { arn: String, id: String },
     /// Conclave does not support a feature of AWS KMS.
@@ -275,7 +275,8 @@ pub enum Refusal {
     /// The ciphertext does not belong to the key named in the request.
     #[error("The key ID in the request does not identify a CMK that can perform this operation.")]
     IncorrectKey,
-    /// The refusal of the first attempt, repeated for a retry. A long message is truncated.
+    /// The refusal of the first attempt, repeated for a retry. A long message is truncated
+    /// only if the retry itself has another result.
     #[error("{message}")]
     Replayed { exception: Exception, message: String },
 }

@@ -13,7 +13,7 @@ pub(crate) struct ListGrants {
     key: KeyRef,
     limit: PageLimit,
     after: Option<GrantId>,
-    id: Option<GrantId>,
+    id: Option<GrantRef>,
     grantee: Option<PrincipalRef>,
 }
 
@@ -24,7 +24,7 @@ impl ListGrants {
         }
         let id = match request.grant_id.as_str() {
             "" => None,
-            id => Some(GrantId::parse(id)?),
+            id => Some(GrantRef::parse(id)?),
         };
         Ok(Self {
             key: KeyRef::parse_id(&request.key_id)?,
@@ -61,7 +61,10 @@ impl ReadOperation for ListGrants {
         let key = txn.find_key(&self.key)?;
         let grantee = self.grantee.as_ref().map(|grantee| grantee.arn(txn.domain)).transpose()?;
         let records = match self.id {
-            Some(id) => vec![grant_record_id(id)],
+            Some(GrantRef::Own(id)) => {
+                vec![grant_record_id(txn.reads.resolve_grant_id(key.id, id)?)]
+            }
+            Some(GrantRef::Foreign(_)) => Vec::new(),
             None => txn.reads.unguarded_grants(Some(key.id), self.after, SCANNED_GRANTS_MAX + 1),
         };
         let is_wanted = |grant: &GrantRecord| {

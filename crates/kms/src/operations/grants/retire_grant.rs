@@ -10,7 +10,7 @@ use crate::params::GrantToken;
 #[derive(Debug)]
 pub(crate) struct RetireGrant {
     key: KeyRef,
-    grant: GrantId,
+    grant: GrantRef,
     dry_run: bool,
 }
 
@@ -19,11 +19,11 @@ impl RetireGrant {
         let by_ids = !request.key_id.is_empty() || !request.grant_id.is_empty();
         let (key, grant) = match request.grant_token.as_str() {
             "" if by_ids => {
-                (KeyRef::parse_id(&request.key_id)?, GrantId::parse(&request.grant_id)?)
+                (KeyRef::parse_id(&request.key_id)?, GrantRef::parse(&request.grant_id)?)
             }
             token if !by_ids && !token.is_empty() => {
                 let GrantToken { key, grant } = GrantToken::parse(token)?;
-                (KeyRef::from_id(key), grant)
+                (KeyRef::from_id(key), GrantRef::Own(grant))
             }
             _ => return Err(Invalid::AmbiguousGrant.into()),
         };
@@ -60,10 +60,13 @@ impl WriteOperation for RetireGrant {
 pub(super) fn find_grant(
     txn: &mut TxnBuilder<'_>,
     key: &KeyRef,
-    id: GrantId,
+    id: GrantRef,
 ) -> Result<Arc<GrantRecord>, Abort> {
     let key = txn.find_key(key)?;
-    let grant = txn.reads.grant(id)?.filter(|grant| grant.key == key.id);
+    let grant = match id {
+        GrantRef::Own(id) => txn.reads.grant_of_key(key.id, id)?,
+        GrantRef::Foreign(_) => None,
+    };
     let unknown = || Refusal::UnknownGrant { id: id.to_string(), arn: txn.domain.key_arn(key.id) };
     grant.ok_or_else(|| unknown().into())
 }

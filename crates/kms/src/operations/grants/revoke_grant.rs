@@ -7,7 +7,7 @@ use crate::operations::prelude::*;
 #[derive(Debug)]
 pub(crate) struct RevokeGrant {
     key: KeyRef,
-    grant: GrantId,
+    grant: GrantRef,
     dry_run: bool,
 }
 
@@ -15,7 +15,7 @@ impl RevokeGrant {
     pub(crate) fn parse(request: v1::RevokeGrantRequest) -> Result<Self, Refusal> {
         Ok(Self {
             key: KeyRef::parse_id(&request.key_id)?,
-            grant: GrantId::parse(&request.grant_id)?,
+            grant: GrantRef::parse(&request.grant_id)?,
             dry_run: request.dry_run,
         })
     }

@@ -114,7 +114,9 @@ impl WriteOperation for ImportKeyMaterial {
         let token = ImportToken::decrypt(self.token.bytes(), key.id, txn.keyring, txn.now_ms)?;
         let imported = self.unwrap(token, &key)?;
         let material = imported.as_ref().as_ref().map_err(Clone::clone)?;
-        let id = material.id(key.id);
+        let migrated_id = material.format_1_id(key.id);
+        let is_migrated = key.all_versions().any(|known| known.id == migrated_id);
+        let id = if is_migrated { migrated_id } else { material.id(key.id) };
         if self.material_id.as_ref().is_some_and(|requested| requested.as_str() != hex::encode(id))
         {
             return Err(Refusal::KeyMaterialMismatch.into());
@@ -237,8 +239,8 @@ impl ImportKeyMaterial {
             (ImportType::New, None) => {
                 if let Some(pending) = &key.pending {
                     let (new, pending) = (hex::encode(id), hex::encode(pending.id));
-                    let key = key.id.to_string();
-                    return Err(Refusal::OtherMaterialPending { new, key, pending });
+                    let arn = arn.to_owned();
+                    return Err(Refusal::OtherMaterialPending { new, arn, pending });
                 }
                 if key.versions() >= VERSIONS_MAX {
                     return Err(Refusal::RotationLimit { arn: arn.to_owned() });

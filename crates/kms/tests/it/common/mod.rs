@@ -174,7 +174,8 @@ impl Service {
             }
             Outcome::AlreadyApplied { response, .. } => {
                 let store = self.store.clone();
-                replay(&self.ctx(&store, caller), request, &response).unwrap()
+                let repeated = plan.reply.as_ref().err();
+                replay(&self.ctx(&store, caller), request, &response, repeated).unwrap()
             }
             other => panic!("neither committed nor known: {other:?}"),
         };
@@ -275,6 +276,7 @@ pub(crate) fn caller(principal: &str, request_id: &str) -> Caller {
         access_key_id: None,
         source_address: "192.0.2.1:4711".to_owned(),
         proxy_address: None,
+        user_agent: None,
         request_id: RequestId::parse(request_id).unwrap(),
         retry_of: None,
     }

@@ -54,6 +54,10 @@ fn grants_are_listed_page_by_page() {
     assert_eq!((page.grants.len(), page.truncated), (41, false));
     assert!(page.grants.iter().any(|grant| grant.grant_id == of_other_key.grant_id));
     assert_eq!(retirable_by(&arn("uma")).grants, []);
+    assert_eq!(
+        service.reply_text("aud", one(&"0".repeat(64))),
+        service.reply_text("aud", one(&"0".repeat(32)))
+    );
     for (request, expected) in [
         (v1::ListGrantsRequest { limit: Some(101), ..list(&key) }, "ValidationException"),
         (v1::ListGrantsRequest { marker: "x".to_owned(), ..list(&key) }, "InvalidMarkerException"),

@@ -246,6 +246,7 @@ fn retiring_and_revoking_name_one_grant() {
         (by_token(&output.grant_token[4..]), "InvalidGrantTokenException: "),
         (retire(&key, "0123"), "InvalidGrantIdException: Invalid grant id '0123'"),
         (retire(&key, NO_GRANT), gone),
+        (retire(&key, &id.repeat(2)), gone),
         (retire(&other, id), gone),
         (tried, "DryRunOperationException: "),
     ] {
@@ -255,6 +256,7 @@ fn retiring_and_revoking_name_one_grant() {
     for (request, expected) in [
         (revoke(&key, "0123"), "InvalidGrantIdException: Invalid grant id '0123'"),
         (revoke(&key, NO_GRANT), gone),
+        (revoke(&key, &id.repeat(2)), gone),
         (revoke(&other, id), gone),
         (
             v1::RevokeGrantRequest { dry_run: true, ..revoke(&key, id) },

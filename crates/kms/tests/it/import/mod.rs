@@ -225,8 +225,8 @@ fn a_key_of_several_materials_needs_all_of_them() {
     assert_eq!(
         &rest[64..],
         format!(
-            ") cannot be imported into KMS key {key}, because another key material (id: {id_b}) is \
-             pending rotation."
+            ") cannot be imported into KMS key arn:aws:kms:eu:000000000001:key/{key}, because \
+             another key material (id: {id_b}) is pending rotation."
         )
     );
     // Deleting pending material leaves no trace.

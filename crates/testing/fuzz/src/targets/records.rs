@@ -87,7 +87,7 @@ fn encrypted_record(input: &[u8]) -> bool {
             let create = v1::CreateKeyRequest::default().try_into().expect("a request");
             let (cache, mut entropy) = (Cache::new(), entropy());
             let ctx = ctx(&FIXTURE.store, &cache, &mut entropy, &caller);
-            replay(&ctx, &create, &response).is_ok_and(|reply| reply.is_ok())
+            replay(&ctx, &create, &response, None).is_ok_and(|reply| reply.is_ok())
         }
     }
 }
