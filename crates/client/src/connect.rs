@@ -95,6 +95,9 @@ pub(crate) struct NodeRequirements {
     pub(crate) allow_sealed: bool,
 }
 
+/// The audit entry of a change has this header.
+const USER_AGENT: &str = concat!("conclave/", env!("CARGO_PKG_VERSION"));
+
 /// A channel to one node that connects on first use and reconnects after a failure.
 pub(crate) struct Link {
     pub(crate) channel: NodeChannel,
@@ -164,6 +167,7 @@ pub(crate) fn link(
     let endpoint = endpoint.clone();
     let clock = Arc::new(RwLock::new(None));
     let newest = Arc::clone(&clock);
+    let target = target.user_agent(USER_AGENT).expect("the version is a valid header value");
     let channel = target.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let (endpoint, name, connector) = (endpoint.clone(), server_name.clone(), tls.connector());
         let newest = Arc::clone(&newest);

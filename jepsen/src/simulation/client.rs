@@ -176,6 +176,7 @@ pub(super) fn caller(principal: &str, request_id: &str) -> Caller {
         access_key_id: None,
         source_address: String::new(),
         proxy_address: None,
+        user_agent: None,
         request_id: RequestId::parse(request_id).expect("a valid request id"),
         retry_of: None,
     }

@@ -6,7 +6,9 @@
 use std::ops::Range;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
+use super::shape::Shape;
 use crate::export::json::Bytes;
 
 /// The first bytes of an event. A syslog header may precede these bytes.
@@ -17,6 +19,7 @@ const EVENT_START: &str = r#"{"eventTime":"#;
 pub struct GapFinder {
     links: Vec<Link>,
     unreadable: u64,
+    shape: Shape,
 }
 
 /// An event's index, and the first bytes of the chain hashes before and after the event.
@@ -43,12 +46,15 @@ pub struct GapReport {
     pub conflicts: Vec<u64>,
     /// The index after the last event.
     pub end: u64,
+    /// The shape for the missing events: CloudTrail's, if any event has that shape.
+    pub shape: Shape,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Event {
     additional_event_data: ChainPosition,
+    event_category: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -64,10 +70,13 @@ impl GapFinder {
     pub fn push_line(&mut self, line: &str) {
         let Some(at) = line.find(EVENT_START) else { return };
         let event = serde_json::Deserializer::from_str(&line[at..]).into_iter::<Event>().next();
-        let Some(Ok(Event { additional_event_data: position })) = event else {
+        let Some(Ok(Event { additional_event_data: position, event_category })) = event else {
             self.unreadable += 1;
             return;
         };
+        if event_category.is_some() {
+            self.shape = Shape::CloudTrail;
+        }
         let prefix = |hash: Bytes<32>| std::array::from_fn(|byte| hash.0[byte]);
         self.links.push(Link {
             index: position.index,
@@ -76,12 +85,18 @@ impl GapFinder {
         });
     }
 
+    /// The number of lines so far with a readable event.
+    pub fn event_lines(&self) -> usize {
+        self.links.len()
+    }
+
     /// Expects an event for each index of `expected`, and for each later index up to the last event.
     pub fn finish(mut self, expected: Range<u64>) -> GapReport {
         self.links.retain(|link| link.index >= expected.start);
         self.links.sort_unstable();
+        let (unreadable, shape) = (self.unreadable, self.shape);
         let mut report =
-            GapReport { unreadable: self.unreadable, end: expected.start, ..GapReport::default() };
+            GapReport { unreadable, shape, end: expected.start, ..GapReport::default() };
         let mut last: Option<Link> = None;
         for link in self.links {
             match last {

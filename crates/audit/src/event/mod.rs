@@ -1,9 +1,13 @@
 //! Audit entries as *events* for a SIEM: JSON objects in the shape of AWS CloudTrail records.
 //!
+//! The default [`Shape`] spells parameters as the entry does. The other shape spells them as
+//! CloudTrail does, so that detection rules for AWS KMS can read them.
+//!
 //! The time comes first, because forwarders search only the first bytes for a timestamp. The next
 //! member has the entry's place in the hash chain, so that a receiver can find [`gaps`]. An event
 //! has no signature; only an [export](crate::export) or a [receipt](crate::receipt) is evidence.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -12,25 +16,31 @@ use conclave_proto::audit::{Entry, Outcome, Pair};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use self::shorten::Limits;
+pub use self::shape::Shape;
+use self::shorten::{Limits, compact_policies};
 use crate::Hash;
+use crate::annotation::is_annotation;
 use crate::export::DecryptedEntry;
 use crate::utc::Utc;
 
+mod cloudtrail;
 pub mod gaps;
+mod shape;
 mod shorten;
 
 /// The possible limits for the size of an event. Every event can be shortened to the lowest limit,
 /// and no event reaches the highest limit.
 pub const EVENT_BYTES_LIMITS: RangeInclusive<u64> = 8_000..=1 << 20;
 
-/// The names that all events of a log have in common.
+/// The names and the shape that all events of a stream have in common.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventSource {
     /// The name of the log: `conclave/<cluster>/<domain>`.
     pub origin: String,
     /// The account number in the domain's ARNs.
     pub account: String,
+    /// The choice of the receiver.
+    pub shape: Shape,
 }
 
 /// The members of a CloudTrail record, in the order of the output.
@@ -47,25 +57,35 @@ struct Event<'a> {
     #[serde(rename = "sourceIPAddress")]
     source_ip_address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
+    user_agent: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     error_code: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error_message: Option<&'a str>,
     request_parameters: Value,
-    response_elements: (),
+    response_elements: Value,
     #[serde(rename = "requestID")]
     request_id: &'a str,
     #[serde(rename = "eventID")]
     event_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    read_only: Option<bool>,
     resources: Vec<Value>,
     event_type: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    management_event: Option<bool>,
     recipient_account_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_event_details: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    event_category: Option<&'static str>,
 }
 
 impl EventSource {
     /// Encodes an entry as one line, without the newline. `previous_hash` is the chain hash before
     /// the entry.
     pub fn encode(&self, decrypted: &DecryptedEntry, previous_hash: &Hash) -> String {
-        to_line(&self.event(decrypted, &decrypted.entry, previous_hash))
+        self.encode_within(decrypted, previous_hash, usize::MAX)
     }
 
     /// Like [`Self::encode`], with at most `bytes_max` bytes, a value of [`EVENT_BYTES_LIMITS`].
@@ -76,19 +96,41 @@ impl EventSource {
         previous_hash: &Hash,
         bytes_max: usize,
     ) -> String {
-        let mut line = self.encode(decrypted, previous_hash);
+        let entry = self.visible_part(&decrypted.entry);
+        let whole = self.event(decrypted, &entry, previous_hash);
+        let mut line = to_line(&whole);
         let original_bytes = line.len();
-        for limits in Limits::descending(bytes_max) {
+        if original_bytes <= bytes_max {
+            return line;
+        }
+        // A policy without white space keeps its meaning, and a cut policy is no JSON.
+        let compact = compact_policies(&entry);
+        let first_limits = compact.as_ref().map(|_| Limits::NONE);
+        for limits in first_limits.into_iter().chain(Limits::descending(bytes_max)) {
+            let short = limits.apply(compact.as_ref().unwrap_or(&entry));
+            let mut event = self.event(decrypted, &short.entry, previous_hash);
+            let members = match self.shape {
+                Shape::Conclave => json!(short.members),
+                // One parameter can appear in several members.
+                Shape::CloudTrail => changed_members(&whole, &event),
+            };
+            event.additional_event_data["shortened"] =
+                json!({ "originalBytes": original_bytes, "members": members });
+            line = to_line(&event);
             if line.len() <= bytes_max {
                 break;
             }
-            let short = limits.apply(&decrypted.entry);
-            let mut event = self.event(decrypted, &short.entry, previous_hash);
-            event.additional_event_data["shortened"] =
-                json!({ "originalBytes": original_bytes, "members": short.members });
-            line = to_line(&event);
         }
         line
+    }
+
+    /// The default shape has no annotations.
+    fn visible_part<'a>(&self, entry: &'a Entry) -> Cow<'a, Entry> {
+        let mut entry = Cow::Borrowed(entry);
+        if self.shape == Shape::Conclave && entry.parameters.iter().any(is_annotation) {
+            entry.to_mut().parameters.retain(|pair| !is_annotation(pair));
+        }
+        entry
     }
 
     /// The event with the contents of `entry`, at the place of `decrypted` in the chain.
@@ -98,9 +140,46 @@ impl EventSource {
         entry: &'a Entry,
         previous_hash: &Hash,
     ) -> Event<'a> {
+        let event = self.default_event(decrypted, entry, previous_hash);
+        match self.shape {
+            Shape::Conclave => event,
+            Shape::CloudTrail => self.respell(event, entry, decrypted.data.time_ms),
+        }
+    }
+
+    /// Turns an event of the default shape into the shape of CloudTrail.
+    fn respell<'a>(&self, mut event: Event<'a>, entry: &'a Entry, time_ms: u64) -> Event<'a> {
+        event.additional_event_data["action"] = json!(entry.action);
+        event.additional_event_data["timeMs"] = json!(time_ms);
+        if let Value::Object(identity) = &mut event.user_identity {
+            identity.retain(|_, value| *value != "");
+            identity.insert("accountId".to_owned(), json!(self.account));
+        }
+        Event {
+            event_time: cloudtrail::event_time(time_ms),
+            event_name: cloudtrail::event_name(entry),
+            user_agent: Some(cloudtrail::user_agent(entry)),
+            error_message: event.error_code.map(|_| cloudtrail::error_message(entry)),
+            request_parameters: cloudtrail::request_parameters(entry),
+            response_elements: cloudtrail::response_elements(entry, &self.account),
+            read_only: Some(cloudtrail::is_read_only(entry)),
+            // CloudTrail has no data events for AWS KMS.
+            management_event: Some(true),
+            event_category: Some("Management"),
+            service_event_details: cloudtrail::service_event_details(entry),
+            ..event
+        }
+    }
+
+    fn default_event<'a>(
+        &'a self,
+        decrypted: &DecryptedEntry,
+        entry: &'a Entry,
+        previous_hash: &Hash,
+    ) -> Event<'a> {
         let DecryptedEntry { index, data, hash, .. } = decrypted;
         let domain = self.origin.rsplit('/').next().unwrap_or_default();
-        let is_by_node = entry.principal.starts_with("node/");
+        let is_by_node = cloudtrail::is_by_node(entry);
         let source = entry.source_address.parse::<SocketAddr>();
         Event {
             event_time: Utc(data.time_ms).to_string(),
@@ -125,15 +204,20 @@ impl EventSource {
             aws_region: domain,
             source_ip_address: source
                 .map_or_else(|_| entry.node.clone(), |source| source.ip().to_string()),
+            user_agent: None,
             error_code: error_code(entry),
             error_message: error_code(entry).map(|_| entry.reason.as_str()),
             request_parameters: request_parameters(entry),
-            response_elements: (),
+            response_elements: Value::Null,
             request_id: &entry.request_id,
             event_id: guid(hash),
+            read_only: None,
             resources: entry.resources.iter().map(|name| self.resource(name)).collect(),
             event_type: if is_by_node { "AwsServiceEvent" } else { "AwsApiCall" },
+            management_event: None,
             recipient_account_id: &self.account,
+            service_event_details: None,
+            event_category: None,
         }
     }
 
@@ -165,6 +249,13 @@ fn to_line(event: &Event<'_>) -> String {
     let json = serde_json::to_string(event).expect("numbers and texts always are JSON");
     // Some consumers split lines at these characters too.
     json.replace('\u{85}', "\\u0085").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
+}
+
+/// The names of the members in which two events differ, sorted.
+fn changed_members(whole: &Event<'_>, short: &Event<'_>) -> Value {
+    let (whole, short) = (json!(whole), json!(short));
+    let members = whole.as_object().into_iter().flatten();
+    members.filter(|(name, value)| short[name] != **value).map(|(name, _)| name.as_str()).collect()
 }
 
 /// CloudTrail records a denial of KMS as `AccessDenied`, and any other error under its name.

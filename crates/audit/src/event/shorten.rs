@@ -8,6 +8,7 @@ use std::iter::successors;
 
 use conclave_proto::audit::{Entry, Pair};
 
+use crate::annotation::POLICY_TEXT_PREFIX;
 use crate::entry::MAX_ITEMS;
 
 /// Every name and every ARN of a key fits.
@@ -30,6 +31,8 @@ pub(super) struct ShortEntry {
 }
 
 impl Limits {
+    pub(super) const NONE: Self = Self { text_bytes: usize::MAX, items: usize::MAX };
+
     /// Ever lower limits for an event of `event_bytes`. Lists lose items only after all texts are
     /// short.
     pub(super) fn descending(event_bytes: usize) -> impl Iterator<Item = Self> {
@@ -104,6 +107,21 @@ impl Limits {
         text.push_str(&note);
         true
     }
+}
+
+/// The entry without the white space between the tokens of its policies. `None` without policies.
+pub(super) fn compact_policies(entry: &Entry) -> Option<Entry> {
+    let is_policy = |pair: &Pair| pair.name.starts_with(POLICY_TEXT_PREFIX);
+    let mut entry = entry.parameters.iter().any(is_policy).then(|| entry.clone())?;
+    for policy in entry.parameters.iter_mut().filter(|pair| is_policy(pair)) {
+        let (mut is_in_string, mut is_escaped) = (false, false);
+        policy.value.retain(|character| {
+            is_in_string ^= character == '"' && !is_escaped;
+            is_escaped = character == '\\' && !is_escaped;
+            is_in_string || !character.is_ascii_whitespace()
+        });
+    }
+    Some(entry)
 }
 
 /// The length of the longest start of `text` that needs at most `json_bytes` in an event.

@@ -2,7 +2,7 @@
 
 use conclave_audit::entry::MAX_ITEMS;
 use conclave_audit::event::gaps::{GapFinder, GapReport};
-use conclave_audit::event::{EVENT_BYTES_LIMITS, EventSource};
+use conclave_audit::event::{EVENT_BYTES_LIMITS, EventSource, Shape};
 use conclave_audit::export::DecryptedEntry;
 use conclave_proto::audit::{Approval, ApprovalSignature, Entry, Outcome};
 use proptest::prelude::*;
@@ -14,7 +14,8 @@ use crate::common::{entry, exported, head, origin, pair};
 const LOWEST_LIMIT: usize = *EVENT_BYTES_LIMITS.start() as usize;
 
 fn events(count: u64) -> Vec<String> {
-    let source = EventSource { origin: origin().to_string(), account: "111122223333".into() };
+    let (origin, shape) = (origin().to_string(), Shape::Conclave);
+    let source = EventSource { origin, account: "111122223333".into(), shape };
     let encode = |entry: &DecryptedEntry| source.encode(entry, &head(entry.index).hash);
     exported(count).iter().map(|entry| encode(&entry.try_into().unwrap())).collect()
 }
@@ -57,9 +58,9 @@ fn events_of_two_histories_conflict() {
 }
 
 /// The whole event of `entry`, and the event within `bytes_max`, in a log with the longest names.
-fn whole_and_short(entry: Entry, bytes_max: usize) -> (String, String) {
+fn whole_and_short(shape: Shape, entry: Entry, bytes_max: usize) -> (String, String) {
     let origin = format!("conclave/{0}/{0}", "x".repeat(63));
-    let source = EventSource { origin, account: "111122223333".into() };
+    let source = EventSource { origin, account: "111122223333".into(), shape };
     let decrypted = DecryptedEntry { entry, ..(&exported(1)[0]).try_into().unwrap() };
     let previous = head(0).hash;
     (source.encode(&decrypted, &previous), source.encode_within(&decrypted, &previous, bytes_max))
@@ -99,7 +100,7 @@ fn a_padded_context_hides_neither_the_caller_nor_the_key_nor_short_pairs() {
     let padding = (0..16).map(|n| pair(&format!("k{n}"), &"\u{1}".repeat(1_000)));
     let mut padded = entry(1);
     padded.encryption_context.extend(padding);
-    let (whole, short) = whole_and_short(padded, 64_000);
+    let (whole, short) = whole_and_short(Shape::Conclave, padded, 64_000);
     assert!(whole.len() > 96_000 && short.len() <= 64_000);
 
     let mut expected: Value = serde_json::from_str(&whole).unwrap();
@@ -117,8 +118,10 @@ fn an_entry_with_every_field_full_fits_the_lowest_limit() {
     let mut full = filled_entry(|| "x".repeat(300), MAX_ITEMS);
     full.outcome = Outcome::Refused.into();
     full.reason = format!("{}Exception: {}", "x".repeat(225), "x".repeat(300));
-    let (_, short) = whole_and_short(full, LOWEST_LIMIT);
-    assert!(short.len() <= LOWEST_LIMIT, "{} bytes", short.len());
+    for shape in [Shape::Conclave, Shape::CloudTrail] {
+        let (_, short) = whole_and_short(shape, full.clone(), LOWEST_LIMIT);
+        assert!(short.len() <= LOWEST_LIMIT, "{shape:?}: {} bytes", short.len());
+    }
 }
 
 /// A character of each size in JSON, repeated.
@@ -141,21 +144,23 @@ proptest! {
     #[test]
     fn every_event_fits_its_limit_and_names_what_it_has_lost(
         texts in prop::collection::vec(any_text(), 1..12),
+        shape in prop_oneof![Just(Shape::Conclave), Just(Shape::CloudTrail)],
         items in prop_oneof![0..4usize, 0..40usize],
         bytes_max in prop_oneof![Just(LOWEST_LIMIT), LOWEST_LIMIT..100_000],
     ) {
         let mut texts = texts.into_iter().cycle();
-        let (whole, short) = whole_and_short(filled_entry(|| texts.next().unwrap(), items), bytes_max);
+        let (whole, short) = whole_and_short(shape, filled_entry(|| texts.next().unwrap(), items), bytes_max);
         prop_assert!(short.len() <= bytes_max);
         prop_assert_eq!(whole.len() <= bytes_max, whole == short);
         let report = search(&[&whole, &short], 0..1);
-        prop_assert_eq!(report, GapReport { events: 1, duplicates: 1, end: 1, ..GapReport::default() });
+        prop_assert_eq!(report, GapReport { events: 1, duplicates: 1, end: 1, shape, ..GapReport::default() });
 
         let original_bytes = whole.len();
         let [whole, mut short] = [whole, short].map(|it| serde_json::from_str::<Value>(&it).unwrap());
         let mark = short["additionalEventData"].as_object_mut().unwrap().remove("shortened");
         // `sourceIPAddress` repeats the node of an entry without an address.
-        let is_changed = |name: &&String| whole[name] != short[name] && *name != "sourceIPAddress";
+        let is_named = |name: &str| shape == Shape::CloudTrail || name != "sourceIPAddress";
+        let is_changed = |name: &&String| whole[name] != short[name] && is_named(name);
         let mut changed: Vec<_> = whole.as_object().unwrap().keys().filter(is_changed).collect();
         changed.sort();
         let expected = json!({ "originalBytes": original_bytes, "members": changed });

@@ -8,7 +8,7 @@
 //! Each resource also becomes a *target* of authorization, and the parameters become the values of
 //! condition keys. So an operation describes itself once, for both the policies and the auditors.
 
-use conclave_crypto::sha256;
+use conclave_audit::annotation::policy_digest;
 use conclave_proto::audit::Pair;
 
 use crate::ciphertext::Envelope;
@@ -78,9 +78,9 @@ impl<'a> AuditFields<'a> {
         self.require(Target::Role(name.to_owned()));
     }
 
-    /// Records a policy by SHA-256. The whole text would not fit into an audit entry.
+    /// Records a policy by SHA-256. The entry of a success also gets the text, as an annotation.
     pub(crate) fn put_document(&mut self, name: &str, text: &str) {
-        self.put(name, &hex::encode(sha256(&[text.as_bytes()])));
+        self.put(name, &policy_digest(text));
         self.targets.documents.push(text.to_owned());
     }
 

@@ -60,6 +60,8 @@ pub struct Caller {
     pub source_address: String,
     /// The load balancer that has reported `source_address`.
     pub proxy_address: Option<SocketAddr>,
+    /// The client's header `User-Agent`, which nothing verifies.
+    pub user_agent: Option<Arc<str>>,
     /// Chosen by the client and unchanged in retries. The node generates a missing id.
     pub request_id: RequestId,
     /// For a retry, the request id of the earlier attempt.
@@ -76,6 +78,7 @@ impl Caller {
             access_key_id: None,
             source_address: String::new(),
             proxy_address: None,
+            user_agent: None,
             request_id: RequestId::random(),
             retry_of: None,
         }

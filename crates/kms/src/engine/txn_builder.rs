@@ -13,6 +13,7 @@
 
 use std::sync::Arc;
 
+use conclave_audit::annotation::{Annotations, attach_user_agent};
 use conclave_audit::new_entry;
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{audit, record};
@@ -52,6 +53,8 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) cache: &'a Cache,
     /// The audit entry, without the outcome.
     pub(crate) entry: audit::Entry,
+    /// The further parameters of the audit entry, if the request succeeds.
+    pub(crate) annotations: Annotations,
     /// The keys whose policies have allowed the request.
     pub(crate) authorized_keys: Vec<KeyId>,
     /// The new entry of the caller's certificate in the inventory. Even a refusal writes the entry.
@@ -82,6 +85,7 @@ impl<'a> TxnBuilder<'a> {
             caller: ctx.caller,
             cache: ctx.cache,
             entry: ctx.caller.new_audit_entry("", (ctx.node, ctx.region), ctx.now_ms),
+            annotations: Annotations::default(),
             authorized_keys: Vec::new(),
             certificate_use: None,
             is_principal_unknown: false,
@@ -99,6 +103,9 @@ impl<'a> TxnBuilder<'a> {
         self.entry.resources = fields.resources;
         self.entry.parameters = fields.parameters;
         self.entry.encryption_context = fields.context;
+        for text in &fields.targets.documents {
+            self.annotations.add_policy(text);
+        }
         fields.targets
     }
 
@@ -381,7 +388,15 @@ impl<'a> TxnBuilder<'a> {
             self.reads.add_guards(&RecordGuards::from([self.keyring.domain_keys_guard()]))?;
         }
         // Validate before encrypting: a malformed entry would be unreadable later.
-        let entry = new_entry(self.audit_entry(reply.as_ref().err()))?;
+        let mut entry = new_entry(self.audit_entry(reply.as_ref().err()))?;
+        if reply.is_ok() {
+            self.annotations.attach(&mut entry);
+        }
+        // The user agent of an AWS SDK would add half to the entry of an Encrypt.
+        if let Some(user_agent) = self.caller.user_agent.as_ref().filter(|_| fingerprint.is_some())
+        {
+            attach_user_agent(&mut entry, user_agent);
+        }
         let body = self.reads.add_to(TxnBody {
             writes: self.writes,
             uses: self.key_uses,

@@ -24,6 +24,7 @@ use crate::model::material::Material;
 use crate::model::period::after_days;
 use crate::model::records::{Rotation, new_version};
 use crate::operations::import::delete_expired_material;
+use crate::operations::policies::annotate_replaced_policy;
 use crate::operations::prelude::*;
 use crate::operations::replication::{announce_destruction, check_changeable, save_key};
 
@@ -190,6 +191,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
         }
         announce_destruction(txn, key.id, copies)?;
     }
+    annotate_replaced_policy(txn, key.id)?;
     let record = key_record_id(key.id);
     txn.delete(record);
     for (kind, limit) in [(Kind::Alias, ALIASES_MAX as usize), (Kind::KeyPolicy, 1)] {

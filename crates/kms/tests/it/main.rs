@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
+mod annotations;
 mod authorization;
 mod certificates;
 mod common;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use conclave_audit::event::EVENT_BYTES_LIMITS;
+use conclave_audit::event::{EVENT_BYTES_LIMITS, Shape};
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::ServerName;
 
@@ -37,6 +37,7 @@ struct RawFiles {
     file_bytes: Option<u64>,
     files_max: Option<u64>,
     event_bytes_max: Option<u64>,
+    shape: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -50,6 +51,7 @@ struct RawSyslog {
     #[serde(default)]
     accept_tcp_close: bool,
     event_bytes_max: Option<u64>,
+    shape: Option<String>,
     reply_ms_max: Option<u64>,
     #[serde(default)]
     permits_archiving: bool,
@@ -75,6 +77,8 @@ pub struct ShippingTarget {
     pub destination: Destination,
     /// A longer event is shortened.
     pub event_bytes_max: usize,
+    /// The spelling of the events.
+    pub shape: Shape,
 }
 
 /// The kinds of targets.
@@ -128,7 +132,8 @@ impl Audit {
     ) -> Result<Self, ConfigError> {
         let mut targets = Vec::new();
         let mut warnings = Vec::new();
-        for RawFiles { name, dir, file_bytes, files_max, event_bytes_max } in raw.files {
+        for RawFiles { name, dir, file_bytes, files_max, event_bytes_max, shape } in raw.files {
+            let shape = check_shape("audit.files.shape", shape)?;
             let event_bytes_max =
                 check_event_bytes("audit.files.event_bytes_max", event_bytes_max)?;
             let file_bytes =
@@ -145,7 +150,7 @@ impl Audit {
                 warnings.push(("audit.files.dir", text));
             }
             let destination = Destination::Files(FileSettings { dir, file_bytes, files_max });
-            targets.push(ShippingTarget { name, destination, event_bytes_max });
+            targets.push(ShippingTarget { name, destination, event_bytes_max, shape });
         }
         for raw in raw.syslog {
             let settings = SyslogSettings::check(&raw, |key, path: &Path| {
@@ -154,7 +159,8 @@ impl Audit {
             let destination = Destination::Syslog(settings);
             let event_bytes_max =
                 check_event_bytes("audit.syslog.event_bytes_max", raw.event_bytes_max)?;
-            targets.push(ShippingTarget { name: raw.name, destination, event_bytes_max });
+            let shape = check_shape("audit.syslog.shape", raw.shape)?;
+            targets.push(ShippingTarget { name: raw.name, destination, event_bytes_max, shape });
         }
         for (earlier, ShippingTarget { name, .. }) in targets.iter().enumerate() {
             let is_plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
@@ -223,6 +229,11 @@ fn check_event_bytes(key: &'static str, value: Option<u64>) -> Result<usize, Con
     Ok(check_range(key, value, EVENT_BYTES_MAX_DEFAULT, min, max)? as usize)
 }
 
+fn check_shape(key: &'static str, value: Option<String>) -> Result<Shape, ConfigError> {
+    let Some(value) = value else { return Ok(Shape::default()) };
+    value.parse().map_err(|expected| ConfigError::Value { key, value, expected })
+}
+
 /// A target creates its folder, so a text that is no path would become a folder of that name.
 fn find_mistake_in_dir(dir: &Path) -> Option<&'static str> {
     let text = dir.to_string_lossy();
@@ -265,6 +276,8 @@ mod tests {
             ("ca =", "event_bytes_max = 64, ca =", "audit.syslog.event_bytes_max"),
             ("dir =", "event_bytes_max = 7999, dir =", "audit.files.event_bytes_max"),
             ("ca =", "reply_ms_max = 2, ca =", "reply_ms_max"),
+            ("ca =", "shape = 'ocsf', ca =", "takes conclave or cloudtrail"),
+            ("dir =", "shape = '', dir =", "audit.files.shape"),
         ] {
             let error = check(&good.replace(from, to)).unwrap_err().to_string();
             assert!(error.contains(names), "{error}");

@@ -18,6 +18,7 @@ pub(crate) struct CallMeta {
     pub(crate) request_id: RequestId,
     /// The time since the first attempt. Zero for the first attempt.
     pub(crate) age: Duration,
+    pub(crate) user_agent: Option<Arc<str>>,
 }
 
 impl CallMeta {
@@ -55,6 +56,7 @@ pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
         access_key_id: None,
         source_address: connection.remote.to_string(),
         proxy_address: connection.remote.proxy,
+        user_agent: meta.user_agent.clone(),
         request_id: meta.request_id.clone(),
         retry_of: meta.retry_of(),
     }

@@ -76,6 +76,7 @@ impl Aws for AgentApi {
             // The agent has retried the SDK's earlier attempt too, before the SDK's own retries.
             meta.age += 2 * ATTEMPT_AGE_MAX;
         }
+        meta.user_agent = sdk_user_agent(request.get_ref()).or(meta.user_agent);
         let caller = caller_of(&client_of(&request)?, &meta);
         let ResponseBody { body, revision } =
             execute_aws_request(&self.0, &caller, &meta, request.into_inner()).await?;
@@ -89,8 +90,13 @@ impl CallMeta {
     /// The SDKs send only the number of an attempt, so a retry gets the maximum age.
     pub(super) fn of_sdk(exchange: &Exchange, request: &AwsRequest) -> Result<Self, RequestError> {
         let age = if request.is_retry { ATTEMPT_AGE_MAX } else { Default::default() };
-        Ok(Self { request_id: RequestId::parse(&exchange.request_id)?, age })
+        let request_id = RequestId::parse(&exchange.request_id)?;
+        Ok(Self { request_id, age, user_agent: sdk_user_agent(request) })
     }
+}
+
+fn sdk_user_agent(request: &AwsRequest) -> Option<Arc<str>> {
+    (!request.user_agent.is_empty()).then(|| request.user_agent.as_str().into())
 }
 
 /// Executes a request of an authenticated caller.

@@ -55,7 +55,8 @@ impl CallMeta {
                 None => return Err(invalid("conclave-attempt-age-ms takes whole milliseconds")),
             },
         };
-        Ok(Self { request_id, age })
+        let user_agent = metadata.get("user-agent").and_then(|value| value.to_str().ok());
+        Ok(Self { request_id, age, user_agent: user_agent.map(Into::into) })
     }
 }
 

@@ -100,6 +100,7 @@ async fn handle_request(
             access_key_id: Some(access_key_id),
             source_address: connection.remote.to_string(),
             proxy_address: connection.remote.proxy,
+            user_agent: meta.user_agent.clone(),
             request_id: meta.request_id.clone(),
             retry_of: meta.retry_of(),
         };

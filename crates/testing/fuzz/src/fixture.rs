@@ -77,6 +77,7 @@ pub(crate) fn caller(principal: &str) -> Caller {
         access_key_id: None,
         source_address: "192.0.2.1:4711".to_owned(),
         proxy_address: None,
+        user_agent: None,
         request_id: RequestId::parse("request-1").expect("a request id"),
         retry_of: None,
     }

@@ -3,14 +3,14 @@
 //! An *event* is an audit entry in the shape of a CloudTrail record.
 
 use std::{
-    io::{self, BufWriter, Write},
+    io::{BufWriter, Write},
     path::PathBuf,
 };
 
 use clap::Args;
 use conclave_audit::{
     Hash,
-    event::{EVENT_BYTES_LIMITS, EventSource, gaps::GapFinder},
+    event::{EVENT_BYTES_LIMITS, EventSource, Shape, gaps::GapFinder},
     export::Line,
 };
 use conclave_proto::{
@@ -26,7 +26,8 @@ use super::{
 use crate::{
     app::App,
     error::CliError,
-    output::{lines, printable, table},
+    files::skipped,
+    output::{lines, printable, stdout_for_json, table},
 };
 
 /// The number of gaps and of conflicts in the text output.
@@ -48,6 +49,9 @@ pub(crate) struct EventsArgs {
     /// Shorten longer events, as a shipping target does. By default, events are whole.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(EVENT_BYTES_LIMITS))]
     event_bytes_max: Option<u64>,
+    /// conclave, or cloudtrail: the names and types that detection rules for AWS KMS expect.
+    #[arg(long, value_name = "SHAPE", default_value = Shape::default().name())]
+    shape: Shape,
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -128,10 +132,14 @@ pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
     let IndexRange { from, to } = args.range.check()?;
     let mut finder = GapFinder::default();
     for path in &args.files {
+        let lines_before = finder.event_lines();
         for_each_line(path, open(path)?, |line| {
             finder.push_line(&String::from_utf8_lossy(line));
             Ok(())
         })?;
+        if finder.event_lines() == lines_before {
+            skipped::warn(&format!("{} has no event", path.display()));
+        }
     }
     // Files without any event must not pass.
     let report = finder.finish(from..to.unwrap_or(from).saturating_add(1));
@@ -151,8 +159,12 @@ pub(super) fn gaps(app: &App, args: &GapsArgs) -> Result<(), CliError> {
             ("unreadable", report.unreadable.to_string()),
         ];
         write!(out, "{}", lines(counts))?;
+        let shape = match report.shape {
+            Shape::Conclave => String::new(),
+            shape @ Shape::CloudTrail => format!(" --shape {}", shape.name()),
+        };
         for (from, to) in missing.iter().take(SHOWN_MAX) {
-            writeln!(out, "MISSING: conclave audit events --from {from} --to {to}")?;
+            writeln!(out, "MISSING: conclave audit events --from {from} --to {to}{shape}")?;
         }
         for index in report.conflicts.iter().take(SHOWN_MAX) {
             writeln!(out, "CONFLICT: the events around entry {index} are from two histories")?;
@@ -184,8 +196,8 @@ pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError>
     }
     let mut previous_hash = Hash::try_from(header.previous_hash.as_slice())
         .map_err(|_| CliError::Protocol("the export's header is malformed"))?;
-    let source = EventSource { origin: header.origin, account: header.account };
-    let mut out = BufWriter::new(io::stdout());
+    let source = EventSource { origin: header.origin, account: header.account, shape: args.shape };
+    let mut out = BufWriter::new(stdout_for_json());
     let mut next = range.from;
     while let Some(Line::Entry(entry)) = stream.next().await?
         && range.to.is_none_or(|to| entry.index <= to)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_audit::annotation::is_annotation;
 use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::audit::{Entry, Outcome};
 use serde_json::{Value, json};
@@ -33,7 +34,8 @@ impl ChangeList {
         if !is_change(entry) {
             return;
         }
-        let parameters = entry.parameters.iter().map(|it| format!("{}={}", it.name, it.value));
+        let parameters = entry.parameters.iter().filter(|it| !is_annotation(it));
+        let parameters = parameters.map(|it| format!("{}={}", it.name, it.value));
         let details: Vec<_> = entry.resources.iter().cloned().chain(parameters).collect();
         let (time_ms, principal) = (entry.time_ms, entry.principal.clone());
         let change = LostChange {

@@ -94,6 +94,9 @@ impl WriteOperation for CreateGrant {
         }
         let mut grant = self.grant(txn, key.id)?;
         grant.id = self.id(txn, &grant);
+        if let Some(twin) = txn.reads.unguarded_migrated_twin(&grant)? {
+            (grant.id, grant.former_id) = (twin.id, twin.former_id);
+        }
         match txn.reads.grant(grant.id)? {
             Some(existing) if existing.encode_parameters() == grant.encode_parameters() => {
                 txn.check_dry_run(self.dry_run)?;
@@ -118,12 +121,13 @@ impl WriteOperation for CreateGrant {
                 txn.put_child(key_record_id(key.id), record, &grant.encode());
             }
         }
+        txn.annotations.add_result("GrantId", grant.public_id().to_string());
         let versions = key.versions();
         let outcome = WriteOutcome::for_key(
             txn.now_ms,
             KeySummary { id: key.id, state: key.state, versions },
         );
-        Ok(WriteOutcome { item_id: grant.id.bytes().to_vec(), ..outcome })
+        Ok(WriteOutcome { item_id: grant.public_id().bytes().to_vec(), ..outcome })
     }
 
     fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
@@ -142,6 +146,7 @@ impl CreateGrant {
         let retiring = self.retiring.as_ref().map(|retiring| retiring.arn(txn.domain));
         Ok(GrantRecord {
             id: GrantId::new([0; 16]),
+            former_id: None,
             key,
             name: self.name.as_ref().map(|name| name.as_str().to_owned()),
             grantee: self.grantee.arn(txn.domain)?,

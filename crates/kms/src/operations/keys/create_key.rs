@@ -8,7 +8,7 @@ use crate::model::records::{StoredKey, new_version, stored_tags};
 use crate::model::spec::Origin;
 use crate::operations::aliases::create_alias;
 use crate::operations::metadata::{KeyProperties, api_tags};
-use crate::operations::policies::{describe_policy, put_policy};
+use crate::operations::policies::{annotate_default_policy, describe_policy, put_policy};
 use crate::operations::prelude::*;
 use crate::params::{Description, PolicyDocument, Tags};
 
@@ -130,8 +130,9 @@ impl WriteOperation for CreateKey {
         if let Some(alias) = &self.alias {
             create_alias(txn, alias, id)?;
         }
-        if let Some(policy) = &self.policy {
-            put_policy(txn, id, policy, self.bypass_lockout_check)?;
+        match &self.policy {
+            Some(policy) => put_policy(txn, id, policy, self.bypass_lockout_check)?,
+            None => annotate_default_policy(txn),
         }
         let KeyProperties { spec, usage, external, multi_region } = self.properties;
         let mut key = StoredKey::new(record::Key {

@@ -31,7 +31,14 @@ impl Operation for ScheduleKeyDeletion {
 
 impl WriteOperation for ScheduleKeyDeletion {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        apply_transition(txn, &self.key, Transition::ScheduleDeletion(self.days))
+        let outcome = apply_transition(txn, &self.key, Transition::ScheduleDeletion(self.days))?;
+        if let Some(key) = outcome.key {
+            txn.annotations.add_result("KeyState", key.state.name().to_owned());
+            if let KeyState::PendingDeletion { deletion_ms } = key.state {
+                txn.annotations.add_result("DeletionDate", deletion_ms.to_string());
+            }
+        }
+        Ok(outcome)
     }
 
     fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {

@@ -41,6 +41,7 @@ impl WriteOperation for PutKeyPolicy {
     /// deletion.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
+        annotate_replaced_policy(txn, key.id)?;
         put_policy(txn, key.id, &self.policy, self.bypass_lockout_check)?;
         Ok(WriteOutcome::empty(txn.now_ms))
     }
@@ -66,6 +67,19 @@ pub(crate) fn put_policy(
     let record = key_policy_record_id(key);
     txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
     Ok(())
+}
+
+/// Adds the key's present policy to the audit entry of the request that ends the policy's use.
+pub(crate) fn annotate_replaced_policy(txn: &mut TxnBuilder<'_>, key: KeyId) -> Result<(), Abort> {
+    let stored = txn.reads.key_policy(key)?;
+    let policy = stored.unwrap_or_else(|| txn.cache.default_key_policy(txn.domain));
+    txn.annotations.add_replaced_policy(None, &policy.text);
+    Ok(())
+}
+
+/// Adds the default policy to the audit entry of a new key without a policy of its own.
+pub(crate) fn annotate_default_policy(txn: &mut TxnBuilder<'_>) {
+    txn.annotations.add_default_policy(&txn.cache.default_key_policy(txn.domain).text);
 }
 
 pub(crate) fn describe_policy(

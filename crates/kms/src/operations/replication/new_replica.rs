@@ -1,6 +1,6 @@
 //! The checks and the creation of a replica, in the replica's domain. The dry run shares the checks.
 
-use conclave_crypto::sha256;
+use conclave_audit::annotation::policy_digest;
 use conclave_proto::link::Creation;
 use conclave_proto::record::{self, RuleBorder};
 use conclave_store::{ChildSet, Kind};
@@ -15,7 +15,7 @@ use crate::model::replication::{
     CopyId, KeyCopy, Offer, Replication, adopt, check_borders, is_related,
 };
 use crate::model::residency::Rule;
-use crate::operations::policies::put_policy;
+use crate::operations::policies::{annotate_default_policy, put_policy};
 use crate::operations::prelude::*;
 use crate::params::{Description, PolicyDocument, Tags};
 
@@ -141,7 +141,10 @@ impl NewReplica {
         if let Some(policy) = &self.policy {
             // The other domain has made the lockout check, since the caller is its principal.
             put_policy(txn, key, policy, true)?;
-            txn.add_parameter("PolicySha256", hex::encode(sha256(&[policy.text().as_bytes()])));
+            txn.add_parameter("PolicySha256", policy_digest(policy.text()));
+            txn.annotations.add_policy(policy.text());
+        } else {
+            annotate_default_policy(txn);
         }
         for (name, value) in self.tags.pairs() {
             txn.add_parameter(&format!("Tag.{name}"), value.clone());

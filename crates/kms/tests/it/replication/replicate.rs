@@ -6,6 +6,7 @@ use conclave_proto::v1;
 use serde_json::json;
 
 use super::world::*;
+use crate::annotations::{event, policy_text};
 use crate::common::{caller, encrypt, tags};
 use crate::import_helpers::{kinds, round_trip};
 
@@ -64,6 +65,22 @@ fn a_replica_has_its_own_properties_and_its_own_state() {
     world.drain();
     assert_eq!(world.line(EU, &key), "PRIMARY Disabled v1 eu>us");
     assert_eq!(world.line(US, &key), "REPLICA Enabled v1 eu>us");
+}
+
+#[test]
+fn the_log_of_a_replica_has_the_text_of_its_policy() {
+    let own = policy("kms:Encrypt", json!({ "Null": { "aws:username": false } }));
+    for (policy, name, part) in
+        [(own.as_str(), "PolicySha256", own.as_str()), ("", "Result.PolicySha256", "key-default-1")]
+    {
+        let (mut world, key) = World::with_key(&[]);
+        world.must(EU, v1::ReplicateKeyRequest { policy: policy.into(), ..replicate(&key, US) });
+        let sent = world.start(EU, US).remove(0).request;
+        let request = Request::receive_key(world[EU].peer.clone(), sent).unwrap();
+        let entry = world[US].step(&request).entry;
+        assert!(policy_text(&entry, name).unwrap().contains(part));
+        assert_eq!(event(entry)["eventName"], "CreateKey");
+    }
 }
 
 #[test]

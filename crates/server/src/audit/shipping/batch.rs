@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use conclave_audit::event::EventSource;
+use conclave_audit::event::{EventSource, Shape};
 use conclave_audit::export::DecryptedEntry;
 use conclave_audit::{Hash, Origin};
 
@@ -46,11 +46,13 @@ impl Batch {
         hosted: &Arc<HostedDomain>,
         cluster: &str,
         entries: Range<u64>,
+        shape: Shape,
         limits: SizeLimits,
     ) -> Result<Self, RequestError> {
         let info = hosted.info().ok_or_else(|| unavailable("the domain is not initialized"))?;
         let origin = Origin::new(cluster, &info.name).map_err(unexpected)?;
-        let source = EventSource { origin: origin.to_string(), account: info.account.clone() };
+        let source =
+            EventSource { origin: origin.to_string(), account: info.account.clone(), shape };
         let first = entries.start;
         let hash = Hash::try_from(audit_hash_at(hosted, first).await?.as_slice());
         let end = (first, hash.map_err(unexpected)?);

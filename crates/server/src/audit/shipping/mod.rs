@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_audit::Hash;
+use conclave_audit::event::Shape;
 use conclave_proto::audit::AuditCursor;
 use conclave_store::{View, Write};
 use prost::Message;
@@ -77,6 +78,7 @@ struct Shipper {
     cluster: String,
     sink: Sink,
     event_bytes_max: usize,
+    shape: Shape,
     /// The size and the hash of the chain that the target has acknowledged to this process.
     acknowledged: (u64, Hash),
     /// Acknowledged entries that the target may have lost since.
@@ -115,6 +117,7 @@ impl Shipper {
             cluster: node.cluster.to_string(),
             sink,
             event_bytes_max: target.event_bytes_max,
+            shape: target.shape,
             acknowledged: (0, Hash::default()),
             repeated: 0..0,
             cursor_needed: 0,
@@ -214,7 +217,7 @@ impl Shipper {
             Sink::Syslog(syslog) => syslog.batch_bytes_max(),
         };
         let limits = SizeLimits { event_bytes: self.event_bytes_max, batch_bytes };
-        let batch = Batch::read(hosted, &self.cluster, entries, limits).await?;
+        let batch = Batch::read(hosted, &self.cluster, entries, self.shape, limits).await?;
         let sent = match &mut self.sink {
             Sink::Files(files) => files.append(batch.first, &batch.events).await,
             Sink::Syslog(syslog) => syslog.send(&batch.events).await,

@@ -91,6 +91,11 @@ impl WriteOperation for UpdateRole {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let change = self.change.info();
         let mut info = find_changeable_role(txn, &change.name)?.info().clone();
+        for (name, text) in &info.policies {
+            if self.detach.contains(name) || change.policies.contains_key(name) {
+                txn.annotations.add_replaced_policy(Some(name), text);
+            }
+        }
         for name in &self.detach {
             let unknown =
                 || Refusal::UnknownRolePolicy { role: change.name.clone(), name: name.clone() };
@@ -135,7 +140,10 @@ impl Operation for DeleteRole {
 impl WriteOperation for DeleteRole {
     /// The name stays taken, because principals, key policies and grants may still contain the name.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        find_changeable_role(txn, &self.name)?;
+        let role = find_changeable_role(txn, &self.name)?;
+        for (name, text) in &role.info().policies {
+            txn.annotations.add_replaced_policy(Some(name), text);
+        }
         let deleted = record::Role { name: self.name.clone(), deleted: true, ..Default::default() };
         txn.put_message(txn.reads.role_record_id(&self.name), &deleted);
         Ok(WriteOutcome::empty(txn.now_ms))
