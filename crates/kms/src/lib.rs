@@ -76,7 +76,7 @@ pub use engine::computation::Computation;
 pub use engine::context::{Caller, RequestContext};
 pub use engine::decide::{Decision, decide, decide_blocking, find_access_key, is_authorized};
 pub use engine::plan::{DecideError, Plan};
-pub use engine::reads::{ALIASES_MAX, GRANTS_MAX};
+pub use engine::reads::{ALIASES_MAX, GRANTS_MAX, migrated_grant_suffix};
 pub use engine::replay::replay;
 pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};
@@ -90,7 +90,7 @@ pub use model::algorithm::{
 pub use model::aws_enum::AwsEnum;
 pub use model::key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
 pub use model::key_state::KeyState;
-pub use model::records::{RecordError, encode_principal};
+pub use model::records::{RecordError, check_record, encode_principal};
 pub use model::refusal::Refusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};

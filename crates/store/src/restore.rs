@@ -59,6 +59,14 @@ enum Section {
     Complete,
 }
 
+impl State {
+    /// Sets the last use of a record in a domain that a tool builds offline. A replica must never
+    /// call this function, because no log entry has the change.
+    pub fn import_last_use(&mut self, id: RecordId, last: LastUse) {
+        self.records.record_use(id, last);
+    }
+}
+
 impl Restorer {
     /// Creates a restorer that accepts only snapshots of the given domain.
     pub fn new(domain_id: [u8; 16]) -> Restorer {

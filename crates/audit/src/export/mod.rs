@@ -22,8 +22,11 @@ use crate::{ChainFields, DomainId, Hash, Head, HeadError};
 
 mod entry_object;
 pub(crate) mod json;
+mod parser;
+
 use entry_object::EntryObject;
 use json::{Bytes, Text};
+pub use parser::LineParser;
 
 /// Maximum size of a line, in bytes. Fits the largest entry with every byte escaped, plus the
 /// hashes.
@@ -315,7 +318,7 @@ pub enum LineError {
     #[error("longer than {MAX_LINE} bytes")]
     TooLong,
     #[error(
-        "export format {found}, this version reads {FORMAT}; use the version that wrote the export"
+        "export format {found}, this version reads 1 and {FORMAT}; use the version that wrote the export"
     )]
     Format { found: u32 },
     #[error(transparent)]

@@ -19,7 +19,7 @@ use conclave_proto::v1::ExportedEntry;
 
 use crate::checkpoint::{Checkpoint, Origin};
 use crate::entry;
-use crate::export::{DecryptedEntry, Header, Line, LineError, MAX_LINE};
+use crate::export::{DecryptedEntry, Header, Line, LineError, LineParser, MAX_LINE};
 use crate::note::VerifierKey;
 use crate::{DomainId, Head};
 
@@ -46,6 +46,7 @@ pub struct Verifier {
     state: VerifierState,
     /// The current, incomplete line: at most [`MAX_LINE`] bytes.
     partial: Vec<u8>,
+    parser: LineParser,
     /// The number of lines parsed.
     lines: u64,
     finding: Option<Finding>,
@@ -72,6 +73,7 @@ impl Verifier {
             report: None,
             state: VerifierState::Header,
             partial: Vec::new(),
+            parser: LineParser::default(),
             lines: 0,
             finding: None,
         }
@@ -125,6 +127,14 @@ impl Verifier {
             }
             Ok(())
         })
+    }
+
+    /// Parses the next line of a file, in the format of the file's header. Verifies nothing.
+    ///
+    /// # Errors
+    /// If the line is malformed. [`Verifier::push`] turns such a line into a finding.
+    pub fn parse_line(&mut self, bytes: &[u8]) -> Result<Line, LineError> {
+        self.parser.parse(bytes)
     }
 
     /// Verifies the next line of an export, which the caller has parsed.
@@ -201,7 +211,7 @@ impl Verifier {
         if matches!(self.state, VerifierState::Done) && !self.is_history {
             return Err(Finding::Trailing);
         }
-        let line = Line::parse(bytes).map_err(|reason| self.bad_line(reason))?;
+        let line = self.parse_line(bytes).map_err(|reason| self.bad_line(reason))?;
         self.verify_parsed(&line)
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod grant;
 pub(crate) mod hsm;
 pub(crate) mod key;
 pub(crate) mod link;
+pub(crate) mod migrate;
 pub(crate) mod node;
 pub(crate) mod operator;
 pub(crate) mod pki;

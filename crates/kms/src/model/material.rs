@@ -242,7 +242,16 @@ impl Material {
     /// tools differ in the order of the RSA primes, and in the modulus of the private exponent.
     pub(crate) fn id(&self, key: KeyId) -> MaterialId {
         let spki = self.pair().map(KeyPair::spki);
-        let hash = Secret::copy_from(&sha256(&[spki.as_deref().unwrap_or(self.bytes())]));
+        Self::id_of(spki.as_deref().unwrap_or(self.bytes()), key)
+    }
+
+    /// The id in a key that was migrated from format 1. There, the private key identifies a pair.
+    pub(crate) fn format_1_id(&self, key: KeyId) -> MaterialId {
+        Self::id_of(self.bytes(), key)
+    }
+
+    fn id_of(bytes: &[u8], key: KeyId) -> MaterialId {
+        let hash = Secret::copy_from(&sha256(&[bytes]));
         let hashed = Key::from_slice(hash.expose()).expect("a SHA-256 hash has a key's length");
         hmac_sha256(&hashed, &[b"conclave/kms/key-material-id/v1", key.bytes()])
     }

@@ -31,6 +31,11 @@ pub enum OpenError {
     )]
     Damaged { path: PathBuf, damage: Damage },
     #[error(
+        "the Raft log {path:?} has format 1, of commit b0f2417; convert its data directory with \
+         `conclave migrate`, as docs/guides/migrate-from-format-1.md describes"
+    )]
+    NeedsMigration { path: PathBuf },
+    #[error(
         "the Raft log {path:?} has format {found}, this version reads {known}; run the version that wrote the log"
     )]
     Format { path: PathBuf, found: u32, known: u32 },

@@ -151,6 +151,7 @@ impl LogStore {
         let (journal, log_end) = journal.map_err(|error| match error {
             ReplayError::Io(source) => OpenError::Io { path: path(), source },
             ReplayError::Damage(damage) => OpenError::Damaged { path: path(), damage },
+            ReplayError::Format(1) => OpenError::NeedsMigration { path: path() },
             ReplayError::Format(found) => OpenError::Format { path: path(), found, known: FORMAT },
         })?;
         let (files, allocator) = (journal.files(), journal.allocator());

@@ -43,6 +43,8 @@ pub async fn read_keeping(
     is_kept: impl Fn(Kind) -> bool,
 ) -> Result<SourceContents, RecoveryError> {
     let files = SourceFiles::open(source)?;
+    // The log comes first, because only the log tells the format of a disk.
+    let log = files.log()?;
     let config = files.config();
     let snapshots = SnapshotStore::detached(&config);
     let (mut blobs, mut voter_sets) = (BTreeMap::new(), Vec::new());
@@ -64,7 +66,7 @@ pub async fn read_keeping(
     let snapshot_index = last.map(|last: LogId| last.index);
     let mut term = last.map_or(0, |last| last.leader_id.term);
     let mut committed_index = snapshot_index.unwrap_or(0);
-    if let Some(mut log) = files.log()? {
+    if let Some(mut log) = log {
         log.check_snapshot(last).await?;
         macs.log = Some(log.log_end());
         let vote = log.vote()?.map_or(0, |vote| vote.leader_id.term);

@@ -11,6 +11,7 @@
 
 mod backup;
 mod begin;
+mod empty_node;
 mod error;
 mod old_disk;
 mod promotion;
@@ -22,6 +23,7 @@ mod verdict;
 pub use backup::open_backup;
 pub use begin::{RecoveredDataDir, begin};
 pub use conclave_replica::recovery::RecoveryError;
+pub use empty_node::EmptyNode;
 pub use error::RecoverError;
 pub use old_disk::{Coverage, OldDisk};
 pub use promotion::{Promotion, Survey};

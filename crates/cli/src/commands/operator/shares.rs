@@ -9,8 +9,9 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use conclave_input::{Limit, read_text, split_tokens};
 use conclave_pki::write_private;
-use conclave_seal::operator_share::OperatorShare;
+use conclave_seal::operator_share::{OperatorShare, PREFIX};
 use zeroize::Zeroizing;
 
 use super::recipient::Recipient;
@@ -23,34 +24,35 @@ const SHARE_BYTES_MAX: usize = 4096;
 pub(super) const TYPING_ERRORS_MAX: u32 = 5;
 
 /// The file beside new shares with their domain id.
-pub(super) const DOMAIN_ID_FILE: &str = "domain-id";
+pub(crate) const DOMAIN_ID_FILE: &str = "domain-id";
 
 const SHARE_HINT: &str = "give a file that `conclave operator init` wrote";
+const SHARE_FILE: Limit = Limit::new("a share", SHARE_BYTES_MAX).with_hint(SHARE_HINT);
 
 /// The number and the destination of new operator shares.
 #[derive(Debug, Args)]
-pub(super) struct NewSharesArgs {
+pub(crate) struct NewSharesArgs {
     /// Generate M operator shares, of which any K unseal a node.
     #[arg(long, value_name = "K-of-M", default_value = "3-of-5")]
-    pub(super) shares: ShareScheme,
+    pub(crate) shares: ShareScheme,
     /// The directory for the share files: operator-share-1 and so on.
     #[arg(long, value_name = "DIR", required = true)]
     shares_out: Option<PathBuf>,
     /// Encrypt the shares with age: operator-share-1.age to the first recipient, and so on. Give
     /// one recipient for each share, or none.
     #[arg(long = "recipient", value_name = "age1…")]
-    pub(super) recipients: Vec<Recipient>,
+    pub(crate) recipients: Vec<Recipient>,
 }
 
 impl NewSharesArgs {
     /// The value of `--shares-out`, which clap requires whenever shares are generated.
-    pub(super) fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         self.shares_out.as_deref().unwrap_or(Path::new("."))
     }
 }
 
 /// Creates the directory and returns the paths for the shares. Fails if a file already exists.
-pub(super) fn share_paths(new_shares: &NewSharesArgs) -> Result<Vec<PathBuf>, CliError> {
+pub(crate) fn share_paths(new_shares: &NewSharesArgs) -> Result<Vec<PathBuf>, CliError> {
     let (NewSharesArgs { shares, recipients, .. }, dir) = (new_shares, new_shares.dir());
     let given = recipients.len();
     if given != 0 && u32::try_from(given) != Ok(shares.total) {
@@ -73,7 +75,7 @@ pub(super) fn share_paths(new_shares: &NewSharesArgs) -> Result<Vec<PathBuf>, Cl
     Ok(paths)
 }
 
-pub(super) fn write_shares(
+pub(crate) fn write_shares(
     paths: &[PathBuf],
     shares: Vec<String>,
     recipients: &[Recipient],
@@ -99,7 +101,7 @@ pub(super) fn write_shares(
 /// Saves the *domain id* that belongs to new shares. Clients authenticate the cluster by the id.
 /// After a failed commit, only this file is a safe source of the id, because an impostor can write
 /// error messages.
-pub(super) fn write_domain_id(new_shares: &NewSharesArgs, domain_id: &str) -> Result<(), CliError> {
+pub(crate) fn write_domain_id(new_shares: &NewSharesArgs, domain_id: &str) -> Result<(), CliError> {
     let path = new_shares.dir().join(DOMAIN_ID_FILE);
     crate::files::write_output(Some(&path), format!("{domain_id}\n").as_bytes(), 0o644)
 }
@@ -167,19 +169,44 @@ pub(super) fn prompt_for_share(number: impl Display) -> Result<Zeroizing<String>
     let typed = tokio::task::block_in_place(|| rpassword::prompt_password(prompt));
     let failed = |source| CliError::File { verb: "read", path: "the terminal".into(), source };
     let typed = Zeroizing::new(typed.map_err(failed)?);
-    Ok(Zeroizing::new(typed.trim().to_owned()))
+    // The caller explains a malformed share, and prompts again.
+    Ok(restore_share(&typed).unwrap_or_else(|_| Zeroizing::new(typed.trim().to_owned())))
 }
 
 /// Reads and decodes a share, to sign with the share on this machine.
 pub(crate) fn parse_share(path: &Path) -> Result<OperatorShare, CliError> {
-    OperatorShare::from_text(&read_share(path)?)
-        .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
+    let text = read_share_file(path)?;
+    let share = OperatorShare::from_text(&restore_share(&text).map_err(unusable(path))?);
+    share.map_err(|error| unusable(path)(error.to_string()))
 }
 
+/// Reads the clean text of a share, for a node. Only here is the file of a mistyped share known.
+/// The exit code is that of a node's refusal.
 pub(crate) fn read_share(path: &Path) -> Result<Zeroizing<String>, CliError> {
-    let bytes = files::read_input(Some(path), SHARE_BYTES_MAX, SHARE_HINT)?;
-    match std::str::from_utf8(&bytes).map(str::trim) {
-        Ok(text) if !text.is_empty() => Ok(Zeroizing::new(text.to_owned())),
-        _ => Err(CliError::Usage(format!("{} holds no share; {SHARE_HINT}", path.display()))),
+    let refused = |problem| CliError::NotDone(format!("{}: {problem}", path.display()));
+    let text = restore_share(&read_share_file(path)?).map_err(refused)?;
+    OperatorShare::from_text(&text).map_err(|error| refused(error.to_string()))?;
+    Ok(text)
+}
+
+fn read_share_file(path: &Path) -> Result<Zeroizing<String>, CliError> {
+    let text = read_text(path, SHARE_FILE)?;
+    if text.trim().is_empty() {
+        return Err(CliError::Usage(format!("{} holds no share; {SHARE_HINT}", path.display())));
     }
+    Ok(text)
+}
+
+/// Undoes the wrapping of a mail program, and the groups of a person who retyped the share.
+fn restore_share(text: &str) -> Result<Zeroizing<String>, String> {
+    let shares = split_tokens(text, &[PREFIX]);
+    let mut shares = shares.map_err(|error| format!("this is not an operator share: {error}"))?;
+    match shares.len() {
+        1 => Ok(shares.remove(0)),
+        count => Err(format!("these are {count} shares; give each share in a file of its own")),
+    }
+}
+
+fn unusable(path: &Path) -> impl Fn(String) -> CliError {
+    move |problem| CliError::Usage(format!("{}: {problem}", path.display()))
 }

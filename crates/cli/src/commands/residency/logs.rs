@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use conclave_audit::export::LineParser;
 use conclave_audit::export::{Header, Line};
 use conclave_audit::residency::{DomainHistory, DomainLog, Moment};
 use conclave_audit::{Expectation, ExpectationError, Report, Verifier, VerifierKey};
@@ -68,11 +69,11 @@ impl LogReaders {
     }
 
     pub(super) fn read_files(&mut self, paths: &[PathBuf]) -> Result<(), CliError> {
-        let mut current = 0;
+        let (mut current, mut parser) = (0, LineParser::default());
         for path in paths {
             let read = read_export(path, |bytes| {
                 // The verifier names the defect.
-                let Ok(line) = Line::parse(bytes) else {
+                let Ok(line) = parser.parse(bytes) else {
                     return Ok(self.0[current].reader.verifier.push(bytes)?);
                 };
                 if let Line::Header(header) = &line {

@@ -278,9 +278,8 @@ impl Check {
             let Some(Ok(id)) = facts.list("GrantId").first().map(|id| GrantId::parse(id)) else {
                 return Ok(None);
             };
-            let grant =
-                txn.reads.grant(id)?.filter(|it| it.key == key && may_retire(it, &identities));
-            return Ok(grant.map(|grant| grant.id));
+            let grant = txn.reads.grant_of_key(key, id)?.filter(|it| may_retire(it, &identities));
+            return Ok(grant.map(|grant| grant.public_id()));
         }
         let context = facts.encryption_context();
         let child = Grant {

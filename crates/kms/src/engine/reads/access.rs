@@ -157,7 +157,7 @@ impl Reads<'_> {
                     && is_wanted(&grant)
                 {
                     self.guards.insert(record, Some(guard));
-                    return Ok(Some(grant.id));
+                    return Ok(Some(grant.public_id()));
                 }
             }
         }

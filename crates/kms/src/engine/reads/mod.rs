@@ -20,7 +20,10 @@
 mod access;
 mod certificates;
 mod links;
+mod migrated_grants;
 mod residency;
+
+pub use migrated_grants::migrated_grant_suffix;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -12,6 +12,8 @@ use crate::model::key_ref::KeyId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GrantRecord {
     pub(crate) id: GrantId,
+    /// The id of a migrated grant in format 1.
+    pub(crate) former_id: Option<GrantId>,
     pub(crate) key: KeyId,
     pub(crate) name: Option<String>,
     /// An ARN.
@@ -32,6 +34,9 @@ impl GrantRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
         let stored = record::Grant::decode(plaintext.expose())?;
         let id = stored.id.as_slice().try_into().map_err(|_| RecordError::Id)?;
+        let former_id =
+            (!stored.former_id.is_empty()).then(|| stored.former_id.as_slice().try_into());
+        let former_id = former_id.transpose().map_err(|_| RecordError::Id)?;
         let operation = |name: &String| {
             let known = GrantOperation::ALL.iter().copied().find(|known| known.name() == name);
             known.ok_or_else(|| RecordError::GrantOperation { found: name.clone() })
@@ -40,6 +45,7 @@ impl GrantRecord {
         let given = |text: String| Some(text).filter(|text| !text.is_empty());
         Ok(Self {
             id: GrantId::new(id),
+            former_id: former_id.map(GrantId::new),
             key: decode_key_id(&stored.key_id)?,
             name: given(stored.name),
             grantee: stored.grantee,
@@ -52,6 +58,11 @@ impl GrantRecord {
         })
     }
 
+    /// The id in requests, responses and audit entries.
+    pub(crate) fn public_id(&self) -> GrantId {
+        self.former_id.unwrap_or(self.id)
+    }
+
     pub(crate) fn encode(&self) -> Secret {
         Secret::from_vec(self.to_stored().encode_to_vec())
     }
@@ -60,8 +71,8 @@ impl GrantRecord {
     /// caller. CreateGrant compares grants by these bytes, and derives the id of a named grant from
     /// them.
     pub(crate) fn encode_parameters(&self) -> Vec<u8> {
-        let (id, issuer, created_ms) = Default::default();
-        record::Grant { id, issuer, created_ms, ..self.to_stored() }.encode_to_vec()
+        let (id, former_id, issuer, created_ms) = Default::default();
+        record::Grant { id, former_id, issuer, created_ms, ..self.to_stored() }.encode_to_vec()
     }
 
     fn to_stored(&self) -> record::Grant {
@@ -77,6 +88,7 @@ impl GrantRecord {
             issuer: self.issuer.clone(),
             created_ms: self.created_ms,
             source_arn: String::new(),
+            former_id: self.former_id.map(|id| id.bytes().to_vec()).unwrap_or_default(),
         }
     }
 }
@@ -91,6 +103,7 @@ mod tests {
         let pair = |key: &str, value: &str| vec![(key.to_owned(), value.to_owned())];
         let grant = GrantRecord {
             id: GrantId::new([0x11; 16]),
+            former_id: None,
             key: KeyId::new([0x22; 16]),
             name: Some("n".to_owned()),
             grantee: "g".to_owned(),
@@ -114,5 +127,13 @@ mod tests {
         );
         assert_eq!(hex::encode(grant.encode_parameters()), key_to_subset);
         assert_eq!(GrantRecord::decode(&encoded).unwrap(), grant);
+
+        let migrated = GrantRecord { former_id: Some(GrantId::new([0x33; 16])), ..grant };
+        assert_eq!(
+            migrated.encode().expose(),
+            [encoded.expose(), &[0x62, 16], &[0x33; 16]].concat()
+        );
+        assert_eq!(hex::encode(migrated.encode_parameters()), key_to_subset);
+        assert_eq!(GrantRecord::decode(&migrated.encode()).unwrap(), migrated);
     }
 }

@@ -6,6 +6,7 @@
 mod alias;
 mod approval;
 mod certificate_entry;
+mod check;
 mod encoding;
 mod grant;
 mod key;
@@ -19,6 +20,7 @@ pub(crate) use approval::ApprovalRecord;
 pub(crate) use certificate_entry::{
     entry_after_use, entry_kind, entry_lineage, entry_record_id, new_certificate_entry,
 };
+pub use check::check_record;
 pub use encoding::RecordError;
 pub(crate) use encoding::{stored_tags, tag_pairs};
 pub(crate) use grant::GrantRecord;

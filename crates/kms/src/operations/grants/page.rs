@@ -47,7 +47,7 @@ fn list_entry(grant: &GrantRecord, domain: &DomainInfo) -> v1::GrantListEntry {
     });
     v1::GrantListEntry {
         key_id: domain.key_arn(grant.key),
-        grant_id: grant.id.to_string(),
+        grant_id: grant.public_id().to_string(),
         name: grant.name.clone(),
         creation_date_ms: grant.created_ms,
         grantee_principal: grant.grantee.clone(),

@@ -178,7 +178,8 @@ impl WriteOperation for ReplicateKey {
 
 /// Refuses a single-region key, and a domain whose nodes may not know links.
 pub(super) fn check_multi_region(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
-    if !key.multi_region {
+    // A key from format 1 may have the flag without such an id, which a linked domain requires.
+    if !key.multi_region || !key.id.is_multi_region() {
         return Err(Refusal::NotPrimary { arn: txn.domain.key_arn(key.id) }.into());
     }
     if txn.reads.has_links_level()? { Ok(()) } else { Err(LinkRefusal::TooEarly.into()) }

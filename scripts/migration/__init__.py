@@ -1,0 +1,1 @@
+"""Makes and checks the fixture for `conclave migrate`."""
