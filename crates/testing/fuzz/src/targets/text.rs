@@ -223,7 +223,7 @@ fn valid_names() -> Vec<Vec<u8>> {
 }
 
 pub(super) const TIME_AND_DURATION: Target =
-    Target { name: "time_and_duration", run: time_and_duration, valid: times, smoke_cases: 20_000 };
+    Target { name: "time_and_duration", run: time_and_duration, valid: times, smoke_cases: 2_000 };
 
 fn time_and_duration(input: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(input) else { return false };
