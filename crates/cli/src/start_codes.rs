@@ -15,11 +15,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::{fs, io};
+use std::sync::OnceLock;
 
 use clap::Args;
 use conclave_client::{Client, ClientError, Reply};
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
+use conclave_input::{InputError, Limit, read_text};
 use conclave_pki::NodeName;
 use conclave_proto::v1::{
     CommitInitRequest, CommitOperatorSharesRequest, DealtOperatorShares, GetStartKeysRequest,
@@ -29,14 +30,16 @@ use conclave_proto::v1::{
 use conclave_seal::StartCode;
 use conclave_seal::start_code::{Method, SHARE_SEPARATOR, encrypt_request};
 use prost::Message;
+use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use crate::{error::CliError, files};
+use crate::{error::CliError, files::skipped};
 
 /// The default of the setting `start_code_file`.
 pub(crate) const NODE_FILE: &str = "/run/conclave/start-code";
-/// A node's file has one line, with a name of at most 63 bytes and a code of 29 bytes.
-const NODE_FILE_BYTES_MAX: usize = 256;
+/// A line has a name of at most 63 bytes and a code of 29 bytes. People append to such files.
+const FILE_BYTES_MAX: usize = 1 << 20;
+const FILE: Limit = Limit::new("a file of start codes", FILE_BYTES_MAX);
 
 const NO_START_KEYS: &str = "the node does not send its start keys. Use a client certificate. If the node waits with a join \
     token, take `join_token` out of its configuration and start it again. Otherwise another machine may answer in its place";
@@ -60,6 +63,66 @@ pub(crate) struct StartCodes {
         hide_env_values = true
     )]
     files: Vec<PathBuf>,
+    /// The files are read once, because a file may be a pipe.
+    #[arg(skip)]
+    saved: OnceLock<SavedCodes>,
+}
+
+/// The content of the files with start codes.
+#[derive(Clone, Debug, Default)]
+struct SavedCodes {
+    /// A later line overrides an earlier line, so people can append after a restart.
+    codes: BTreeMap<NodeName, StartCode>,
+    /// The unusable files and lines. A command goes on, because other nodes' codes may suffice.
+    problems: Vec<String>,
+}
+
+impl SavedCodes {
+    fn read(files: &[PathBuf]) -> Self {
+        let mut saved = Self::default();
+        for file in files {
+            match read_text(file, FILE) {
+                Ok(text) => saved.add(file, &text),
+                // The default is absent or closed unless the command runs on a node.
+                Err(InputError::Io { .. }) if file == Path::new(NODE_FILE) => {}
+                Err(error) => saved.problems.push(error.to_string()),
+            }
+        }
+        saved.problems.iter().for_each(|problem| skipped::warn(problem));
+        saved
+    }
+
+    fn add(&mut self, file: &Path, text: &str) {
+        let mut wrong_lines = Vec::new();
+        for (number, line) in (1..).zip(printed_json_as_lines(text).lines().map(str::trim)) {
+            match line.parse() {
+                Ok(NamedCode { name, code }) => {
+                    self.codes.insert(name, code);
+                }
+                Err(_) if line.is_empty() || line.starts_with('#') => {}
+                Err(_) => wrong_lines.push(number),
+            }
+        }
+        if let Some(first) = wrong_lines.first() {
+            self.problems.push(format!(
+                "{}: line {first} is not NAME CODE, and is ignored (such lines: {})",
+                file.display(),
+                wrong_lines.len()
+            ));
+        }
+    }
+}
+
+/// Converts the output of `conclave node start-code --output json`, and keeps any other text.
+fn printed_json_as_lines(text: &str) -> String {
+    #[derive(Deserialize)]
+    struct Printed {
+        name: String,
+        start_code: String,
+    }
+    let objects = serde_json::Deserializer::from_str(text).into_iter::<Printed>();
+    let lines = objects.map(|object| object.map(|it| format!("{} {}\n", it.name, it.start_code)));
+    lines.collect::<Result<_, _>>().unwrap_or_else(|_| text.to_owned())
 }
 
 /// `NAME=CODE` from the command line, or `NAME CODE` from a node's file.
@@ -77,17 +140,17 @@ impl NamedCode {
     pub(crate) fn read(file: &Path) -> Result<Self, CliError> {
         const HINT: &str = "give --file with the start_code_file of the node's configuration";
         let path = file.display();
-        let bytes = match files::read_input(Some(file), NODE_FILE_BYTES_MAX, HINT) {
-            Err(CliError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+        let text = match read_text(file, FILE.with_hint(HINT)) {
+            Err(error) if error.is_not_found() => {
                 return Err(CliError::NotDone(format!(
                     "{path} does not exist: the node has not started, or waits with a join token. Otherwise {HINT}"
                 )));
             }
             read => read?,
         };
-        let text = String::from_utf8_lossy(&bytes);
-        let line = text.trim_start_matches('\u{feff}').trim();
-        line.parse().map_err(|_| CliError::Usage(format!("{path} holds no start code; {HINT}")))
+        text.trim()
+            .parse()
+            .map_err(|_| CliError::Usage(format!("{path} holds no start code; {HINT}")))
     }
 }
 
@@ -95,9 +158,9 @@ impl FromStr for NamedCode {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (name, code) = text.split_once(['=', ' ']).ok_or("write NAME=CODE")?;
+        let (name, code) = text.split_once(['=', ' ', '\t', '\u{a0}']).ok_or("write NAME=CODE")?;
         let name = name.parse().map_err(|error: conclave_pki::NameError| error.to_string())?;
-        let code = code.parse();
+        let code = code.trim_start().trim_start_matches('=').parse();
         Ok(Self {
             name,
             code: code
@@ -108,19 +171,18 @@ impl FromStr for NamedCode {
 
 impl StartCodes {
     pub(crate) fn from_files(files: Vec<PathBuf>) -> Self {
-        Self { given: Vec::new(), files }
+        Self { given: Vec::new(), files, saved: OnceLock::new() }
     }
 
     /// Returns all start codes by node name. `--start-code` overrides the files.
     pub(crate) fn all(&self) -> BTreeMap<NodeName, StartCode> {
-        let mut codes = BTreeMap::new();
-        // Unreadable files are normal: the node runs on another machine, or has not started yet.
-        for text in self.files.iter().filter_map(|file| fs::read_to_string(file).ok()) {
-            let lines = text.lines().filter_map(|line| line.trim().parse().ok());
-            codes.extend(lines.map(|NamedCode { name, code }| (name, code)));
-        }
+        let mut codes = self.saved().codes.clone();
         codes.extend(self.given.iter().map(|it| (it.name.clone(), it.code.clone())));
         codes
+    }
+
+    fn saved(&self) -> &SavedCodes {
+        self.saved.get_or_init(|| SavedCodes::read(&self.files))
     }
 
     /// Returns the start code of the node `name`.
@@ -130,8 +192,10 @@ impl StartCodes {
     pub(crate) fn get(&self, name: &str) -> Result<StartCode, CliError> {
         let found = self.all().into_iter().find(|(known, _)| known.as_ref() == name);
         found.map(|(_, code)| code).ok_or_else(|| {
+            let problems: String =
+                self.saved().problems.iter().map(|problem| format!(". Also: {problem}")).collect();
             CliError::Usage(format!(
-                "the start code of {name} is not known here; read it on that machine, in /run/conclave/start-code or the configured start_code_file, and give --start-code {name}=CODE"
+                "the start code of {name} is not known here; read it on that machine, in /run/conclave/start-code or the configured start_code_file, and give --start-code {name}=CODE{problems}"
             ))
         })
     }

@@ -56,6 +56,17 @@ pub enum ClientError {
         /// The size of the plaintext.
         bytes: usize,
     },
+    /// Every node would refuse the request unread, so nothing was sent.
+    #[error(
+        "the request is larger than {bytes_max} bytes, the limit for a request: it has {bytes}. \
+         Nothing was sent; shorten the policies, tags or other values"
+    )]
+    RequestTooLarge {
+        /// The size of the encoded request.
+        bytes: usize,
+        /// The limit of the service.
+        bytes_max: usize,
+    },
     /// No endpoints were given.
     #[error(
         "no endpoints; set CONCLAVE_ENDPOINTS or --endpoints to the API addresses of the nodes"
@@ -77,6 +88,7 @@ impl ClientError {
             Self::OutcomeUnknown { .. } => "OutcomeUnknown",
             Self::Unreachable { .. } => "Unreachable",
             Self::PlaintextTooLarge { .. } => "PlaintextTooLarge",
+            Self::RequestTooLarge { .. } => "RequestTooLarge",
             Self::NoEndpoints | Self::Endpoint(_) | Self::Tls(_) => "Configuration",
         }
     }

@@ -23,7 +23,7 @@ use crate::{
     call::Client,
     channel::AttemptChannel,
     error::{ClientError, EndpointFailure},
-    limits::{MESSAGE_BYTES_MAX, PLAINTEXT_BYTES_MAX},
+    limits::{MESSAGE_BYTES_MAX, PLAINTEXT_BYTES_MAX, REQUEST_BYTES_MAX},
     reply::Reply,
     retry::CallKind,
     stream::ItemStream,
@@ -220,6 +220,7 @@ impl Client {
         let path = PathAndQuery::try_from(format!("/{service}/{method}"));
         let path = path.expect("names of services and methods are plain words");
         async move {
+            check_size(service, message.len())?;
             let send = |channel: AttemptChannel, message| channel.unary(path.clone(), message);
             match FOR_SEALED_NODES.contains(&method) && !self.only_open {
                 true => self.allow_sealed().call(kind, message, send).await,
@@ -237,6 +238,7 @@ impl Client {
         &self,
         request: v1::ListAuditRequest,
     ) -> Result<Reply<ItemStream<v1::ListAuditResponse>>, ClientError> {
+        check_size(v1::audit_server::SERVICE_NAME, request.encoded_len())?;
         let reply = self.call(CallKind::Read, request, |channel, request| async move {
             audit(channel).list(request).await
         });
@@ -284,6 +286,12 @@ impl Client {
         });
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))
     }
+}
+
+/// A node resets an oversized request, and after a reset the outcome would count as unknown.
+fn check_size(service: &str, bytes: usize) -> Result<(), ClientError> {
+    let bytes_max = REQUEST_BYTES_MAX * if service == aws_server::SERVICE_NAME { 2 } else { 1 };
+    if bytes > bytes_max { Err(ClientError::RequestTooLarge { bytes, bytes_max }) } else { Ok(()) }
 }
 
 fn audit(channel: AttemptChannel) -> AuditClient<AttemptChannel> {

@@ -15,6 +15,7 @@ use crate::clock::CallClock;
 use crate::description::{TokenDescription, describe};
 use crate::error::{HsmError, classify_error};
 use crate::module::Module;
+use crate::pin::PinReadings;
 use crate::session::TokenSession;
 use crate::settings::Settings;
 use crate::wrapping::WrapMechanism;
@@ -38,12 +39,13 @@ impl Connector {
     }
 
     /// Loads and initializes the module, finds the token, chooses the mechanism and logs in. Reads
-    /// the PIN again on every call, and attempts at most one login.
+    /// the PIN again on every call, and attempts one login. A second attempt follows only for a file
+    /// with two readings, and never as the last attempt that the token allows.
     ///
     /// # Errors
     /// [`HsmError`]. After [`HsmError::PinRefused`], no login is attempted until the PIN changes.
     pub fn connect(&mut self) -> Result<TokenSession, HsmError> {
-        let pin = self.settings.pin.read()?;
+        let PinReadings { likely: pin, other } = self.settings.pin.readings()?;
         if self.refused.as_ref().is_some_and(|refused| refused.ct_eq(pin.expose())) {
             return Err(self.pin_refused());
         }
@@ -53,7 +55,21 @@ impl Connector {
         self.check_pin_state(&info, &description)?;
         let mechanism = self.choose_mechanism(&module, slot)?;
         let session = self.clock.call(|| module.library().open_rw_session(slot))?;
-        self.log_in(&session, pin)?;
+        match (self.log_in(&session, &pin), other) {
+            (Ok(()), _) => {}
+            (Err(HsmError::PinRefused { .. }), other) => {
+                self.refused = Some(pin);
+                let other = other.ok_or_else(|| self.pin_refused())?;
+                self.check_pin_state(&module.find(&self.settings.token)?.1, &description)?;
+                self.log_in(&session, &other)?;
+                warn!(
+                    source = %self.settings.pin,
+                    "the PIN file is ambiguous, which costs a failed login each time; remove blank lines from the file, or use a PIN without a byte order mark"
+                );
+            }
+            (Err(error), _) => return Err(error),
+        }
+        self.refused = None;
         Ok(TokenSession::new(
             session,
             module,
@@ -103,20 +119,14 @@ impl Connector {
         })
     }
 
-    fn log_in(&mut self, session: &Session, pin: Secret) -> Result<(), HsmError> {
+    fn log_in(&self, session: &Session, pin: &Secret) -> Result<(), HsmError> {
         let raw = RawAuthPin::new(Box::new(pin.expose().to_vec()));
         match self.clock.time(|| session.login_with_raw(UserType::User, &raw)) {
-            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
-                self.refused = None;
-                Ok(())
-            }
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(()),
             Err(Error::Pkcs11(
                 RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange,
                 _,
-            )) => {
-                self.refused = Some(pin);
-                Err(self.pin_refused())
-            }
+            )) => Err(self.pin_refused()),
             Err(error) => Err(classify_error(&error)),
         }
     }

@@ -3,16 +3,18 @@
 //! The PIN is read for every new session and wiped after the login, so a corrected file takes
 //! effect without a restart.
 
-use std::fs::File;
-use std::io::Read;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use conclave_crypto::Secret;
+use conclave_input::{Input, InputError, Limit, decode_verbatim};
 use zeroize::Zeroizing;
 
 /// The maximum length of a PIN, in bytes. The PIN of a cloud HSM is `user:password`.
 pub const PIN_LEN_MAX: usize = 255;
+
+/// Room for the longest PIN in UTF-16, with blank lines.
+const PIN_FILE_BYTES_MAX: usize = 1024;
+const PIN_FILE: Limit = Limit::new("a PIN file", PIN_FILE_BYTES_MAX);
 
 /// The environment variable with the directory of a systemd service's credentials.
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
@@ -20,7 +22,7 @@ const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
 /// The location of the PIN. Never contains the PIN itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PinSource {
-    /// A file that is not world-accessible. A single trailing line break is ignored.
+    /// A file that is not world-accessible. A byte order mark and the last line break are ignored.
     File(PathBuf),
     /// An environment variable. Every user with access to `/proc/PID/environ` can read the PIN.
     Env(String),
@@ -44,14 +46,22 @@ pub enum PinError {
         "systemd passed no credentials; add LoadCredential={name}:/path to the unit (seal.pkcs11.pin_credential)"
     )]
     NoCredentials { name: String },
-    /// A long file is only read to just beyond the limit, so `found` may be less than the file's
-    /// size.
     #[error(
         "the PIN has {found} bytes, but must have 1 to {PIN_LEN_MAX}; check the PIN source in seal.pkcs11"
     )]
     Length { found: usize },
-    #[error("the PIN is not UTF-8 text; check that the right file was given")]
+    #[error("the PIN is not UTF-8 or UTF-16 text; check that the right file was given")]
     NotText,
+    #[error("{0}")]
+    TooLarge(String),
+}
+
+/// A PIN, and the second meaning of an ambiguous file.
+pub(crate) struct PinReadings {
+    pub(crate) likely: Secret,
+    /// A byte order mark or a blank line is usually an editor's work, but may be part of the PIN.
+    /// Only the token can tell.
+    pub(crate) other: Option<Secret>,
 }
 
 impl PinSource {
@@ -60,12 +70,16 @@ impl PinSource {
     /// # Errors
     /// If the source is missing or world-accessible, or contains no valid PIN.
     pub fn read(&self) -> Result<Secret, PinError> {
+        Ok(self.readings()?.likely)
+    }
+
+    pub(crate) fn readings(&self) -> Result<PinReadings, PinError> {
         match self {
             Self::File(path) => from_file(path),
             Self::Env(name) => {
                 let text = std::env::var(name).map(Zeroizing::new);
                 let text = text.map_err(|_| PinError::NotInEnvironment { name: name.clone() })?;
-                validate(text.as_bytes())
+                Ok(PinReadings { likely: validate(&text)?, other: None })
             }
             Self::Credential(name) => match std::env::var_os(CREDENTIALS_DIRECTORY) {
                 Some(dir) => from_file(&Path::new(&dir).join(name)),
@@ -85,31 +99,30 @@ impl std::fmt::Display for PinSource {
     }
 }
 
-fn from_file(path: &Path) -> Result<Secret, PinError> {
-    let failed =
-        |error: std::io::Error| PinError::Read { path: path.to_owned(), reason: error.to_string() };
-    let file = File::open(path).map_err(failed)?;
-    let mode = file.metadata().map_err(failed)?.mode() & 0o777;
-    if mode & 0o007 != 0 {
-        return Err(PinError::WorldAccessible { path: path.to_owned(), mode });
-    }
-    // Reserve room for the longest PIN, a line break and an excess byte, because a growing buffer
-    // leaves copies in memory.
-    let limit = PIN_LEN_MAX + 3;
-    let mut bytes = Zeroizing::new(Vec::with_capacity(limit));
-    file.take(limit as u64).read_to_end(&mut bytes).map_err(failed)?;
-    let line = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
-    validate(line.strip_suffix(b"\r").unwrap_or(line))
+fn from_file(path: &Path) -> Result<PinReadings, PinError> {
+    let read = Input::open_private(path).and_then(|input| input.bytes(PIN_FILE));
+    let saved = read.map_err(|error| match error {
+        InputError::Io { path, source } => PinError::Read { path, reason: source.to_string() },
+        InputError::OpenToAll { path, mode } => PinError::WorldAccessible { path, mode },
+        other => PinError::TooLarge(other.to_string()),
+    })?;
+    let decoded = decode_verbatim(&saved).map_err(|_| PinError::NotText)?;
+    let clean = decoded.trim_end_matches(['\r', '\n']);
+    let literal = str::from_utf8(&saved).map_or(clean, |text| {
+        let line = text.strip_suffix('\n').unwrap_or(text);
+        line.strip_suffix('\r').unwrap_or(line)
+    });
+    let has_mark = decoded.len() != saved.len();
+    let (likely, other) = if has_mark { (clean, literal) } else { (literal, clean) };
+    let other = validate(other).ok().filter(|_| other != likely);
+    Ok(PinReadings { likely: validate(likely)?, other })
 }
 
-fn validate(bytes: &[u8]) -> Result<Secret, PinError> {
-    if bytes.is_empty() || bytes.len() > PIN_LEN_MAX {
-        return Err(PinError::Length { found: bytes.len() });
+fn validate(pin: &str) -> Result<Secret, PinError> {
+    if pin.is_empty() || pin.len() > PIN_LEN_MAX {
+        return Err(PinError::Length { found: pin.len() });
     }
-    if std::str::from_utf8(bytes).is_err() {
-        return Err(PinError::NotText);
-    }
-    Ok(Secret::copy_from(bytes))
+    Ok(Secret::copy_from(pin.as_bytes()))
 }
 
 #[cfg(test)]
@@ -140,9 +153,23 @@ mod tests {
     }
 
     #[test]
+    fn only_an_ambiguous_file_has_a_second_reading() {
+        for (saved, likely, other) in [
+            (&b" 1\r2\0\r\n"[..], " 1\r2\0", None),
+            (b"\xff\xfe1\x002\0\r\0\n\0", "12", None),
+            (b"\xef\xbb\xbf12\r\n", "12", Some("\u{feff}12")),
+            (b"12\n\n", "12\n", Some("12")),
+        ] {
+            let readings = from_file(file(saved, 0o600).path()).unwrap();
+            assert_eq!(readings.likely.expose(), likely.as_bytes());
+            assert_eq!(readings.other.as_ref().map(Secret::expose), other.map(str::as_bytes));
+        }
+    }
+
+    #[test]
     fn an_invalid_pin_is_refused() {
         assert!(matches!(read(b"\n", 0o600), Err(PinError::Length { found: 0 })));
-        assert!(matches!(read(&[b'7'; 9000], 0o600), Err(PinError::Length { .. })));
+        assert!(matches!(read(&[b'7'; 9000], 0o600), Err(PinError::TooLarge(_))));
         assert!(matches!(read(&[b'7'; PIN_LEN_MAX + 1], 0o600), Err(PinError::Length { .. })));
         assert!(matches!(read(&[0xff; 4], 0o600), Err(PinError::NotText)));
         assert!(matches!(read(b"1234", 0o644), Err(PinError::WorldAccessible { mode: 0o644, .. })));

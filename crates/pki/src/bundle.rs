@@ -1,5 +1,6 @@
 //! CA bundles: several CA certificates of a cluster in a single file, for CA rotation.
 
+use conclave_input::pem_text;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
 
@@ -7,7 +8,6 @@ use crate::{
     identity::{self, IdentityError},
     inspect::{PEM_ADVICE, count_unread_certificates},
     name::ClusterName,
-    pem_text::pem_text,
 };
 
 /// The maximum size of a bundle. Every handshake may try every CA.

@@ -2,16 +2,14 @@
 
 use std::{
     fs::{File, OpenOptions},
-    io::{self, Read, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
+use conclave_input::{Input, InputError};
 use thiserror::Error;
 use zeroize::Zeroizing;
-
-/// The size limit for reading. A certificate chain has only a few kilobytes.
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Creates and syncs a file readable only by the owner (mode 0600).
 ///
@@ -37,19 +35,11 @@ pub enum FileError {
     #[error("{} exists already and was left as it is; move it away or choose another path", .0.display())]
     Exists(PathBuf),
     /// A system call failed.
-    #[error("cannot {verb} {}: {source}; check the path and its permissions", path.display())]
-    Io {
-        /// Either "read" or "write".
-        verb: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
-    /// Larger than any certificate or key file.
-    #[error("{} is larger than {FILE_BYTES_MAX} bytes; it is not a PEM file of certificates or a key", .0.display())]
-    TooLarge(PathBuf),
-    /// A private key is accessible to every user of the machine.
-    #[error("the private key {} is open to every user (mode {mode:03o}); run `chmod 600` on it", path.display())]
-    OpenToAll { path: PathBuf, mode: u32 },
+    #[error("cannot write {}: {source}; check the path and its permissions", path.display())]
+    Write { path: PathBuf, source: io::Error },
+    /// The file is unreadable, too large, not text, or a key that every user can open.
+    #[error(transparent)]
+    Read(#[from] InputError),
 }
 
 fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
@@ -58,7 +48,7 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             return Err(FileError::Exists(path.to_owned()));
         }
-        Err(error) => return Err(io_error("write", path, error)),
+        Err(error) => return Err(write_error(path, error)),
     };
     let written = file
         .write_all(bytes)
@@ -67,7 +57,7 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
     written.map_err(|error| {
         // Leave no partial key behind. If the removal fails too, the write error matters more.
         let _ = std::fs::remove_file(path);
-        io_error("write", path, error)
+        write_error(path, error)
     })
 }
 
@@ -79,45 +69,29 @@ fn parent_dir(path: &Path) -> &Path {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    let file = File::open(path).map_err(|error| io_error("read", path, error))?;
-    read_open(path, &file)
+    read_pem(Input::open(path)?)
 }
 
-/// Reads a private key, and rejects a file accessible to every user. Group access is allowed,
-/// because orchestrators use groups to mount secrets.
+/// Reads a PEM file with a private key.
 ///
 /// # Errors
 /// If the file cannot be read, is too large, or is accessible to every user.
 pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    let file = File::open(path).map_err(|error| io_error("read", path, error))?;
-    let metadata = file.metadata().map_err(|error| io_error("read", path, error))?;
-    let mode = metadata.permissions().mode() & 0o777;
-    if mode & 0o007 != 0 {
-        return Err(FileError::OpenToAll { path: path.to_owned(), mode });
-    }
-    read_open(path, &file)
+    read_pem(Input::open_private(path)?)
 }
 
-fn read_open(path: &Path, file: &File) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    let size = file.metadata().map_err(|error| io_error("read", path, error))?.len();
-    // Allocate the full size now, because a growing buffer leaves copies of the key behind.
-    let capacity = usize::try_from(size.min(FILE_BYTES_MAX) + 1).unwrap_or_default();
-    let mut bytes = Zeroizing::new(Vec::with_capacity(capacity));
-    file.take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| io_error("read", path, error))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(FileError::TooLarge(path.to_owned()));
-    }
-    Ok(bytes)
+fn read_pem(input: Input<'_>) -> Result<Zeroizing<Vec<u8>>, FileError> {
+    Ok(Zeroizing::new(input.pem()?.as_bytes().to_vec()))
 }
 
-fn io_error(verb: &'static str, path: &Path, source: io::Error) -> FileError {
-    FileError::Io { verb, path: path.to_owned(), source }
+fn write_error(path: &Path, source: io::Error) -> FileError {
+    FileError::Write { path: path.to_owned(), source }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     fn mode(path: &Path) -> u32 {
@@ -146,8 +120,11 @@ mod tests {
     fn reading_has_a_limit() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("large.pem");
-        write_public(&path, &vec![b'x'; FILE_BYTES_MAX as usize + 1]).unwrap();
-        assert!(matches!(read(&path), Err(FileError::TooLarge(_))));
-        assert!(matches!(read(&dir.path().join("none")), Err(FileError::Io { .. })));
+        write_public(&path, &vec![b'x'; conclave_input::PEM_FILE.bytes_max + 1]).unwrap();
+        assert!(matches!(read(&path), Err(FileError::Read(InputError::TooLarge { .. }))));
+        assert!(matches!(
+            read(&dir.path().join("none")),
+            Err(FileError::Read(InputError::Io { .. }))
+        ));
     }
 }

@@ -1,12 +1,10 @@
 //! Human-readable certificate summaries for `conclave pki inspect`.
 
+use conclave_input::pem_text;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
 
-use crate::{
-    identity::{self, Identity, IdentityError, hosts, printable, sha256},
-    pem_text::pem_text,
-};
+use crate::identity::{self, Identity, IdentityError, hosts, printable, sha256};
 
 /// The unverified contents of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]

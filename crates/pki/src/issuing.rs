@@ -4,6 +4,7 @@
 //! certificate is the subject of its CA, and the CA may sign no further CA. So every node knows a
 //! certificate of such a CA by the certificate alone, and can demand a record of the issuance.
 
+use conclave_input::pem_text;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -14,7 +15,6 @@ use thiserror::Error;
 use x509_parser::{asn1_rs::Tag, certificate::X509Certificate};
 use zeroize::Zeroizing;
 
-use crate::pem_text;
 use crate::{
     identity::{self, ISSUING_CA_UNIT, Identity, IdentityKind},
     issue::{self, BACKDATED_SECS, CertificateRequest, IssueError, PrivateKeyPem, Validity},

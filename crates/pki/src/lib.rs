@@ -26,11 +26,11 @@ pub mod lineage;
 mod material;
 mod name;
 mod path;
-mod pem_text;
 mod provider;
 mod tls;
 
 pub use bundle::{BundleError, bundle_cas};
+pub use conclave_input::pem_text;
 pub use connection_clock::{ConnectionClock, SENT_HEADER};
 pub use expiry::Expiry;
 pub use files::{FileError, read_private, write_private, write_public};
@@ -47,7 +47,6 @@ pub use material::{
 };
 pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
 pub use path::{CaChainError, ChainError, Flaw, check_ca_chain, mask_certificate};
-pub use pem_text::pem_text;
 pub use tls::config::{
     ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
     peer_server_name, sigv4_server_config,

@@ -16,6 +16,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_crypto::entropy::{Entropy, SeededEntropy};
 use conclave_crypto::hpke::HpkePrivateKey;
 use conclave_crypto::secret::Key;
+use conclave_input::{TokenError, split_tokens};
 use conclave_proto::seal::{self, JoinPeer, SignedApproval};
 use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
@@ -76,12 +77,14 @@ impl JoinToken {
         Zeroizing::new([PREFIX, &encoded].concat())
     }
 
-    /// Parses a file into the token and the approvals.
+    /// Parses a file into the token and the approvals. The lines may be wrapped.
     ///
     /// # Errors
     /// [`JoinTokenError`]. The error never quotes the file.
     pub fn parse(file: &str) -> Result<(Self, Vec<SignedApproval>), JoinTokenError> {
-        let mut lines = file.lines().map(str::trim).filter(|line| !line.is_empty());
+        let lines =
+            split_tokens(file, &[PREFIX, approval::PREFIX]).map_err(JoinTokenError::Text)?;
+        let mut lines = lines.iter().map(|line| line.as_str());
         let token = lines.next().and_then(|line| line.strip_prefix(PREFIX));
         let token = token.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok()).map(Zeroizing::new);
         let token = token.and_then(|bytes| seal::JoinToken::decode(&bytes[..]).ok());
@@ -104,6 +107,8 @@ impl JoinToken {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum JoinTokenError {
+    #[error("the file is not a join token with approvals: {0}")]
+    Text(TokenError),
     #[error("the first line is not a join token; create a new token with `conclave node token`")]
     Token,
     #[error("a line is not an approval; add only complete lines from `conclave operator approve`")]
@@ -132,6 +137,8 @@ mod tests {
         assert!(start_keys.code.matches_keys(keys, &start_keys_again.encrypted_salt));
 
         let text = token.to_text();
+        let wrapped = format!("{}\r\n  {}\r\n", &text[..40], &text[40..]);
+        assert_eq!(JoinToken::parse(&wrapped).unwrap().0.to_text(), text);
         for wrong in ["", "conclave-join-1:AA", &text[1..], &format!("{}\nx", *text)] {
             assert!(JoinToken::parse(wrong).is_err(), "{wrong}");
         }

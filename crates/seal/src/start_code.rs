@@ -124,10 +124,10 @@ impl fmt::Display for StartCode {
 impl FromStr for StartCode {
     type Err = StartCodeError;
 
-    /// Reads a code with or without hyphens, in upper or lower case.
+    /// Reads a code with or without hyphens and spaces, in upper or lower case.
     fn from_str(text: &str) -> Result<Self, StartCodeError> {
-        let code: String =
-            text.trim().chars().filter(|it| *it != '-').map(|it| it.to_ascii_uppercase()).collect();
+        let characters = text.chars().filter(|it| *it != '-' && !it.is_whitespace());
+        let code: String = characters.map(|it| it.to_ascii_uppercase()).collect();
         let is_code = code.len() == LEN && code.bytes().all(|byte| ALPHABET.contains(&byte));
         if is_code { Ok(Self(code)) } else { Err(StartCodeError) }
     }

@@ -1,7 +1,6 @@
 //! Notices files that the next start would refuse, and a disk that is too full for the cache. A
 //! running node has read its files already, and would otherwise look healthy until a restart.
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,21 +17,22 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 
 pub(crate) fn watch_start_files(node: &Arc<Node>, config_path: &Path) {
-    let file = ConfigFile { path: config_path.to_owned(), at_start: fs::read(config_path).ok() };
+    let file =
+        ConfigFile { path: config_path.to_owned(), at_start: Config::read_text(config_path).ok() };
     let context = (Arc::clone(node), Arc::new(file));
     node.tasks.every("check of the start files", INTERVAL, context, check_start_files);
 }
 
 struct ConfigFile {
     path: PathBuf,
-    at_start: Option<Vec<u8>>,
+    at_start: Option<String>,
 }
 
 async fn check_start_files((node, file): (Arc<Node>, Arc<ConfigFile>)) {
     let checked = tokio::task::spawn_blocking(move || {
         let refusal = node.certificates.refusal().filter(|_| !awaits_new_region(&node));
         node.findings.set(FindingKind::TlsFilesRefused, "", refusal);
-        let is_changed = fs::read(&file.path).ok() != file.at_start;
+        let is_changed = Config::read_text(&file.path).ok() != file.at_start;
         let refusal = is_changed.then(|| check_changed_config(&node, &file.path).err());
         node.findings.set(FindingKind::ConfigRefused, "", refusal.flatten());
         node.findings.set(FindingKind::CacheDiskNearlyFull, "", find_full_cache(&node.config));

@@ -12,7 +12,7 @@ use crate::text::{SetupError, parse_toml, refuse};
 const HEADER: &str = "# Written by `conclave cluster configure`. Make lasting changes in the cluster's description.\n";
 const DATA_DIR_DEFAULT: &str = "/var/lib/conclave";
 /// Stands for the node's name in every text of the settings.
-const NAME_PLACEHOLDER: &str = "{node}";
+pub(crate) const NAME_PLACEHOLDER: &str = "{node}";
 /// The setting with the domain id, and its old name.
 const DOMAIN_ID_KEYS: [&str; 2] = ["domain_id", "domain"];
 
@@ -65,7 +65,6 @@ pub fn read_domain_id(config: &str) -> Result<Option<DomainId>, SetupError> {
 /// # Errors
 /// If the text is not TOML, or has a form in which an edit by lines would change other settings.
 pub fn with_domain_id(config: &str, id: DomainId) -> Result<String, SetupError> {
-    let config = config.trim_start_matches('\u{feff}');
     let mut expected: Table = parse_toml(config)?;
     for key in DOMAIN_ID_KEYS {
         expected.remove(key);

@@ -90,6 +90,9 @@ impl SetupFile {
                 "the setup file would have more than {SETUP_BYTES_MAX} bytes; keep only the cluster's CAs in the CA file"
             ));
         }
+        if decode(text.as_bytes(), SETUP_BYTES_MAX)? != text {
+            return refuse("a line of a setting begins with a byte order mark; remove the mark");
+        }
         Ok(text)
     }
 

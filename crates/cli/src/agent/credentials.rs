@@ -5,13 +5,14 @@
 //! cluster does not know this key.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use conclave_aws::AwsError;
 use conclave_aws::sigv4::Signature;
 use conclave_crypto::{Key, Secret, SystemEntropy};
+use conclave_input::{Input, Limit};
 use conclave_proto::v1::AwsRequest;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
@@ -25,7 +26,8 @@ use crate::files::credentials_file;
 /// a file with credentials for AWS or for the cluster.
 pub(crate) const ID: &str = "CONCLAVEAGENTLOCAL00";
 const SECRET_CHARS_MIN: usize = 32;
-const FILE_BYTES_MAX: u64 = 4096;
+const FILE_BYTES_MAX: usize = 1 << 20;
+const FILE: Limit = Limit::new("a file with credentials", FILE_BYTES_MAX);
 
 pub(crate) struct LocalAccessKey {
     secret: Secret,
@@ -98,7 +100,7 @@ fn read_secret(path: &Path) -> Result<Secret, CliError> {
     if found.mode() & 0o027 != 0 {
         return refused("is open to other users; delete the file, and the agent creates a new key");
     }
-    let text = Zeroizing::new(io::read_to_string(file.take(FILE_BYTES_MAX)).map_err(failed)?);
+    let text = Input::from_reader(path, file).text(FILE)?;
     let value = |name: &str| {
         let mut pairs = text.lines().filter_map(|line| line.split_once('='));
         pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use conclave_audit::VerifierKey;
 use conclave_client::Endpoint;
+use conclave_input::{Limit, read_text};
 use conclave_pki::{RegionName, TlsFiles, domain::DomainId};
 use serde::Deserialize;
 
@@ -13,6 +14,7 @@ use crate::{files, output::printable};
 
 /// A profile takes about 400 bytes.
 const FILE_BYTES_MAX: usize = 64 * 1024;
+const FILE: Limit = Limit::new("a file of profiles", FILE_BYTES_MAX);
 
 /// The way to one domain.
 #[derive(Clone)]
@@ -35,9 +37,9 @@ pub(crate) struct Profiles {
 impl Profiles {
     /// Reads and checks the file, but opens no certificate. The error is the message for people.
     pub(crate) fn load(path: &Path) -> Result<Self, String> {
-        let (bytes, _) = files::read_start(Some(path), FILE_BYTES_MAX + 1)
-            .map_err(|error| format!("the profiles are unusable: {error}"))?;
-        let list = parse(&bytes, path.parent().unwrap_or(Path::new(""))).map_err(|problem| {
+        let text =
+            read_text(path, FILE).map_err(|error| format!("the profiles are unusable: {error}"))?;
+        let list = parse(&text, path.parent().unwrap_or(Path::new(""))).map_err(|problem| {
             printable(&format!("the profiles in {} are unusable: {problem}", path.display()))
         })?;
         Ok(Self { path: path.to_owned(), list })
@@ -73,22 +75,8 @@ struct Table {
     audit_key: Option<String>,
 }
 
-fn parse(bytes: &[u8], folder: &Path) -> Result<Vec<Profile>, String> {
-    if bytes.len() > FILE_BYTES_MAX {
-        return Err(format!("the file has more than {FILE_BYTES_MAX} bytes; check the path"));
-    }
-    let text = std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or("the file is not UTF-8 text; save the file as UTF-8")?;
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-    // The parser's own text quotes the line, and a wrong path may name a file with secrets.
-    let tables: BTreeMap<String, Table> = toml::from_str(&text).map_err(|error| {
-        let start = error.span().map_or(0, |span| span.start);
-        let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
-        // A typographic quote or a no-break space from a web page is hard to see.
-        let unusual = text.lines().nth(line - 1).and_then(|it| it.chars().find(|c| !c.is_ascii()));
-        let hint = unusual.map(|c| format!("; the line has the character U+{:04X}", u32::from(c)));
-        format!("line {line}: {}{}", error.message().trim_end(), hint.unwrap_or_default())
-    })?;
+fn parse(text: &str, folder: &Path) -> Result<Vec<Profile>, String> {
+    let tables: BTreeMap<String, Table> = files::parse_toml(text)?;
     let mut list: Vec<Profile> = Vec::new();
     for (name, table) in tables {
         name.parse::<RegionName>().map_err(|error| format!("a table's name: {error}"))?;

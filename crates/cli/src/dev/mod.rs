@@ -34,7 +34,6 @@ use self::softhsm::{DevSeal, SoftHsm};
 use self::topology::{Topology, TopologyArgs};
 use crate::agent::Routes;
 use crate::error::CliError;
-use crate::files::read_text;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevArgs {
@@ -89,7 +88,8 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     let agent = DevAgent::reserve(&args.agent, topologies.len() > 1)?;
     print_warnings(agent.as_ref().is_some_and(|agent| agent.has_dummy_credentials));
     let mut signals = StopSignals::install().map_err(CliError::Runtime)?;
-    let sections = args.node_config.as_deref().map(read_text).transpose()?;
+    let sections =
+        args.node_config.as_deref().map(conclave_server::Config::read_text).transpose()?;
     let softhsm = (args.seal == DevSeal::Pkcs11).then(SoftHsm::find).transpose()?;
     let directory = Directory::create(args.dir.as_deref())?;
     let mut layouts = Vec::new();

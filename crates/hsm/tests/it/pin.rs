@@ -65,6 +65,24 @@ fn a_wrong_pin_is_tried_once() {
 }
 
 #[test]
+fn a_pin_file_from_an_editor_logs_in() {
+    isolated("pin::a_pin_file_from_an_editor_logs_in", |sandbox| {
+        let mut connector = Connector::new(sandbox.faulty("n1"));
+        for (saved, is_right, logins) in [
+            (format!("\u{feff}{PIN}\r\n"), true, 1),
+            (format!("{PIN}\n\n"), true, 2),
+            ("\u{feff}wrong".to_owned(), false, 2),
+            ("\u{feff}wrong".to_owned(), false, 0),
+        ] {
+            std::fs::write(sandbox.path("pin"), &saved).unwrap();
+            let before = sandbox.control.count("C_Login");
+            assert_eq!(connector.connect().is_ok(), is_right, "{saved:?}");
+            assert_eq!(sandbox.control.count("C_Login") - before, logins, "{saved:?}");
+        }
+    });
+}
+
+#[test]
 fn the_last_try_is_left_to_a_person() {
     isolated("pin::the_last_try_is_left_to_a_person", |sandbox| {
         let flags = |token_flags| sandbox.control.set(&Faults { token_flags, ..Faults::default() });

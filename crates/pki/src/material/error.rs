@@ -22,7 +22,7 @@ pub enum MaterialError {
     Certificates(TlsFileKind),
     /// The key is missing or has an unknown type.
     #[error(
-        "the key file holds no usable PEM private key; give the file issued with the certificate"
+        "the key file holds no usable PEM private key; give the file issued with the certificate, without a passphrase"
     )]
     Key,
     /// The key does not match the certificate.

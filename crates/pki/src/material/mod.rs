@@ -8,6 +8,7 @@ mod error;
 
 use std::{fmt, path::PathBuf, sync::Arc, time::SystemTime};
 
+use conclave_input::pem_text;
 use rustls::{
     SignatureScheme, client::verify_server_name, server::ParsedCertificate, sign::CertifiedKey,
 };
@@ -21,7 +22,6 @@ use crate::{
     files::{self, FileError},
     identity::{Identity, IdentityKind, peer_identity},
     path::{ChainError, Flaw, Trust, Usage, mask_certificate, secs},
-    pem_text::pem_text,
     provider::provider,
 };
 

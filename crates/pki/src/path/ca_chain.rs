@@ -3,12 +3,13 @@
 //! webpki verifies only paths that begin with an end entity. This check only protects an operator
 //! from a wrong file: each issued certificate later passes the full path validation.
 
+use conclave_input::pem_text;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
 use x509_parser::certificate::X509Certificate;
 
 use super::{certificate::Certificate, constraints};
-use crate::{identity, pem_text::pem_text};
+use crate::identity;
 
 /// Why the chain of an issuing CA does not suit the trusted CAs.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -10,7 +10,7 @@ use reqwest::{Certificate, Client};
 use zeroize::Zeroizing;
 
 use crate::error::KmsError;
-use crate::files::{blocking, read_text};
+use crate::files::{blocking, read_pem};
 use crate::settings::ServiceUrl;
 
 /// Covers a whole request, with DNS, TLS and the body of the response.
@@ -84,7 +84,7 @@ impl HttpClient {
 }
 
 fn read_cas(path: &Path) -> Result<Vec<Certificate>, KmsError> {
-    let cas = Certificate::from_pem_bundle(read_text(path)?.as_bytes()).ok();
+    let cas = Certificate::from_pem_bundle(read_pem(path)?.as_bytes()).ok();
     cas.filter(|cas| !cas.is_empty()).ok_or_else(|| {
         KmsError::new(format!("{} has no PEM certificate; correct `ca`", path.display()))
     })

@@ -29,7 +29,7 @@ pub const VALID_MS_MAX: u64 = 7 * 24 * VALID_MS_DEFAULT;
 pub(crate) const CLOCK_SKEW_MS: u64 = 15 * 60 * 1000;
 
 /// The prefix of an approval's base64url text.
-const PREFIX: &str = "conclave-approval-1:";
+pub const PREFIX: &str = "conclave-approval-1:";
 
 /// Signs `action` with an operator share at the Unix time `now_ms`. The approval is valid for
 /// `valid_ms`, which must not exceed [`VALID_MS_MAX`].

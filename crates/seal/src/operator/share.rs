@@ -31,7 +31,8 @@ pub use crate::operator::split::{OPERATOR_SHARES_MAX, OperatorSplit, SplitError}
 /// exceed the limit.
 pub const TEXT_LEN_MAX: usize = 200;
 
-const PREFIX: &str = "conclave-operator-share-1:";
+/// The beginning of a share's text.
+pub const PREFIX: &str = "conclave-operator-share-1:";
 const CHECKSUM_LEN: usize = 8;
 
 /// Splits `key` with random coefficients into a share per operator.

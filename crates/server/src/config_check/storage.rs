@@ -1,6 +1,5 @@
 //! Checks the folders that a node writes to, and the settings of its remote targets. Sends nothing.
 
-use std::io::{ErrorKind, Read};
 use std::path::Path;
 use std::{env, fs};
 
@@ -14,11 +13,8 @@ use tokio_rustls::rustls::sign::CertifiedKey;
 use crate::config::audit::Destination;
 use crate::config::{Config, ConfigError, Warnings};
 
-/// A bundle of all public CAs has about 200 KiB.
-const PEM_BYTES_MAX: u64 = 1 << 20;
-
 /// Variables of the AWS command line that the S3 client of a node does not read.
-const UNREAD_VARIABLES: [&str; 3] = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE"];
+const UNREAD_VARIABLES: [&str; 2] = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"];
 
 pub(super) fn check_folders(
     config: &Config,
@@ -89,7 +85,7 @@ pub(super) fn check_remote_targets(config: &Config, warnings: &mut Warnings) {
 
 /// A warning, if the PEM file has certificates that the parser skips.
 pub(crate) fn describe_unread_certificates(path: &Path) -> Option<String> {
-    let unread = conclave_pki::count_unread_certificates(&read_pem(path).ok()?);
+    let unread = conclave_pki::count_unread_certificates(read_pem(path).ok()?.as_bytes());
     (unread > 0).then(|| {
         format!(
             "{unread} of the certificates in {} cannot be read, and are not used; {}",
@@ -101,30 +97,25 @@ pub(crate) fn describe_unread_certificates(path: &Path) -> Option<String> {
 
 fn check_identity(cert: &Path, key: &Path) -> Result<(), String> {
     // The parser's error could quote the key.
-    let private = read_pem(key)
-        .map(zeroize::Zeroizing::new)
-        .ok()
-        .and_then(|pem| PrivateKeyDer::from_pem_slice(&conclave_pki::pem_text(&pem)).ok())
-        .ok_or_else(|| format!("cannot read a private key in PEM format from {}", key.display()))?;
+    let private = PrivateKeyDer::from_pem_slice(read_pem(key)?.as_bytes())
+        .map_err(|_| format!("cannot read a private key in PEM format from {}", key.display()))?;
     CertifiedKey::from_der(read_certificates(cert)?, private, &aws_lc_rs::default_provider())
         .map(drop)
         .map_err(|error| format!("{} does not fit {}: {error}", key.display(), cert.display()))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = read_pem(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let pem = conclave_pki::pem_text(&pem);
-    let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
+    let pem = read_pem(path)?;
+    let certificates =
+        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let certificates = certificates.ok().filter(|all| !all.is_empty());
     certificates.ok_or_else(|| format!("{} has no intact PEM certificate", path.display()))
 }
 
-fn read_pem(path: &Path) -> std::io::Result<Vec<u8>> {
+fn read_pem(path: &Path) -> Result<zeroize::Zeroizing<String>, String> {
     // Opening a pipe would block.
-    if !fs::metadata(path)?.is_file() {
-        return Err(ErrorKind::InvalidInput.into());
+    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        return Err(format!("{} is not a regular file", path.display()));
     }
-    let mut pem = Vec::new();
-    fs::File::open(path)?.take(PEM_BYTES_MAX).read_to_end(&mut pem)?;
-    Ok(pem)
+    conclave_input::read_pem(path).map_err(|error| error.to_string())
 }

@@ -4,9 +4,10 @@
 //! derive from the token, and the file carries the operators' signed approvals for these keys.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
+use conclave_input::{Input, Limit};
 use conclave_proto::seal::SignedApproval;
 use conclave_seal::JoinToken;
 use conclave_seal::join_token::FILE_LEN_MAX;
@@ -46,9 +47,6 @@ fn read_from_memory(path: &Path) -> io::Result<Zeroizing<String>> {
             "the file is on a disk, where a thief could find it; make a new token, and provide the token on a tmpfs such as /run, as a Kubernetes secret or through a pipe. The old token ends when the node joins",
         ));
     }
-    let mut text = Zeroizing::new(String::new());
-    match file.take(FILE_LEN_MAX as u64 + 1).read_to_string(&mut text)? {
-        0..=FILE_LEN_MAX => Ok(text),
-        _ => Err(io::Error::other("the file is too large")),
-    }
+    let limit = Limit::new("a join token with its approvals", FILE_LEN_MAX);
+    Input::from_reader(path, file).text(limit).map_err(io::Error::other)
 }

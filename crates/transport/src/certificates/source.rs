@@ -5,7 +5,6 @@
 //! certificate from which the renewals began, so another configured certificate ends the use of the
 //! file. The family in the serial is not enough for this, because a new CA may reuse a serial.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -138,9 +137,8 @@ fn read_renewed(
     configured: &TlsPem,
     now: SystemTime,
 ) -> Result<Option<TlsMaterial>, String> {
-    let is_absent = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory);
     match read_private(path) {
-        Err(FileError::Io { source, .. }) if is_absent(source.kind()) => Ok(None),
+        Err(FileError::Read(error)) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.to_string()),
         // The error of the configured files says everything.
         Ok(_) if configured.identity().is_err() => Ok(None),

@@ -4,7 +4,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Display,
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -14,7 +13,7 @@ use conclave_kms::{
     access::{Role, Settings, built_in_role},
 };
 use conclave_pki::RegionName;
-use conclave_policy::{Policy, PolicyKind};
+use conclave_policy::PolicyKind;
 use conclave_proto::v1;
 use serde::Deserialize;
 
@@ -23,7 +22,16 @@ use super::{
     residency::{DeclaredRule, RuleTable},
     schedule::ScheduleArgs,
 };
-use crate::{error::CliError, files::read_text, key_arg::parse_alias, time::parse_seconds};
+use crate::{
+    error::CliError,
+    files::{
+        directory::{PolicyFiles, read_toml_files},
+        parse_toml,
+        printed::read_policy,
+    },
+    key_arg::parse_alias,
+    time::parse_seconds,
+};
 
 /// The desired configuration: the merged content of all files in a folder.
 #[derive(Default)]
@@ -99,13 +107,14 @@ pub(super) struct KeyTable {
 
 impl Manifest {
     pub(super) fn read(dir: &Path) -> Result<Self, CliError> {
-        let files = find_files(dir, "toml")?;
+        let files = read_toml_files(dir)?;
         if files.is_empty() {
             return Err(invalid(dir, "no .toml files; see docs/guides/policies-as-files.md"));
         }
         let mut manifest = Self::default();
-        for file in files {
-            manifest.add(&file)?;
+        let mut policy_files = PolicyFiles::new(dir);
+        for (path, text) in files {
+            manifest.add(&path, &text, &mut policy_files)?;
         }
         let mut seen = BTreeSet::new();
         if let Some(alias) = manifest.aliases().find(|alias| !seen.insert(*alias)) {
@@ -119,9 +128,13 @@ impl Manifest {
         self.keys.iter().flat_map(|(alias, key)| [alias].into_iter().chain(&key.aliases))
     }
 
-    fn add(&mut self, path: &Path) -> Result<(), CliError> {
-        let file: TomlFile =
-            toml::from_str(&read_text(path)?).map_err(|error| invalid(path, error))?;
+    fn add(
+        &mut self,
+        path: &Path,
+        text: &str,
+        policy_files: &mut PolicyFiles<'_>,
+    ) -> Result<(), CliError> {
+        let file: TomlFile = parse_toml(text).map_err(|error| invalid(path, error))?;
         let dir = path.parent().unwrap_or(path);
         let once = |is_new: bool, name: &str| match is_new {
             true => Ok(()),
@@ -141,11 +154,9 @@ impl Manifest {
                     format!("the role {name} is built in; choose another name"),
                 ));
             }
-            let files: Vec<PathBuf> = policies.iter().map(|file| dir.join(file)).collect();
-            for file in &files {
-                read_policy(file, PolicyKind::Identity)?;
-            }
-            let policies = read_policies(files)?;
+            let files = policies.iter().map(|file| dir.join(file));
+            let policies =
+                name_policies(files, |file| policy_files.read(file, PolicyKind::Identity))?;
             let role = Role::parse(v1::RoleInfo {
                 name: name.clone(),
                 description,
@@ -165,7 +176,7 @@ impl Manifest {
             }
             key.parse_copies().map_err(|error| invalid(path, format!("key {name}: {error}")))?;
             if let Some(file) = &key.policy {
-                key.policy_text = Some(read_policy(&dir.join(file), PolicyKind::Key)?);
+                key.policy_text = Some(policy_files.read(&dir.join(file), PolicyKind::Key)?);
             }
             once(self.keys.insert(name.clone(), key).is_none(), &name)?;
         }
@@ -231,32 +242,20 @@ impl SettingsTable {
     }
 }
 
-/// The files with an extension in a folder and its subfolders, sorted. Skips hidden names.
-pub(super) fn find_files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, CliError> {
-    let failed = |source| CliError::File { verb: "list", path: dir.to_owned(), source };
-    let mut files = Vec::new();
-    for entry in fs::read_dir(dir).map_err(failed)? {
-        let entry = entry.map_err(failed)?;
-        let path = entry.path();
-        if entry.file_name().as_encoded_bytes().starts_with(b".") {
-            continue;
-        } else if path.is_dir() {
-            files.extend(find_files(&path, extension)?);
-        } else if path.extension().is_some_and(|found| found == extension) {
-            files.push(path);
-        }
-    }
-    files.sort();
-    Ok(files)
-}
-
 /// Reads the policies of a role. Each policy is named after its file.
 pub(super) fn read_policies(
     files: impl IntoIterator<Item = PathBuf>,
 ) -> Result<BTreeMap<String, String>, CliError> {
+    name_policies(files, |file| Ok(read_policy(Some(file))?))
+}
+
+fn name_policies(
+    files: impl IntoIterator<Item = PathBuf>,
+    mut read: impl FnMut(&Path) -> Result<String, CliError>,
+) -> Result<BTreeMap<String, String>, CliError> {
     let mut policies = BTreeMap::new();
     for file in files {
-        if policies.insert(policy_name(&file), read_text(&file)?).is_some() {
+        if policies.insert(policy_name(&file), read(&file)?).is_some() {
             let file = file.display();
             return Err(CliError::Usage(format!("{file}: two policies of a role have this name")));
         }
@@ -266,13 +265,6 @@ pub(super) fn read_policies(
 
 pub(super) fn policy_name(file: &Path) -> String {
     file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// Returns the text of a valid policy.
-fn read_policy(path: &Path, kind: PolicyKind) -> Result<String, CliError> {
-    let text = read_text(path)?;
-    Policy::parse(&text, kind).map_err(|error| invalid(path, error))?;
-    Ok(text)
 }
 
 fn invalid(path: &Path, reason: impl Display) -> CliError {

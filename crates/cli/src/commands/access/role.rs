@@ -15,7 +15,7 @@ use super::{
 use crate::{
     app::App,
     error::CliError,
-    files::read_text,
+    files::printed::read_policy,
     output::{escaped, indented, lines, or_dash, table, with_meta},
 };
 
@@ -89,7 +89,8 @@ pub(crate) async fn run(app: &App, command: RoleCommand) -> Result<(), CliError>
             show_change(app, &app.wait("deleting the role", call).await?, &role, "deleted", &[])
         }
         RoleCommand::AttachPolicy { role, file, name } => {
-            let attach = [(name.unwrap_or_else(|| policy_name(&file)), read_text(&file)?)].into();
+            let attach =
+                [(name.unwrap_or_else(|| policy_name(&file)), read_policy(Some(&file))?)].into();
             let request = UpdateRoleRequest { name: role.clone(), attach, ..Default::default() };
             let warnings = warn_about_role(app, &request.attach).await?;
             let reply = app.wait("attaching", client.update_role(request)).await?;

@@ -12,13 +12,17 @@ use conclave_audit::{
     receipt::{MAX_RECEIPT, Receipt},
     tree::ProofBuilder,
 };
+use conclave_input::{InputError, Limit, read_text};
 use serde_json::json;
 
-use super::{history::HistoryReader, list::outcome};
+use super::{
+    history::{HistoryReader, unproven},
+    list::outcome,
+};
 use crate::{
     app::App,
     error::CliError,
-    files::{SECRET, read_input, write_output},
+    files::{SECRET, write_output},
     output::{lines, or_dash},
 };
 
@@ -112,7 +116,16 @@ pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError
 }
 
 pub(super) fn verify(app: &App, path: &Path) -> Result<(), CliError> {
-    show(app, &read_input(Some(path), MAX_RECEIPT, "this is not a receipt")?)
+    let text = match read_text(path, Limit::new("a receipt", MAX_RECEIPT)) {
+        Err(error @ InputError::NotText { .. }) => return Err(unproven(error)),
+        read => read?,
+    };
+    let lines = text.lines().filter(|line| !line.trim_ascii().is_empty());
+    let clean: String = lines.flat_map(|line| [line, "\n"]).collect();
+    show(app, clean.as_bytes()).map_err(|error| match error {
+        CliError::Unproven(problem) => CliError::Unproven(format!("{}: {problem}", path.display())),
+        other => other,
+    })
 }
 
 /// Verifies a receipt and shows the operation.

@@ -9,6 +9,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use conclave_client::{Client, ClientError, Endpoint, EnrolmentToken};
+use conclave_input::{Limit, read_text};
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request, inspect};
 use conclave_proto::v1::EnrolClientRequest;
 use serde_json::json;
@@ -42,8 +43,9 @@ struct Paths {
 }
 
 pub(super) async fn run(app: &App, args: &EnrolArgs) -> Result<(), CliError> {
-    let bytes = files::read_input(Some(&args.token_file), EnrolmentToken::BYTES_MAX, HINT)?;
-    let text = Zeroizing::new(EnrolmentToken::clean_text(&bytes));
+    let limit = Limit::new("an enrolment token", EnrolmentToken::BYTES_MAX).with_hint(HINT);
+    let saved = read_text(&args.token_file, limit)?;
+    let text = Zeroizing::new(EnrolmentToken::clean_text(saved.as_bytes()));
     let unusable = |problem: &dyn std::fmt::Display| {
         CliError::Usage(format!("{} is unusable: {problem}; {HINT}", args.token_file.display()))
     };
@@ -105,7 +107,7 @@ async fn enrol(
     if is_first_attempt {
         files::require_absent(key)?;
         files::require_absent(&paths.env)?;
-        if !fs::read(ca).is_ok_and(|found| found == token.ca_pem.as_bytes()) {
+        if !files::read_pem_text(ca).is_ok_and(|found| *found == token.ca_pem) {
             files::require_absent(ca)?;
         }
         let new = create_request()?;

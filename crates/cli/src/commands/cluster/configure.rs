@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use conclave_pki::DAYS_MAX;
 use conclave_server::{Config, ConfigError};
-use conclave_setup::{MONITOR, SetupFile, haproxy_config, node_config, prometheus_config};
+use conclave_setup::{
+    MONITOR, SetupFile, haproxy_config, node_config, prometheus_config, review, review_edits,
+};
 use serde_json::json;
 
 use super::certificates::{CertificateFolder, NewFile};
@@ -34,7 +36,11 @@ pub(crate) struct ConfigureArgs {
 pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
     let workspace = Workspace::load(&args.description)?;
     let description = &workspace.description;
-    let warnings = check_configs(&workspace)?;
+    let mut warnings = check_configs(&workspace)?;
+    warnings.extend(review(description));
+    if let Some(initial) = workspace.load_initial_values()? {
+        warnings.extend(review_edits(&initial, description));
+    }
 
     let pki = args.pki.clone().unwrap_or_else(|| workspace.beside("pki"));
     let mut folder = match args.new_ca {
@@ -62,6 +68,7 @@ pub(super) fn run(app: &App, args: &ConfigureArgs) -> Result<(), CliError> {
     if folder.request_path(MONITOR).exists() {
         folder.provide_client(&MONITOR.parse()?)?;
     }
+    folder.check_keys_differ()?;
     generated.extend(tool_files(&workspace, &pki)?);
 
     let mut written = folder.new_files;
@@ -81,9 +88,9 @@ fn check_configs(workspace: &Workspace) -> Result<Vec<String>, CliError> {
         let text = node_config(&workspace.description, node);
         std::fs::write(&path, text).map_err(failed("write", &path))?;
         let config = Config::load(&path).map_err(|error| match error {
-            // The full error quotes a line of the generated file, which may hold a misplaced PIN.
-            ConfigError::Parse { source, .. } => {
-                workspace.refuse(format!("the settings of {name}: {}", source.message()))
+            // The user has never seen the generated file, so its line numbers would mislead.
+            ConfigError::Parse { reason, .. } => {
+                workspace.refuse(format!("the settings of {name}: {reason}"))
             }
             error => workspace.refuse(format!("the settings of {name}: {error}")),
         })?;

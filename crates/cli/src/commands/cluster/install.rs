@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use conclave_backup::Location;
+use conclave_input::{Input, Limit};
 use conclave_pki::domain::DomainId;
 use conclave_pki::{IdentityKind, MaterialError, TlsMaterial, read_private};
 use conclave_server::Config;
@@ -71,8 +72,9 @@ impl FileUpdate {
 
 pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
     let source = args.file.as_deref().unwrap_or(Path::new("standard input"));
-    let (bytes, _) = files::read_start(args.file.as_deref(), SETUP_BYTES_MAX + 1)?;
-    let setup = SetupFile::parse(&bytes).map_err(|error| refuse(source, error))?;
+    let limit = Limit::new("a setup file", SETUP_BYTES_MAX);
+    let text = Input::open_or_stdin(args.file.as_deref())?.text(limit)?;
+    let setup = SetupFile::parse(text.as_bytes()).map_err(|error| refuse(source, error))?;
     let machine = Machine::open(&args.machine)?;
     check_key(&machine, &setup)?;
 
@@ -121,13 +123,18 @@ pub(super) fn run(app: &App, args: &InstallArgs) -> Result<(), CliError> {
 pub(super) fn set_domain_id(app: &App, args: &SetDomainIdArgs) -> Result<(), CliError> {
     let machine = Machine::open(&args.machine)?;
     let (path, id) = (machine.path(CONFIG_FILE), args.id);
-    let edited = with_domain_id(&files::read_text(&path)?, id).map_err(|it| refuse(&path, it))?;
+    let edited = with_domain_id(&Config::read_text(&path)?, id).map_err(|it| refuse(&path, it))?;
     let staged = machine.stage_like(&edited, &path)?;
     let warnings = machine.check_config(staged.path())?;
+    let config = Config::load(staged.path()).map_err(|error| refuse(&path, error))?;
+    let next = match config.seal.kms {
+        Some(_) => "Restart the node if it is sealed.",
+        None => "No restart is needed.",
+    };
     machine.commit(staged, &path)?;
     app.show(&json!({ "config": path, "domain_id": id.to_string(), "warnings": warnings }), |out| {
         warnings.iter().try_for_each(|line| writeln!(out, "warning: {line}"))?;
-        writeln!(out, "{} has the domain id {id}. No restart is needed.", path.display())
+        writeln!(out, "{} has the domain id {id}. {next}", path.display())
     })
 }
 
@@ -207,5 +214,5 @@ fn provide_dirs(machine: &Machine, config: &Config) -> Result<(), CliError> {
 }
 
 fn read_if_present(path: &Path) -> Result<Option<String>, CliError> {
-    path.exists().then(|| files::read_text(path)).transpose()
+    Ok(path.exists().then(|| Config::read_text(path)).transpose()?)
 }

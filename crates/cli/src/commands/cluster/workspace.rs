@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use conclave_setup::{DESCRIPTION_BYTES_MAX, Description, Node};
+use conclave_input::{Limit, read_text};
+use conclave_setup::{DESCRIPTION_BYTES_MAX, Description, InitialValues, Node, initial_values};
 
 use crate::{error::CliError, files, output::printable, values::ShareScheme};
 
 pub(super) const DESCRIPTION_FILE: &str = "cluster.toml";
+/// The file in the folder `setup` with the values that `operator init` has used.
+const INITIAL_FILE: &str = "initial.json";
 
 /// The folder of an operator, with a parsed description.
 pub(crate) struct Workspace {
@@ -20,8 +23,9 @@ impl Workspace {
     /// Reads a description. A folder stands for its file `cluster.toml`.
     pub(crate) fn load(path: &Path) -> Result<Self, CliError> {
         let path = if path.is_dir() { path.join(DESCRIPTION_FILE) } else { path.to_owned() };
-        let (bytes, _) = files::read_start(Some(&path), DESCRIPTION_BYTES_MAX + 1)?;
-        let description = Description::parse(&bytes).map_err(|error| refuse(&path, error))?;
+        let text = read_text(&path, Limit::new("a description", DESCRIPTION_BYTES_MAX))?;
+        let description =
+            Description::parse(text.as_bytes()).map_err(|error| refuse(&path, error))?;
         let shares = description.shares.as_deref().map(str::parse::<ShareScheme>).transpose();
         let shares = shares.map_err(|error| refuse(&path, format!("shares: {error}")))?;
         Ok(Self { description, shares, path })
@@ -35,6 +39,26 @@ impl Workspace {
     /// The folder of the generated files.
     pub(crate) fn setup_dir(&self) -> PathBuf {
         self.beside("setup")
+    }
+
+    /// Notes the values of `operator init`, so that a later edit gets a warning.
+    pub(crate) fn save_initial_values(&self) -> Result<(), CliError> {
+        let text = format!("{:#}\n", serde_json::json!(initial_values(&self.description)));
+        files::write_output(
+            Some(&self.setup_dir().join(INITIAL_FILE)),
+            text.as_bytes(),
+            files::PUBLIC,
+        )
+    }
+
+    /// `None` before `operator init`.
+    pub(super) fn load_initial_values(&self) -> Result<Option<InitialValues>, CliError> {
+        let path = self.setup_dir().join(INITIAL_FILE);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let text = read_text(&path, Limit::new("the initial values", DESCRIPTION_BYTES_MAX))?;
+        serde_json::from_str(&text).map(Some).map_err(|error| refuse(&path, error))
     }
 
     /// The API addresses of all nodes.

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Enough for the largest plaintext plus the overhead of the ciphertext format.
-pub(crate) const CIPHERTEXT_BYTES_MAX: usize = 16 * 1024;
+const CIPHERTEXT_BYTES_MAX: usize = 16 * 1024;
 const CIPHERTEXT_HINT: &str = "the cluster takes only its own small ciphertexts. `conclave decrypt` also reads messages of the AWS Encryption SDK with key commitment";
 
 #[derive(Debug, Args)]
@@ -60,7 +60,7 @@ pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
         Some(key) if app.has_profiles() => Some(app.localize_key(&key)?),
         key => key,
     };
-    let (ciphertext, rest) = files::read_start(args.input.as_deref(), CIPHERTEXT_BYTES_MAX + 1)?;
+    let (ciphertext, rest) = read_ciphertext(args.input.as_deref())?;
     if conclave_envelope::is_message(&ciphertext) {
         let all = ciphertext.as_slice().chain(rest);
         return envelope::decrypt(
@@ -75,7 +75,7 @@ pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
     }
     check_size(&ciphertext)?;
     let request = DecryptRequest {
-        ciphertext_blob: ciphertext.to_vec(),
+        ciphertext_blob: ciphertext,
         encryption_context,
         key_id: key_id.unwrap_or_default(),
         ..Default::default()
@@ -98,6 +98,18 @@ pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
         revision: revision(&reply),
     };
     app.show(&decrypted, |_| Ok(()))
+}
+
+/// The start of a ciphertext, and the unread rest. A small ciphertext may be in a printed form.
+pub(super) fn read_ciphertext(
+    path: Option<&std::path::Path>,
+) -> Result<(Vec<u8>, impl Read + use<>), CliError> {
+    use files::printed::{CIPHERTEXT_FIELDS, binary_value};
+    let (start, rest) = files::read_start(path, CIPHERTEXT_BYTES_MAX + 1)?;
+    match start.len() > CIPHERTEXT_BYTES_MAX {
+        true => Ok((start.to_vec(), rest)),
+        false => Ok((binary_value(&start, &CIPHERTEXT_FIELDS), rest)),
+    }
 }
 
 /// Refuses an input that is too large for a ciphertext of the cluster.

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::crypto::decrypt::{CIPHERTEXT_BYTES_MAX, check_size},
+    commands::crypto::decrypt::{check_size, read_ciphertext},
     error::CliError,
     files,
     key_arg::parse_key,
@@ -39,7 +39,7 @@ pub(crate) struct ReEncryptArgs {
 
 pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let (ciphertext, _) = files::read_start(args.input.as_deref(), CIPHERTEXT_BYTES_MAX + 1)?;
+    let (ciphertext, _) = read_ciphertext(args.input.as_deref())?;
     // The tag of a message's header covers the encrypted data key. A new tag would need the
     // plaintext data key in this process, and would repeat an AES-GCM nonce.
     if conclave_envelope::is_message(&ciphertext) {
@@ -49,7 +49,7 @@ pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> 
     }
     check_size(&ciphertext)?;
     let request = ReEncryptRequest {
-        ciphertext_blob: ciphertext.to_vec(),
+        ciphertext_blob: ciphertext,
         source_encryption_context: context(args.context),
         destination_key_id: args.to,
         destination_encryption_context: context(args.to_context),

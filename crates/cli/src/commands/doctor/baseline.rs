@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use conclave_client::Client;
+use conclave_input::{Limit, read_text};
 use conclave_proto::v1::{AuditHeadRequest, StatusResponse};
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +40,8 @@ impl Baseline {
     }
 
     pub(super) fn read(path: &Path) -> Result<Self, CliError> {
-        serde_json::from_slice(&files::read_input(Some(path), FILE_BYTES_MAX, HINT)?)
+        let limit = Limit::new("a baseline", FILE_BYTES_MAX).with_hint(HINT);
+        serde_json::from_str(&read_text(path, limit)?)
             .map_err(|error| CliError::Usage(format!("{}: {error}; {HINT}", path.display())))
     }
 

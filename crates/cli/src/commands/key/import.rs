@@ -11,6 +11,7 @@ use conclave_crypto::{
     rsa::{EncryptingKey, Oaep},
     rsa_aes_wrap,
 };
+use conclave_input::{Limit, decode_text};
 use conclave_proto::v1::{
     DeleteImportedKeyMaterialRequest, GetParametersForImportRequest, ImportKeyMaterialRequest,
 };
@@ -29,8 +30,8 @@ use crate::{
 
 /// An RSA-4096 key in PKCS #8 has about 2400 bytes.
 const MATERIAL_BYTES_MAX: usize = 4096;
-/// Room for hex with line breaks.
-const TEXT_BYTES_MAX: usize = 3 * MATERIAL_BYTES_MAX;
+/// Room for hex in UTF-16, with line breaks.
+const TEXT_BYTES_MAX: usize = 6 * MATERIAL_BYTES_MAX;
 const HINT: &str =
     "give the raw bytes of a symmetric or HMAC key, or one private key as PKCS #8 DER";
 
@@ -81,7 +82,8 @@ pub(crate) struct DeleteMaterialArgs {
 
 pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let content = files::read_input(Some(&args.file), TEXT_BYTES_MAX, HINT)?;
+    let limit = Limit::new("a file with key material", TEXT_BYTES_MAX).with_hint(HINT);
+    let content = files::read_input(Some(&args.file), limit)?;
     let warning = args.encoding.is_none().then(|| describe_text(&content)).flatten();
     if let Some(warning) = warning {
         app.print_warning(&format!("warning: {warning}"));
@@ -144,14 +146,20 @@ pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), Cl
 
 /// Errors never quote the content, which is secret.
 fn decode(content: Zeroizing<Vec<u8>>, encoding: Encoding) -> Result<Zeroizing<Vec<u8>>, CliError> {
-    let mut text = content.clone();
-    text.retain(|byte| !byte.is_ascii_whitespace());
+    let text = decode_text(&content).ok().map(|mut text| {
+        text.retain(|character| !character.is_whitespace());
+        text
+    });
     let decoded = match encoding {
         Encoding::Raw => Ok(content),
-        Encoding::Hex => hex::decode(&*text).map(Zeroizing::new).map_err(|_| "pairs of hex digits"),
-        Encoding::Base64 => {
-            STANDARD.decode(&*text).map(Zeroizing::new).map_err(|_| "base64 with padding")
-        }
+        Encoding::Hex => text
+            .and_then(|text| hex::decode(&*text).ok())
+            .map(Zeroizing::new)
+            .ok_or("pairs of hex digits"),
+        Encoding::Base64 => text
+            .and_then(|text| STANDARD.decode(&*text).ok())
+            .map(Zeroizing::new)
+            .ok_or("base64 with padding"),
     };
     let material = decoded.map_err(|form| {
         CliError::Usage(format!(
@@ -167,9 +175,8 @@ fn decode(content: Zeroizing<Vec<u8>>, encoding: Encoding) -> Result<Zeroizing<V
 /// A warning if `content` is text. Of the random keys of 28 bytes, the shortest length, one in
 /// 10^11 is text.
 fn describe_text(content: &[u8]) -> Option<&'static str> {
-    // Editors on Windows write a byte order mark, and PowerShell writes UTF-16.
-    let marks: [&[u8]; 2] = [b"\xef\xbb\xbf", b"\xff\xfe"];
-    let text = marks.iter().find_map(|mark| content.strip_prefix(*mark)).unwrap_or(content);
+    let decoded = decode_text(content);
+    let text = decoded.as_ref().map_or(content, |text| text.as_bytes());
     let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace() || *byte == 0;
     if !text.iter().any(u8::is_ascii_graphic) || !text.iter().all(is_text) {
         return None;
@@ -229,7 +236,7 @@ mod tests {
     #[test]
     fn material_is_decoded_only_on_request() {
         let decoded = |text: &str, encoding| decode(Zeroizing::new(text.into()), encoding);
-        assert_eq!(*decoded("00fF\r\n10\n", Encoding::Hex).unwrap(), [0, 255, 16]);
+        assert_eq!(*decoded("\u{feff}00fF\r\n10\n", Encoding::Hex).unwrap(), [0, 255, 16]);
         assert_eq!(*decoded("AP8\nQ\n", Encoding::Base64).unwrap(), [0, 255, 16]);
         assert_eq!(*decoded("00ff\n", Encoding::Raw).unwrap(), b"00ff\n");
         for encoding in [Encoding::Hex, Encoding::Base64] {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use conclave_client::PLAINTEXT_BYTES_MAX;
+use conclave_input::Limit;
 use conclave_proto::v1::{
     GenerateMacRequest, GetPublicKeyRequest, SignRequest, VerifyMacRequest, VerifyRequest,
 };
@@ -13,15 +14,18 @@ use serde_json::json;
 use crate::{
     app::App,
     error::CliError,
-    files,
+    files::{self, printed::binary_value},
     key_arg::KeyArg,
     output::{Format, with_meta},
 };
 
-/// The advice for a message that is too long.
-const HINT: &str = "hash the message and sign the hash: --message-type DIGEST";
-/// The maximum size of a signature or MAC.
-const SIGNATURE_BYTES_MAX: usize = 6144;
+const MESSAGE: Limit = Limit::new("a message", PLAINTEXT_BYTES_MAX)
+    .with_hint("hash the message and sign the hash: --message-type DIGEST");
+const MAC_MESSAGE: Limit = MESSAGE.with_hint("hash the message first");
+/// Room for the longest signature as base64 in UTF-16.
+const SIGNATURE_BYTES_MAX: usize = 16 << 10;
+const SIGNATURE: Limit =
+    Limit::new("a signature or MAC", SIGNATURE_BYTES_MAX).with_hint("check --signature");
 
 #[derive(Debug, Args)]
 pub(crate) struct PublicKeyArgs {
@@ -101,7 +105,7 @@ pub(crate) async fn sign(
     output: SignatureOutput,
 ) -> Result<(), CliError> {
     let client = app.client()?;
-    let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
+    let message = files::read_input(args.input.as_deref(), MESSAGE)?;
     let request = SignRequest {
         key_id: args.key.name(),
         message: message.to_vec(),
@@ -121,15 +125,14 @@ pub(crate) async fn verify(
     input: SignatureInput,
 ) -> Result<(), CliError> {
     let client = app.client()?;
-    let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
-    let signature =
-        files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
+    let message = files::read_input(args.input.as_deref(), MESSAGE)?;
+    let signature = files::read_input(Some(&input.signature), SIGNATURE)?;
     let request = VerifyRequest {
         key_id: args.key.name(),
         message: message.to_vec(),
         message_type: args.message_type,
         signing_algorithm: args.algorithm,
-        signature: signature.to_vec(),
+        signature: binary_value(&signature, &["signature", "Signature"]),
         ..Default::default()
     };
     let reply = app.wait("verifying", client.verify(request)).await?;
@@ -139,8 +142,7 @@ pub(crate) async fn verify(
 
 pub(crate) async fn mac(app: &App, args: MacArgs, output: SignatureOutput) -> Result<(), CliError> {
     let client = app.client()?;
-    let message =
-        files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
+    let message = files::read_input(args.input.as_deref(), MAC_MESSAGE)?;
     let request = GenerateMacRequest {
         key_id: args.key.name(),
         message: message.to_vec(),
@@ -159,14 +161,13 @@ pub(crate) async fn verify_mac(
     input: SignatureInput,
 ) -> Result<(), CliError> {
     let client = app.client()?;
-    let message =
-        files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
-    let mac = files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
+    let message = files::read_input(args.input.as_deref(), MAC_MESSAGE)?;
+    let mac = files::read_input(Some(&input.signature), SIGNATURE)?;
     let request = VerifyMacRequest {
         key_id: args.key.name(),
         message: message.to_vec(),
         mac_algorithm: args.algorithm,
-        mac: mac.to_vec(),
+        mac: binary_value(&mac, &["mac", "Mac"]),
         ..Default::default()
     };
     let reply = app.wait("verifying", client.verify_mac(request)).await?;

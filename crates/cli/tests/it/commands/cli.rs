@@ -3,7 +3,7 @@
 
 use std::{fs, io::Write, process::Stdio, time::SystemTime};
 
-use crate::common::{CliFixture, ScriptedResponse, mode};
+use crate::common::{CliFixture, ScriptedResponse, mode, share_text};
 use conclave_crypto::{HpkePrivateKey, SystemEntropy};
 use conclave_pki::{CertificateAuthority, IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{self, export_audit_response::Item};
@@ -275,7 +275,7 @@ fn shares_are_on_disk_before_init_is_committed() {
             assert_eq!((plan.threshold, plan.shares, plan.members.len()), (2, 3, 1));
             let shares = v1::InitShares {
                 init_id: vec![1; 16],
-                operator_shares: vec!["one".to_owned(), "two".to_owned(), "three".to_owned()],
+                operator_shares: (1..=3).map(share_text).collect(),
                 audit_verifier_key: "key".to_owned(),
                 domain_id: vec![0xd0; 16],
                 placement: None,
@@ -289,7 +289,7 @@ fn shares_are_on_disk_before_init_is_committed() {
                 decrypt_request(Method::CommitInit, &request.encrypted, &start_key).unwrap();
             assert_eq!(id.expose(), [1; 16]);
             let third = fs::read_to_string(expected.join("operator-share-3")).unwrap();
-            assert_eq!(third, "three\n");
+            assert_eq!(third, share_text(3) + "\n");
             ScriptedResponse::of(&v1::CommitInitResponse::default())
         }
         "/conclave.v1.Cluster/Status" => ScriptedResponse::of(&v1::StatusResponse {
@@ -305,7 +305,7 @@ fn shares_are_on_disk_before_init_is_committed() {
             let request: v1::UnsealRequest = call.decode();
             let (shares, reply_key) =
                 decrypt_request(Method::Unseal, &request.encrypted, &start_key).unwrap();
-            assert_eq!(shares.expose(), b"one\0three");
+            assert_eq!(shares.expose(), [share_text(1), share_text(3)].join("\0").as_bytes());
             let response =
                 v1::UnsealProgress { state: "open".to_owned(), progress: 2, threshold: 2 };
             let encrypted = reply_key.encrypt(&response.encode_to_vec(), &mut SystemEntropy);
@@ -366,7 +366,7 @@ fn an_impostor_cannot_report_success() {
         }
     });
     let share = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&share, "one").unwrap();
+    std::fs::write(&share, share_text(1)).unwrap();
     let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
     for command in ["unseal", "recover"] {
         let stderr = world
@@ -383,7 +383,7 @@ fn an_impostor_cannot_report_success() {
 fn an_impostor_cannot_put_text_into_an_error() {
     let (start_code, keys) = public_start_keys();
     let share = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&share, "one").unwrap();
+    std::fs::write(&share, share_text(1)).unwrap();
     let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
     let recover = ["operator", "recover", "--share-file", share, "--start-code", &start_code];
     let status = ["status", "--timeout", "1", "--domain-id", &"d0".repeat(16)];
@@ -427,7 +427,7 @@ fn an_impostor_gets_no_operator_share_and_no_init_request() {
         }),
         path => panic!("the impostor was sent {path}"),
     });
-    fs::write(world.path("share"), "an operator share").unwrap();
+    fs::write(world.path("share"), share_text(1)).unwrap();
     let (code, code_of_n4) = (format!("n1={start_code}"), format!("n4={code_of_n4}"));
     let codes = ["--start-code", &code, "--start-code", &code_of_n4];
     let file = ["--share-file", "share"];

@@ -13,7 +13,9 @@ use std::{
     time::SystemTime,
 };
 
+use conclave_crypto::{Key, sharing::Share};
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_server_config};
+use conclave_seal::operator_share::OperatorShare;
 pub(crate) use scripted::{Call, ScriptedResponse};
 use scripted::{ResponseFn, serve};
 use serde_json::Value;
@@ -106,6 +108,17 @@ impl CliFixture {
         assert!(done.stdout.is_empty(), "{args:?}");
         stderr
     }
+}
+
+/// A well-formed operator share, because the command checks a share before sending the share.
+pub(crate) fn share_text(x: u8) -> String {
+    let share = OperatorShare {
+        domain: conclave_seal::DomainId([0xd0; 16]),
+        generation: conclave_seal::OperatorGeneration(1),
+        threshold: 2,
+        share: Share { x, y: Key::from_slice(&[x; 32]).unwrap() },
+    };
+    share.to_text().expose().to_owned()
 }
 
 pub(crate) fn mode(path: &PathBuf) -> u32 {

@@ -33,7 +33,7 @@ fn a_mistake_is_named_and_writes_no_file() {
     for (text, expected) in [
         (added("acount = '1'"), "line 1: unknown field `acount`"),
         (added("home = “paris”"), "U+201C"),
-        (added(&"#".repeat(64 * 1024)), "more than 65536 bytes"),
+        (added(&"#".repeat(64 * 1024)), "larger than 65536 bytes"),
         (nodes(33), "1 to 32 nodes, not 33"),
         (format!("{HEAD}nodes = []"), "1 to 32 nodes, not 0"),
         (changed("\"eu\"", "'EU'"), "domain_name"),
@@ -67,6 +67,9 @@ fn a_mistake_is_named_and_writes_no_file() {
     }
     site.write("cluster.toml", &format!("\u{feff}{}", good.replace('\n', "\r\n")));
     site.fails(CONFIGURE, 2, "give --new-ca");
+    site.write("app.csr", &site.read("n1.csr"));
+    site.fails(CONFIGURE_NEW, 2, "n1 and app would have the same key");
+    fs::remove_file(site.path("app.csr")).unwrap();
     site.ok(CONFIGURE_NEW);
     site.fails(CONFIGURE_NEW, 2, "has a CA already");
 }

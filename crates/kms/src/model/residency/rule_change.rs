@@ -30,6 +30,9 @@ pub struct RuleChange {
 }
 
 impl RuleChange {
+    /// The beginning of [`Self::to_text`].
+    pub const TEXT_PREFIX: &str = TEXT_PREFIX;
+
     /// Checks the new and changed borders against the domain's `allowed` regions. A rule that does
     /// not cover the domain is usually a mistyped region, so the rule must state that intent.
     ///
@@ -80,12 +83,12 @@ impl RuleChange {
         format!("{TEXT_PREFIX}{}", URL_SAFE_NO_PAD.encode(self.encode()))
     }
 
-    /// The inverse of [`Self::to_text`]. Ignores white space and a byte order mark.
+    /// The inverse of [`Self::to_text`]. Ignores white space.
     pub fn from_text(text: &str) -> Option<Self> {
         if text.len() > CHANGE_TEXT_BYTES_MAX {
             return None;
         }
-        let text: String = text.trim_start_matches('\u{feff}').split_whitespace().collect();
+        let text: String = text.split_whitespace().collect();
         let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(TEXT_PREFIX)?).ok()?;
         let change = record::ResidencyChange::decode(&bytes[..]).ok()?;
         let record::Residency { version, rules } = change.current?;

@@ -195,7 +195,7 @@ fn golden_record_and_change() {
     assert_eq!(change.to_action(), approval::Action::ChangeResidency(signed));
 
     let text = change.to_text();
-    let saved = format!("\u{feff}{}\r\n{}\r\n", &text[..40], &text[40..]);
+    let saved = format!("{}\r\n{}\r\n", &text[..40], &text[40..]);
     assert_eq!(RuleChange::from_text(&saved).unwrap().to_action(), change.to_action());
     assert_eq!(RuleChange::from_text(&text[..text.len() - 8]), None);
 }

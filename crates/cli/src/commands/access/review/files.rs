@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::Args;
+use conclave_input::InputError;
 use conclave_kms::{DomainInfo, access::AWS_MEANING_LEVEL, any_environment};
 use conclave_policy::{AccountId, ConditionKey, Environment, Policy, PolicyKind, is_role_name};
 use serde::Serialize;
@@ -16,12 +17,12 @@ use super::stored::{ReviewedPolicy, review};
 use crate::{
     app::App,
     commands::access::{
-        manifest::{Manifest, find_files, policy_name},
+        manifest::{Manifest, policy_name},
         model::{Kinds, Model},
         plan::Plan,
     },
     error::CliError,
-    files::read_text,
+    files::{directory::find_files, printed::read_policy},
     output::{escaped, indented},
     time::now_ms,
 };
@@ -154,7 +155,13 @@ fn try_plan(mut manifest: Manifest, mut account: Option<String>) -> Result<(), C
 
 /// Takes a policy for a key policy if a statement names principals.
 fn check_policy(path: &Path, environment: &Environment) -> Result<CheckedFile, CliError> {
-    let text = read_text(path)?;
+    let text = match read_policy(Some(path)) {
+        Err(error @ InputError::TooLarge { .. }) => {
+            let (path, error) = (path.display().to_string(), Some(error.to_string()));
+            return Ok(CheckedFile { path, kind: "policy", error, warnings: Vec::new() });
+        }
+        read => read?,
+    };
     let json: Value = serde_json::from_str(&text).unwrap_or_default();
     let statements = match &json["Statement"] {
         Value::Array(statements) => statements.as_slice(),

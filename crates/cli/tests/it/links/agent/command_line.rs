@@ -120,8 +120,8 @@ fn a_faulty_file_of_profiles_is_refused_with_the_cause() {
         (table.repeat(2), "line 7: duplicate key"),
         (table.clone() + &table.replace("[eu]", "[us]"), "[eu] and [us] have the same domain_id"),
         (String::new(), "no profile"),
-        ("#".repeat(70_000), "more than 65536 bytes"),
-        ("[\0e\0u\0]\0".to_owned(), "save the file as UTF-8"),
+        ("#".repeat(70_000), "larger than 65536 bytes"),
+        (table.chars().flat_map(|c| [c, '\0']).collect(), &format!("{located}pki/ca.pem")),
         ("[default]\naws_secret_access_key = hunter2\n".to_owned(), "line 2: "),
     ] {
         fs::write(&path, text).unwrap();

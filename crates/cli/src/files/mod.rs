@@ -1,4 +1,9 @@
-//! Size-limited input and atomic output. A reader never sees a partial file.
+//! The files of commands. Input comes through `conclave_input`. Output is atomic, so a reader never
+//! sees a partial file.
+
+pub(crate) mod directory;
+pub(crate) mod printed;
+pub(crate) mod skipped;
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -7,7 +12,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use conclave_pki::{FileError, pem_text};
+use conclave_input::{Input, InputError, Limit, PEM_FILE, read_bytes, syntax_error};
+use conclave_pki::FileError;
+use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 use crate::error::CliError;
@@ -17,22 +24,30 @@ pub(crate) const SECRET: u32 = 0o600;
 /// Mode of other files, before the umask is applied.
 pub(crate) const PUBLIC: u32 = 0o644;
 
-/// Certificate files are a few kilobytes.
-const PEM_BYTES_MAX: usize = 1024 * 1024;
+impl From<InputError> for CliError {
+    fn from(error: InputError) -> Self {
+        match error {
+            InputError::Io { path, source } => Self::File { verb: "read", path, source },
+            other => Self::Usage(other.to_string()),
+        }
+    }
+}
 
-/// Reads a file with certificates, a request or a key.
+/// Reads the exact bytes of a file with certificates, a request or a key.
 pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, CliError> {
-    read_input(Some(path), PEM_BYTES_MAX, "give a PEM file")
+    Ok(read_bytes(path, PEM_FILE)?)
 }
 
 /// Like [`read_pem`], but without byte order marks and UTF-16.
 pub(crate) fn read_pem_text(path: &Path) -> Result<Zeroizing<String>, CliError> {
-    let bytes = read_pem(path)?;
-    let text = Zeroizing::new(String::from_utf8_lossy(&pem_text(&bytes)).into_owned());
-    if !text.contains("-----BEGIN ") && std::str::from_utf8(&bytes).is_err() {
-        return Err(CliError::Usage(format!("{} is not text; give a PEM file", path.display())));
-    }
-    Ok(text)
+    Ok(conclave_input::read_pem(path)?)
+}
+
+/// The error names the line, and never quotes a whole line.
+pub(crate) fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    toml::from_str(text).map_err(|error: toml::de::Error| {
+        syntax_error(text, error.span().unwrap_or_default().start, error.message())
+    })
 }
 
 /// Refuses to go on if a later write would replace a file.
@@ -40,23 +55,12 @@ pub(crate) fn require_absent(path: &Path) -> Result<(), CliError> {
     if path.is_file() { Err(FileError::Exists(path.to_owned()).into()) } else { Ok(()) }
 }
 
-/// Reads a file or standard input. Input above `bytes_max` is an error that includes `hint`.
+/// Reads the exact bytes of a file or of standard input.
 pub(crate) fn read_input(
     path: Option<&Path>,
-    bytes_max: usize,
-    hint: &'static str,
+    limit: Limit,
 ) -> Result<Zeroizing<Vec<u8>>, CliError> {
-    let (bytes, _) = read_start(path, bytes_max + 1)?;
-    if bytes.len() > bytes_max {
-        return Err(CliError::InputTooLarge { bytes_max, hint });
-    }
-    Ok(bytes)
-}
-
-/// Reads a UTF-8 file, such as a policy.
-pub(crate) fn read_text(path: &Path) -> Result<String, CliError> {
-    let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
-    fs::read_to_string(path).map_err(failed)
+    Ok(Input::open_or_stdin(path)?.bytes(limit)?)
 }
 
 /// Reads up to `len` bytes of a file or of standard input. Also returns the unread rest.
@@ -64,16 +68,7 @@ pub(crate) fn read_start(
     path: Option<&Path>,
     len: usize,
 ) -> Result<(Zeroizing<Vec<u8>>, impl Read + use<>), CliError> {
-    let shown = path.unwrap_or(Path::new("standard input"));
-    let failed = |source| CliError::File { verb: "read", path: shown.to_owned(), source };
-    let mut source: Box<dyn Read> = match path {
-        Some(path) => Box::new(File::open(path).map_err(failed)?),
-        None => Box::new(io::stdin().lock()),
-    };
-    // Allocate once: a growing buffer leaves copies of a secret behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(len));
-    (&mut source).take(len as u64).read_to_end(&mut bytes).map_err(failed)?;
-    Ok((bytes, io::BufReader::new(source)))
+    Ok(Input::open_or_stdin(path)?.start(len)?)
 }
 
 /// Writes raw bytes atomically to a file, or to standard output.
@@ -230,15 +225,5 @@ mod tests {
         write_output(Some(&pipe), b"through", SECRET).unwrap();
         assert_eq!(reader.join().unwrap(), b"through");
         assert!(fs::metadata(&pipe).unwrap().file_type().is_fifo());
-    }
-
-    #[test]
-    fn input_has_a_limit() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("in");
-        fs::write(&path, [7; 5]).unwrap();
-        assert_eq!(read_input(Some(&path), 5, "").unwrap().len(), 5);
-        let error = read_input(Some(&path), 4, "cut it").unwrap_err();
-        assert!(error.to_string().ends_with("larger than 4 bytes; cut it"), "{error}");
     }
 }
