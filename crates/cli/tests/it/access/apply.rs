@@ -194,7 +194,8 @@ fn replay_finds_the_only_past_request_that_a_change_would_break() {
     let for_tenants = when(apps(), "StringLike", "kms:EncryptionContext:tenant", "t*");
     shell.write("all/keys/invoices.json", policy([administration(), for_tenants]));
     let report = shell.json(1, "auditor", "policy replay -f all --since 90d");
-    assert!(report["replayed"].as_u64().unwrap() > 55, "{report}");
+    // All 29 requests for the changed key and some reads, but none of the 27 for the other key.
+    assert!((29..29 + 27).contains(&report["replayed"].as_u64().unwrap()), "{report}");
     let [flip] = &report["flips"].as_array().unwrap()[..] else { panic!("{report}") };
     assert_eq!(
         ["request_id", "principal", "action", "alias", "requests"].map(|field| &flip[field]),
@@ -215,4 +216,24 @@ fn replay_finds_the_only_past_request_that_a_change_would_break() {
     // A wider policy is reported too, but breaks nothing.
     shell.write("all/keys/invoices.json", policy([administration(), apps()]));
     assert_contains(&shell.text(0, "auditor", "policy replay -f all"), &["newly allowed: shop"]);
+
+    // A changed role reaches every key that its holders have used. A request counts once, although
+    // the searches for the key and for the principal both find the request.
+    shell.write("all/use.json", policy([rule("Use", "Allow", &["kms:GenerateDataKey"])]));
+    let report = shell.json(1, "auditor", "policy replay -f all");
+    let flips = report["flips"].as_array().unwrap().iter();
+    let flips = flips.map(|flip| json!([flip["principal"], flip["alias"], flip["requests"]]));
+    let expected = ["billing", "shop"].map(|name| {
+        ["alias/bills", "alias/orders"].map(|alias| json!([name, alias, 9]).to_string())
+    });
+    let mut flips: Vec<_> = flips.map(|flip| flip.to_string()).collect();
+    flips.sort();
+    assert_eq!(flips, expected.concat(), "{report}");
+
+    // A plan for one key reads no other key.
+    let reads = || shell.json(0, "dev", "audit list --action GetKeyPolicy --limit 1000");
+    shell.write("one/keys.toml", "[keys.orders]\ntags = { tier = \"3\" }");
+    let before = reads()["entries"].as_array().unwrap().len();
+    assert_contains(&shell.text(0, "dev", "apply -f one --plan"), &["Replayed"]);
+    assert_eq!(reads()["entries"].as_array().unwrap().len(), before + 1);
 }

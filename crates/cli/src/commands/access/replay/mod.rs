@@ -4,6 +4,8 @@
 //! `apply`. The past outcome is not the baseline, because earlier changes are not the files' fault.
 //! For the same reason, both decisions use the current feature level, also for an older entry.
 
+mod reach;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -14,13 +16,11 @@ use clap::Args;
 use conclave_client::Client;
 use conclave_kms::access::MEMBER_REGION;
 use conclave_policy::{ConditionKey, Context};
-use conclave_proto::{
-    audit::{AccessCheck, Entry, Outcome},
-    v1::ListAuditRequest,
-};
+use conclave_proto::audit::{AccessCheck, Entry, Outcome};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use self::reach::Reach;
 use super::{
     load::{ACCESS_DENIED, NOT_FOUND, except, load, load_key},
     manifest::Manifest,
@@ -29,6 +29,7 @@ use super::{
 };
 use crate::{
     app::App,
+    commands::audit::search::Search,
     error::CliError,
     output::{escaped, indented},
     time::{PastTime, utc},
@@ -61,8 +62,7 @@ pub(super) async fn run(app: &App, args: &ReplayArgs) -> Result<(), CliError> {
 #[derive(Default)]
 pub(super) struct Report {
     replayed: u64,
-    /// By the new decision (denials first), principal, action and resource.
-    flips: BTreeMap<(bool, String, String, String), Flip>,
+    flips: BTreeMap<Group, Flip>,
     /// The requests for these keys were not replayed.
     unreadable_keys: BTreeSet<String>,
 }
@@ -86,75 +86,125 @@ struct Flip {
     explanation: String,
 }
 
-/// Streams the audit log, and reads each key when the key first appears.
+/// The new decision (denials sort first), the principal, the action and the resource of a [`Flip`].
+type Group = (bool, String, String, String);
+
+/// The request that explains its group.
+struct Example {
+    /// A success comes before any other request, and then the latest in the log.
+    rank: (bool, u64),
+    entry: Entry,
+    /// The position of the deciding check in the entry.
+    check: usize,
+}
+
+struct Replay {
+    current: Model,
+    planned: Model,
+    /// Also the keys that are gone or unreadable.
+    seen_keys: BTreeSet<String>,
+    examples: BTreeMap<Group, Example>,
+    report: Report,
+}
+
+/// Replays the requests since `since_ms` that `planned` can decide differently.
 pub(super) async fn replay(
     client: &Client,
-    mut current: Model,
-    mut planned: Model,
+    current: Model,
+    planned: Model,
     since_ms: u64,
 ) -> Result<Report, CliError> {
-    let mut report = Report::default();
-    let mut seen_keys: BTreeSet<String> = current.keys.keys().cloned().collect();
-    // An entry of each group, to explain only one request of the group.
-    let mut examples = BTreeMap::new();
-    let request = ListAuditRequest { since_ms, ..Default::default() };
-    let mut stream = client.list_audit(request).await?.value;
-    while let Some(item) = stream.next().await? {
-        let Some(entry) = item.entry.filter(|entry| !entry.checks.is_empty()) else { continue };
-        let is_success = entry.outcome() == Outcome::Success;
+    let reach = Reach::between(&current, &planned);
+    let selections = reach.selections();
+    let seen_keys = current.keys.keys().cloned().collect();
+    let mut replay = Replay {
+        current,
+        planned,
+        seen_keys,
+        examples: BTreeMap::new(),
+        report: Report::default(),
+    };
+    for (number, selection) in selections.iter().enumerate() {
+        let mut search = Search::start(client, selection.request(since_ms)).await?;
+        while let Some(item) = search.next().await? {
+            let Some(entry) = item.entry.filter(|entry| !entry.checks.is_empty()) else { continue };
+            // Several searches can find an entry, and only the first counts.
+            let is_first = selections.iter().position(|it| it.finds(&entry)) == Some(number);
+            if is_first && reach.includes(&entry) && replay.load_keys(client, &entry).await? {
+                replay.decide(item.index, entry);
+            }
+        }
+    }
+    Ok(replay.explain())
+}
+
+impl Replay {
+    /// Reads each key when the key first appears. Returns whether all keys of `entry` are known.
+    async fn load_keys(&mut self, client: &Client, entry: &Entry) -> Result<bool, CliError> {
         let arns =
             || entry.checks.iter().map(|check| &check.resource).filter(|arn| arn.contains(":key/"));
         for arn in arns() {
-            if seen_keys.insert(arn.clone()) {
-                match except(ACCESS_DENIED, except(NOT_FOUND, load_key(client, arn).await))? {
-                    Some(Some(key)) => {
-                        current.keys.insert(arn.clone(), key.clone());
-                        planned.keys.insert(arn.clone(), key);
-                    }
-                    Some(None) => {} // Destroyed keys have no future requests.
-                    None => drop(report.unreadable_keys.insert(arn.clone())),
+            if !self.seen_keys.insert(arn.clone()) {
+                continue;
+            }
+            match except(ACCESS_DENIED, except(NOT_FOUND, load_key(client, arn).await))? {
+                Some(Some(key)) => {
+                    self.current.keys.insert(arn.clone(), key.clone());
+                    self.planned.keys.insert(arn.clone(), key);
                 }
+                Some(None) => {} // Destroyed keys have no future requests.
+                None => drop(self.report.unreadable_keys.insert(arn.clone())),
             }
         }
-        if !arns().all(|arn| current.keys.contains_key(arn)) {
-            continue;
-        }
-        report.replayed += 1;
+        Ok(arns().all(|arn| self.current.keys.contains_key(arn)))
+    }
+
+    fn decide(&mut self, index: u64, entry: Entry) {
+        self.report.replayed += 1;
         let first_denial = |model: &Model| {
             entry.checks.iter().position(|past| !with_check(&entry, past, |it| model.allows(it)))
         };
-        let (allowed, index) = match (first_denial(&current), first_denial(&planned)) {
-            (None, Some(index)) => (false, index),
-            (Some(index), None) => (true, index),
-            _ => continue,
+        let (allowed, check) = match (first_denial(&self.current), first_denial(&self.planned)) {
+            (None, Some(check)) => (false, check),
+            (Some(check), None) => (true, check),
+            _ => return,
         };
-        let past = &entry.checks[index];
+        let past = &entry.checks[check];
         let group = (allowed, entry.principal.clone(), past.action.clone(), past.resource.clone());
-        let flip = report.flips.entry(group.clone()).or_default();
+        let is_success = entry.outcome() == Outcome::Success;
+        let flip = self.report.flips.entry(group.clone()).or_default();
         flip.requests += 1;
         flip.successes += u64::from(is_success);
-        if is_success || flip.successes == 0 {
-            examples.insert(group, (entry, index));
+        let rank = (is_success, index);
+        if self.examples.get(&group).is_none_or(|example| example.rank < rank) {
+            self.examples.insert(group, Example { rank, entry, check });
         }
     }
-    for (flip, (entry, index)) in report.flips.values_mut().zip(examples.into_values()) {
-        let past = &entry.checks[index];
-        let decision = with_check(&entry, past, |check| planned.explain(check));
-        let key = planned.keys.get(&past.resource);
-        *flip = Flip {
-            action: past.action.clone(),
-            resource: past.resource.clone(),
-            alias: key.and_then(|key| key.metadata.aliases.first().cloned()),
-            principal: entry.principal,
-            request_id: entry.request_id,
-            time_ms: entry.time_ms,
-            allowed: decision.allowed,
-            decided_by: decision.decided_by,
-            explanation: decision.explanation,
-            ..*flip
-        };
+
+    /// Explains only one request of each group, because an explanation costs many evaluations.
+    fn explain(self) -> Report {
+        let Self { planned, examples, mut report, .. } = self;
+        for (flip, Example { entry, check, .. }) in
+            report.flips.values_mut().zip(examples.into_values())
+        {
+            let past = &entry.checks[check];
+            let decision = with_check(&entry, past, |check| planned.explain(check));
+            let key = planned.keys.get(&past.resource);
+            *flip = Flip {
+                action: past.action.clone(),
+                resource: past.resource.clone(),
+                alias: key.and_then(|key| key.metadata.aliases.first().cloned()),
+                principal: entry.principal,
+                request_id: entry.request_id,
+                time_ms: entry.time_ms,
+                allowed: decision.allowed,
+                decided_by: decision.decided_by,
+                explanation: decision.explanation,
+                ..*flip
+            };
+        }
+        report
     }
-    Ok(report)
 }
 
 /// Calls `decide` with a past check. The second factor and the key's last use are past state
