@@ -49,8 +49,11 @@ impl FromStr for Host {
         // A name that ends in a number is a mistyped address.
         let last = text.rsplit('.').next().unwrap_or_default();
         let is_number = last.bytes().all(|byte| byte.is_ascii_digit());
-        if text.len() > NAME_LEN_MAX || is_number || !text.split('.').all(is_label) {
+        if text.len() > NAME_LEN_MAX || !text.split('.').all(is_label) {
             return refuse("write a DNS name or an IP address, without a scheme and a port");
+        }
+        if is_number {
+            return refuse("an IPv4 address has four numbers from 0 to 255");
         }
         Ok(Self::Name(text.to_ascii_lowercase()))
     }

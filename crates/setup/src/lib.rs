@@ -7,6 +7,7 @@
 mod description;
 mod host;
 mod node_config;
+mod review;
 mod setup_file;
 mod text;
 mod tool_config;
@@ -14,6 +15,7 @@ mod tool_config;
 pub use description::{Balancer, Client, DESCRIPTION_BYTES_MAX, Description, MONITOR, Node, Ports};
 pub use host::Host;
 pub use node_config::{differing_settings, node_config, read_domain_id, with_domain_id};
+pub use review::{InitialValues, initial_values, review, review_edits};
 pub use setup_file::{SETUP_BYTES_MAX, SetupFile};
 pub use text::SetupError;
 pub use tool_config::{haproxy_config, prometheus_config};

@@ -70,6 +70,8 @@ pub(super) struct CertificateFolder<'a> {
     /// Loaded for the first new certificate.
     ca: Option<CertificateAuthority>,
     pub(super) new_files: Vec<NewFile>,
+    /// The name and the PEM of each certificate so far, old or new.
+    provided: Vec<(String, String)>,
 }
 
 impl<'a> CertificateFolder<'a> {
@@ -88,7 +90,16 @@ impl<'a> CertificateFolder<'a> {
         }
         let ca_pem = files::read_pem_text(&path)?.to_string();
         let now = SystemTime::now();
-        Ok(Self { workspace, dir, days, now, ca_pem, ca: None, new_files: Vec::new() })
+        Ok(Self {
+            workspace,
+            dir,
+            days,
+            now,
+            ca_pem,
+            ca: None,
+            new_files: Vec::new(),
+            provided: Vec::new(),
+        })
     }
 
     /// Like [`Self::open`], with a new CA.
@@ -112,7 +123,7 @@ impl<'a> CertificateFolder<'a> {
             NewFile::private(key, "the CA key: keep it offline", issued.key_pem),
             NewFile::public(cert, "the CA certificate, for every client", ca_pem.clone()),
         ];
-        Ok(Self { workspace, dir, days, now, ca_pem, ca, new_files })
+        Ok(Self { workspace, dir, days, now, ca_pem, ca, new_files, provided: Vec::new() })
     }
 
     /// The certificate of `node` as PEM. The node's key is never made here.
@@ -126,7 +137,10 @@ impl<'a> CertificateFolder<'a> {
             request: self.read_request(name)?,
         };
         let mismatch = match self.find(&subject)? {
-            Ok(pem) => return Ok(pem),
+            Ok(pem) => {
+                self.provided.push((name.to_owned(), pem.clone()));
+                return Ok(pem);
+            }
             Err(mismatch) => mismatch,
         };
         let Some(request) = &subject.request else {
@@ -148,7 +162,13 @@ impl<'a> CertificateFolder<'a> {
         let request = self.read_request(name)?;
         let subject =
             Subject { kind: IdentityKind::Client, name, region: None, hosts: Vec::new(), request };
-        let Err(mismatch) = self.find(&subject)? else { return Ok(()) };
+        let mismatch = match self.find(&subject)? {
+            Ok(pem) => {
+                self.provided.push((name.to_owned(), pem));
+                return Ok(());
+            }
+            Err(mismatch) => mismatch,
+        };
         let (days, now, key) = (self.days, self.now, self.dir.join(format!("{name}.key")));
         let pem = match &subject.request {
             Some(request) => self.load_ca(&mismatch)?.sign_client(client, days, now, request)?,
@@ -169,6 +189,26 @@ impl<'a> CertificateFolder<'a> {
         Ok(())
     }
 
+    /// Refuses a request with the key of another name, whose holder could then act as both.
+    pub(super) fn check_keys_differ(&self) -> Result<(), CliError> {
+        let mut identities = Vec::new();
+        for (name, pem) in &self.provided {
+            let identity = verify_certificate(self.ca_pem.as_bytes(), pem.as_bytes(), self.now)?;
+            identities.push((name, identity));
+        }
+        for (name, _) in &identities {
+            let Some(request) = self.read_request(name)? else { continue };
+            let mut others = identities.iter().filter(|(other, _)| other != name);
+            if let Some((other, _)) = others.find(|(_, identity)| request.has_key_of(identity)) {
+                let problem = format!(
+                    "{name} and {other} would have the same key; make each request where its key is used"
+                );
+                return Err(refuse(&self.request_path(name), problem));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn request_path(&self, name: &str) -> PathBuf {
         self.workspace.beside(&format!("{name}.csr"))
     }
@@ -178,6 +218,7 @@ impl<'a> CertificateFolder<'a> {
     }
 
     fn add_certificate(&mut self, name: &str, pem: String) {
+        self.provided.push((name.to_owned(), pem.clone()));
         let purpose = format!("the certificate of {name}");
         self.new_files.push(NewFile::public(self.certificate_path(name), purpose, pem));
     }

@@ -67,7 +67,13 @@ pub(super) async fn run(app: &App, client: &Client, mut args: InitArgs) -> Resul
         adopt_description(&mut args, workspace, &principal)?;
         placement = workspace.description.placement.as_ref().map(|it| it.to_record());
     }
-    let paths = share_paths(&args.new_shares)?;
+    let paths = share_paths(&args.new_shares).inspect_err(|_| {
+        if args.new_shares.dir().join(DOMAIN_ID_FILE).exists() {
+            app.print_note(
+                "An earlier run has written these shares, so keep them. If `conclave status` shows open nodes, the cluster is initialized.",
+            );
+        }
+    })?;
 
     let members = args.members.iter().map(|member| member.to_proto(&args.start_codes));
     let plan = InitPlan {
@@ -193,6 +199,7 @@ async fn finish_description(
     let path = workspace.setup_dir().join(DOMAIN_ENV_FILE);
     files::create_private_dir(&workspace.setup_dir())?;
     files::write_output(Some(&path), env.as_bytes(), files::PUBLIC)?;
+    workspace.save_initial_values()?;
     // A warning is a note that JSON output omits.
     app.print_warning(&format!("\n{} has both variables.", path.display()));
 

@@ -61,6 +61,9 @@ fn a_described_cluster_encrypts_and_has_probes_and_backups_without_a_restart() {
     let id = created["domain_id"].as_str().unwrap();
     assert!(site.read("setup/domain.env").contains(&format!("CONCLAVE_DOMAIN_ID='{id}'")));
 
+    site.edit("cluster.toml", "app = [\"key-user\"]", "app = []");
+    assert!(site.ok("cluster configure").contains("warning: clients.app: the edit since"));
+
     let key = site.ok(&format!("key create --alias alias/a {}", as_client("bob")));
     assert!(key.contains("arn:aws:kms:eu:123456789012:key/"), "{key}");
     site.write("plain", "hello");

@@ -1,0 +1,155 @@
+//! Finds the parts of a valid description that are probably mistakes, or that come too late.
+
+use std::collections::BTreeMap;
+
+use toml::Value;
+
+use crate::description::Description;
+use crate::node_config::NAME_PLACEHOLDER;
+
+/// The fields that only `operator init` reads, by name.
+pub type InitialValues = BTreeMap<String, String>;
+
+/// Warnings about a description, each with the name of its field.
+pub fn review(description: &Description) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let count = description.nodes.len();
+    if count == 2 {
+        warnings.push("nodes: two nodes survive no failure; list three".to_owned());
+    }
+    let mut nodes_by_zone: BTreeMap<_, usize> = BTreeMap::new();
+    for node in &description.nodes {
+        if let Some(zone) = &node.zone {
+            *nodes_by_zone.entry((&node.region, zone)).or_default() += 1;
+        }
+    }
+    for ((_, zone), nodes) in nodes_by_zone {
+        if count > 2 && 2 * nodes >= count {
+            warnings.push(format!(
+                "nodes: {nodes} of the {count} nodes are in the zone {zone}, so the loss of this zone stops the cluster"
+            ));
+        }
+    }
+    if description.shares.as_ref().is_some_and(|shares| shares.starts_with("1-of-")) {
+        warnings.push("shares: a single person can unseal, and can add a node".to_owned());
+    }
+    let of_nodes = description.nodes.iter().map(|node| &node.settings);
+    for (key, value) in [&description.settings].into_iter().chain(of_nodes).flatten() {
+        review_setting(key, value, &mut warnings);
+    }
+    warnings
+}
+
+fn review_setting(key: &str, value: &Value, warnings: &mut Vec<String>) {
+    match value {
+        Value::String(text) => {
+            if text.replace(NAME_PLACEHOLDER, "").contains('{') {
+                warnings.push(format!(
+                    "{key}: the braces stay as written; the only placeholder is {NAME_PLACEHOLDER}"
+                ));
+            }
+            if key == "backup.to" && !text.starts_with('/') && !text.contains("://") {
+                warnings.push(format!(
+                    "{key}: is relative to the node's configuration, where the packaged service cannot write; give an absolute path"
+                ));
+            }
+        }
+        Value::Array(items) => items.iter().for_each(|item| review_setting(key, item, warnings)),
+        Value::Table(table) => {
+            for (name, item) in table {
+                review_setting(&format!("{key}.{name}"), item, warnings);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The values that `operator init` takes from a description.
+pub fn initial_values(description: &Description) -> InitialValues {
+    let placement = description.placement.as_ref().map(|it| it.to_record()).unwrap_or_default();
+    let fields = [
+        ("domain_name", description.domain_name.clone()),
+        ("account", description.account.clone()),
+        ("shares", description.shares.clone().unwrap_or_default()),
+        ("operator", description.operator.to_string()),
+        ("regions", placement.regions.join(",")),
+        ("survive", placement.survive),
+        ("home", placement.home),
+    ];
+    let clients = description.clients.iter().map(|client| {
+        let roles: Vec<_> = client.roles.iter().map(|role| role.name()).collect();
+        (format!("clients.{}", client.name), roles.join(","))
+    });
+    fields.into_iter().map(|(key, value)| (key.to_owned(), value)).chain(clients).collect()
+}
+
+/// Warnings about the edits since `operator init`, which the cluster does not follow.
+pub fn review_edits(initial: &InitialValues, description: &Description) -> Vec<String> {
+    let current = initial_values(description);
+    let removed = initial.keys().filter(|key| !current.contains_key(*key));
+    let edited = current.keys().filter(|key| initial.get(*key) != current.get(*key));
+    let warning = |key: &String| {
+        let remedy = match key.as_str() {
+            "domain_name" | "account" => "the value is fixed for the life of the domain",
+            "shares" => "use `conclave operator deal`",
+            "regions" | "survive" | "home" => "use `conclave domain`",
+            _ => "use `conclave principal` to create or delete a principal, or to change its roles",
+        };
+        format!("{key}: the edit since `operator init` does not change the cluster; {remedy}")
+    };
+    edited.chain(removed).map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOOD: &str = r#"
+        cluster = "example"
+        domain_name = "eu"
+        account = "123456789012"
+        shares = "2-of-3"
+        operator = "alice"
+        clients = { bob = ["auditor"], app = ["key-user"] }
+        backup.to = "/backups/{node}"
+        nodes = [
+            { name = "n1", address = "n1.test", zone = "a" },
+            { name = "n2", address = "n2.test", zone = "b" },
+            { name = "n3", address = "n3.test", zone = "c" },
+        ]"#;
+
+    fn edited(from: &str, to: &str) -> Description {
+        Description::parse(GOOD.replacen(from, to, 1).as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn each_probable_mistake_gets_one_warning() {
+        assert!(review(&edited("", "")).is_empty());
+        for (from, to, expected) in [
+            ("{ name = \"n3\"", "# ", "survive no failure"),
+            ("zone = \"b\"", "zone = \"a\"", "2 of the 3 nodes are in the zone a"),
+            ("2-of-3", "1-of-3", "a single person"),
+            ("{node}", "{name}", "backup.to: the braces stay"),
+            ("\"/backups", "\"backups", "give an absolute path"),
+        ] {
+            let warnings = review(&edited(from, to));
+            assert!(matches!(&warnings[..], [only] if only.contains(expected)), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn an_edit_that_only_init_reads_gets_a_warning() {
+        let initial = initial_values(&edited("", ""));
+        assert!(review_edits(&initial, &edited("/backups", "/other")).is_empty());
+        for (from, to, key) in [
+            ("\"eu\"", "\"us\"", "domain_name:"),
+            ("2-of-3", "3-of-5", "shares:"),
+            ("bob = [\"auditor\"], ", "", "clients.bob:"),
+            ("key-user", "auditor", "clients.app:"),
+            ("{ bob", "{ dave = [], bob", "clients.dave:"),
+        ] {
+            let warnings = review_edits(&initial, &edited(from, to));
+            assert!(matches!(&warnings[..], [only] if only.starts_with(key)), "{warnings:?}");
+        }
+    }
+}
