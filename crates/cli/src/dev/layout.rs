@@ -275,10 +275,9 @@ impl Layout {
             ("CONCLAVE_CA_CERT", path("ca.pem".to_owned())),
             ("CONCLAVE_CLIENT_CERT", path(format!("{DEV_PRINCIPAL}.pem"))),
             ("CONCLAVE_CLIENT_KEY", path(format!("{DEV_PRINCIPAL}.key"))),
-            // Scripts read and override the older name. The newer name would take precedence, so
-            // the newer name is empty, which counts as absent.
-            ("CONCLAVE_DOMAIN", domain_id),
-            ("CONCLAVE_DOMAIN_ID", String::new()),
+            ("CONCLAVE_DOMAIN_ID", domain_id.clone()),
+            ("CONCLAVE_DOMAIN", domain_id.clone()),
+            (crate::global::DEV_DOMAIN_ID_VARIABLE, domain_id),
             ("CONCLAVE_AUDIT_KEY", audit_key),
             // The user's own profiles would lead the commands to a real domain.
             ("CONCLAVE_PROFILE", String::new()),

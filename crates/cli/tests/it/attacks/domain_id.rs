@@ -63,15 +63,17 @@ fn neither_client_nor_node_accepts_another_domain() {
     let output = String::from_utf8(list.output().unwrap().stderr).unwrap();
     assert!(output.contains(&format!("not to {OTHER_DOMAIN}")), "{output}");
 
-    // The new variable has precedence, unless it is empty.
+    // The new variable has precedence, unless it is empty, or has the value from `conclave dev`.
     let own = cluster.env()["CONCLAVE_DOMAIN"].clone();
-    for (new, old, code, message) in [
-        (OTHER_DOMAIN, own.as_str(), 3, "not to"),
-        ("", OTHER_DOMAIN, 3, "not to"),
-        (&own, OTHER_DOMAIN, 0, "CONCLAVE_DOMAIN is ignored"),
+    for (new, old, from_dev, code, message) in [
+        (OTHER_DOMAIN, own.as_str(), own.as_str(), 3, "not to"),
+        ("", OTHER_DOMAIN, "", 3, "not to"),
+        (&own, OTHER_DOMAIN, "", 0, "CONCLAVE_DOMAIN is ignored"),
+        (&own, OTHER_DOMAIN, &own, 3, "not to"),
     ] {
         let mut list = cluster.cli();
         list.env("CONCLAVE_DOMAIN_ID", new).env("CONCLAVE_DOMAIN", old);
+        list.env("CONCLAVE_DEV_DOMAIN_ID", from_dev);
         let output = list.args(["--timeout", "3", "key", "list"]).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(code) && error.contains(message), "{output:?}");

@@ -202,7 +202,11 @@ fn exec_gets_the_aws_variables_and_no_outer_settings() {
     assert_eq!([env["AWS_REGION"], env["AWS_DEFAULT_REGION"]], ["us-east-1"; 2]);
     assert_eq!([env["AWS_ACCESS_KEY_ID"], env["AWS_SECRET_ACCESS_KEY"]], ["test"; 2]);
     assert!(!env.contains_key("AWS_PROFILE") && !env.contains_key("AWS_SESSION_TOKEN"));
-    assert_eq!((env["CONCLAVE_DOMAIN"].len(), env["CONCLAVE_DOMAIN_ID"]), (32, ""));
+    assert_eq!(
+        (env["CONCLAVE_DOMAIN"].len(), env["CONCLAVE_DOMAIN_ID"]),
+        (32, env["CONCLAVE_DOMAIN"])
+    );
+    assert_ne!(env["CONCLAVE_DOMAIN_ID"], "0".repeat(32));
 
     let mut warnings = stderr.lines().skip_while(|line| !line.contains("THROW-AWAY")).skip(2);
     let protection = "conclave dev: Unlike a real cluster, deletion protection is OFF, ";

@@ -104,10 +104,7 @@ fn ready_is_printed_only_when_everything_is_in_place() {
     let env = fs::read_to_string(dir.join("env")).unwrap().replace("export ", "").replace('\'', "");
     let env: Vec<(&str, &str)> = env.lines().map(|line| line.split_once('=').unwrap()).collect();
     let cleared = env.iter().filter(|(_, value)| value.is_empty()).map(|(name, _)| *name);
-    assert_eq!(
-        cleared.collect::<Vec<_>>(),
-        ["CONCLAVE_DOMAIN_ID", "CONCLAVE_PROFILE", "CONCLAVE_PROFILES"]
-    );
+    assert_eq!(cleared.collect::<Vec<_>>(), ["CONCLAVE_PROFILE", "CONCLAVE_PROFILES"]);
     assert_eq!(fs::read_dir(dir.join("operator-shares")).unwrap().count(), 5);
     let pids: Vec<u32> = cluster["nodes"]
         .as_array()
