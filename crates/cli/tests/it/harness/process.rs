@@ -70,7 +70,10 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> O
             return value;
         }
         assert!(began.elapsed() < limit, "waited {limit:?} for {what}");
-        std::thread::sleep(Duration::from_millis(50));
+        // Most conditions start a process, so a long wait with short pauses would occupy a core. A
+        // soak run measures times, and keeps the short pause.
+        let pause_ms = if is_soak_run() { 0 } else { began.elapsed().as_millis() as u64 / 5 };
+        std::thread::sleep(Duration::from_millis(pause_ms.clamp(50, 400)));
     }
 }
 
