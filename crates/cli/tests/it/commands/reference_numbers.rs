@@ -25,6 +25,36 @@ with # nodes => setup/src NODES_MAX
 # clients and => setup/src CLIENTS_MAX
 # addresses of balancers => setup/src BALANCER_ADDRESSES_MAX
 a setup file | # => setup/src SETUP_BYTES_MAX
+a node's configuration | # => server/src/config/mod.rs CONFIG_BYTES_MAX
+a PEM file | # => input/src PEM_BYTES_MAX
+a PIN file | # => hsm/src PIN_FILE_BYTES_MAX
+for a KMS seal | # => remote-kms/src/files.rs FILE_BYTES_MAX
+agent's credentials file | # => cli/src/agent/credentials.rs FILE_BYTES_MAX
+a file of profiles | # => cli/src/app/profiles.rs FILE_BYTES_MAX
+a policy file | #, => cli/src/files POLICY_FILE_BYTES_MAX
+the policy has # => policy/src/limits.rs POLICY_BYTES_MAX
+of a folder, together | # => cli/src/files TOML_BYTES_MAX
+each key or role | # => cli/src/files POLICIES_BYTES_MAX
+entries of a folder | #, in => input/src FOLDER_ENTRIES_MAX
+in # levels => input/src FOLDER_DEPTH_MAX
+a share file | # => cli/src/commands/operator/shares.rs SHARE_BYTES_MAX
+a file of approvals | # => cli/src/commands/operator/approvals.rs APPROVAL_BYTES_MAX
+a file of start codes | # => cli/src/start_codes.rs FILE_BYTES_MAX
+with its approvals | # => seal/src/join_token.rs FILE_LEN_MAX
+an enrolment token | # => client/src/enrolment/mod.rs BYTES_MAX
+# times the size of the rules => kms/src/model/residency CHANGE_TEXT_BYTES_MAX: usize = # * RULES_BYTES_MAX
+# times the material => cli/src/commands/key/import.rs TEXT_BYTES_MAX: usize = # * MATERIAL_BYTES_MAX
+the material, which has # => cli/src/commands/key/import.rs MATERIAL_BYTES_MAX
+or for a MAC | # => client/src/limits.rs PLAINTEXT_BYTES_MAX
+signature or MAC file | # => cli/src/commands/key/signing.rs SIGNATURE_BYTES_MAX
+is an envelope message | # => cli/src/commands/crypto/decrypt.rs CIPHERTEXT_BYTES_MAX
+a file of events | # => audit/src/export/mod.rs MAX_LINE
+# such lines => audit/src/receipt.rs MAX_RECEIPT: usize = # * MAX_LINE
+`doctor --before` | # => cli/src/commands/doctor/baseline.rs FILE_BYTES_MAX
+a recovery file | # => cli/src/recovery_file.rs FILE_BYTES_MAX
+a typed line | # => input/src TYPED_BYTES_MAX
+an encoded request | # => client/src/limits.rs REQUEST_BYTES_MAX
+an encoded request | # => aws/src/exchange.rs REQUEST_BYTES_MAX
 takes # entries => server/src/config/balancer.rs NETWORKS_MAX
 wider than /#, => transport/src/proxy IPV4_PREFIX_MIN
 or /# for IPv6 => transport/src/proxy IPV6_PREFIX_MIN
