@@ -15,10 +15,10 @@ install_tools_for() {
   esac
 }
 
-# copy_payload FOLDER: hard links save the copies of a large binary. `sed -i` replaces a file, and so is safe.
+# copy_payload FOLDER: the formats are made at the same time, and a new hard link would make tar see a changed file.
 copy_payload() {
   mkdir -p "$(dirname "$1")"
-  cp --archive --link "$work/payload" "$1"
+  cp --archive "$work/payload" "$1"
 }
 
 # Debian and Ubuntu restart services after upgrades with needrestart, and RHEL has the program in EPEL.
@@ -126,7 +126,7 @@ make_tar() {
 make_image() {
   local root="$work/image" package library
   mkdir -p "$root"/{usr/{bin,lib/x86_64-linux-gnu,lib64,share/conclave},etc/ssl/certs,var/lib/dpkg/status.d}
-  ln "$work/payload/bin/conclave" "$root/usr/bin/"
+  cp --archive "$work/payload/bin/conclave" "$root/usr/bin/"
   cp "$work"/payload/share/conclave/{conclave.toml,crates.txt,licenses.txt} LICENSE "$root/usr/share/conclave/"
 
   # All libraries of glibc, because a PKCS#11 module may need more of them than the binary does.
