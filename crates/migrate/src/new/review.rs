@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use conclave_kms::access::{built_in_role, deny_meaning};
+use conclave_kms::access::{BuiltInRole, built_in_role, deny_meaning};
 use conclave_kms::{DomainInfo, KeyId};
 use conclave_policy::{AccessRequest, Context, Mode, Outcome, Policies, Policy};
 use conclave_proto::record::KeyUsage;
 use conclave_store::FEATURE_LEVEL;
+
+const PUT_KEY_POLICY: &str = "kms:PutKeyPolicy";
 
 /// The migrated records. Keys appear by their ids.
 #[derive(Debug, Default)]
@@ -31,6 +33,21 @@ pub struct Review {
     pub overdue: Vec<DueAction>,
     /// Keys with the flag `MultiRegion`. A link carries only keys with an id `mrk-…`.
     pub multi_region_keys: Vec<String>,
+}
+
+impl Review {
+    /// The policies that let no principal change the policy again.
+    pub fn lockouts(&self) -> impl Iterator<Item = &PolicyReview> {
+        let is_administrator = |it: &&MigratedPrincipal| {
+            it.roles.iter().any(|role| role == BuiltInRole::KeyAdministrator.name())
+        };
+        self.policies.iter().filter(move |policy| {
+            self.principals.iter().filter(is_administrator).all(|administrator| {
+                let mut own = policy.losses.iter().filter(|it| it.principal == administrator.name);
+                own.any(|loss| loss.denied.contains(&PUT_KEY_POLICY))
+            })
+        })
+    }
 }
 
 /// A principal of the new domain.
@@ -110,7 +127,7 @@ pub(super) fn find_losses(
         let before = Policies { mode: Mode::Strict, meaning, key_policy: None, identity };
         let after = Policies { key_policy: Some(policy), ..before };
         let mut loss = Loss { principal: name.clone(), denied: vec![], conditional: vec![] };
-        for &action in uses.iter().chain(&["kms:PutKeyPolicy"]) {
+        for &action in uses.iter().chain(&[PUT_KEY_POLICY]) {
             let (principal, resource_account) = (name, account);
             let request =
                 AccessRequest { account, principal, roles, action, resource, resource_account };

@@ -9,12 +9,14 @@ mod review;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{self, Path, PathBuf};
 
 use clap::Args;
 use conclave_kms::KeyId;
-use conclave_migrate::{MigrateError, NewDomain, NewDomainOptions, OldDisk, UnlockedDisk};
+use conclave_migrate::{
+    MigrateError, NewDomain, NewDomainOptions, OldDisk, PolicyReview, UnlockedDisk,
+};
 use conclave_seal::OperatorSplit;
 use conclave_server::recovery::{
     self, EmptyNode, RecoveredDataDir, RecoveryInput, RecoveryOptions,
@@ -80,6 +82,11 @@ pub(crate) async fn run(app: &App, args: &MigrateArgs) -> Result<(), CliError> {
     let spinner = app.spinner("converting the records");
     let new = NewDomain::build(&old, options).map_err(refused)?;
     drop(spinner);
+    if let Some(PolicyReview { key, .. }) = new.review.lockouts().find(|it| it.is_replaced) {
+        return Err(CliError::NotDone(format!(
+            "--key-policy {key}: no key-administrator could change this policy again; allow one kms:PutKeyPolicy, and check the names"
+        )));
+    }
 
     let text = review::to_text(&old, &new.review, args.old_audit_out.as_deref());
     if args.dry_run {
@@ -149,10 +156,32 @@ fn check_destinations(args: &MigrateArgs, disk: &OldDisk) -> Result<EmptyNode, C
             _ => {}
         }
     }
-    args.old_audit_out.iter().try_for_each(|path| files::require_absent(path))?;
+    if let Some(path) = &args.old_audit_out {
+        files::require_absent(path)?;
+        if !resolve(path)?.parent().is_some_and(Path::is_dir) {
+            let path = path.display();
+            return Err(CliError::Usage(format!(
+                "--old-audit-out: the folder of {path} does not exist"
+            )));
+        }
+    }
+    require_no_files(args.new_shares.dir())?;
     let domain = &disk.summary().domain;
     node.check(&domain.cluster, &domain.name)?;
     Ok(node)
+}
+
+/// The operators destroy the old shares afterwards, so the new shares must not lie among them.
+fn require_no_files(dir: &Path) -> Result<(), CliError> {
+    match dir.read_dir().map(|mut entries| entries.next()) {
+        Ok(None) => Ok(()),
+        Ok(Some(_)) => Err(CliError::Usage(format!(
+            "--shares-out {} has files already; give the new shares a folder of their own",
+            dir.display()
+        ))),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(source) => Err(CliError::File { verb: "write to", path: dir.to_owned(), source }),
+    }
 }
 
 /// An absolute path without links. The end of the path need not exist.

@@ -112,6 +112,10 @@ fn notices(old: &UnlockedDisk, review: &Review, exports_audit: bool) -> Vec<Stri
             }
         },
     );
+    add(
+        true,
+        "The old disk does not name its CA. The principals go to the certificates of the CA in the new configuration, so check that this is the CA of your clients.",
+    );
     add(true, "Import tokens end, and a retry of an old request counts as a new request.");
     add(
         true,
@@ -125,6 +129,10 @@ fn notices(old: &UnlockedDisk, review: &Review, exports_audit: bool) -> Vec<Stri
         true,
         "The old nodes must never run again. Their disks and the old shares still open every key: destroy them after the migration.",
     );
+    notices.extend(review.lockouts().map(|policy| {
+        let key = key_name(review, &policy.key);
+        format!("No key-administrator can change the policy of {key} afterwards. Replace the policy with --key-policy.")
+    }));
     notices.extend(review.multi_region_keys.iter().map(|key| {
         let key = key_name(review, key);
         format!("The multi-region key {key} keeps its ARN without mrk-, and so can get no replica.")
@@ -192,6 +200,7 @@ pub(super) fn to_json(old: &UnlockedDisk, review: &Review) -> Value {
         "policies": policies.collect::<Value>(),
         "grants": grants.collect::<Value>(),
         "overdue": overdue.collect::<Value>(),
+        "locked_out_keys": review.lockouts().map(|it| json!(it.key)).collect::<Value>(),
         "multi_region_keys": review.multi_region_keys,
     })
 }
