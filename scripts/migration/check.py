@@ -128,6 +128,12 @@ class Check:
         )
         self.refused("kms:Decript", self.migrate(corrects=False))
         self.refused("is never changed", self.migrate(shares_out="n1/../old/shares"))
+        self.refused("a folder of their own", [*self.migrate(shares_out="outdated-shares"), "--dry-run"])
+        self.refused("does not exist", [*self.migrate(old_audit_out="absent/whole.jsonl"), "--dry-run"])
+        nobody = {"AWS": "arn:aws:iam::111122223333:user/nobody"}
+        statement = {"Effect": "Allow", "Principal": nobody, "Action": "kms:*", "Resource": "*"}
+        (self.folder / "lockout.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        self.refused("no key-administrator", self.migrate(key_policy=f"{self.keys['misspelled-policy']}=lockout.json"))
         self.lab.configure("n2", NEW_SETTINGS, data_dir="../old")
         self.refused("is never changed", self.migrate(config="n2/conclave.toml"))
         review = self.refused("give --yes", self.migrate())
@@ -233,6 +239,8 @@ class Check:
         lab = self.lab
         verify = ["audit", "verify", "--audit-key", self.old["audit_key"], "--in"]
         earlier = lab.run(None, *verify, "export.jsonl")
+        earlier_requests = lab.run("auditor", "audit", "list", "--until", "1d")
+        expect("begins with the migration" in str(earlier_requests["warnings"]), earlier_requests)
         lab.run("auditor", "audit", "export", "--out", "new.jsonl")
         lab.run(None, "audit", "verify", "--in", "new.jsonl")
         entries = [json.loads(line).get("entry", {}) for line in (self.folder / "new.jsonl").read_text().splitlines()]

@@ -76,6 +76,13 @@ pub(crate) fn binary_value(content: &[u8], fields: &[&str]) -> Vec<u8> {
         let value = fields.iter().find_map(after_label).unwrap_or(&text);
         decode_printed(value).or_else(|| value.split('\t').find_map(decode_printed))
     });
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    if printed.is_none() && !content.is_empty() && content.iter().all(is_text) {
+        super::skipped::warn(&format!(
+            "the {} is a text in no known form, and is taken byte for byte; give only the base64, the hex, or valid JSON",
+            fields[0]
+        ));
+    }
     printed.unwrap_or_else(|| content.to_vec())
 }
 
@@ -128,5 +135,8 @@ mod tests {
         for other in [&raw[..], b"not printed!", b"\n", b""] {
             assert_eq!(binary_value(other, &CIPHERTEXT_FIELDS), other);
         }
+        assert!(
+            crate::files::skipped::warnings().concat().contains("the ciphertext is a text in no")
+        );
     }
 }

@@ -213,7 +213,9 @@ pub enum ShareTextError {
     TooLong { found: usize },
     #[error("this operator share is cut off; enter the whole line")]
     Incomplete,
-    #[error("this operator share was mistyped or cut off (checksum mismatch); enter it again")]
+    #[error(
+        "this operator share was mistyped or cut off (checksum mismatch), or other text follows; enter only the share again"
+    )]
     Checksum,
     /// The checksum matches, but the content is invalid.
     #[error("this operator share has a format that this version of Conclave cannot read")]

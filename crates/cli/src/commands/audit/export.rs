@@ -97,6 +97,11 @@ async fn export(app: &App, start: Option<&Head>, path: &Path) -> Result<(), CliE
     let claimed = Checkpoint::verify(&note, &header.audit_key).ok();
     let expect = claimed.map(|point| format!("{}:{}", point.size, hex::encode(point.root)));
     let origin = header.audit_key.name();
+    if app.audit_key().is_ok_and(|given| given.to_string() != header.audit_key.to_string()) {
+        app.print_warning(
+            "warning: the log has another audit key than the given key; check the export with `conclave audit verify`",
+        );
+    }
     let json =
         json!({ "out": path, "origin": origin, "first": first, "size": size, "expect": expect });
     app.show(&json, |out| {

@@ -25,6 +25,7 @@ const NODE_ACTIONS: &[&str] = &[
     "CheckShare",
     "CompleteShareEpoch",
     "Init",
+    "MigrateDomain",
     "Open",
     "ReEncryptRecords",
     "Recover",

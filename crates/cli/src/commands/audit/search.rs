@@ -4,7 +4,7 @@ use conclave_audit::index::{MORE_RESOURCES_MAX, ResourceName};
 use conclave_client::{Client, ItemStream};
 use conclave_proto::v1::{ListAuditRequest, ListAuditResponse};
 
-use crate::{app::progress::Progress, error::CliError};
+use crate::{app::progress::Progress, error::CliError, time::utc};
 
 /// The matching entries, each once and in the order of the request.
 pub(crate) struct Search {
@@ -77,4 +77,24 @@ impl Search {
         let is_named = |entry| self.resources.iter().any(|name| name.is_in(entry));
         self.resources.is_empty() || item.entry.as_ref().is_some_and(is_named)
     }
+}
+
+/// A warning if the log begins with a migration after `since_ms`, and so lacks earlier requests.
+pub(crate) async fn warn_of_migration(
+    client: &Client,
+    since_ms: u64,
+) -> Result<Option<String>, CliError> {
+    // `MigrateDomain` follows `Init`.
+    let request = ListAuditRequest { first: 1, limit: 1, ..Default::default() };
+    let second = Search::start(client, request).await?.next().await?;
+    let is_migration = |item: &ListAuditResponse| {
+        item.time_ms > since_ms
+            && item.entry.as_ref().is_some_and(|it| it.action == "MigrateDomain")
+    };
+    Ok(second.filter(is_migration).map(|item| {
+        format!(
+            "the log begins with the migration at {}; earlier requests are only in the export of the old log",
+            utc(item.time_ms)
+        )
+    }))
 }

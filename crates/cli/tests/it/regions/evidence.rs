@@ -145,9 +145,11 @@ fn the_report_names_every_node_of_a_scripted_history_and_fails_after_any_edit() 
             assert_eq!(check(&[head, &[*next, *line], rest].concat()), "5:", "swapped: {line}");
         }
     }
-    for line in [lines[0], lines[1], lines[lines.len() - 1], "\n", "x"] {
+    for line in [lines[0], lines[1], lines[lines.len() - 1], "x"] {
         assert_eq!(check(&[&lines[..], &[line]].concat()), "5:", "appended: {line}");
     }
+    // An editor's blank line is no content.
+    assert_eq!(check(&[&lines[..], &["\n"]].concat()), "0: n1@eu");
 }
 
 /// Changes a value, so that the line stays well-formed.

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     app::App,
-    commands::audit::search::Search,
+    commands::audit::search::{Search, warn_of_migration},
     error::CliError,
     output::{escaped, indented},
     time::{PastTime, utc},
@@ -65,6 +65,8 @@ pub(super) struct Report {
     flips: BTreeMap<Group, Flip>,
     /// The requests for these keys were not replayed.
     unreadable_keys: BTreeSet<String>,
+    /// Reasons why the log lacks requests of the period.
+    warnings: Vec<String>,
 }
 
 /// A group of requests whose decision changes. The details are those of the last request, or of the
@@ -134,6 +136,9 @@ pub(super) async fn replay(
                 replay.decide(item.index, entry);
             }
         }
+    }
+    if !selections.is_empty() {
+        replay.report.warnings.extend(warn_of_migration(client, since_ms).await?);
     }
     Ok(replay.explain())
 }
@@ -243,6 +248,7 @@ impl Report {
             "broken": self.broken(),
             "flips": self.flips.values().collect::<Vec<_>>(),
             "unreadable_keys": self.unreadable_keys,
+            "warnings": self.warnings,
         })
     }
 
@@ -272,6 +278,9 @@ impl Report {
                 "warning: you may not read {}, so the key's requests were not replayed.\n",
                 escaped(arn)
             );
+        }
+        for warning in &self.warnings {
+            text += &format!("warning: {warning}\n");
         }
         let flipped: u64 = self.flips.values().map(|flip| flip.requests).sum();
         text + &format!(

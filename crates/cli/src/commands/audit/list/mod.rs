@@ -15,7 +15,10 @@ use self::{
     printer::Printer,
     selection::{SelectedEntries, Selection},
 };
-use super::filters::{AuditTime, Period, TextFilters};
+use super::{
+    filters::{AuditTime, Period, TextFilters},
+    search::warn_of_migration,
+};
 use crate::{
     app::App,
     error::CliError,
@@ -80,7 +83,8 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     };
     // `--request-id` is a search filter here, so the calls get random ids.
     let client = app.client_without_request_id()?;
-    if let Some(key) = args.key.name() {
+    let key = args.key.name();
+    if let Some(key) = key.clone() {
         (request.resource, request.more_resources) =
             app.wait("looking up the key", key_resources(&client, key)).await?;
     }
@@ -90,6 +94,12 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     let truncated = selection.is_truncated;
     let mut warnings = args.texts.warnings(selection.count == 0);
     warnings.extend(period.warnings(selection.count == 0));
+    if selection.count == 0 {
+        warnings.extend(key.filter(|key| is_alias(key)).map(|alias| {
+            format!("{alias} stands for its current key; if the alias has moved, give the earlier key's id")
+        }));
+        warnings.extend(app.wait("asking", warn_of_migration(&client, request.since_ms)).await?);
+    }
     if !truncated {
         let first = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value.first;
         warnings.extend((first > 0).then(|| {
