@@ -30,7 +30,7 @@ use crate::{BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TxnId, fe
 
 /// The highest feature level that this version can apply. A command's *feature level* is the
 /// version of the state machine that the command requires. See [`feature_level`].
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// An error that stops the node, because applying the log entry would make the replica diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
