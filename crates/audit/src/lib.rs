@@ -40,6 +40,7 @@ pub mod subject;
 pub mod tree;
 mod utc;
 pub mod verify;
+mod wire;
 
 pub use chain::{
     ChainError, ChainFields, Head, HeadError, MAX_ENCRYPTED, chain_hash, check_chain_entry,

@@ -3,8 +3,9 @@
 use std::hash::Hasher;
 
 use conclave_crypto::Key;
-use prost::encoding::{WireType, decode_key, decode_varint};
 use siphasher::sip::SipHasher13;
+
+use crate::wire::{Value, for_each_field};
 
 /// The first 32 bits of a term's SipHash. A collision only adds a block to a search: one block in
 /// four searches of a billion entries. The key keeps callers from choosing collisions.
@@ -117,29 +118,4 @@ fn visit_entry(entry: &[u8], visit: &mut impl FnMut(Term<'_>)) -> Option<()> {
         }
         Some(())
     })
-}
-
-/// The value of a protobuf field. Entries have no fields of a fixed width.
-enum Value<'a> {
-    Number(u64),
-    Bytes(&'a [u8]),
-}
-
-fn for_each_field<'a>(
-    mut message: &'a [u8],
-    mut visit: impl FnMut(u32, Value<'a>) -> Option<()>,
-) -> Option<()> {
-    while !message.is_empty() {
-        let (number, wire_type) = decode_key(&mut message).ok()?;
-        let varint = decode_varint(&mut message).ok()?;
-        let value = match wire_type {
-            WireType::Varint => Value::Number(varint),
-            WireType::LengthDelimited => {
-                Value::Bytes(message.split_off(..usize::try_from(varint).ok()?)?)
-            }
-            _ => return None,
-        };
-        visit(number, value)?;
-    }
-    Some(())
 }
