@@ -11,6 +11,7 @@
 //! From the bottom up:
 //!
 //! - [`entry`]: the encoding of an audit entry, and the commitment.
+//! - [`packed`]: the short form in which nodes store an entry.
 //! - [`annotation`]: results and the texts of policies in an entry.
 //! - [`chain`] and [`tree`]: the hash chain, and the Merkle tree over the chain's hashes.
 //! - [`segment`]: the format on disk.
@@ -33,6 +34,7 @@ pub mod event;
 pub mod export;
 pub mod index;
 pub mod note;
+pub mod packed;
 pub mod receipt;
 pub mod residency;
 pub mod segment;

@@ -144,6 +144,10 @@ impl View for MemoryStore {
         self.state.last_use(id)
     }
 
+    fn feature_level(&self) -> u32 {
+        self.state.feature_level()
+    }
+
     fn applied(&self) -> LogIndex {
         self.state.applied()
     }

@@ -39,6 +39,10 @@ pub trait View {
     /// The index of the last log entry in the view.
     fn applied(&self) -> LogIndex;
 
+    /// The [feature level](crate::feature_level) that the view has reached, without a read of the
+    /// disk.
+    fn feature_level(&self) -> u32;
+
     /// The digest for a guard on the record. `None` if the record does not exist.
     fn guard(&self, id: &RecordId) -> Option<GuardDigest> {
         self.digest(id).map(|digest| digest.guard())

@@ -18,7 +18,8 @@ pub trait Host {
     /// Exactly the entries `range`, at most a block. The entries must be authentic.
     fn read_entries(&self, range: Range<u64>) -> Result<Vec<ChainEntry>, IndexError>;
 
-    /// The encoded `Opening` of an entry. `None` if the entry does not decrypt.
+    /// The plaintext of an entry: an encoded `Opening`, or the packed form. `None` if the entry does
+    /// not decrypt.
     fn decrypt_opening(&self, entry: &EncryptedEntry) -> Result<Option<Secret>, IndexError>;
 
     /// The key that hashes terms. The key never changes, because runs of any age get merged.

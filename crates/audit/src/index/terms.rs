@@ -5,6 +5,7 @@ use std::hash::Hasher;
 use conclave_crypto::Key;
 use siphasher::sip::SipHasher13;
 
+use crate::packed::{is_packed, unpack};
 use crate::wire::{Value, for_each_field};
 
 /// The first 32 bits of a term's SipHash. A collision only adds a block to a search: one block in
@@ -87,10 +88,14 @@ fn write_lowercase(hasher: &mut SipHasher13, text: &[u8]) {
     }
 }
 
-/// Passes the terms of an encoded `Opening` to `visit`. `None` if the encoding is malformed.
+/// Passes the terms of an encoded `Opening` or a packed entry to `visit`. `None` if the encoding is
+/// malformed.
 ///
 /// Every node does this for every entry. Decoding the entry would cost dozens of allocations.
 pub(super) fn visit_terms(opening: &[u8], visit: &mut impl FnMut(Term<'_>)) -> Option<()> {
+    if is_packed(opening) {
+        return visit_entry(&unpack(opening)?, visit);
+    }
     for_each_field(opening, |number, value| match (number, value) {
         (field::OPENING_ENTRY, Value::Bytes(entry)) => visit_entry(entry, visit),
         _ => Some(()),

@@ -13,6 +13,7 @@ mod format_1;
 mod history;
 mod index;
 mod note;
+mod packed;
 mod receipt;
 mod residency;
 mod segment;

@@ -10,7 +10,8 @@ use xaes_256_gcm::{Nonce, Tag, Xaes256Gcm};
 use crate::entropy_trait::Entropy;
 use crate::secret::{Key, Secret};
 
-const NONCE_LEN: usize = 24;
+/// The length of the nonce, with which an encrypted message begins.
+pub const NONCE_LEN: usize = 24;
 const TAG_LEN: usize = 16;
 
 /// The number of bytes that encryption adds to a plaintext.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use conclave_audit::annotation::{Annotations, attach_user_agent};
 use conclave_audit::new_entry;
+use conclave_audit::packed::PACKED_LEVEL;
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{audit, record};
 use conclave_seal::Keyring;
@@ -403,12 +404,16 @@ impl<'a> TxnBuilder<'a> {
         {
             attach_user_agent(&mut entry, user_agent);
         }
+        let encrypted = match self.reads.unguarded_feature_level() {
+            PACKED_LEVEL.. => self.keyring.encrypt_packed_entry(&entry, self.entropy),
+            _ => self.keyring.encrypt_entry(&entry, self.entropy),
+        };
         let body = self.reads.add_to(TxnBody {
             writes: self.writes,
             uses: self.key_uses,
             idempotency_key,
             response: idempotency_record,
-            ..TxnBody::new(self.now_ms, self.keyring.encrypt_entry(&entry, self.entropy))
+            ..TxnBody::new(self.now_ms, encrypted)
         });
         body.validate()?;
         Ok(Plan { body, reply: reply.map(|(response, _)| response) })

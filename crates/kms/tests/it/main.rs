@@ -23,5 +23,6 @@ mod replication;
 mod residency;
 mod retries;
 mod scheduled;
+mod small_entries;
 mod unknown_fields;
 mod wycheproof;

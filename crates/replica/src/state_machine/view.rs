@@ -62,6 +62,10 @@ impl View for AppliedView<'_> {
         self.content.state.last_use(id)
     }
 
+    fn feature_level(&self) -> u32 {
+        self.content.state.feature_level()
+    }
+
     fn applied(&self) -> LogIndex {
         self.content.state.applied()
     }

@@ -14,7 +14,7 @@ impl Keyring {
         labels::audit_term_key(&self.secrets.index, self.domain)
     }
 
-    /// Decrypts an audit entry to its encoded opening, without the checks of
+    /// Decrypts an audit entry to its opening or its packed form, without the checks of
     /// [`Keyring::decrypt_entry`]. `None` if the entry does not decrypt.
     pub fn decrypt_opening(&self, encrypted: &EncryptedEntry) -> Option<Secret> {
         let key = self.secrets.audit.get(&encrypted.key)?;

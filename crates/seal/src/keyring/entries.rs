@@ -3,9 +3,14 @@
 //!
 //! An entry's *commitment* is SHA-256(salt ‖ entry), and goes into the audit log's hash chain. The
 //! *opening* is the salt with the entry, and is encrypted under a numbered *audit key*.
+//!
+//! A [packed] entry stores no salt. The salt is a MAC of the ciphertext's nonce, so only a holder of
+//! the audit key can compute the salt, as only such a holder can read a stored salt.
 
+use conclave_audit::{commitment, decode_entry, encode_entry, packed};
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
+use conclave_crypto::secret::Key;
 use conclave_proto::audit::{EncryptedEntry, Entry, Opening};
 use prost::Message;
 
@@ -26,13 +31,30 @@ pub struct DecryptedEntry {
 }
 
 impl Keyring {
-    /// Encrypts an audit entry under the newest audit key.
+    /// Encrypts an audit entry under the newest audit key, in the form that every version reads.
     pub fn encrypt_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> EncryptedEntry {
-        let (&number, key) =
-            self.secrets.audit.last_key_value().expect("a keyring has at least one audit key");
-        let (commitment, opening) = commit(entry, entropy);
+        let (number, key) = self.newest_audit_key();
+        let mut salt = [0; SALT_LEN];
+        entropy.fill(&mut salt);
+        let entry = encode_entry(entry);
+        let commitment = commitment(&salt, &entry).to_vec();
+        let opening = Opening { salt: salt.to_vec(), entry }.encode_to_vec();
         let ciphertext =
             aead::encrypt(key, entropy, &labels::audit_aad(self.domain, number), &opening);
+        EncryptedEntry { key: number, commitment, ciphertext }
+    }
+
+    /// Like [`Keyring::encrypt_entry`], in the packed form if possible. The domain must have the
+    /// feature level [`packed::PACKED_LEVEL`].
+    pub fn encrypt_packed_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> EncryptedEntry {
+        let encoded = encode_entry(entry);
+        let Some(packed) = packed::pack(&encoded) else {
+            return self.encrypt_entry(entry, entropy);
+        };
+        let (number, key) = self.newest_audit_key();
+        let ciphertext =
+            aead::encrypt(key, entropy, &labels::audit_aad(self.domain, number), &packed);
+        let commitment = commitment(&derive_salt(key, &ciphertext), &encoded).to_vec();
         EncryptedEntry { key: number, commitment, ciphertext }
     }
 
@@ -43,27 +65,32 @@ impl Keyring {
     pub fn decrypt_entry(&self, encrypted: &EncryptedEntry) -> Result<DecryptedEntry, EntryError> {
         let number = encrypted.key;
         let key = self.secrets.audit.get(&number).ok_or(EntryError::UnknownKey { key: number })?;
-        let opening =
+        let plaintext =
             aead::decrypt(key, &labels::audit_aad(self.domain, number), &encrypted.ciphertext)
                 .map_err(|_| EntryError::NotAuthentic { key: number })?;
-        let opening = Opening::decode(opening.expose()).map_err(|_| EntryError::Encoding)?;
-        let salt = opening.salt.as_slice().try_into().map_err(|_| EntryError::Encoding)?;
-        if conclave_audit::commitment(&salt, &opening.entry)[..] != encrypted.commitment[..] {
+        let (salt, encoded) = if packed::is_packed(plaintext.expose()) {
+            let encoded = packed::unpack(plaintext.expose()).ok_or(EntryError::Encoding)?;
+            (derive_salt(key, &encrypted.ciphertext), encoded)
+        } else {
+            let opening = Opening::decode(plaintext.expose()).map_err(|_| EntryError::Encoding)?;
+            (opening.salt.as_slice().try_into().map_err(|_| EntryError::Encoding)?, opening.entry)
+        };
+        if commitment(&salt, &encoded)[..] != encrypted.commitment[..] {
             return Err(EntryError::Commitment);
         }
-        let entry =
-            conclave_audit::decode_entry(&opening.entry).map_err(|_| EntryError::Encoding)?;
-        Ok(DecryptedEntry { salt, encoded: opening.entry, entry })
+        let entry = decode_entry(&encoded).map_err(|_| EntryError::Encoding)?;
+        Ok(DecryptedEntry { salt, encoded, entry })
+    }
+
+    fn newest_audit_key(&self) -> (u32, &Key) {
+        let newest = self.secrets.audit.last_key_value();
+        newest.map(|(number, key)| (*number, key)).expect("a keyring has at least one audit key")
     }
 }
 
-/// Salts `entry`, and returns the commitment and the encoded opening.
-fn commit(entry: &Entry, entropy: &mut dyn Entropy) -> (Vec<u8>, Vec<u8>) {
-    let mut salt = [0; SALT_LEN];
-    entropy.fill(&mut salt);
-    let entry = conclave_audit::encode_entry(entry);
-    let commitment = conclave_audit::commitment(&salt, &entry).to_vec();
-    (commitment, Opening { salt: salt.to_vec(), entry }.encode_to_vec())
+/// The salt of a packed entry, from the random nonce of an authentic AEAD message.
+fn derive_salt(audit_key: &Key, ciphertext: &[u8]) -> [u8; SALT_LEN] {
+    labels::audit_salt(audit_key, &ciphertext[..aead::NONCE_LEN])
 }
 
 /// An audit entry cannot be decrypted or verified.

@@ -2,9 +2,11 @@
 //! nodes could not read the data of older versions.
 
 use conclave_crypto::entropy::SeededEntropy;
+use conclave_crypto::hmac_sha256;
 use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::Share;
-use conclave_seal::keyring::ImportTokenError;
+use conclave_proto::audit::Entry;
+use conclave_seal::keyring::{EntryError, ImportTokenError};
 use conclave_seal::kms::EncryptedDataKey;
 use conclave_seal::operator_share::{self, OperatorShare};
 use conclave_seal::{
@@ -143,6 +145,21 @@ fn a_share_under_a_kms_key() {
     assert!(read.decrypt_with(&key(0x0d), "node-a").unwrap().ct_eq(shares[1].1.y.expose()));
     assert!(read.decrypt_with(&key(0x0d), "node-b").is_err());
     assert!(read.decrypt_with(&key(0x0e), "node-a").is_err());
+}
+
+#[test]
+fn golden_salt_of_a_packed_entry() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    let entry = Entry { action: "Encrypt".into(), outcome: 1, ..Entry::default() };
+    let mut encrypted = keyring.encrypt_packed_entry(&entry, &mut SeededEntropy::from_number(2));
+    assert!(keyring.decrypt_opening(&encrypted).unwrap().ct_eq(&[0x01, 0x80, 0x22, 0x80, 0x01]));
+
+    let (_, key) = keyring.every_key().into_iter().find(|(name, _)| *name == "audit key").unwrap();
+    let salt = hmac_sha256(&key, &[b"conclave/audit-salt/v1", &encrypted.ciphertext[..24]]);
+    let decrypted = keyring.decrypt_entry(&encrypted).unwrap();
+    assert_eq!((decrypted.salt, decrypted.entry), (salt, entry));
+    encrypted.commitment[0] ^= 1;
+    assert_eq!(keyring.decrypt_entry(&encrypted).unwrap_err(), EntryError::Commitment);
 }
 
 #[test]

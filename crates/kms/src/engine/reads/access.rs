@@ -28,6 +28,11 @@ impl Reads<'_> {
         Ok(feature_level::read(self.view)?)
     }
 
+    /// The level for a feature that is optional. A level never falls, so no guard is needed.
+    pub(crate) fn unguarded_feature_level(&self) -> u32 {
+        self.view.feature_level()
+    }
+
     /// Whether a client hold is in force. An absent hold needs no guard: a hold begins only with
     /// the txn of a recovery, before which the recovered domain decides no request. An older node
     /// would also stop at a guard of this kind.

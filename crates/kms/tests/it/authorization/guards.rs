@@ -226,6 +226,9 @@ impl View for Spy<'_> {
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.store.last_use(id)
     }
+    fn feature_level(&self) -> u32 {
+        self.store.feature_level()
+    }
     fn applied(&self) -> LogIndex {
         self.store.applied()
     }

@@ -48,6 +48,7 @@ pub const TARGETS: &[Target] = &[
     disk::SNAPSHOT_FILE,
     disk::AUDIT_SEGMENT,
     audit::index::AUDIT_INDEX,
+    audit::packed::PACKED_ENTRY,
     disk::DATA_DIRECTORY,
     disk::HSM_WRAPPED,
     format_1::FORMAT_1_DISK,

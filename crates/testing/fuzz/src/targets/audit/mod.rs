@@ -1,4 +1,5 @@
-//! The targets that read many entries of an audit log.
+//! The targets that read the entries and the index of an audit log.
 
 pub(super) mod index;
+pub(super) mod packed;
 pub(super) mod residency_history;

@@ -1,0 +1,103 @@
+//! The texts that a packed entry names by a number.
+//!
+//! Stored entries depend on each position. A new item goes to the end of its table, and needs a new
+//! feature level.
+
+/// The most gaps of a template.
+pub(super) const GAPS_MAX: usize = 3;
+
+/// Texts with gaps: a gap follows each part. The writer takes the first template that matches.
+pub(super) const TEMPLATES: &[&[&str]] = &[
+    &["arn:aws:kms:", ":", ":key/mrk-"],
+    &["arn:aws:kms:", ":", ":key/"],
+    &["arn:aws:kms:", ":", ":alias/"],
+    &["arn:aws:iam::", ":user/"],
+    &["arn:aws:iam::", ":role/"],
+    &["role:", "/", "#"],
+    &["key-policy#"],
+    &["grant:"],
+    &["alias/"],
+    &["kms:EncryptionContext:"],
+    &["kms:"],
+    &["aws:PrincipalTag/"],
+    &["aws:ResourceTag/"],
+    &["DestinationEncryptionContext."],
+];
+
+/// Whole texts and gaps of the requests that use a key. Other requests are rare.
+pub(super) const WORDS: &[&str] = &[
+    // Actions that use a key.
+    "Encrypt",
+    "Decrypt",
+    "ReEncrypt",
+    "GenerateDataKey",
+    "GenerateDataKeyWithoutPlaintext",
+    "GenerateDataKeyPair",
+    "GenerateDataKeyPairWithoutPlaintext",
+    "GenerateRandom",
+    "GenerateMac",
+    "VerifyMac",
+    "Sign",
+    "Verify",
+    "DeriveSharedSecret",
+    "GetPublicKey",
+    "DescribeKey",
+    "ReEncryptFrom",
+    "ReEncryptTo",
+    // The names of their parameters.
+    "KeyId",
+    "EncryptionAlgorithm",
+    "SourceKeyId",
+    "SourceEncryptionAlgorithm",
+    "DestinationKeyId",
+    "DestinationEncryptionAlgorithm",
+    "NumberOfBytes",
+    "KeyPairSpec",
+    "MacAlgorithm",
+    "SigningAlgorithm",
+    "MessageType",
+    "ProxyAddress",
+    "CiphertextFormat",
+    // The values of their parameters.
+    "SYMMETRIC_DEFAULT",
+    "RSAES_OAEP_SHA_256",
+    "HMAC_SHA_256",
+    "ECDSA_SHA_256",
+    "ECDSA_SHA_384",
+    "RSASSA_PSS_SHA_256",
+    "RSASSA_PKCS1_V1_5_SHA_256",
+    "RAW",
+    "DIGEST",
+    "32",
+    "transit",
+    "true",
+    "false",
+    // Roles and statements.
+    "operator",
+    "key-administrator",
+    "key-importer",
+    "key-user",
+    "auditor",
+    "built-in",
+    "0",
+    "1",
+    "default:deny",
+    "key-policy#Enable IAM User Permissions",
+    // Condition keys. A template adds the prefix `kms:`.
+    "aws:SourceIp",
+    "aws:PrincipalArn",
+    "aws:SecureTransport",
+    "aws:CurrentTime",
+    "aws:username",
+    "conclave:NodeRegion",
+    "conclave:MfaAge",
+    "conclave:Roles",
+    "EncryptionContextKeys",
+    "ResourceAliases",
+    "RequestAlias",
+    "KeySpec",
+    "CallerAccount",
+    // The default account and the default domain.
+    "000000000000",
+    "local",
+];

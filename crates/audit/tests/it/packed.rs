@@ -1,0 +1,209 @@
+//! The packed form of an entry: golden bytes, the way back, and malformed input.
+
+use conclave_audit::encode_entry;
+use conclave_audit::packed::{is_packed, pack, unpack};
+use conclave_crypto::sha256;
+use conclave_proto::audit::{AccessCheck, Approval, ConditionValue, Entry, Opening, Outcome, Pair};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use prost::Message;
+
+use crate::common::pair;
+
+const KEY: &str = "arn:aws:kms:eu-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab";
+
+fn encrypt_entry() -> Entry {
+    Entry {
+        time_ms: 300,
+        request_id: "00112233-4455-6677-8899-aabbccddeeff".into(),
+        principal: "pay".into(),
+        certificate_serial: "0a1b2c3d".into(),
+        source_address: "192.0.2.1:4711".into(),
+        node: "n1".into(),
+        region: "eu-1".into(),
+        action: "Encrypt".into(),
+        resources: vec![KEY.into()],
+        parameters: vec![pair("EncryptionAlgorithm", "SYMMETRIC_DEFAULT")],
+        outcome: Outcome::Success.into(),
+        decided_by: vec![
+            "key-policy#Enable IAM User Permissions".into(),
+            "role:key-user/built-in#0".into(),
+        ],
+        roles: vec!["key-user".into()],
+        checks: vec![AccessCheck {
+            action: "kms:Encrypt".into(),
+            resource: KEY.into(),
+            allowed: true,
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+/// Written out from the tables in the module's documentation.
+#[test]
+fn golden_packed_entries() {
+    let encrypt = concat!(
+        "01",
+        "fbaf0d",
+        "ac02",
+        "3a00112233445566778899aabbccddeeff",
+        "03706179",
+        "39040a1b2c3d",
+        "3bc00002011267",
+        "026e31",
+        "0465752d31",
+        "80",
+        "01614539061111222233333a1234abcd12ab34cd56ef1234567890ab",
+        "0103929e",
+        "01",
+        "02b465aeb0b1",
+        "01ae",
+        "010b6a804801",
+    );
+    let rare = Entry {
+        source_address: "[2001:db8::1]:443".into(),
+        reason: "x".repeat(56),
+        ..Default::default()
+    };
+    let rare_bytes = format!("01a0403c20010db8{}0101bb3838{}", "00".repeat(11), "78".repeat(56));
+    for (entry, golden) in [(encrypt_entry(), encrypt), (rare, &rare_bytes)] {
+        let canonical = encode_entry(&entry);
+        assert_eq!(hex::encode(pack(&canonical).unwrap()), golden);
+        assert_eq!(unpack(&hex::decode(golden).unwrap()).unwrap(), canonical);
+    }
+}
+
+/// A moved or changed word would make stored entries fail their commitments.
+#[test]
+fn golden_dictionary() {
+    // An entry with only a request id. Each gap of a template gets the text "_".
+    let text_of = |code: u8| {
+        let packed = |gaps| [vec![1, 2, code], b"\x01_".repeat(gaps)].concat();
+        let entry = (0..=3).find_map(|gaps| unpack(&packed(gaps)))?;
+        Some(format!("{code} {}\n", Entry::decode(&entry[..]).unwrap().request_id))
+    };
+    let table: String = (96..=255).filter_map(text_of).collect();
+    assert_eq!(
+        hex::encode(sha256(&[table.as_bytes()])),
+        "9bbbb2aa923ea44421d5e5ee85b97f211da9f7960ab32ffbe94f8edc0ca0e759",
+        "{table}"
+    );
+}
+
+#[test]
+fn an_opening_is_not_taken_for_a_packed_entry() {
+    let opening = Opening { salt: vec![1; 32], entry: encode_entry(&encrypt_entry()) };
+    assert!(!is_packed(&opening.encode_to_vec()));
+    assert!(is_packed(&pack(&opening.entry).unwrap()));
+}
+
+#[test]
+fn a_field_of_a_newer_version_is_never_dropped() {
+    let field_21 = [0xa8, 0x01, 0x01];
+    assert_eq!(pack(&[&encode_entry(&encrypt_entry())[..], &field_21].concat()), None);
+}
+
+#[test]
+fn cut_extended_and_expanding_entries_are_refused() {
+    let packed = pack(&encode_entry(&encrypt_entry())).unwrap();
+    for len in 0..packed.len() {
+        assert_eq!(unpack(&packed[..len]), None, "{len}");
+    }
+    assert_eq!(unpack(&[&packed[..], &[0]].concat()), None);
+    // `count` resources: a text of 16,384 bytes, and its repetitions.
+    let repeated = |count: u8| {
+        let head = [1, 0x80, 0x04, count, 56, 0x80, 0x80, 0x01];
+        unpack(&[&head[..], &[b'x'; 16_384], &vec![64; usize::from(count) - 1]].concat())
+    };
+    assert!(repeated(3).is_some());
+    assert_eq!(repeated(4), None);
+}
+
+/// Texts that have, or just miss, each special form.
+fn text() -> impl Strategy<Value = String> + Clone {
+    let pieces = [
+        "",
+        "0",
+        "00",
+        "0a",
+        "0A",
+        "abcd",
+        "-",
+        ":",
+        "/",
+        "#",
+        "ä",
+        "Encrypt",
+        "kms:",
+        "role:",
+        "arn:aws:kms:",
+        "arn:aws:iam::",
+        ":key/",
+        ":key/mrk-",
+        ":alias/",
+        ":user/",
+        "000000000000",
+        "1234abcd-12ab-34cd-56ef-1234567890ab",
+        "1234ABCD-12ab-34cd-56ef-1234567890ab",
+        "192.0.2.1:80",
+        "192.0.2.1:080",
+        "[::ffff:192.0.2.1]:80",
+        "[2001:0db8::1]:80",
+        "[fe80::1%2]:80",
+        KEY,
+    ];
+    vec(prop::sample::select(pieces.to_vec()), 0..5).prop_map(|pieces| pieces.concat())
+}
+
+fn entry() -> impl Strategy<Value = Entry> {
+    let pairs = vec((text(), text()).prop_map(|(name, value)| Pair { name, value }), 0..12);
+    let values =
+        (text(), vec(text(), 0..3)).prop_map(|(key, values)| ConditionValue { key, values });
+    let check = (text(), text(), vec(values, 0..3), any::<bool>(), text()).prop_map(
+        |(action, resource, values, allowed, explanation)| AccessCheck {
+            action,
+            resource,
+            values,
+            allowed,
+            explanation,
+        },
+    );
+    let parts = (any::<u64>(), vec(text(), 10), vec(vec(text(), 0..4), 3), vec(pairs, 3));
+    (parts, vec(check, 0..3), prop::option::of(vec(any::<u8>(), 0..9))).prop_map(
+        |((time_ms, texts, lists, pairs), checks, statement)| Entry {
+            time_ms,
+            request_id: texts[0].clone(),
+            retry_of: texts[1].clone(),
+            principal: texts[2].clone(),
+            certificate_serial: texts[3].clone(),
+            source_address: texts[4].clone(),
+            node: texts[5].clone(),
+            region: texts[6].clone(),
+            action: texts[7].clone(),
+            resources: lists[0].clone(),
+            parameters: pairs[0].clone(),
+            encryption_context: pairs[1].clone(),
+            outcome: Outcome::Denied.into(),
+            reason: texts[8].clone(),
+            decided_by: lists[1].clone(),
+            access_key_id: texts[9].clone(),
+            roles: lists[2].clone(),
+            checks,
+            approval: statement.map(|statement| Approval { statement, signatures: vec![] }),
+            temporary_roles: pairs[2].clone(),
+        },
+    )
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_entry_packs_and_comes_back_exactly(entry in entry()) {
+        let canonical = encode_entry(&entry);
+        let packed = pack(&canonical);
+        prop_assert_eq!(packed.and_then(|it| unpack(&it)), Some(canonical));
+    }
+}

@@ -1,0 +1,34 @@
+//! From feature level 7 on, the audit entry of a request is packed.
+
+use conclave_audit::packed::{PACKED_LEVEL, is_packed};
+use conclave_kms::Request;
+use conclave_store::feature_level;
+
+use crate::common::{Service, caller, encrypt};
+use crate::every_request::every_request;
+
+#[test]
+fn entries_are_packed_only_from_their_level_on_and_keep_every_fact() {
+    let mut service = Service::new();
+    let key = service.key("alias/a");
+    let ciphertext = service.encrypt(&key, b"x");
+    let decide = |service: &mut Service, principal: &str, request: &Request| {
+        let audit = service.decide(&caller(principal, "same-id"), request).body.audit;
+        let plaintext = service.keyring.decrypt_opening(&audit).unwrap();
+        let entry = service.keyring.decrypt_entry(&audit).unwrap().entry;
+        (is_packed(plaintext.expose()), audit.ciphertext.len(), entry)
+    };
+    service.store.write(vec![feature_level::raise_to(PACKED_LEVEL - 1)]);
+    let request = encrypt("alias/a", b"x").try_into().unwrap();
+    let before = ["uma", "aud"].map(|principal| decide(&mut service, principal, &request));
+
+    service.store.write(vec![feature_level::raise_to(PACKED_LEVEL)]);
+    for (principal, (was_packed, long, entry)) in ["uma", "aud"].into_iter().zip(before) {
+        let (is_packed, short, same) = decide(&mut service, principal, &request);
+        assert_eq!((was_packed, is_packed, same), (false, true, entry));
+        assert!(short < long, "{short} and {long} bytes");
+    }
+    for request in every_request(&key, "alias/a", &ciphertext) {
+        assert!(decide(&mut service, "ada", &request).0, "{:?}", request.action());
+    }
+}

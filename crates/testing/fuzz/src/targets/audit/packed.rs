@@ -1,0 +1,26 @@
+//! The packed form of an audit entry.
+
+use conclave_audit::encode_entry;
+use conclave_audit::entry::MAX_ENTRY;
+use conclave_audit::packed::{pack, unpack};
+
+use crate::Target;
+use crate::fixture::audit_entry;
+
+pub(crate) const PACKED_ENTRY: Target =
+    Target { name: "packed_entry", run: packed_entry, valid: valid_inputs, smoke_cases: 4_000 };
+
+/// Reads the input as a packed entry, and as an entry to pack.
+fn packed_entry(input: &[u8]) -> bool {
+    let unpacked = unpack(input);
+    assert!(unpacked.as_ref().is_none_or(|entry| entry.len() <= MAX_ENTRY));
+    let entry = unpacked.as_deref().unwrap_or(input);
+    let Some(packed) = pack(entry) else { return unpacked.is_some() };
+    assert_eq!(unpack(&packed).as_deref(), Some(entry));
+    true
+}
+
+fn valid_inputs() -> Vec<Vec<u8>> {
+    let entry = encode_entry(&audit_entry());
+    vec![pack(&entry).expect("the entry has texts that pack"), entry]
+}
