@@ -27,14 +27,16 @@ use conclave_store::{
 use super::outcome::{ProposeError, TxnOutcome};
 use crate::types::RaftId;
 
-/// Enough for one batch per [`BATCH_DELAY_MAX`] during 800 ms. So no txn waits for an earlier
-/// response as long as a commit takes at most two round trips of 400 ms.
-const BATCHES_IN_FLIGHT_MAX: usize = 80;
+/// Enough for two round trips of 400 ms, at every pace of [`Batcher::batch_delay`]. So no txn waits
+/// for an earlier response.
+const BATCHES_IN_FLIGHT_MAX: usize = 100;
 /// A batch with this many txns is sent without delay, even while other batches are in flight.
 const SEND_NOW_TXNS: usize = 64;
 /// The longest pause between two batches while a batch is in flight. Many small batches are
 /// expensive for all nodes, but on a slow link, waiting for the response costs more.
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(10);
+/// The pause for each outstanding txn. A node with few txns has the time for small batches.
+const BATCH_DELAY_PER_TXN: Duration = Duration::from_micros(100);
 /// The longest wait of [`AdaptiveBatching`].
 const ADAPTIVE_WAIT_MAX: Duration = Duration::from_millis(4);
 /// A batch without a response is proposed again after this time. Most leader failures are detected
@@ -248,9 +250,15 @@ impl<T> Batcher<T> {
     fn next_batch_at(&self) -> Instant {
         let batch_deadline = match self.in_flight {
             0 => self.adaptive.until,
-            _ => self.last_sent + BATCH_DELAY_MAX,
+            _ => self.last_sent + self.batch_delay(),
         };
         batch_deadline.max(self.not_before)
+    }
+
+    /// The pause between two batches while a batch is in flight.
+    fn batch_delay(&self) -> Duration {
+        let outstanding = u32::try_from(self.sent.len() + self.waiting.len()).unwrap_or(u32::MAX);
+        BATCH_DELAY_MAX.min(BATCH_DELAY_PER_TXN * outstanding)
     }
 
     /// Fills a batch, first with retries and then with new txns.

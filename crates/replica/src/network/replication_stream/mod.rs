@@ -36,7 +36,7 @@ const WINDOW: usize = 4;
 /// After this wait, a request leaves although the window is full. A distant follower would
 /// otherwise cost each commit another round trip. [`RESPONSE_TIMEOUT`] bounds the number of such
 /// requests.
-const WINDOW_WAIT_MAX: Duration = Duration::from_millis(10);
+const WINDOW_WAIT_MAX: Duration = Duration::from_millis(1);
 /// How long a commit notice waits for the next entries, which carry the same commit index. Sent at
 /// once, the notice wakes both followers before the client gets its response. With more than 2 ms,
 /// followers lag so much that their requests read outdated records.
