@@ -1,6 +1,7 @@
 //! The client and the retry loop that all calls share.
 //!
-//! Endpoints are tried in turn, starting with the last endpoint that responded. The backoff between
+//! Endpoints are tried in turn, starting with the last endpoint that responded, or with a faster
+//! endpoint from a survey (`routing/survey.rs`). The backoff between
 //! rounds starts at 50 ms and doubles up to 250 ms. Every attempt carries the request id, so the
 //! cluster can tell a retry from a new request. Retries also carry the age of the first attempt, so
 //! the cluster can detect a retry of a request that is too old to be remembered.
@@ -29,7 +30,6 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     attempt::{AttemptError, attempt},
-    balance::{Health, order_nodes},
     channel::{AttemptChannel, SendGate},
     connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
     endpoint::Endpoint,
@@ -38,6 +38,8 @@ use crate::{
     reply::Reply,
     request_id::RequestId,
     retry::{CallKind, RetryState},
+    routing::balance::{Health, order_nodes},
+    routing::survey::{SurveyTimer, find_faster_node},
     session::{SessionConfig, SessionCredentials},
 };
 
@@ -130,6 +132,7 @@ struct Nodes {
     preferred: AtomicUsize,
     /// The number of calls by balanced clients.
     balanced_calls: AtomicUsize,
+    survey: Mutex<SurveyTimer>,
 }
 
 impl Client {
@@ -191,6 +194,7 @@ impl Client {
                 recovery_time,
                 preferred: 0.into(),
                 balanced_calls: 0.into(),
+                survey: Mutex::default(),
             }),
             pinned: None,
             request_id: None,
@@ -274,7 +278,7 @@ impl Client {
         Self { only_open: true, ..self.clone() }
     }
 
-    /// Returns a client that spreads its calls over the nearest ready nodes in turn. Run
+    /// Returns a client that spreads its calls over the fastest ready nodes in turn. Run
     /// [`Client::check_health`] beside the calls, so the client knows these nodes.
     pub fn balanced(&self) -> Self {
         Self { is_balanced: true, ..self.clone() }
@@ -293,9 +297,8 @@ impl Client {
                     // The handshake with a new certificate may take longer than a check.
                     let _ = link.check_ready().await;
                 }
-                let began = Instant::now();
                 let checked = link.check_ready().await;
-                if node.health().record(checked.is_ok().then(|| began.elapsed())) {
+                if node.health().record(checked.as_ref().ok().copied()) {
                     on_change(&node.endpoint, checked.err().as_deref());
                 }
                 tokio::time::sleep(HEALTH_INTERVAL).await;
@@ -403,10 +406,29 @@ impl Client {
             Some(node) => vec![node],
             None if self.is_balanced => {
                 let nodes = self.nodes.list.iter();
-                let round_trips: Vec<_> = nodes.map(|node| node.health().round_trip()).collect();
-                order_nodes(&round_trips, self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed))
+                let distances: Vec<_> = nodes.map(|node| node.health().distance()).collect();
+                order_nodes(&distances, self.nodes.balanced_calls.fetch_add(1, Ordering::Relaxed))
             }
             None => (0..count).map(|offset| (preferred + offset) % count).collect(),
+        }
+    }
+
+    /// Prefers the node that has answered after a failure, and looks for a faster node after slow
+    /// calls. A first attempt leaves the preference alone, because a survey may have just changed it.
+    fn record_response(&self, node: usize, retries: &RetryState) {
+        let is_fixed = self.pinned.is_some() || self.is_balanced;
+        if is_fixed || retries.attempts > 0 {
+            return self.nodes.preferred.store(node, Ordering::Relaxed);
+        }
+        let mut survey = self.nodes.survey.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.nodes.list.len() > 1 && survey.record_call(retries.elapsed(), Instant::now()) {
+            let nodes = Arc::clone(&self.nodes);
+            tokio::spawn(async move {
+                let links: Vec<_> = nodes.list.iter().map(|node| node.link(false)).collect();
+                if let Some(faster) = find_faster_node(&links, node).await {
+                    nodes.preferred.store(faster, Ordering::Relaxed);
+                }
+            });
         }
     }
 
@@ -435,7 +457,7 @@ impl Client {
                 observer(&failure);
             }
             if let Some(decided) = retries.decide(&self.nodes.list[node].endpoint, result) {
-                self.nodes.preferred.store(node, Ordering::Relaxed);
+                self.record_response(node, retries);
                 return Some(decided);
             }
             if until == Some(node) {

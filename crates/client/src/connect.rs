@@ -13,7 +13,7 @@
 use std::{
     io,
     sync::{Arc, PoisonError, RwLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use conclave_pki::{
     domain::{self, DomainId, ProofError},
     peer_identity,
 };
-use conclave_proto::v1::kms_server;
+use conclave_proto::{LEADER_DISTANCE_HEADER, v1::kms_server};
 use http::{Uri, uri::PathAndQuery};
 use hyper_util::rt::TokioIo;
 use thiserror::Error;
@@ -95,6 +95,23 @@ pub(crate) struct NodeRequirements {
     pub(crate) allow_sealed: bool,
 }
 
+/// The two round trips on the way of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Distance {
+    pub(crate) to_node: Duration,
+    /// As the node reports. Zero for the leader, and for a node that reports nothing.
+    pub(crate) node_to_leader: Duration,
+}
+
+impl Distance {
+    pub(crate) const UNKNOWN: Self =
+        Self { to_node: Duration::MAX, node_to_leader: Duration::ZERO };
+
+    pub(crate) fn to_leader_and_back(self) -> Duration {
+        self.to_node.saturating_add(self.node_to_leader)
+    }
+}
+
 /// The audit entry of a change has this header.
 const USER_AGENT: &str = concat!("conclave/", env!("CARGO_PKG_VERSION"));
 
@@ -133,12 +150,18 @@ impl Link {
     }
 
     /// Asks whether the node is open and has a quorum. The error is the reason for people.
-    pub(crate) async fn check_ready(&self) -> Result<(), String> {
+    pub(crate) async fn check_ready(&self) -> Result<Distance, String> {
+        let began = Instant::now();
         let request =
             self.request(HealthCheckRequest { service: kms_server::SERVICE_NAME.to_owned() });
         let mut health = HealthClient::new(self.channel.clone());
         match tokio::time::timeout(HEALTH_CHECK_TIMEOUT, health.check(request)).await {
-            Ok(Ok(response)) if response.get_ref().status() == ServingStatus::Serving => Ok(()),
+            Ok(Ok(response)) if response.get_ref().status() == ServingStatus::Serving => {
+                let header = response.metadata().get(LEADER_DISTANCE_HEADER);
+                let micros = header.and_then(|value| value.to_str().ok()?.parse().ok());
+                let node_to_leader = Duration::from_micros(micros.unwrap_or(0));
+                Ok(Distance { to_node: began.elapsed(), node_to_leader })
+            }
             Ok(Ok(_)) => Err("the node is not ready; see `conclave status`".to_owned()),
             Ok(Err(status)) => Err(root_cause(&status)),
             Err(_) => Err("the node does not answer".to_owned()),

@@ -9,7 +9,6 @@
 //! The client has no cache, holds no keys, and follows no redirects between domains.
 
 mod attempt;
-mod balance;
 mod call;
 mod channel;
 mod connect;
@@ -23,6 +22,7 @@ mod reply;
 mod request_id;
 mod retry;
 mod revision;
+mod routing;
 mod session;
 mod stream;
 

@@ -101,6 +101,11 @@ impl RetryState {
         }
     }
 
+    /// The time since the call began.
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
     pub(crate) fn node(&self) -> usize {
         self.order[self.attempts % self.order.len()]
     }

@@ -79,3 +79,6 @@ include!(concat!(env!("OUT_DIR"), "/redacted.rs"));
 
 /// The header with the recovery time, as Unix time in milliseconds. 0: never recovered.
 pub const RECOVERY_HEADER: &str = "conclave-recovery-ms";
+
+/// The header of a follower's health check with its round trip to the leader, in microseconds.
+pub const LEADER_DISTANCE_HEADER: &str = "conclave-leader-round-trip-us";

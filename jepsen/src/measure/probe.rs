@@ -81,6 +81,11 @@ pub(crate) struct Probes {
 impl Probes {
     /// Each client pauses for 1 to 20 ms between its calls, so that the clients do not move in step.
     pub(crate) fn start(clients: impl IntoIterator<Item = Client>) -> Self {
+        Self::start_with(clients, true)
+    }
+
+    /// Without `pauses`, each client calls again as soon as it has its answer.
+    pub(crate) fn start_with(clients: impl IntoIterator<Item = Client>, pauses: bool) -> Self {
         let is_stopping = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for (seed, client) in (0..).zip(clients) {
@@ -89,7 +94,9 @@ impl Probes {
                 let mut samples = Vec::new();
                 while !is_stopping.load(Relaxed) {
                     samples.push(Sample::take(client.clone()).await);
-                    tokio::time::sleep(Duration::from_millis(rng.u64(1..=20))).await;
+                    if pauses {
+                        tokio::time::sleep(Duration::from_millis(rng.u64(1..=20))).await;
+                    }
                 }
                 samples
             });

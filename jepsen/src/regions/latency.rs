@@ -3,17 +3,21 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use conclave_client::Client;
 
 use super::job::{AWAY, CLIENTS, FAR, Job, NEAR, wait_for_leader_at_home};
 use crate::cluster::topology::{HOME, Topology};
 use crate::cluster::{ADMIN, Cluster};
-use crate::measure::probe::{Probes, Sample, percentile_ms};
+use crate::measure::probe::{Probes, Sample, encrypt_request, percentile_ms};
 use crate::system::block_on;
 
 /// The limit for the median of the pairs' ratios.
 const RATIO_MAX: f64 = 1.10;
+/// The limit for the median Encrypt beside the leader.
+const ROUND_TRIPS_MAX: f64 = 1.2;
+/// Lasts beyond the client's second survey, in case that a busy machine has spoilt the first.
+const CALLS_UNTIL_MOVE_MAX: usize = 500;
 /// The length of one measurement of a pair.
 const TURN: Duration = Duration::from_secs(1);
 const ROUND_TRIPS: [Duration; 3] = [Duration::from_millis(10), NEAR, FAR];
@@ -102,6 +106,41 @@ pub(super) fn measure_topologies(job: &mut Job) -> Result<()> {
         job.rows.extend(rows.into_iter().map(|row| (row, true)));
     }
     Ok(())
+}
+
+/// All clients sit beside the leader, with and without pauses between their calls.
+pub(super) fn measure_beside_leader(job: &mut Job) -> Result<()> {
+    let cluster = job.start(Topology::ONE_ONE_ONE.placement(), NEAR)?;
+    let leader = wait_for_leader_at_home(&cluster)?;
+    let clients = connect(&cluster, HOME, &[leader], client_count(job))?;
+    job.columns = "clients | p50 / p99, ms | p50 in round trips".to_owned();
+    for (name, pauses) in [("with pauses", true), ("without pauses", false)] {
+        let in_region = cluster.network.enter(HOME);
+        let probes = Probes::start_with(clients.clone(), pauses);
+        drop(in_region);
+        sleep(Duration::from_secs(job.count.into()));
+        let samples = probes.finish()?;
+        let round_trips = percentile_ms(&samples, 50) / (NEAR.as_secs_f64() * 1e3);
+        job.rows.push((
+            format!("{name} | {} | {round_trips:.2}", cell(&samples)),
+            job.is_short || round_trips <= ROUND_TRIPS_MAX,
+        ));
+    }
+    check_move_to_leader(&cluster, leader)
+}
+
+/// A client at home, whose first endpoint is a distant follower, must find the leader.
+fn check_move_to_leader(cluster: &Cluster, leader: usize) -> Result<()> {
+    let _in_region = cluster.network.enter(HOME);
+    let count = cluster.nodes.len();
+    let client = cluster.client_of(ADMIN, (1..=count).map(|step| (leader + step) % count))?;
+    let at_leader = client.endpoints().last().cloned();
+    for _ in 0..CALLS_UNTIL_MOVE_MAX {
+        if Some(block_on(client.encrypt(encrypt_request()))?.endpoint) == at_leader {
+            return Ok(());
+        }
+    }
+    bail!("the client still calls a distant follower after {CALLS_UNTIL_MOVE_MAX} calls")
 }
 
 /// A debug build cannot serve all clients beside the other scenarios.

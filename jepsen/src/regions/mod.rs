@@ -48,6 +48,8 @@ enum Scenario {
     Home,
     /// Each topology at each distance: 4 seconds of Encrypt.
     Distance,
+    /// 1+1+1: 4 seconds of Encrypt beside the leader, and a client that starts at the slowest node.
+    Leader,
     /// 2+1: a promotion with 100,000 keys, and ten times as many audit entries.
     Large,
 }
@@ -104,6 +106,7 @@ impl Selection {
             Scenario::Fencing => fencing::run(&mut job),
             Scenario::Home => latency::compare_with_local(&mut job),
             Scenario::Distance => latency::measure_topologies(&mut job),
+            Scenario::Leader => latency::measure_beside_leader(&mut job),
             Scenario::Large => large::run(&mut job),
         };
         // The lock keeps the lines of other scenarios out of the table.
@@ -135,7 +138,7 @@ impl Scenario {
             Self::Outage => (1, 10),
             Self::Promotion | Self::Lossless | Self::Home => (1, 20),
             Self::Fencing => (2, 120),
-            Self::Distance => (1, 4),
+            Self::Distance | Self::Leader => (1, 4),
             Self::Large => (20, 100_000),
         }
     }
@@ -143,7 +146,7 @@ impl Scenario {
     /// Splits the short scenarios into lanes of about the same duration.
     fn short_lane(self) -> usize {
         match self {
-            Self::Outage | Self::Distance => 0,
+            Self::Outage | Self::Distance | Self::Leader => 0,
             Self::Promotion | Self::Lossless => 1,
             Self::Fencing | Self::Home | Self::Large => 2,
         }

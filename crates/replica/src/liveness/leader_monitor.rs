@@ -26,6 +26,8 @@ struct LeaderContact {
     is_live: bool,
     /// A moving average; zero before the first measurement.
     round_trip: Duration,
+    /// The newest round trips to the present leader, oldest first.
+    recent_round_trips: [Option<Duration>; 3],
 }
 
 impl LeaderMonitor {
@@ -36,6 +38,7 @@ impl LeaderMonitor {
             last_heartbeat: now,
             is_live: false,
             round_trip: Duration::ZERO,
+            recent_round_trips: Default::default(),
         };
         Self { shortest, longest, contact: Mutex::new(contact) }
     }
@@ -45,6 +48,9 @@ impl LeaderMonitor {
         let mut contact = self.lock();
         if (term, leader) < contact.leader {
             return; // The sender is a deposed leader.
+        }
+        if leader != contact.leader.1 {
+            contact.recent_round_trips = Default::default();
         }
         contact.leader = (term, leader);
         contact.last_heartbeat = now;
@@ -71,6 +77,13 @@ impl LeaderMonitor {
             Duration::ZERO => round_trip,
             known => (known * 7 + round_trip) / 8,
         };
+        let [_, older, newer] = contact.recent_round_trips;
+        contact.recent_round_trips = [older, newer, Some(round_trip)];
+    }
+
+    /// The fastest recent call to the present leader. `None` before the first measurement.
+    pub(crate) fn shortest_round_trip(&self) -> Option<Duration> {
+        self.lock().recent_round_trips.into_iter().flatten().min()
     }
 
     /// The time of the last heartbeat. Initially the creation time of the monitor.
@@ -141,5 +154,16 @@ mod tests {
         leader_monitor.on_heartbeat(2, 8, start);
         leader_monitor.on_heartbeat(1, 7, start + MS * 300);
         assert_eq!(leader_monitor.last_heartbeat(), start);
+    }
+
+    #[test]
+    fn the_distance_ignores_slow_calls_and_an_earlier_leader() {
+        let now = Instant::now();
+        let monitor = leader_monitor(now);
+        monitor.on_heartbeat(1, 1, now);
+        [1, 90, 40, 70].into_iter().for_each(|ms| monitor.record_round_trip(MS * ms));
+        assert_eq!(monitor.shortest_round_trip(), Some(MS * 40));
+        monitor.on_heartbeat(2, 3, now);
+        assert_eq!(monitor.shortest_round_trip(), None);
     }
 }

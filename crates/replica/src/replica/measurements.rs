@@ -22,6 +22,13 @@ pub struct FollowerProgress {
 }
 
 impl Replica {
+    /// The round trip that forwarding adds to a request. `None` on the leader, and for some seconds
+    /// after an election.
+    pub fn round_trip_to_leader(&self) -> Option<Duration> {
+        let is_follower = self.core.leader_id() != self.core.own_id();
+        self.core.leader_monitor.shortest_round_trip().filter(|_| is_follower)
+    }
+
     /// The progress of all other members. Empty unless this node leads.
     pub fn followers(&self) -> Vec<FollowerProgress> {
         let (core, metrics) = (&self.core, self.core.metrics());

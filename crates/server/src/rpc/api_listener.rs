@@ -19,6 +19,7 @@ use conclave_api::grpc::metadata::connection_of;
 use conclave_api::recovery_time::OldGroup;
 use conclave_aws::REQUEST_BYTES_MAX;
 use conclave_pki::{Identity, IdentityKind, domain};
+use conclave_proto::LEADER_DISTANCE_HEADER;
 use conclave_proto::link::links_server::{self, LinksServer};
 use conclave_proto::v1::audit_server::AuditServer;
 use conclave_proto::v1::aws_server::AwsServer;
@@ -55,6 +56,7 @@ use crate::rpc::standby::StandbyApi;
 use crate::rpc::standby::recovery_time::{compare_recovery_times, serve_unless_old};
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
+const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
 
 /// The requests that a handler has begun to read, with up to 64 KiB each, or 1 MiB from a linked
 /// domain. Flow control holds back the bodies of waiting requests.
@@ -102,6 +104,9 @@ impl App for ApiApp {
         let is_for_keys = request.uri().path().split('/').nth(1) == Some(kms_server::SERVICE_NAME);
         match request.extensions().get::<Connection>().filter(|_| is_for_keys).cloned() {
             Some(connection) => Ok(self.call_key_service(connection, request).await),
+            None if request.uri().path() == HEALTH_CHECK_PATH => {
+                Ok(with_leader_distance(&self.node, self.router().oneshot(request).await?))
+            }
             None => self.router().oneshot(request).await,
         }
     }
@@ -277,6 +282,15 @@ fn check_client_rate(node: &Node, connection: &Connection) -> Result<(), Request
         // Nodes are not principals, and may only read the status here.
         IdentityKind::Node => Ok(()),
     }
+}
+
+/// Tells a client what forwarding costs here, so that the client can choose the fastest node.
+fn with_leader_distance(node: &Node, mut response: HttpResponse) -> HttpResponse {
+    if let Some(round_trip) = node.hosted().and_then(|it| it.replica.round_trip_to_leader()) {
+        let micros = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
+        response.headers_mut().insert(LEADER_DISTANCE_HEADER, micros.into());
+    }
+    response
 }
 
 /// Updates the gRPC health service. The server ("") is always serving, and `conclave.v1.Kms`

@@ -1,0 +1,81 @@
+//! Finds a faster node for a client that stays with one node.
+//!
+//! Such a client starts at its first endpoint, and moves on only after a failure. So the client may
+//! stay far from the leader, or far from its own region. A *survey* measures the nodes with health
+//! checks, beside the calls. Short-lived clients and clients with fast answers start no survey.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+
+use super::balance::{Health, NEAR_MARGIN, near_nodes};
+use crate::connect::{Distance, Link};
+
+/// A survey may start after this many calls, if even the fastest call was slow.
+const CALLS_PER_WINDOW: u32 = 32;
+const SLOW_CALL: Duration = NEAR_MARGIN.saturating_mul(2);
+/// The shortest time between two surveys.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(30);
+/// The health checks of each node. The first check may include the handshake.
+const CHECKS: usize = 4;
+
+/// Decides when a survey is worth its connections.
+#[derive(Default)]
+pub(crate) struct SurveyTimer {
+    slow_calls: u32,
+    last_survey: Option<Instant>,
+}
+
+impl SurveyTimer {
+    /// Records the duration of a call. Returns whether to start a survey.
+    pub(crate) fn record_call(&mut self, duration: Duration, now: Instant) -> bool {
+        self.slow_calls = if duration > SLOW_CALL { self.slow_calls.saturating_add(1) } else { 0 };
+        let is_due = self.slow_calls >= CALLS_PER_WINDOW
+            && self.last_survey.is_none_or(|last| now >= last + SURVEY_INTERVAL);
+        if is_due {
+            self.last_survey = Some(now);
+        }
+        is_due
+    }
+}
+
+/// The index of a node that answers clearly faster than the node `current`.
+pub(crate) async fn find_faster_node(links: &[Arc<Link>], current: usize) -> Option<usize> {
+    // The calls of a busy cluster are slow at every node, and more connections would not help.
+    if measure(&links[current]).await.is_some_and(|it| it.to_leader_and_back() <= NEAR_MARGIN) {
+        return None;
+    }
+    let distances = join_all(links.iter().map(|link| measure(link))).await;
+    let near = near_nodes(&distances);
+    near.first().copied().filter(|_| !near.contains(&current))
+}
+
+/// `None` if the node is not ready.
+async fn measure(link: &Link) -> Option<Distance> {
+    let mut health = Health::new();
+    for _ in 0..CHECKS {
+        health.record(link.check_ready().await.ok());
+    }
+    health.distance()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_run_of_slow_calls_starts_a_survey_and_not_too_often() {
+        let (began, mut timer) = (Instant::now(), SurveyTimer::default());
+        let mut surveys = |calls: u32, duration: Duration, after: Duration| {
+            (0..calls).filter(|_| timer.record_call(duration, began + after)).count()
+        };
+        let slow = SLOW_CALL * 4;
+        assert_eq!(surveys(CALLS_PER_WINDOW - 1, slow, Duration::ZERO), 0);
+        assert_eq!(surveys(1, SLOW_CALL, Duration::ZERO), 0);
+        assert_eq!(surveys(CALLS_PER_WINDOW - 1, slow, Duration::ZERO), 0);
+        assert_eq!(surveys(1_000, slow, Duration::ZERO), 1);
+        assert_eq!(surveys(1_000, slow, SURVEY_INTERVAL / 2), 0);
+        assert_eq!(surveys(1_000, slow, SURVEY_INTERVAL), 1);
+    }
+}
