@@ -40,7 +40,7 @@ pub(crate) async fn run(app: &App, command: ServiceCommand) -> Result<(), CliErr
             let alias = format!("alias/aws/{name}");
             let json = json!({ "service": name, "principal": principal, "alias": alias });
             let text = format!(
-                "{name} is registered. The first use of {alias} by {principal} creates the key."
+                "{name} is registered. The first use of {alias} by {principal} creates the key, unless it exists."
             );
             let call = client.register_service(RegisterServiceRequest { name, principal });
             let reply = app.wait("registering the service", call).await?;

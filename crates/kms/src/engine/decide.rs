@@ -107,9 +107,9 @@ fn admit_and_perform(
 ) -> Result<OperationOutput, Abort> {
     let targets = identify(txn, request)?;
     if !request.is_mutation()
-        && let Some(service) = find_first_use(txn, &targets)?
+        && let Some(planned) = find_first_use(txn, &targets)?
     {
-        create_managed_key(txn, &service)?;
+        create_managed_key(txn, planned)?;
         return Ok((Response::ManagedKeyCreated, None));
     }
     admit(txn, request, targets)?;

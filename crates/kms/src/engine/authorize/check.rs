@@ -1,11 +1,11 @@
 //! A check: one action on one resource. A request is allowed if all its checks are allowed.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use conclave_policy::{
-    AccessRequest, ConditionKey, Context, DenyMeaning, Grant, IdentityPolicy, Mode, Outcome,
-    Policies, Policy, PolicyKind, Verdict, time_zone_data_version, without_role_path,
+    AccessRequest, ConditionKey, Context, DenyMeaning, Grant, IdentityPolicy, Outcome, Policies,
+    Policy, Verdict, time_zone_data_version, without_role_path,
 };
 use conclave_proto::audit::{AccessCheck, ConditionValue};
 
@@ -18,7 +18,7 @@ use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::grant::{GrantId, GrantOperation};
 use crate::model::identity::session::is_own_grant;
-use crate::model::key_ref::{DomainInfo, KeyId};
+use crate::model::key_ref::{AliasName, KeyId};
 use crate::model::records::{GrantRecord, KeyPolicyRecord, KeyRecord};
 
 const DAY_MS: u64 = 86_400_000;
@@ -32,6 +32,10 @@ pub(super) struct Check {
     pub(super) named: Option<String>,
     /// Without a key, the identity policies decide alone.
     key: Option<(Arc<KeyRecord>, Arc<KeyPolicyRecord>)>,
+    /// The alias of a key that is about to be created.
+    planned_alias: Option<String>,
+    /// Whether `resource` is a key or an alias that does not exist.
+    is_missing: bool,
 }
 
 /// The verdict on a check, with the inputs.
@@ -61,7 +65,9 @@ impl Check {
                         Self { named, ..Self::of_key(txn, subject, name, key)? }
                     }
                     // The operation reports the missing key, if the caller may know.
-                    Err(Abort::Refused(_)) => Self::new(name, key_ref.arn(domain)),
+                    Err(Abort::Refused(_)) => {
+                        Self { is_missing: true, ..Self::new(name, key_ref.arn(domain)) }
+                    }
                     Err(failure) => return Err(failure),
                 },
                 Target::Alias(alias) => Self::new(name, domain.alias_arn(&alias)),
@@ -89,11 +95,24 @@ impl Check {
         Ok(checks)
     }
 
-    fn new(action: String, resource: String) -> Self {
-        Self { action, resource, named: None, key: None }
+    pub(super) fn new(action: String, resource: String) -> Self {
+        Self { action, resource, named: None, key: None, planned_alias: None, is_missing: false }
     }
 
-    fn of_key(
+    /// A check of a key that is about to be created.
+    pub(super) fn of_planned_key(
+        (action, resource): (String, String),
+        key: (Arc<KeyRecord>, Arc<KeyPolicyRecord>),
+        alias: &AliasName,
+    ) -> Self {
+        Self {
+            key: Some(key),
+            planned_alias: Some(alias.to_string()),
+            ..Self::new(action, resource)
+        }
+    }
+
+    pub(super) fn of_key(
         txn: &mut TxnBuilder<'_>,
         subject: &Subject,
         action: String,
@@ -128,7 +147,11 @@ impl Check {
         let keys = policies.all_condition_keys();
         evaluation.context = self.context(txn, subject, keys, evaluation.approvals)?;
         let request = self.request(&txn.domain.account, subject);
-        let explanation = policies.explain(&request, &evaluation.context).to_string();
+        let explanation = match self.is_missing {
+            // A remedy would widen a policy, and the request would still fail.
+            true => explain_missing(&self.resource),
+            false => policies.explain(&request, &evaluation.context).to_string(),
+        };
         // Only a caller who could otherwise delete the key may learn that the key is in use.
         if evaluation.verdict.decided_by == [DELETION_PROTECTION] {
             let mut unused = evaluation.context.clone();
@@ -141,7 +164,7 @@ impl Check {
         Ok(explanation)
     }
 
-    fn evaluate(
+    pub(super) fn evaluate(
         &self,
         txn: &mut TxnBuilder<'_>,
         subject: &Subject,
@@ -209,6 +232,7 @@ impl Check {
         if let Some(key) = self.key_id() {
             if is_read(ConditionKey::ResourceAliases) {
                 aliases = txn.reads.aliases_of(key)?;
+                aliases.extend(self.planned_alias.clone());
             }
             if is_read(ConditionKey::DaysSinceLastUse)
                 && !self.is_for_pending_material(txn, subject)
@@ -352,8 +376,23 @@ pub(super) fn evaluate_all(
     checks.iter().map(evaluate).collect()
 }
 
+fn explain_missing(arn: &str) -> String {
+    let is_managed = arn.rsplit(':').next().and_then(AliasName::service_in).is_some();
+    let next_step = match is_managed {
+        true => {
+            "A managed key is created at the first use by its service. Check `conclave service \
+             list`, and that a role of the service allows the use."
+        }
+        false => "Check the name in the request, or create the key.",
+    };
+    format!(
+        "{} does not exist in this domain, so no statement about the key can match.\n{next_step}",
+        arn.escape_debug()
+    )
+}
+
 /// Reads and guards the feature level only if the level matters for a policy.
-fn read_meaning<'a>(
+pub(super) fn read_meaning<'a>(
     txn: &mut TxnBuilder<'_>,
     policies: impl IntoIterator<Item = &'a Policy>,
 ) -> Result<DenyMeaning, DecideError> {
@@ -361,31 +400,6 @@ fn read_meaning<'a>(
         true => txn.reads.feature_level().map(deny_meaning),
         false => Ok(DenyMeaning::Literal),
     }
-}
-
-/// The lockout check: whether the new policy of `key` lets the caller replace the policy again, with
-/// all possible approvals. Ignores the identity policies, which an operator can repair.
-/// `domain` is the domain of the key, which for a new replica is not our own.
-pub(crate) fn allows_policy_change(
-    txn: &mut TxnBuilder<'_>,
-    (domain, key): (&DomainInfo, KeyId),
-    policy: &Policy,
-) -> Result<bool, DecideError> {
-    static ALLOW_ALL: LazyLock<Policy> = LazyLock::new(|| {
-        let text = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
-        Policy::parse(text, PolicyKind::Identity).expect("the policy is valid")
-    });
-    let Some(mut subject) = Subject::read(txn)? else { return Ok(false) };
-    subject.role_names.retain(|role| subject.principal.roles.contains(role));
-    let action = Action::PutKeyPolicy.policy_name();
-    let check = match txn.reads.key(key)?.filter(|_| domain == txn.domain) {
-        Some(key) => Check::of_key(txn, &subject, action, key)?,
-        None => Check::new(action, domain.key_arn(key)),
-    };
-    let identity = &[IdentityPolicy { role: "", name: "", policy: &ALLOW_ALL, is_built_in: true }];
-    let meaning = read_meaning(txn, [policy])?;
-    let policies = Policies { mode: Mode::Strict, meaning, key_policy: Some(policy), identity };
-    Ok(check.evaluate(txn, &subject, policies, subject.approvals_max())?.is_allowed())
 }
 
 /// The retiring principal may retire a grant, and the grantee may if the grant says so.

@@ -16,6 +16,7 @@ mod check;
 mod denial;
 mod level_changes;
 mod operators;
+mod planned;
 pub(crate) mod session;
 mod subject;
 
@@ -23,10 +24,10 @@ use conclave_proto::audit::AccessCheck;
 
 pub(crate) use self::approvals::APPROVALS_MAX;
 pub(crate) use self::certificate::check_certificate;
-pub(crate) use self::check::allows_policy_change;
 use self::check::{Check, evaluate_all};
 pub use self::level_changes::find_policy_changes;
 pub(crate) use self::operators::use_operator_approvals;
+pub(crate) use self::planned::{allows_policy_change, allows_use_of_new_key};
 pub(crate) use self::subject::MFA_SESSION_MS;
 use self::subject::Subject;
 use super::audit_fields::AccessTargets;

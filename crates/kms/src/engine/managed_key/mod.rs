@@ -10,7 +10,7 @@ use conclave_proto::record;
 
 use self::policy::managed_key_policy;
 use super::audit_fields::{AccessTargets, AuditFields, Target};
-use super::authorize::acts_as;
+use super::authorize::{acts_as, allows_use_of_new_key};
 use super::plan::DecideError;
 use super::reads::{key_policy_record_id, key_record_id};
 use super::txn_builder::{Abort, TxnBuilder};
@@ -28,12 +28,21 @@ const ROTATION_DAYS: u32 = 365;
 const SPEC: KeySpec = KeySpec::SymmetricDefault;
 const USAGE: KeyUsage = KeyUsage::EncryptDecrypt;
 
-/// The service whose missing key the request names, if the caller is this service.
+/// A managed key that does not exist yet.
+pub(super) struct PlannedKey {
+    service: String,
+    alias: AliasName,
+    key: StoredKey,
+    policy: String,
+}
+
+/// The missing key that the request names, if the caller is its service and may use the key. A
+/// denied request creates nothing, because a key ties its alias to the principal for good.
 pub(super) fn find_first_use(
     txn: &mut TxnBuilder<'_>,
     targets: &AccessTargets,
-) -> Result<Option<record::RegisteredService>, DecideError> {
-    for (_, target) in &targets.required {
+) -> Result<Option<PlannedKey>, DecideError> {
+    for (action, target) in &targets.required {
         if let Target::Key(key) = target
             && let KeyName::Alias(alias) = &key.name
             && let Some(name) = AliasName::service_in(alias.as_str())
@@ -43,57 +52,72 @@ pub(super) fn find_first_use(
             && let Some(service) = txn.reads.service(name)?
             && acts_as(txn, &service.principal)?
         {
-            return Ok(Some(service));
+            let planned = plan_key(txn, service)?;
+            let PlannedKey { alias, key, policy, .. } = &planned;
+            if allows_use_of_new_key(txn, action, (key, alias), policy)? {
+                return Ok(Some(planned));
+            }
         }
     }
     Ok(None)
 }
 
-/// Turns the txn into the creation of the key, its alias and its policy.
-pub(super) fn create_managed_key(
+fn plan_key(
     txn: &mut TxnBuilder<'_>,
-    service: &record::RegisteredService,
-) -> Result<(), Abort> {
-    txn.entry.decided_by = vec![format!("service:{}", service.name)];
-    if !txn.reads.has_room_for_key(txn.keys_max) {
-        return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
-    }
-    let alias = AliasName::of_service(&service.name);
-    let policy = managed_key_policy(txn.domain, &service.principal);
-    let description = format!("The managed key of the service {}", service.name);
-    let mut audit = AuditFields::new(Action::CreateKey, txn.domain);
-    audit.put("KeySpec", SPEC.name());
-    audit.put("KeyUsage", USAGE.name());
-    audit.put("Origin", "AWS_KMS");
-    audit.put("Alias", alias.as_str());
-    audit.put("Description", &description);
-    audit.put("RotationPeriodInDays", &ROTATION_DAYS.to_string());
-    audit.put_document("PolicySha256", &policy);
-    txn.describe(Action::CreateKey, audit);
-
+    service: record::RegisteredService,
+) -> Result<PlannedKey, DecideError> {
     let mut seed = [0; 32];
     txn.entropy.fill(&mut seed);
     let id = KeyId::new(txn.keyring.derived_key_id(&seed));
-    txn.add_key_resource(id);
-    txn.reads.guard(key_record_id(id));
     let now_ms = txn.now_ms;
     let next_ms = after_days(now_ms, ROTATION_DAYS);
     let mut key = StoredKey::new(record::Key {
         id: id.bytes().to_vec(),
-        description,
+        description: description_of(&service.name),
         created_ms: now_ms,
         spec: SPEC.to_proto() as i32,
         usage: USAGE.to_proto() as i32,
         rotation: Some(record::AutomaticRotation { period_days: ROTATION_DAYS, next_ms }),
         ..Default::default()
     });
-    let material = Material::generate(SPEC, USAGE, txn.entropy).map_err(DecideError::from)?;
+    let material = Material::generate(SPEC, USAGE, txn.entropy)?;
     key.push_version(new_version(&material, id, now_ms));
     key.set_state(KeyState::Enabled);
+    let alias = AliasName::of_service(&service.name);
+    let policy = managed_key_policy(txn.domain, &service.principal);
+    Ok(PlannedKey { service: service.name, alias, key, policy })
+}
+
+/// Turns the txn into the creation of the key, its alias and its policy.
+pub(super) fn create_managed_key(
+    txn: &mut TxnBuilder<'_>,
+    PlannedKey { service, alias, key, policy }: PlannedKey,
+) -> Result<(), Abort> {
+    txn.entry.decided_by = vec![format!("service:{service}")];
+    if !txn.reads.has_room_for_key(txn.keys_max) {
+        return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
+    }
+    let mut audit = AuditFields::new(Action::CreateKey, txn.domain);
+    audit.put("KeySpec", SPEC.name());
+    audit.put("KeyUsage", USAGE.name());
+    audit.put("Origin", "AWS_KMS");
+    audit.put("Alias", alias.as_str());
+    audit.put("Description", &description_of(&service));
+    audit.put("RotationPeriodInDays", &ROTATION_DAYS.to_string());
+    audit.put_document("PolicySha256", &policy);
+    txn.describe(Action::CreateKey, audit);
+
+    let id = key.key_id();
+    txn.add_key_resource(id);
+    txn.reads.guard(key_record_id(id));
     txn.put_new_key(id, &key);
     txn.put_child(key_record_id(id), key_policy_record_id(id), &KeyPolicyRecord::encode(&policy));
     let stored =
-        AliasRecord { name: alias.to_string(), key: id, created_ms: now_ms, updated_ms: 0 };
+        AliasRecord { name: alias.to_string(), key: id, created_ms: txn.now_ms, updated_ms: 0 };
     txn.put_child(key_record_id(id), txn.reads.alias_record_id(&alias), &stored.encode());
     Ok(())
+}
+
+fn description_of(service: &str) -> String {
+    format!("The managed key of the service {service}")
 }

@@ -19,7 +19,7 @@ pub enum IntegrationRefusal {
     ServiceLimit { max: usize },
     #[error(
         "the key alias/aws/{name} exists, and its fixed policy names another principal; register \
-         that principal, or choose another name"
+         that principal (see `conclave key policy get`), choose another name, or delete the key"
     )]
     KeyOfOtherPrincipal { name: String },
     #[error(

@@ -48,6 +48,19 @@ fn only_a_real_use_by_the_service_creates_the_key() {
 }
 
 #[test]
+fn a_denied_service_creates_no_key_and_the_auditor_learns_the_cause() {
+    let mut service = registered("aud");
+    let mut denied = service.call("aud", encrypt(ALIAS, b"x"));
+    assert_eq!(denied.reply.unwrap_err().name(), "AccessDeniedException");
+    let explanation = denied.entry.checks.remove(0).explanation;
+    assert!(explanation.contains("alias/aws/s3 does not exist"), "{explanation}");
+    assert!(explanation.contains("service list") && !explanation.contains("To allow"));
+    assert!(service.store.list(Kind::Key, None, 9).is_empty());
+    service.call("olga", remove()).reply.unwrap();
+    service.call("olga", register("uma")).reply.unwrap();
+}
+
+#[test]
 fn a_role_can_be_the_service() {
     let mut service = registered("role/key-user");
     service.call("other", encrypt(ALIAS, b"x")).reply.unwrap();
