@@ -79,15 +79,20 @@ pub fn check(
     (since_ms, now_ms): (u64, u64),
 ) -> Result<Vec<u8>, ApprovalError> {
     let (mut approved_by, mut first_error) = (BTreeSet::new(), None);
+    let mut unrelated = 0;
     for signed in approvals {
         match check_one(action, signed, domain, record, (since_ms, now_ms)) {
-            Ok(operator) => approved_by.extend(operator),
+            Ok(Some(operator)) => approved_by.extend([operator]),
+            Ok(None) => unrelated += 1,
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
     let (found, threshold) = (approved_by.len(), record.split.threshold());
     if found < usize::from(threshold) {
-        return Err(first_error.unwrap_or(ApprovalError::TooFew { found, threshold }));
+        return Err(first_error.unwrap_or(match unrelated {
+            0 => ApprovalError::TooFew { found, threshold },
+            _ => ApprovalError::OtherChange { found, threshold, unrelated },
+        }));
     }
     Ok(approved_by.into_iter().collect())
 }
@@ -186,4 +191,8 @@ pub enum ApprovalError {
         "{found} operators approved this, and {threshold} must: give more --share-file flags, or approvals of other operators with --approval"
     )]
     TooFew { found: usize, threshold: u8 },
+    #[error(
+        "{found} operators approved this, and {threshold} must. {unrelated} of the given approvals are for another change: compare each argument with the approved change, or give further approvals"
+    )]
+    OtherChange { found: usize, threshold: u8, unrelated: usize },
 }

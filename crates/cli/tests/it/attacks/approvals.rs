@@ -231,6 +231,6 @@ fn approved_shares_go_to_the_principal_that_operators_named() {
         }
         command
     };
-    refused(&mut deal("somebody-else"), "0 operators approved this, and 3 must");
+    refused(&mut deal("somebody-else"), "0 operators approved this, and 3 must. 3 of the given");
     run(&mut deal("dev"));
 }

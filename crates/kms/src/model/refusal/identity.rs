@@ -35,7 +35,7 @@ pub enum IdentityRefusal {
     NotApproved { change: &'static str, source: ApprovalError },
     #[error(
         "the approval of operator {operator} is older than the last change of this issuer or role, \
-         or than a recovery; approve again"
+         or than a recovery. Unless the change is in force already, approve again"
     )]
     OutdatedApproval { operator: u8 },
     /// A missing role gets the same words, because the caller may be a stranger.

@@ -143,7 +143,7 @@ pub enum Refusal {
         "Too many wrong TOTP codes; wait {seconds} s, or ask an operator for `conclave mfa reset`"
     )]
     MfaLocked { seconds: u64 },
-    #[error("Access key {id} does not exist; see `conclave access-key list`")]
+    #[error("Access key {id} does not exist; see `conclave access-key list --all`")]
     UnknownAccessKey { id: AccessKeyId },
     #[error(
         "A principal has at most {ACCESS_KEYS_MAX} access keys; first run `conclave access-key delete ID`"
