@@ -47,6 +47,8 @@ pub async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let mut reports = provider.subscribe();
+    // A wrong key must show in the log before somebody restarts the API server.
+    tokio::spawn(provider.clone().check_if_due());
     let service =
         KeyManagementServiceServer::new(provider).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let connections = GracefulShutdown::new();

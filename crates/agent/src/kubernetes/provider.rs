@@ -57,7 +57,7 @@ impl Provider {
         self.report.subscribe()
     }
 
-    async fn check_if_due(self) -> Result<Header, CallError> {
+    pub(super) async fn check_if_due(self) -> Result<Header, CallError> {
         let mut last = self.last_check.lock().await;
         if let Some(check) = last.as_ref().filter(|check| Instant::now() < check.valid_until) {
             return check.result.clone();

@@ -28,8 +28,18 @@ pub(crate) enum Listener {
 
 impl Listener {
     pub(crate) fn on_socket(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
+        if path.starts_with("unix:") {
+            let problem = format!("give the socket {} as a path, without unix://", path.display());
+            return Err(SetupError::Invalid(problem));
+        }
         match bind_socket(&path, if allow_group { 0o660 } else { 0o600 }) {
             Ok(listener) => Ok(Self::Socket(listener, path)),
+            Err(source) if source.kind() == io::ErrorKind::AddrInUse => {
+                Err(SetupError::Invalid(format!(
+                    "cannot listen on {}: {source}; another agent is running, or another file has this name",
+                    path.display()
+                )))
+            }
             Err(source) => Err(SetupError::File { verb: "listen on", path, source }),
         }
     }

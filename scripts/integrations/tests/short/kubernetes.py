@@ -6,7 +6,7 @@ import stat
 
 import grpc
 from integrations.harness.cluster import Cluster, audit, conclave, start_agent
-from integrations.harness.processes import ok, run, wait_for
+from integrations.harness.processes import ok, refused, run, wait_for
 
 SOCKET = "/run/kms.sock"
 
@@ -42,6 +42,8 @@ def main():
     flags = f"--kubernetes-socket {SOCKET} --kubernetes-key {key} --kubernetes-check-interval"
     agent = start_agent(f"{flags} 3600", SOCKET, env)
     assert stat.S_IMODE(os.stat(SOCKET).st_mode) == 0o600
+    wait_for("a check before the first call", lambda: audit("--principal kubernetes --action Decrypt"))
+    refused(f"conclave agent {flags} 3600", "another agent is running", env)
 
     first_id = call("Status")[2]
     assert all(call("Status") == [b"v2", b"ok", first_id] for _ in range(20))

@@ -95,7 +95,10 @@ impl VaultClient {
 
     async fn exchange(&self, method: Method, url: &str, body: Value) -> Result<Value, String> {
         let broken = |error: reqwest::Error| {
-            format!("{}; check --vault-addr and --vault-ca", root_cause(&error))
+            format!(
+                "{}; check --vault-addr, its http:// or https://, and --vault-ca",
+                root_cause(&error)
+            )
         };
         let mut request = self.client.request(method, url);
         if !body.is_null() {
