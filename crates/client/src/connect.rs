@@ -311,13 +311,24 @@ async fn read_proof(
     // The first byte is the number of keys in the proof. With TLS 1.3, a node checks the client's
     // certificate after the client has finished the handshake, so a refusal arrives at this first
     // read.
-    let keys = stream.read_u8().await.map_err(|error| match tls_error(error) {
-        ConnectError::Tls(alert) => ConnectError::Refused(alert),
-        error => error,
-    })?;
+    let keys = stream.read_u8().await.map_err(refusal_error)?;
     let mut proof = vec![0; usize::from(keys) * domain::SIGNED_KEY_LEN];
     stream.read_exact(&mut proof).await.map_err(ConnectError::Tcp)?;
     Ok(ProofStream { stream, exporter, proof: Some(proof) })
+}
+
+/// The error of the first read, in which the node's verdict on the client arrives.
+fn refusal_error(error: io::Error) -> ConnectError {
+    let required = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired);
+    if error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&required) {
+        return ConnectError::Tls(
+            "this port demands a client certificate; for a token or temporary credentials, give the SigV4 listeners with --endpoints".to_owned(),
+        );
+    }
+    match tls_error(error) {
+        ConnectError::Tls(alert) => ConnectError::Refused(alert),
+        error => error,
+    }
 }
 
 /// Separates TLS errors, such as a rejected certificate, from network errors during the handshake.

@@ -12,6 +12,20 @@ use crate::{error::CliError, files, time::utc_secs};
 const BYTES_MAX: usize = 16 << 10;
 const HINT: &str = "give a file that `conclave login` wrote";
 
+/// Refuses to put credentials over a file with other content.
+pub(crate) fn require_replaceable(path: &Path) -> Result<(), CliError> {
+    let has_content = path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
+    let limit = Limit::new("temporary credentials", BYTES_MAX);
+    let text = || Input::open(path).ok()?.text(limit).ok();
+    if has_content && text().is_none_or(|text| parse(&text).is_none()) {
+        return Err(CliError::Usage(format!(
+            "{} exists, and holds no temporary credentials; give another file with --out",
+            path.display()
+        )));
+    }
+    Ok(())
+}
+
 pub(crate) fn write(
     path: &Path,
     session: &AssumeRoleWithWebIdentityResponse,

@@ -1,6 +1,7 @@
 """Workload identity with a self-made issuer: STS, boto3, gRPC and the command line."""
 
 import json
+import os
 import time
 from pathlib import Path
 
@@ -104,7 +105,12 @@ def check_command_line(cluster, issuer):
     env |= {"CONCLAVE_CLIENT_CERT": None, "CONCLAVE_CLIENT_KEY": None, "CONCLAVE_SESSION_FILE": "session"}
     login = "conclave login --role app --out session"
     refused(f"{login} --domain-id {'0' * 32} --timeout 1", "claims to belong", env, issuer.token())
-    assert SUBJECT in run(login, env, issuer.token())
+    refused(f"{login} --endpoints {os.environ['CONCLAVE_ENDPOINTS']}", "SigV4 listeners", env, issuer.token())
+    Path("session").write_text("a ciphertext")
+    refused(login, "holds no temporary credentials", env, issuer.token())
+    Path("session").unlink()
+    for _ in range(2):
+        assert SUBJECT in run(login, env, issuer.token())
     assert Path("session").stat().st_mode & 0o077 == 0
     assert conclave("status", env)["has_quorum"]
     assert len(conclave(f"audit list --principal {SUBJECT} --action Encrypt", env)["entries"]) == 1

@@ -106,15 +106,24 @@ pub(crate) async fn run(app: &App, command: RoleCommand) -> Result<(), CliError>
             show_change(app, &app.wait("deleting the role", call).await?, &role, "deleted", &[])
         }
         RoleCommand::AttachPolicy { role, file, name, change } => {
-            let attach =
-                [(name.unwrap_or_else(|| policy_name(&file)), read_policy(Some(&file))?)].into();
+            let name = name.unwrap_or_else(|| policy_name(&file));
+            let attach = [(name.clone(), read_policy(Some(&file))?)].into();
             let request = UpdateRoleRequest { name: role.clone(), attach, ..Default::default() };
             let warnings = warn_about_role(app, &request.attach).await?;
             let Some(request) = approve(app, &client, request, &change).await? else {
                 return Ok(());
             };
+            // The change itself does not need the right to list roles.
+            let before = find(app, &client, &role).await.ok();
+            let verb = match before.is_some_and(|it| it.policies.contains_key(&name)) {
+                true => format!(
+                    "replaced the policy {} (--name adds a further policy) of",
+                    escaped(&name)
+                ),
+                false => "attached the policy to".to_owned(),
+            };
             let reply = app.wait("attaching", client.update_role(request)).await?;
-            show_change(app, &reply, &role, "attached the policy to", &warnings)
+            show_change(app, &reply, &role, &verb, &warnings)
         }
         RoleCommand::DetachPolicy { role, policy, change } => {
             let detach = vec![policy];

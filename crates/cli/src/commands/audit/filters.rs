@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use conclave_audit::{Utc, action::ActionName};
 use conclave_input::time::{Direction, Precision, Time, TimeError, Timestamp, parse_time};
-use conclave_kms::Action;
+use conclave_kms::{AccessKeyId, Action};
 
 use crate::{error::CliError, key_arg::is_alias, time::PastTime};
 
@@ -70,6 +70,9 @@ impl TextFilters {
                     "the uses of a key are logged under the key, not under the alias; use --key"
                 }
                 _ if !found_nothing => continue,
+                "principal" if AccessKeyId::parse(value).is_some() => {
+                    "no entry matches. A mistyped id looks unused too, so compare with `conclave access-key list --all`"
+                }
                 "principal" => {
                     "no entry matches. Check the name with `conclave principal list`; a node is node/NAME"
                 }

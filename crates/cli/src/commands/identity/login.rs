@@ -36,6 +36,7 @@ pub(crate) struct LoginArgs {
 
 pub(crate) async fn run(app: &App, args: LoginArgs) -> Result<(), CliError> {
     let client = app.login_client()?;
+    session_file::require_replaceable(&args.out)?;
     let text = Input::open_or_stdin(args.token_file.as_deref())?
         .text(Limit::new("a token", TOKEN_BYTES_MAX))?;
     let request = AssumeRoleWithWebIdentityRequest {

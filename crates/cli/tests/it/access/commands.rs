@@ -52,6 +52,7 @@ fn roles_tags_schedules_and_a_second_factor_are_managed_by_commands() {
         (0, "auditor", "principal list", "team=b"),
         (0, "ann", "random --bytes 8", ""),
         (0, "operator", "role attach-policy dice --policy mfa.json --name strong", "attached"),
+        (0, "operator", "role attach-policy dice --policy mfa.json --name strong", "replaced"),
         (0, "auditor", "role show dice", "policy strong:"),
         (1, "ann", "random --bytes 8", "explicit deny"),
     ] {
