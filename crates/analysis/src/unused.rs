@@ -25,6 +25,42 @@ pub struct UnusedItem {
     pub detail: String,
 }
 
+/// The numbers of the objects that are younger than the period, and so are not judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct TooYoung {
+    keys: usize,
+    grants: usize,
+    principals: usize,
+}
+
+impl TooYoung {
+    /// Counts the objects that [`find_unused`] leaves out.
+    pub fn count(model: &Model, inventory: &Inventory, since_ms: u64) -> Self {
+        let grants = model.keys.values().flat_map(|key| &key.grants);
+        let principals = model.principals.values();
+        let principals = principals.filter(|it| split_subject_name(&it.name).is_none());
+        Self {
+            keys: inventory.keys.iter().filter(|it| it.created_ms >= since_ms).count(),
+            grants: grants.filter(|it| it.creation_date_ms >= since_ms).count(),
+            principals: principals.filter(|it| it.created_ms >= since_ms).count(),
+        }
+    }
+
+    /// The sum of all kinds.
+    pub fn total(self) -> usize {
+        self.keys + self.grants + self.principals
+    }
+
+    fn note(self) -> Option<String> {
+        let Self { keys, grants, principals } = self;
+        (self.total() > 0).then(|| {
+            format!(
+                "Younger than the period, and not judged: keys: {keys}, grants: {grants}, principals: {principals}."
+            )
+        })
+    }
+}
+
 /// Leaves out the keys, grants and principals that are younger than the period. `model` has the keys
 /// of the inventory.
 pub fn find_unused(
@@ -89,10 +125,10 @@ pub fn find_unused(
 
 impl UnusedItem {
     /// The items for people.
-    pub fn to_table(items: &[Self]) -> Table {
+    pub fn to_table(items: &[Self], young: TooYoung) -> Table {
         let rows =
             items.iter().cloned().map(|it| [it.kind.to_owned(), it.name, it.holder, it.detail]);
-        Table::new("Unused keys and rights", ["KIND", "NAME", "HOLDER", "DETAIL"], rows).with_notes(&[
+        Table::new("Unused keys and rights", ["KIND", "NAME", "HOLDER", "DETAIL"], rows).with_notes(young.note().as_slice()).with_notes(&[
             "An unused key may still protect stored data. A role or a trust may be newer than the period.",
         ])
     }

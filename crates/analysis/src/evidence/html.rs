@@ -20,6 +20,11 @@ pub struct Chapter {
     pub tables: Vec<Table>,
 }
 
+/// Whether `start`, the first kilobyte of a file, is from [`render`].
+pub fn is_report(start: &[u8]) -> bool {
+    String::from_utf8_lossy(start).contains("<title>Key management report: ")
+}
+
 /// Renders the page.
 pub fn render(domain: &str, scope: &Table, chapters: &[Chapter]) -> String {
     let title = escape_html(&format!("Key management report: {domain}"));
@@ -61,8 +66,8 @@ fn render_table(table: &Table) -> String {
     } else {
         let head: String = columns.iter().map(|name| format!("<th>{name}</th>")).collect();
         html += &match head.is_empty() {
-            true => "<table class=\"facts\">\n".to_owned(),
-            false => format!("<table>\n<thead><tr>{head}</tr></thead>\n"),
+            true => "<div><table class=\"facts\">\n".to_owned(),
+            false => format!("<div class=\"scroll\"><table>\n<thead><tr>{head}</tr></thead>\n"),
         };
         for row in rows.iter().take(ROWS_MAX) {
             let cells = row
@@ -71,7 +76,7 @@ fn render_table(table: &Table) -> String {
                 .map(|(at, it)| render_cell(it, columns.get(at) == Some(&"DIFF")));
             html += &format!("<tr>{}</tr>\n", cells.collect::<String>());
         }
-        html += "</table>\n";
+        html += "</table></div>\n";
     }
     let cut = (rows.len() > ROWS_MAX).then(|| {
         format!(
@@ -80,7 +85,11 @@ fn render_table(table: &Table) -> String {
         )
     });
     for note in cut.iter().chain(notes) {
-        let class = if note.starts_with("INCOMPLETE") { "gap" } else { "note" };
+        let class = if note.starts_with("INCOMPLETE") || note.starts_with("WARNING") {
+            "gap"
+        } else {
+            "note"
+        };
         html += &format!("<p class=\"{class}\">{}</p>\n", escape_html(note));
     }
     html

@@ -26,6 +26,23 @@ const LIFE_CYCLE: [&str; 13] = [
     "DeleteExpiredKeyMaterial",
     "DestroyKey",
 ];
+/// The actions that give a right to somebody, or take the right away, without a change of a policy.
+const RIGHTS: [&str; 14] = [
+    "CreatePrincipal",
+    "SetPrincipalRoles",
+    "SetPrincipalTags",
+    "DeletePrincipal",
+    "RequestRole",
+    "EndRole",
+    "CreateGrant",
+    "RetireGrant",
+    "RevokeGrant",
+    "PutIssuer",
+    "RemoveIssuer",
+    "AddTrust",
+    "RemoveTrust",
+    "PutAccessSettings",
+];
 /// The parameters with the numbers of operator shares.
 const SHARE_PARAMETERS: [&str; 4] = ["Operators", "approvedBy", "shares", "madeWithShares"];
 
@@ -37,6 +54,7 @@ pub struct LogEvidence {
     pub(super) usage: Usage,
     pub(super) policies: PolicyHistory,
     pub(super) life_cycle: Vec<[String; 5]>,
+    pub(super) rights: Vec<[String; 6]>,
     pub(super) dual_control: Vec<[String; 6]>,
     /// By id. A drill without a result keeps the row of its start.
     pub(super) drills: BTreeMap<String, [String; 7]>,
@@ -99,6 +117,18 @@ impl LogEvidence {
                     utc(*time_ms),
                     key.unwrap_or_default(),
                     action.clone(),
+                    principal.clone(),
+                    index.to_string(),
+                ]);
+            }
+            (name, Outcome::Success, _) if RIGHTS.contains(&name) => {
+                let details = entry.parameters.iter().filter(|pair| pair.name != "UserAgent");
+                let details = details.map(|pair| format!("{}={}", pair.name, pair.value));
+                self.rights.push([
+                    utc(*time_ms),
+                    entry.resources.first().cloned().unwrap_or_default(),
+                    action.clone(),
+                    details.collect::<Vec<_>>().join(", "),
                     principal.clone(),
                     index.to_string(),
                 ]);

@@ -5,6 +5,6 @@ mod html;
 mod log;
 mod sections;
 
-pub use html::{Chapter, render};
+pub use html::{Chapter, is_report, render};
 pub use log::LogEvidence;
 pub use sections::Evidence;

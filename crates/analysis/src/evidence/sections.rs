@@ -12,7 +12,7 @@ use crate::health::restart_readiness;
 use crate::inventory::Inventory;
 use crate::table::Table;
 use crate::text::{key_id, utc};
-use crate::unused::{UnusedItem, find_unused};
+use crate::unused::{TooYoung, UnusedItem, find_unused};
 use crate::usage::{UsageFilter, baseline_start_ms, unusual_use};
 
 /// The inputs of a report.
@@ -212,8 +212,13 @@ impl Evidence<'_> {
     fn unused(&self) -> Chapter {
         let items = find_unused(self.model, self.inventory, &self.log.usage, self.log.since_ms);
         let keys = items.iter().filter(|item| item.kind == "key").count();
-        let summary = format!("keys: {keys}, rights: {}", items.len() - keys);
-        let tables = vec![UnusedItem::to_table(&items).with_notes(&self.gaps())];
+        let young = TooYoung::count(self.model, self.inventory, self.log.since_ms);
+        let summary = format!(
+            "keys: {keys}, rights: {}, too young to judge: {}",
+            items.len() - keys,
+            young.total()
+        );
+        let tables = vec![UnusedItem::to_table(&items, young).with_notes(&self.gaps())];
         Chapter { title: "Unused keys and rights", summary, command: "audit unused", tables }
     }
 
@@ -232,12 +237,25 @@ impl Evidence<'_> {
             ]
         });
         let table = Table::new("", ["TIME", "OF", "POLICY", "PRINCIPAL", "DIFF"], rows);
-        let summary = format!("changes of roles and of existing keys: {}", changes.len());
+        let rights =
+            self.log.rights.iter().rev().cloned().map(|[time, of, action, details, by, index]| {
+                [time, self.name(&of), action, details, by, index]
+            });
+        let rights = Table::new(
+            "Principals, grants, trusts and settings",
+            ["TIME", "OF", "ACTION", "DETAILS", "PRINCIPAL", "ENTRY"],
+            rights,
+        );
+        let summary = format!(
+            "policies of roles and of existing keys: {}, other changes of rights: {}",
+            changes.len(),
+            rights.rows.len()
+        );
         Chapter {
             title: "Policy changes",
             summary,
             command: "policy history KEY",
-            tables: vec![table],
+            tables: vec![table, rights],
         }
     }
 
@@ -265,7 +283,10 @@ impl Evidence<'_> {
             ("Approvers", approvers),
             (
                 "Deletion protection",
-                format!("{} days after the last use", settings.deletion_protection_days),
+                match settings.deletion_protection_days {
+                    0 => "off".to_owned(),
+                    days => format!("{days} days after the last use"),
+                },
             ),
         ])
         .with_notes(&["The log cannot show that different people hold the shares."]);
@@ -318,8 +339,11 @@ impl Evidence<'_> {
                 format!("{:.1} hours", longest_ms as f64 / 3.6e6),
             ]
         });
+        let is_stuck = self.status.restart_readiness.as_ref().is_some_and(|it| it.ways.is_empty());
         let readiness = self.status.restart_readiness.as_ref().map(|it| {
-            format!("Restart readiness: {}.", restart_readiness::summary(it, &self.status.nodes))
+            let mark = if is_stuck { "WARNING: " } else { "" };
+            let summary = restart_readiness::summary(it, &self.status.nodes).replace('`', "");
+            format!("{mark}Restart readiness: {summary}.")
         });
         let tables = vec![
             Table::new("", ["LOCATION", "VERIFIED", "NEWEST", "LONGEST TIME WITHOUT"], rows)
@@ -331,7 +355,8 @@ impl Evidence<'_> {
             ),
         ];
         let verified: usize = backups.values().map(Vec::len).sum();
-        let summary = format!("verified: {verified}, failed: {}", failed_backups.len());
+        let warning = if is_stuck { "; NO proved way to open again after a restart" } else { "" };
+        let summary = format!("verified: {verified}, failed: {}{warning}", failed_backups.len());
         Chapter { title: "Backups", summary, command: "audit list --action CreateBackup", tables }
     }
 

@@ -1,9 +1,9 @@
 //! `conclave report`: one HTML file with the evidence for an auditor.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_analysis::evidence::{Evidence, LogEvidence, render};
+use conclave_analysis::evidence::{Evidence, LogEvidence, is_report, render};
 use conclave_audit::{VerifierKey, export::Line, residency::report_domains};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use super::residency::{
 use crate::{
     app::App,
     error::CliError,
-    files::{AtomicFile, SECRET},
+    files::{AtomicFile, SECRET, read_start},
     output::{lines, printable, table},
     time::PastTime,
 };
@@ -43,6 +43,7 @@ pub(crate) struct ReportArgs {
 pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
     let mut log = LogEvidence::new(args.since.checked_ms("--since")?);
     check_output_path("--out", &args.out, &args.history)?;
+    require_replaceable(&args.out)?;
     let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
     let mut file = AtomicFile::create(&args.out, SECRET)?;
     let client = app.client_without_request_id()?;
@@ -90,4 +91,16 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
         write!(out, "{}", lines([("report", path), ("checkpoint", evidence.expectation())]))?;
         gaps.iter().try_for_each(|gap| writeln!(out, "note: {}", printable(gap)))
     })
+}
+
+/// Refuses to put the report over a file with other content.
+fn require_replaceable(path: &Path) -> Result<(), CliError> {
+    let has_content = path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
+    if has_content && !is_report(&read_start(Some(path), 1024)?.0) {
+        return Err(CliError::Usage(format!(
+            "{} exists, and is no report; give another file with --out",
+            path.display()
+        )));
+    }
+    Ok(())
 }

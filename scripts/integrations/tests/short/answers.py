@@ -52,6 +52,8 @@ def check_answers(auditor, app):
     unused = {row["name"] for row in read_csv(f"audit unused --since {since}", auditor)}
     assert {signer, "app"} <= unused and not {odd["key"], grant} & unused, unused
 
+    assert conclave("audit unused", auditor)["too_young"]["grants"] == 1
+
     first, second = conclave("policy history orders", auditor)["versions"]
     before = datetime.fromtimestamp((second["time_ms"] - 1) / 1000, UTC).isoformat(timespec="milliseconds")
     [then] = conclave(f"policy history orders --at {before}", auditor)["versions"]
@@ -67,6 +69,8 @@ def check_refusals(auditor, app):
     refused("conclave audit unused --since 2999-01-01", "in the future", auditor)
     refused("conclave audit usage --since 1d --until 5d", "before --since", auditor)
     refused("conclave policy history", "--role", auditor)
+    refused("conclave policy history --role nope", "no role is named nope", auditor)
+    refused("conclave audit usage 11111111-1111-1111-1111-111111111111", "does not exist", auditor)
     assert attempt(f"conclave report --out no.html --expect 3:{'0' * 64}", auditor).returncode == 5
     assert not list(Path().glob("*no.html*"))
     ok("no right, a wrong period or another log: no answer")
@@ -87,6 +91,8 @@ def check_report(cluster, auditor):
         assert text in page, text
     assert not re.search(r'<script|<link|src=|url\(|href="[^#]', page)
     refused("conclave report --history log.jsonl --out log.jsonl", "would replace", auditor)
+    refused("conclave report --out app.json", "is no report", auditor)
+    assert re.search(r"CreateGrant.*GranteePrincipal=\S*app", page) and "Roles=auditor" in page
     ok("the report has the drill, the backup and the checkpoint, and loads nothing")
 
     only_dev = {"AWS": "arn:aws:iam::000000000000:user/dev"}

@@ -22,12 +22,7 @@ pub(crate) struct HistoryArgs {
     #[command(flatten)]
     key: OptionalKeyArg,
     /// The policies of this role, instead of a key's policy.
-    #[arg(
-        long,
-        value_name = "NAME",
-        conflicts_with = "any_key",
-        required_unless_present = "any_key"
-    )]
+    #[arg(long, value_name = "NAME", conflicts_with = "any_key")]
     role: Option<String>,
     /// Show the policy that was in force at this time, and its changes since then:
     /// 2026-03-01T12:00:00Z, 2026-03-01 (midnight in UTC), or 30d ago.
@@ -71,7 +66,8 @@ pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
 
 async fn read(client: &Client, args: &HistoryArgs) -> Result<PolicyHistory, CliError> {
     let Some(name) = &args.role else {
-        let (key, _) = key_resources(client, args.key.clone().name().unwrap_or_default()).await?;
+        let missing = || CliError::Usage("give a key, or a role with --role".to_owned());
+        let (key, _) = key_resources(client, args.key.clone().name().ok_or_else(missing)?).await?;
         return Ok(policy_history(client, &key).await?);
     };
     let role =
@@ -81,7 +77,14 @@ async fn read(client: &Client, args: &HistoryArgs) -> Result<PolicyHistory, CliE
             "the role {name} is built in, and changes only with upgrades; see `conclave role show {name}`"
         )));
     }
-    Ok(role_history(client, name, &role.policies).await?)
+    let history = role_history(client, name, &role.policies).await?;
+    // A deleted role is known only from the log.
+    if role.name.is_empty() && history.versions(|_| true).is_empty() {
+        return Err(CliError::NotDone(format!(
+            "no role is named {name}, and the kept log shows none; see `conclave role list`"
+        )));
+    }
+    Ok(history)
 }
 
 fn to_text(version: &PolicyVersion, shows_policy: bool) -> String {

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_analysis::text::{DAY_MS, date, key_id};
-use conclave_analysis::unused::{UnusedItem, find_unused};
+use conclave_analysis::unused::{TooYoung, UnusedItem, find_unused};
 use conclave_analysis::usage::{
     Coverage, Usage, UsageFilter, UsageRow, baseline_start_ms, unusual_use, unusual_use_metrics,
 };
@@ -109,8 +109,9 @@ pub(crate) async fn unused(app: &App, args: &UnusedArgs) -> Result<(), CliError>
         read(&client, ListAuditRequest { since_ms, ..Default::default() }).await?;
     let items = find_unused(&model, &inventory, &usage, since_ms);
     let gaps = [coverage.notes(since_ms), inventory.notes()].concat();
-    let json = json!({ "since_ms": since_ms, "unused": items, "complete": gaps.is_empty() });
-    args.format.show(app, json, &UnusedItem::to_table(&items).with_notes(&gaps))
+    let young = TooYoung::count(&model, &inventory, since_ms);
+    let json = json!({ "since_ms": since_ms, "unused": items, "too_young": young, "complete": gaps.is_empty() });
+    args.format.show(app, json, &UnusedItem::to_table(&items, young).with_notes(&gaps))
 }
 
 pub(crate) async fn unusual(app: &App, args: &UnusualArgs) -> Result<(), CliError> {
