@@ -286,7 +286,9 @@ impl Model {
             decided_by: verdict.decided_by,
             values: read.into_iter().map(|key| (key.clone(), context.get(key).to_vec())).collect(),
             explanation: match explains && !allowed {
-                true => policies.explain(&request, &context).to_string(),
+                true => {
+                    policies.explain(&request, &context).with_grant(grant.is_some()).to_string()
+                }
                 false => String::new(),
             },
         }

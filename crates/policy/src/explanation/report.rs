@@ -49,6 +49,12 @@ pub struct StatementLocation {
 }
 
 impl Explanation {
+    /// Drops the missing Allows if a grant covers the request, because the grant stands in for them.
+    pub fn with_grant(mut self, has_grant: bool) -> Self {
+        self.obstacles.retain(|obstacle| obstacle.is_explicit || !has_grant);
+        self
+    }
+
     fn lines(&self) -> Vec<String> {
         if self.obstacles.is_empty() {
             return vec!["The policies allow the request.".to_owned()];

@@ -147,10 +147,14 @@ impl Check {
         let keys = policies.all_condition_keys();
         evaluation.context = self.context(txn, subject, keys, evaluation.approvals)?;
         let request = self.request(&txn.domain.account, subject);
+        let is_explicit = matches!(evaluation.verdict.outcome, Outcome::ExplicitDeny(_));
+        let has_grant = is_explicit && self.find_grant(txn, subject)?.is_some();
         let explanation = match self.is_missing {
             // A remedy would widen a policy, and the request would still fail.
             true => explain_missing(&self.resource),
-            false => policies.explain(&request, &evaluation.context).to_string(),
+            false => {
+                policies.explain(&request, &evaluation.context).with_grant(has_grant).to_string()
+            }
         };
         // Only a caller who could otherwise delete the key may learn that the key is in use.
         if evaluation.verdict.decided_by == [DELETION_PROTECTION] {

@@ -49,6 +49,12 @@ fn a_grant_allows_exactly_its_operations_and_a_deny_wins() {
         "ada",
         key_policy(&key, "Deny", "kms:Encrypt", json!({ "Null": { "aws:username": false } })),
     );
+    let explanation =
+        service.call("app", encrypt_for(&key, "1")).entry.checks.remove(0).explanation;
+    assert!(
+        explanation.contains("denies") && !explanation.contains("No identity"),
+        "{explanation}"
+    );
     assert_eq!(service.outcome("app", encrypt_for(&key, "1")), DENIED);
 }
 
