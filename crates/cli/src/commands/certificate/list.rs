@@ -103,7 +103,7 @@ fn mark_replaced(certificates: &mut [CertificateInfo]) {
 fn is_current(certificate: &CertificateInfo, now_ms: u64) -> bool {
     match certificate.state.as_str() {
         "expired" | "replaced" | "used-token" => false,
-        "revoked" => !(1..now_ms).contains(&certificate.not_after_ms),
+        "revoked" | "principal-removed" => !(1..now_ms).contains(&certificate.not_after_ms),
         _ => true,
     }
 }

@@ -28,6 +28,12 @@ impl Reads<'_> {
         Ok(feature_level::read(self.view)?)
     }
 
+    /// Whether a principal of this name has existed, and was deleted.
+    pub(crate) fn unguarded_is_removed(&self, name: &str) -> Result<bool, DecideError> {
+        let record = self.principal_record_id(name);
+        Ok(matches!(self.unguarded(record)?, Some((_, CachedRecord::Deleted))))
+    }
+
     /// The level for a feature that is optional. A level never falls, so no guard is needed.
     pub(crate) fn unguarded_feature_level(&self) -> u32 {
         self.view.feature_level()

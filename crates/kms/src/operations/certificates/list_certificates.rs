@@ -1,5 +1,6 @@
 //! ListCertificates: returns a page of the inventory, after a ReadIndex.
 
+use conclave_pki::IdentityKind;
 use conclave_store::{Kind, RecordId};
 
 use super::common::require_level;
@@ -75,11 +76,13 @@ fn describe_entry(
     let family =
         txn.reads.unguarded_family(CertificateFamily::record_id(&entry_lineage(&entry)))?;
     let member = family.and_then(|it| it.member(&entry.serial).cloned()).unwrap_or_default();
+    let is_client = entry_kind(&entry) == IdentityKind::Client;
     let state = match &entry.token {
         _ if member.revoked_ms != 0 => "revoked",
         Some(token) if !token.enrolled_key_sha256.is_empty() => "used-token",
         _ if entry.not_after_ms < txn.now_ms => "expired",
         Some(_) => "token",
+        None if is_client && txn.reads.unguarded_is_removed(&entry.name)? => "principal-removed",
         None => "valid",
     };
     Ok(v1::CertificateInfo {

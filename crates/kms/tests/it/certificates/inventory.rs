@@ -26,6 +26,14 @@ fn a_use_is_written_once_in_ten_minutes_and_never_conflicts() {
 }
 
 #[test]
+fn the_certificate_of_a_removed_principal_is_not_listed_as_valid() {
+    let (mut service, uma) = (new_service(), client("uma"));
+    assert!(service.works(&uma));
+    service.call("olga", v1::DeletePrincipalRequest { name: "uma".into() }).reply.unwrap();
+    assert_eq!(service.listed(&uma).state, "principal-removed");
+}
+
+#[test]
 fn uses_without_a_txn_are_recorded_in_batches_and_only_once() {
     let mut service = new_service();
     let certificates: Vec<_> = (0..50).map(|_| client("prometheus")).collect();
