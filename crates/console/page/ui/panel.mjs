@@ -23,11 +23,15 @@ const TITLES = new Map([
 export function errorNotice(error, mayLink = true) {
   const { name, message } = error instanceof Error ? error : new Error(String(error));
   const isDenial = name === "AccessDeniedException";
-  const id = mayLink && (isDenial || name === "OutcomeUnknown") && error instanceof CallError && error.requestId;
+  // The link leads to the audit log, which this person may not read.
+  const isDeadEnd = message.includes("conclave:ListAudit");
+  const id =
+    mayLink && !isDeadEnd && (isDenial || name === "OutcomeUnknown") && error instanceof CallError && error.requestId;
   return notice(
     isDenial ? "warn" : "bad",
     TITLES.get(name) ?? "The request has failed",
     prose(message || name),
+    isDeadEnd && h("p", {}, "An auditor can read the log for you, and explain a denial by its request id."),
     id &&
       h("p", {}, link(isDenial ? "Explain this denial" : "Look for it in the audit log", "audit", { request_id: id })),
   );

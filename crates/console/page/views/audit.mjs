@@ -13,7 +13,7 @@ import { badge, field, form, heading, input, link, mono, notes, select, table } 
 const FILTERS = [
   ["principal", "Principal", ""],
   ["action", "Action", "such as Decrypt"],
-  ["resource", "Key or resource", "id, ARN or alias/NAME"],
+  ["resource", "Key or resource", "alias, id or ARN"],
   ["request_id", "Request id", ""],
   ["since", "Since", "7d or 2026-03-01"],
   ["until", "Until", "2h or 2026-03-01T12:00:00Z"],
@@ -60,7 +60,9 @@ export async function entryList(visit, options, filters) {
         "Resource and reason": (entry) =>
           h("div.wrap", {}, mono(entry.resources.map(shortResource).join(", ")), reason(entry)),
       },
-      "No entry matches. Names must be whole, and a date means the start of its day.",
+      filters.request_id
+        ? "No entry matches. A request without an entry has had no effect so far; check the result before you repeat it."
+        : "No entry matches. Names must be whole, and a date means the start of its day.",
     ),
     notes(
       archived > 0 && !next && `The entries before ${archived} are archived, and were not searched. Read the exports.`,

@@ -78,7 +78,7 @@ async function drillForm(visit, options) {
         panel(visit, (inner) => preflight(fault, Number(seconds), inner)),
       ),
     field("Take away", select("fault", [...faults])),
-    field("For seconds", input("seconds", { type: "number", min: 5, max: 60, value: 10, required: true })),
+    field("For seconds", input("seconds", { type: "number", min: 3, max: 60, value: 10, required: true })),
     h("button.primary", {}, "Run the preflight"),
   );
   element.oninput = () => replace(result);

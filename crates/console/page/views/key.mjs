@@ -163,6 +163,11 @@ async function versions(key, options) {
   ];
 }
 
+/** @param {{ actions: string[] }} right */
+function isOnlyAdministration(right) {
+  return right.actions.every((action) => /CreateGrant|PutKeyPolicy/.test(action));
+}
+
 /**
  * @param {Key} key
  * @param {CallOptions} options
@@ -171,7 +176,8 @@ async function rights(key, options) {
   const found = await call("keys/rights", { key: key.id }, options);
   return [
     foldedTable(
-      found.rights,
+      // Those who use the key come before those who can only change its rights.
+      found.rights.toSorted((a, b) => Number(isOnlyAdministration(a)) - Number(isOnlyAdministration(b))),
       {
         Principal: (right) => link(right.principal, "audit", { principal: right.principal, resource: key.id }),
         Actions: (right) => chips(right.actions),
@@ -241,7 +247,7 @@ function useSummary(use, sinceMs) {
   return [
     barChart("Requests by day (UTC)", bars),
     foldedTable(
-      totals.sort((a, b) => b.count - a.count),
+      totals.sort((a, b) => Number(b.outcome === "denied") - Number(a.outcome === "denied") || b.count - a.count),
       {
         Principal: (row) => row.principal,
         Action: (row) => row.action,

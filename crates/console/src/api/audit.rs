@@ -7,14 +7,14 @@ use conclave_analysis::usage::{Usage, UsageFilter};
 use conclave_audit::{Verifier, export::Line, receipt::Receipt};
 use conclave_inspect::InspectError;
 use conclave_inspect::audit::{ExportStream, ReceiptBuilder, Search, coverage, key_resources};
-use conclave_inspect::calls::is_alias;
+use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias};
 use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::call::{Call, parse_past_ms};
-use super::key::is_key_id;
+use super::key::{alias_name, is_key_id};
 use crate::{error::CallError, web::response::CallResult};
 
 const PAGE_ENTRIES: usize = 50;
@@ -74,7 +74,19 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
             .ok_or_else(|| CallError::invalid("The marker is malformed; search again."))?;
         request.limit = 0;
     }
-    if is_alias(&request.resource)
+    // As on the command line, a bare name is an alias. Otherwise it may be the name of a node.
+    if !request.resource.is_empty()
+        && !is_key_id(&request.resource)
+        && !request.resource.contains([':', '/'])
+    {
+        let alias = alias_name(&request.resource);
+        match key_resources(call.client(), alias).await {
+            Ok(names) => (request.resource, request.more_resources) = names,
+            Err(error)
+                if matches!(error.name(), NOT_FOUND | ACCESS_DENIED | "ValidationException") => {}
+            Err(error) => return Err(error.into()),
+        }
+    } else if is_alias(&request.resource)
         || is_key_id(&request.resource)
         || request.resource.contains(":key/")
     {

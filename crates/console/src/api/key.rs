@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::call::{Call, require_confirmation, short_id};
-use crate::web::response::CallResult;
+use crate::{error::CallError, web::response::CallResult};
 
 /// More than a key can have, so one page has all versions.
 const VERSIONS_PAGE: i32 = 1000;
@@ -87,6 +87,9 @@ pub(super) async fn rights(call: Call, request: KeyRequest) -> CallResult {
 }
 
 pub(super) async fn create(call: Call, request: CreateRequest) -> CallResult {
+    if !request.alias.chars().all(|it| it.is_ascii_alphanumeric() || ":/_-".contains(it)) {
+        return Err(CallError::invalid("An alias consists of letters, digits, '/', '_' and '-'."));
+    }
     let request = v1::CreateKeyRequest {
         alias: if request.alias.is_empty() { String::new() } else { alias_name(&request.alias) },
         description: request.description,

@@ -101,6 +101,7 @@ def check_report(cluster, auditor):
     for command in ("key inventory", "audit unused", "report"):
         answer = conclave(command, auditor)
         assert not answer["complete"] and "INCOMPLETE: 1 of the keys" in answer["notes"][-1], answer
+    assert len(conclave("policy history signer", auditor)["versions"]) == 2
     ok("a key that keeps the auditor out makes an answer incomplete")
 
 

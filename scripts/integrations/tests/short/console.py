@@ -79,7 +79,8 @@ def check_rights(cluster, dev, key):
     eve.attempt("keys/show", key="alias/payments")
     filters = {"principal": "eve", "action": "DescribeKey", "outcome": "denied"}
     denials = audit("--principal eve --action DescribeKey --outcome denied")
-    assert dev.call("audit/list", resource=key["id"], **filters)["items"] == denials[::-1]
+    for name in (key["id"], "alias/payments", "payments"):
+        assert dev.call("audit/list", resource=name, **filters)["items"] == denials[::-1]
     rows = dev.call("keys/use", arn=key["arn"], since_ms=0, all=True)["rows"]
     assert sum(row["count"] for row in rows if filters.items() <= row.items()) == len(denials)
     ok("a key's entries and its use include the denials under its alias")
