@@ -64,10 +64,11 @@ fn golden_packed_entries() {
     );
     let rare = Entry {
         source_address: "[2001:db8::1]:443".into(),
+        action: "Encrypt".into(),
         reason: "x".repeat(56),
         ..Default::default()
     };
-    let rare_bytes = format!("01a0403c20010db8{}0101bb3838{}", "00".repeat(11), "78".repeat(56));
+    let rare_bytes = format!("01a0423c20010db8{}0101bb803838{}", "00".repeat(11), "78".repeat(56));
     for (entry, golden) in [(encrypt_entry(), encrypt), (rare, &rare_bytes)] {
         let canonical = encode_entry(&entry);
         assert_eq!(hex::encode(pack(&canonical).unwrap()), golden);
