@@ -5,6 +5,8 @@ use crate::text::escape_html;
 
 /// A browser stays fast with tables of this length. The commands have no limit.
 pub(super) const ROWS_MAX: usize = 2_000;
+/// The start of a note that stands out.
+pub(super) const WARNING: &str = "WARNING: ";
 /// A date or a name of this length keeps to one line.
 const UNBROKEN_BYTES_MAX: usize = 24;
 
@@ -85,7 +87,7 @@ fn render_table(table: &Table) -> String {
         )
     });
     for note in cut.iter().chain(notes) {
-        let class = if note.starts_with("INCOMPLETE") || note.starts_with("WARNING") {
+        let class = if note.starts_with("INCOMPLETE") || note.starts_with(WARNING) {
             "gap"
         } else {
             "note"

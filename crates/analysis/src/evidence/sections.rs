@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_proto::v1::StatusResponse;
 
-use super::html::{Chapter, ROWS_MAX};
+use super::html::{Chapter, ROWS_MAX, WARNING};
 use super::log::LogEvidence;
 use crate::access::{Model, who_can};
 use crate::audit::is_key_use;
@@ -68,6 +68,7 @@ impl Evidence<'_> {
             ),
         ])
         .with_notes(&self.gaps())
+        .with_notes(self.restart_readiness().filter(|it| it.starts_with(WARNING)).as_slice())
     }
 
     /// All chapters but residency.
@@ -339,12 +340,7 @@ impl Evidence<'_> {
                 format!("{:.1} hours", longest_ms as f64 / 3.6e6),
             ]
         });
-        let is_stuck = self.status.restart_readiness.as_ref().is_some_and(|it| it.ways.is_empty());
-        let readiness = self.status.restart_readiness.as_ref().map(|it| {
-            let mark = if is_stuck { "WARNING: " } else { "" };
-            let summary = restart_readiness::summary(it, &self.status.nodes).replace('`', "");
-            format!("{mark}Restart readiness: {summary}.")
-        });
+        let readiness = self.restart_readiness();
         let tables = vec![
             Table::new("", ["LOCATION", "VERIFIED", "NEWEST", "LONGEST TIME WITHOUT"], rows)
                 .with_notes(readiness.as_slice()),
@@ -355,9 +351,15 @@ impl Evidence<'_> {
             ),
         ];
         let verified: usize = backups.values().map(Vec::len).sum();
-        let warning = if is_stuck { "; NO proved way to open again after a restart" } else { "" };
-        let summary = format!("verified: {verified}, failed: {}{warning}", failed_backups.len());
+        let summary = format!("verified: {verified}, failed: {}", failed_backups.len());
         Chapter { title: "Backups", summary, command: "audit list --action CreateBackup", tables }
+    }
+
+    fn restart_readiness(&self) -> Option<String> {
+        let readiness = self.status.restart_readiness.as_ref()?;
+        let mark = if readiness.ways.is_empty() { WARNING } else { "" };
+        let summary = restart_readiness::summary(readiness, &self.status.nodes).replace('`', "");
+        Some(format!("{mark}Restart readiness: {summary}."))
     }
 
     /// The first alias of a key, or else its id. Another resource keeps its name.
