@@ -84,13 +84,14 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
 
 /// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    // The AWS API has no operation on roles, residency, links or certificates.
+    // The AWS API has no operation on roles, residency, links or certificates, and no batches.
     let is_own = |name: &str| {
         ["_roles.proto", "_residency.proto", "_links.proto"].iter().any(|end| name.ends_with(end))
     };
     let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
-    for message in files.flat_map(|file| &file.message_type) {
+    let messages = files.flat_map(|file| &file.message_type);
+    for message in messages.filter(|message| !message.name().starts_with("Batch")) {
         let path = format!(".conclave.v1.{}", message.name());
         builder = builder
             .type_attribute(&path, "#[derive(serde::Serialize, serde::Deserialize)]")
@@ -198,6 +199,8 @@ const SECRET_BEARING: &[&str] = &[
     ".conclave.v1.Tag",
     ".conclave.v1.CreateKeyRequest",
     ".conclave.v1.KeyMetadata",
+    ".conclave.v1.BatchRequest",
+    ".conclave.v1.BatchResponse",
     ".conclave.v1.EncryptRequest",
     ".conclave.v1.DecryptRequest",
     ".conclave.v1.DecryptResponse",

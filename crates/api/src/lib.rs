@@ -5,6 +5,7 @@
 //! Policies, guards and the audit log are behind the trait, and so apply to every protocol.
 
 pub mod aws;
+pub mod batch;
 pub mod caller;
 pub mod codec;
 pub mod error;

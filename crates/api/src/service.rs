@@ -10,6 +10,9 @@ use crate::error::RequestError;
 
 /// Executes checked requests. The implementations are a node, and a domain in memory for tests.
 pub trait KeyService: Send + Sync + 'static {
+    /// A place in a queue of a principal, released on drop.
+    type Turn: Send;
+
     /// Counts a request towards the rate limit of `principal`, and refuses a request above it.
     fn admit(&self, principal: &str) -> Result<(), RequestError>;
 
@@ -23,6 +26,21 @@ pub trait KeyService: Send + Sync + 'static {
         age: Duration,
         request: Request,
     ) -> impl Future<Output = Result<ExecutedRequest, RequestError>> + Send;
+
+    /// Counts the message of a batch towards the memory of `principal`. Refuses instead of waiting,
+    /// because an unread message would block the other calls of its connection.
+    fn reserve_batch_bytes(
+        &self,
+        principal: &str,
+        bytes: usize,
+    ) -> impl Future<Output = Result<Self::Turn, RequestError>> + Send;
+
+    /// Waits until a batch of `principal` may run so many items at once.
+    fn take_batch_turn(
+        &self,
+        principal: &str,
+        items: usize,
+    ) -> impl Future<Output = Result<Self::Turn, RequestError>> + Send;
 
     /// The owner and the secret of an access key, from possibly stale records. [`Self::execute`]
     /// checks again that the key exists.

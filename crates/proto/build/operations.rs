@@ -12,6 +12,8 @@ pub(crate) struct Marks {
     is_read: bool,
     /// The AWS API lacks the operation.
     pub(crate) is_grpc_only: bool,
+    /// The method only carries other operations, and so is in no list of operations.
+    is_carrier: bool,
 }
 
 impl Marks {
@@ -25,7 +27,8 @@ impl Marks {
                 "" => {}
                 "read" => marks.is_read = true,
                 "gRPC only" => marks.is_grpc_only = true,
-                other => panic!("{KMS}: `{other}` is no mark; write `read` or `gRPC only`"),
+                "carrier" => marks.is_carrier = true,
+                other => panic!("{KMS}: `{other}` is none of `read`, `gRPC only` and `carrier`"),
             }
         }
         marks
@@ -38,6 +41,9 @@ pub(crate) fn macros(set: &FileDescriptorSet) -> String {
     let (mut all, mut aws, mut calls) = (String::new(), String::new(), String::new());
     for (position, method) in file.service[0].method.iter().enumerate() {
         let (name, marks) = (method.name(), Marks::of(file, position));
+        if marks.is_carrier {
+            continue;
+        }
         let entry = format!("{name} {} {name}Request {name}Response;\n", snake_case(name));
         all += &entry;
         calls += &format!("{} {entry}", if marks.is_read { "Read" } else { "Write" });

@@ -41,7 +41,7 @@ impl From<CallError> for RequestError {
     }
 }
 
-fn grpc_code(kind: ErrorKind) -> Code {
+pub(super) fn grpc_code(kind: ErrorKind) -> Code {
     match kind {
         ErrorKind::InvalidArgument => Code::InvalidArgument,
         ErrorKind::NotFound => Code::NotFound,

@@ -1,4 +1,4 @@
-//! The gRPC service `conclave.v1.Kms`. All methods are unary, and share a single handler.
+//! The gRPC service `conclave.v1.Kms`. All methods are unary, and all but `Batch` share a handler.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use tonic::body::Body;
 use tonic::server::{Grpc, NamedService};
 use tower::{Service, service_fn};
 
+use super::batch::serve_batch;
 use super::metadata::{put_revision, timely};
 use super::session::client_caller;
 use crate::caller::{CallMeta, caller_of};
@@ -49,6 +50,10 @@ impl<S: KeyService> Service<http::Request<Body>> for KmsService<S> {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let (service, uri) = (Arc::clone(&self.0), request.uri().clone());
+        if uri.path().strip_prefix(PATH_PREFIX) == Some("Batch") {
+            let served = serve_batch(service, request);
+            return served.map(|served| Ok(served.unwrap_or_else(Status::into_http))).boxed();
+        }
         let method = service_fn(move |request| {
             let name = uri.path().strip_prefix(PATH_PREFIX).unwrap_or_default();
             // The decision refuses and audits a node's renewal. The real node never calls, so the

@@ -1,5 +1,6 @@
 //! The gRPC API: the service for keys, and the headers and errors of all services.
 
+mod batch;
 mod error;
 mod kms;
 pub mod metadata;

@@ -2,4 +2,5 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
+mod batch;
 mod xks;

@@ -31,6 +31,7 @@ struct Queue {
 pub(crate) struct Turn {
     queues: &'static PrincipalQueues,
     principal: String,
+    count: usize,
     _running: Option<OwnedSemaphorePermit>,
 }
 
@@ -45,9 +46,22 @@ impl PrincipalQueues {
     /// # Errors
     /// If the principal's queue is full.
     pub(crate) async fn take_turn(&'static self, principal: &str) -> Result<Turn, RequestError> {
-        let turns = self.enqueue(principal)?;
-        let mut turn = Turn { queues: self, principal: principal.to_owned(), _running: None };
-        turn._running = Some(turns.acquire_owned().await.expect("the semaphore is never closed"));
+        self.take_turns(principal, 1).await
+    }
+
+    /// Like [`Self::take_turn`], for work that counts as `count` turns: at least one turn, and at
+    /// most all turns that may run at once.
+    pub(crate) async fn take_turns(
+        &'static self,
+        principal: &str,
+        count: usize,
+    ) -> Result<Turn, RequestError> {
+        let count = count.clamp(1, self.running_max);
+        let turns = self.enqueue(principal, count)?;
+        let mut turn =
+            Turn { queues: self, principal: principal.to_owned(), count, _running: None };
+        let running = turns.acquire_many_owned(u32::try_from(count).unwrap_or(u32::MAX));
+        turn._running = Some(running.await.expect("the semaphore is never closed"));
         Ok(turn)
     }
 
@@ -56,17 +70,17 @@ impl PrincipalQueues {
         self.queues().values().map(|queue| queue.len).sum()
     }
 
-    fn enqueue(&self, principal: &str) -> Result<Arc<Semaphore>, RequestError> {
+    fn enqueue(&self, principal: &str, count: usize) -> Result<Arc<Semaphore>, RequestError> {
         let mut queues = self.queues();
         let new = || Queue { len: 0, turns: Arc::new(Semaphore::new(self.running_max)) };
         let queue = queues.entry(principal.to_owned()).or_insert_with(new);
-        if queue.len >= self.running_max + self.waiting_max {
+        if queue.len + count > self.running_max + self.waiting_max {
             return Err(unavailable(format!(
                 "{principal} already has {} {} at this node; retry when some have ended",
                 queue.len, self.work
             )));
         }
-        queue.len += 1;
+        queue.len += count;
         Ok(Arc::clone(&queue.turns))
     }
 
@@ -79,7 +93,7 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let mut queues = self.queues.queues();
         if let Some(queue) = queues.get_mut(&self.principal) {
-            queue.len -= 1;
+            queue.len -= self.count;
             if queue.len == 0 {
                 queues.remove(&self.principal);
             }
@@ -104,6 +118,20 @@ mod tests {
         assert!(QUEUES.take_turn("b").now_or_never().unwrap().is_ok());
 
         drop((cancelled, running));
+        drop(waiting.await.unwrap());
+        assert!(QUEUES.queues().is_empty());
+    }
+
+    #[tokio::test]
+    async fn large_work_counts_as_many_turns() {
+        static QUEUES: PrincipalQueues = PrincipalQueues::new("items", 4, 3);
+        let running = QUEUES.take_turns("a", 3).await.unwrap();
+        let mut waiting = QUEUES.take_turns("a", 2).boxed();
+        assert!(poll!(&mut waiting).is_pending());
+        assert!(QUEUES.take_turns("a", 3).await.is_err());
+        assert!(QUEUES.take_turns("b", 4).now_or_never().unwrap().is_ok());
+
+        drop(running);
         drop(waiting.await.unwrap());
         assert!(QUEUES.queues().is_empty());
     }

@@ -16,6 +16,7 @@ use crate::certificates::inventory::flush_uses;
 use crate::certificates::revoke::revoke_certificate;
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::decide::{look_up, look_up_now};
+use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::rate_limit::check_rate;
 use crate::execute::request::execute_request;
 use crate::node::Node;
@@ -23,6 +24,12 @@ use crate::node::Node;
 /// The shortest time between two read barriers for failed signatures. A barrier costs a Raft
 /// round, and strangers can cause barriers.
 const BARRIER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The messages of open batches. A principal gets as much memory as for its single requests.
+static BATCH_KIB: PrincipalQueues = PrincipalQueues::new("KiB of batches", 65_536, 0);
+/// The items that batches run at once. Whole batches wait here, so that their items never fill the
+/// queue of txns, which the principal's single requests need too.
+static BATCH_ITEMS: PrincipalQueues = PrincipalQueues::new("places for batch items", 1_024, 15_360);
 
 pub(crate) struct NodeService {
     node: Arc<Node>,
@@ -37,6 +44,8 @@ impl NodeService {
 }
 
 impl KeyService for NodeService {
+    type Turn = Turn;
+
     fn admit(&self, principal: &str) -> Result<(), RequestError> {
         check_rate(&self.node, &self.node.throttle, principal)
     }
@@ -65,6 +74,18 @@ impl KeyService for NodeService {
             }
             _ => execute_request(node, caller, age, request).await,
         }
+    }
+
+    async fn reserve_batch_bytes(
+        &self,
+        principal: &str,
+        bytes: usize,
+    ) -> Result<Turn, RequestError> {
+        BATCH_KIB.take_turns(principal, bytes.div_ceil(1_024)).await
+    }
+
+    async fn take_batch_turn(&self, principal: &str, items: usize) -> Result<Turn, RequestError> {
+        BATCH_ITEMS.take_turns(principal, items).await
     }
 
     fn find_access_key(&self, id: AccessKeyId) -> Result<Option<(String, Secret)>, RequestError> {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use conclave_api::error::RequestError;
+use conclave_api::error::{ErrorKind, RequestError};
 use conclave_api::{ExecutedRequest, KeyService};
 use conclave_crypto::{HpkePrivateKey, Secret, SeededEntropy};
 use conclave_kms::{
@@ -28,6 +28,8 @@ pub struct TestDomain {
     state: Mutex<DomainState>,
     /// The number of requests without valid credentials.
     pub unauthenticated: AtomicU64,
+    /// The number of requests that the rate limit still admits.
+    pub admissions_left: AtomicU64,
 }
 
 struct DomainState {
@@ -43,7 +45,11 @@ struct DomainState {
 
 impl Default for TestDomain {
     fn default() -> Self {
-        let domain = Self { state: Mutex::new(DomainState::new()), unauthenticated: 0.into() };
+        let domain = Self {
+            state: Mutex::new(DomainState::new()),
+            unauthenticated: 0.into(),
+            admissions_left: u64::MAX.into(),
+        };
         let roles = ["operator", "key-administrator", "key-importer", "key-user", "auditor"];
         domain.create_principal("admin", &roles);
         for role in &roles[1..] {
@@ -107,7 +113,23 @@ impl TestDomain {
 }
 
 impl KeyService for TestDomain {
+    type Turn = ();
+
     fn admit(&self, _: &str) -> Result<(), RequestError> {
+        let spend = |left: u64| left.checked_sub(1);
+        match self.admissions_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend) {
+            Ok(_) => Ok(()),
+            Err(_) => {
+                Err(RequestError::named(ErrorKind::ResourceExhausted, "ThrottlingException", ""))
+            }
+        }
+    }
+
+    async fn reserve_batch_bytes(&self, _: &str, _: usize) -> Result<(), RequestError> {
+        Ok(())
+    }
+
+    async fn take_batch_turn(&self, _: &str, _: usize) -> Result<(), RequestError> {
         Ok(())
     }
 
