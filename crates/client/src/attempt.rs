@@ -24,7 +24,7 @@ pub(crate) const REVISION: &str = "conclave-revision";
 pub(crate) const ERROR: &str = "conclave-error";
 
 /// The error name from a node that cannot tell whether its proposal will be committed.
-const OUTCOME_UNKNOWN: &str = "OutcomeUnknownException";
+pub(crate) const OUTCOME_UNKNOWN: &str = "OutcomeUnknownException";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum AttemptError {

@@ -344,13 +344,12 @@ impl Client {
     ) -> Result<Reply<Res>, ClientError>
     where
         Req: Clone,
-        Send: Fn(AttemptChannel, Request<Req>) -> Sent,
+        Send: Fn(&Endpoint, AttemptChannel, Request<Req>) -> Sent,
         Sent: Future<Output = Result<Response<Res>, Status>>,
     {
-        let request_id = self.request_id.clone().unwrap_or_else(RequestId::random);
         let mut retries = RetryState::new(
             kind,
-            request_id,
+            self.next_request_id(),
             self.node_order(),
             self.pinned.is_some(),
             self.timeout,
@@ -367,7 +366,8 @@ impl Client {
                 if let Some(credentials) = &self.credentials {
                     credentials.add_to(&mut request);
                 }
-                let response = send(AttemptChannel(link.channel.clone(), gate.clone()), request);
+                let channel = AttemptChannel(link.channel.clone(), gate.clone());
+                let response = send(endpoint, channel, request);
                 let (timeout, id) = (retries.attempt_timeout(), retries.request_id.clone());
                 open.push(
                     async move { (node, attempt(response, &gate, timeout, endpoint, &id).await) },
@@ -395,6 +395,11 @@ impl Client {
         // No further attempt may begin, but a running attempt can still decide the call.
         let decided = self.await_decision(&mut retries, &mut open, None).await;
         decided.unwrap_or_else(|| Err(retries.give_up()))
+    }
+
+    /// The id of [`Client::with_request_id`], or else a new id.
+    pub(crate) fn next_request_id(&self) -> RequestId {
+        self.request_id.clone().unwrap_or_else(RequestId::random)
     }
 
     /// The node indexes for one round of attempts: the pinned node, or all nodes with the preferred

@@ -12,6 +12,8 @@ use crate::{
 
 /// Begins the message of a broken connection. The rest of the message can quote the other side.
 pub(crate) const CONNECTION_FAILED: &str = "the connection failed";
+/// The name of a refusal by the rate limit.
+pub(crate) const THROTTLED: &str = "ThrottlingException";
 /// The name of an error response that may be from an impostor.
 const UNVERIFIED: &str = "Unverified";
 
@@ -91,6 +93,16 @@ impl ClientError {
             Self::RequestTooLarge { .. } => "RequestTooLarge",
             Self::NoEndpoints | Self::Endpoint(_) | Self::Tls(_) => "Configuration",
         }
+    }
+
+    /// Whether the rate limit has refused the request, which then has had no effect.
+    pub fn is_throttled(&self) -> bool {
+        self.name() == THROTTLED
+    }
+
+    /// Whether no node has reported a decision within the timeout.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::OutcomeUnknown { .. } | Self::Unreachable { .. })
     }
 
     /// Removes all text that an impostor may have written. Use this method after a call to a node

@@ -9,6 +9,7 @@
 //! The client has no cache, holds no keys, and follows no redirects between domains.
 
 mod attempt;
+mod batch;
 mod call;
 mod channel;
 mod connect;
@@ -26,12 +27,13 @@ mod routing;
 mod session;
 mod stream;
 
+pub use batch::{ItemRequest, ItemResponse, ItemResult};
 pub use call::{Client, ClientConfig, TIMEOUT_DEFAULT};
 pub use connect::{ConnectError, ProofStream, connect_for_proof};
 pub use endpoint::{Endpoint, EndpointError};
 pub use enrolment::{EnrolmentToken, TokenFileError};
 pub use error::{ClientError, EndpointFailure, ServiceError};
-pub use limits::PLAINTEXT_BYTES_MAX;
+pub use limits::{BATCH_ITEMS_MAX, PLAINTEXT_BYTES_MAX};
 pub use recovery_time::RECOVERY_HEADER;
 pub use reply::Reply;
 pub use request_id::{RequestId, RequestIdError};

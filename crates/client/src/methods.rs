@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use crate::{
     call::Client,
     channel::AttemptChannel,
+    endpoint::Endpoint,
     error::{ClientError, EndpointFailure},
     limits::{MESSAGE_BYTES_MAX, PLAINTEXT_BYTES_MAX, REQUEST_BYTES_MAX},
     reply::Reply,
@@ -226,7 +227,9 @@ impl Client {
         let path = path.expect("names of services and methods are plain words");
         async move {
             check_size(service, message.len())?;
-            let send = |channel: AttemptChannel, message| channel.unary(path.clone(), message);
+            let send = |_: &Endpoint, channel: AttemptChannel, message| {
+                channel.unary(path.clone(), message)
+            };
             match FOR_SEALED_NODES.contains(&method) && !self.only_open {
                 true => self.allow_sealed().call(kind, message, send).await,
                 false => self.call(kind, message, send).await,
@@ -244,7 +247,7 @@ impl Client {
         request: v1::ListAuditRequest,
     ) -> Result<Reply<ItemStream<v1::ListAuditResponse>>, ClientError> {
         check_size(v1::audit_server::SERVICE_NAME, request.encoded_len())?;
-        let reply = self.call(CallKind::Read, request, |channel, request| async move {
+        let reply = self.call(CallKind::Read, request, |_, channel, request| async move {
             audit(channel).list(request).await
         });
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))
@@ -258,7 +261,7 @@ impl Client {
         &self,
         request: v1::ExportAuditRequest,
     ) -> Result<Reply<ItemStream<v1::ExportAuditResponse>>, ClientError> {
-        let reply = self.call(CallKind::Read, request, |channel, request| async move {
+        let reply = self.call(CallKind::Read, request, |_, channel, request| async move {
             audit(channel).export(request).await
         });
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))
@@ -272,7 +275,7 @@ impl Client {
         &self,
         request: v1::CreateBackupRequest,
     ) -> Result<Reply<ItemStream<v1::CreateBackupResponse>>, ClientError> {
-        let reply = self.call(CallKind::Read, request, |channel, request| async move {
+        let reply = self.call(CallKind::Read, request, |_, channel, request| async move {
             BackupClient::new(channel).create(request).await
         });
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))
@@ -286,7 +289,7 @@ impl Client {
         &self,
         request: v1::ReadSegmentRequest,
     ) -> Result<Reply<ItemStream<v1::ReadSegmentResponse>>, ClientError> {
-        let reply = self.call(CallKind::Read, request, |channel, request| async move {
+        let reply = self.call(CallKind::Read, request, |_, channel, request| async move {
             BackupClient::new(channel).read_segment(request).await
         });
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))

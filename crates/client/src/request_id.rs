@@ -18,6 +18,11 @@ impl RequestId {
         Self(Uuid::new_v4().to_string())
     }
 
+    /// The id of the item at `index` of a batch with this id. The service has room for the suffix.
+    pub(crate) fn of_item(&self, index: usize) -> Self {
+        Self(format!("{self}-{index}"))
+    }
+
     /// The id as written in gRPC metadata and in the audit log.
     pub fn as_str(&self) -> &str {
         &self.0

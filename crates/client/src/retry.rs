@@ -17,7 +17,7 @@ use tonic::{Request, Response, metadata::AsciiMetadataValue};
 use crate::{
     attempt::{ATTEMPT_AGE_MS, AttemptError, FailedAttempt, REQUEST_ID, revision},
     endpoint::Endpoint,
-    error::{ClientError, EndpointFailure, ServiceError},
+    error::{ClientError, EndpointFailure, ServiceError, THROTTLED},
     reply::Reply,
     request_id::RequestId,
 };
@@ -162,7 +162,7 @@ impl RetryState {
             Ok(response) => return Some(Ok(self.reply(endpoint, response))),
             // Throttling says nothing about an earlier attempt, which may have taken effect.
             Err(AttemptError::Final(ServiceError { name, message, endpoint, .. }))
-                if is_outcome_unknown && name == "ThrottlingException" =>
+                if is_outcome_unknown && name == THROTTLED =>
             {
                 let failure = EndpointFailure { endpoint, name: Some(name), message };
                 self.record_failure(FailedAttempt {

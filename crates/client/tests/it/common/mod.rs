@@ -13,8 +13,8 @@ use conclave_pki::{
     CertificateAuthority, IdentityKind, IssuedCertificate, TlsMaterial, api_server_config,
     create_ca,
 };
-pub(crate) use scripted::ScriptedResponse;
-use scripted::{Call, ResponseFn, serve};
+pub(crate) use scripted::{Call, ScriptedResponse};
+use scripted::{ResponseFn, serve};
 use tokio::net::TcpListener;
 
 /// The retry headers of a request that reached a node.
@@ -55,6 +55,14 @@ impl Cluster {
         &self,
         respond: impl Fn(usize) -> ScriptedResponse + Send + Sync + 'static,
     ) -> (Endpoint, Arc<Mutex<Vec<ReceivedRequest>>>) {
+        self.node_reading(move |number, _| respond(number)).await
+    }
+
+    /// Like [`Cluster::node`], for responses that depend on the request.
+    pub(crate) async fn node_reading(
+        &self,
+        respond: impl Fn(usize, &Call) -> ScriptedResponse + Send + Sync + 'static,
+    ) -> (Endpoint, Arc<Mutex<Vec<ReceivedRequest>>>) {
         let hosts = ["127.0.0.1".to_owned()];
         let issued = self
             .authority()
@@ -72,7 +80,7 @@ impl Cluster {
                 request_id: call.request_id.clone(),
                 attempt_age_ms: call.attempt_age_ms,
             });
-            respond(recorded.len() - 1)
+            respond(recorded.len() - 1, call)
         });
         tokio::spawn(serve(listener, tls, respond));
         (endpoint, received)
