@@ -1,10 +1,19 @@
 //! The cluster, as a protocol sees it.
 
-use conclave_client::{Client, ClientError};
+use conclave_client::{Client, ClientError, ItemRequest, ItemResponse};
 use conclave_kms::Exception;
 use conclave_proto::v1;
 use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
 use prost::Message;
+
+/// Enough single calls for the cluster to commit them together, and far below a principal's queues.
+pub(crate) const CONCURRENT_CALLS: usize = 32;
+
+/// The name of a method of `kms.proto`, and its request as protobuf.
+pub type EncodedCall = (&'static str, Vec<u8>);
+/// A response as protobuf.
+pub type EncodedResult = Result<Vec<u8>, CallError>;
 
 /// Executes operations under the agent's principal.
 pub trait Cluster: Send + Sync {
@@ -14,6 +23,33 @@ pub trait Cluster: Send + Sync {
         operation: &'static str,
         request: Vec<u8>,
     ) -> BoxFuture<'_, Result<Vec<u8>, CallError>>;
+
+    /// Executes operations in any order, and returns their results in the order of `calls`.
+    fn execute_batch(&self, calls: Vec<EncodedCall>) -> BoxFuture<'_, Vec<EncodedResult>> {
+        Box::pin(execute_singly(self, calls))
+    }
+}
+
+/// An outage ends all calls, because each call would wait for its own timeout.
+async fn execute_singly(
+    cluster: &(impl Cluster + ?Sized),
+    calls: Vec<EncodedCall>,
+) -> Vec<EncodedResult> {
+    let len = calls.len();
+    let mut waiting = Vec::new();
+    for (operation, request) in calls {
+        waiting.push(async move { cluster.execute(operation, request).await });
+    }
+    let mut running = stream::iter(waiting).buffered(CONCURRENT_CALLS);
+    let mut results = Vec::new();
+    while let Some(result) = running.next().await {
+        if matches!(result, Err(CallError::Unavailable(_))) {
+            results.resize(len, result);
+            break;
+        }
+        results.push(result);
+    }
+    results
 }
 
 impl dyn Cluster + '_ {
@@ -91,6 +127,10 @@ macro_rules! operations {
                     _ => Box::pin(async { Err(CallError::malformed()) }),
                 }
             }
+
+            fn execute_batch(&self, calls: Vec<EncodedCall>) -> BoxFuture<'_, Vec<EncodedResult>> {
+                Box::pin(send_batch(self, calls))
+            }
         }
     };
 }
@@ -126,6 +166,35 @@ operations! {
     ImportKeyMaterial import_key_material ImportKeyMaterialRequest ImportKeyMaterialResponse;
     ImportTransitKey import_transit_key ImportTransitKeyRequest ImportTransitKeyResponse;
 }
+
+async fn send_batch(client: &Client, calls: Vec<EncodedCall>) -> Vec<EncodedResult> {
+    let Some(items) = calls.iter().map(to_item).collect::<Option<Vec<_>>>() else {
+        return execute_singly(client, calls).await;
+    };
+    drop(calls);
+    let results = client.batch(items).await;
+    results.into_iter().map(|result| Ok(encode_response(result?.value))).collect()
+}
+
+macro_rules! batch_operations {
+    ($($name:ident),*) => {
+        /// `None` if a batch cannot carry the operation.
+        fn to_item((operation, request): &EncodedCall) -> Option<ItemRequest> {
+            match *operation {
+                $(stringify!($name) => decode(request).ok().map(ItemRequest::$name),)*
+                _ => None,
+            }
+        }
+
+        fn encode_response(response: ItemResponse) -> Vec<u8> {
+            match response {
+                $(ItemResponse::$name(response) => response.encode_to_vec(),)*
+            }
+        }
+    };
+}
+
+batch_operations!(Encrypt, Decrypt, ReEncrypt, GenerateDataKey, GenerateDataKeyWithoutPlaintext);
 
 fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, CallError> {
     M::decode(bytes).map_err(|_| CallError::malformed())

@@ -14,6 +14,6 @@ mod net;
 mod private_file;
 pub mod transit;
 
-pub use cluster::{CallError, Cluster};
+pub use cluster::{CallError, Cluster, EncodedCall, EncodedResult};
 pub use error::SetupError;
 pub use net::ReservedPort;

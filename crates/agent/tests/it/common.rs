@@ -1,16 +1,16 @@
 //! A domain behind the trait `Cluster`, and a client of the transit engine.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_agent::transit::Engine;
-use conclave_agent::{CallError, Cluster};
+use conclave_agent::{CallError, Cluster, EncodedCall, EncodedResult};
 use conclave_api::codec::find_codecs;
 use conclave_proto::v1;
 use conclave_test_domain::TestDomain;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 
 /// Lets a number of calls pass, and fails all later calls.
@@ -31,12 +31,19 @@ impl CallBudget {
 pub(crate) struct TestCluster {
     pub(crate) domain: Arc<TestDomain>,
     pub(crate) budget: CallBudget,
+    /// The number of items in each batch so far.
+    pub(crate) batches: Mutex<Vec<usize>>,
     principal: &'static str,
 }
 
 impl TestCluster {
     pub(crate) fn new(domain: Arc<TestDomain>, principal: &'static str) -> Arc<Self> {
-        Arc::new(Self { domain, principal, budget: CallBudget(usize::MAX.into()) })
+        Arc::new(Self {
+            domain,
+            principal,
+            batches: Mutex::default(),
+            budget: CallBudget(usize::MAX.into()),
+        })
     }
 
     pub(crate) fn create_key(&self, request: v1::CreateKeyRequest) -> String {
@@ -100,6 +107,11 @@ impl Cluster for TestCluster {
                 message: error.message,
             })
         })
+    }
+
+    fn execute_batch(&self, calls: Vec<EncodedCall>) -> BoxFuture<'_, Vec<EncodedResult>> {
+        self.batches.lock().unwrap().push(calls.len());
+        Box::pin(join_all(calls.into_iter().map(|(name, request)| self.execute(name, request))))
     }
 }
 

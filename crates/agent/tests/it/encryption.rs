@@ -103,6 +103,31 @@ async fn a_batch_has_a_result_for_each_item_in_order() {
         json!({ "plaintext": "", "reference": "3", "error": "missing ciphertext to decrypt" });
     items[4].as_object_mut().unwrap().remove("contxt");
     assert_eq!(body["data"]["batch_results"], json!(items));
+    assert_eq!(*transit.cluster.batches.lock().unwrap(), [69, 69]);
+}
+
+#[tokio::test]
+async fn a_batch_of_data_keys_has_a_context_and_a_size_for_each_item() {
+    let transit = Transit::with_key(json!({})).await;
+    let items = json!([
+        { "context": "YQ==" },
+        { "context": "Yg==", "bits": 512 },
+        { "context": "Yw==", "bits": 7 },
+    ]);
+    let request =
+        json!({ "batch_input": items, "bits": 128, "partial_failure_response_code": 200 });
+    let keys = transit.write("datakey/plaintext/k", request).await["batch_results"].take();
+    assert!(keys[2]["error"].to_string().contains("invalid bit length"));
+    for (index, len) in [(0, 16), (1, 64)] {
+        assert_eq!(decode(&keys[index]["plaintext"]).len(), len);
+        let request =
+            json!({ "ciphertext": keys[index]["ciphertext"], "context": items[index]["context"] });
+        assert_eq!(
+            transit.write("decrypt/k", request).await["plaintext"],
+            keys[index]["plaintext"]
+        );
+    }
+    assert_eq!(*transit.cluster.batches.lock().unwrap(), [2]);
 }
 
 #[tokio::test]

@@ -4,10 +4,9 @@ use futures::{StreamExt, stream};
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
+use super::collector::Collector;
+use crate::cluster::CONCURRENT_CALLS;
 use crate::transit::wire::{Fields, Reply, Result, invalid};
-
-/// Enough for the cluster to commit the items together, and far below a principal's queues.
-const CONCURRENT_ITEMS: usize = 32;
 
 /// The parsed items of a request.
 pub(super) enum Batch<T> {
@@ -67,9 +66,29 @@ impl<T> Batch<T> {
         Ok(Self::Many(items))
     }
 
-    /// Keeps the order. An outage ends the whole batch, because each item would wait for its timeout.
+    /// Runs items that make their own calls.
     pub(super) async fn run<F: Future<Output = Result<Value>>>(
         self,
+        style: FailureStyle,
+        perform: impl Fn(T) -> F,
+    ) -> Result<Reply> {
+        self.run_at_most(CONCURRENT_CALLS, style, perform).await
+    }
+
+    /// Runs items whose cluster is `collector`, all at once.
+    pub(super) async fn run_together<F: Future<Output = Result<Value>>>(
+        self,
+        collector: &Collector<'_>,
+        style: FailureStyle,
+        perform: impl Fn(T) -> F,
+    ) -> Result<Reply> {
+        collector.run(self.run_at_most(usize::MAX, style, perform)).await
+    }
+
+    /// Keeps the order. An outage ends the whole batch, because each item would wait for its timeout.
+    async fn run_at_most<F: Future<Output = Result<Value>>>(
+        self,
+        items_at_once: usize,
         style: FailureStyle,
         perform: impl Fn(T) -> F,
     ) -> Result<Reply> {
@@ -82,7 +101,7 @@ impl<T> Batch<T> {
             let call = item.map(&perform);
             calls.push(async move { (reference, async { call?.await }.await) });
         }
-        let mut outcomes = stream::iter(calls).buffered(CONCURRENT_ITEMS);
+        let mut outcomes = stream::iter(calls).buffered(items_at_once);
         let mut results = Vec::new();
         let mut failures = Vec::new();
         while let Some((reference, outcome)) = outcomes.next().await {

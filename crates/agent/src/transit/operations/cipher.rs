@@ -38,8 +38,12 @@ pub(super) struct Cipher<'a> {
 }
 
 impl<'a> Cipher<'a> {
-    pub(super) async fn find(keys: &'a KeyDirectory, name: &KeyName) -> Result<Self> {
-        let cluster = &*keys.cluster;
+    /// The key `name`, whose operations go to `cluster`.
+    pub(super) async fn find(
+        keys: &KeyDirectory,
+        name: &KeyName,
+        cluster: &'a dyn Cluster,
+    ) -> Result<Self> {
         let alias = name.alias();
         if let Some(is_derived) = keys.symmetric.get(&alias).await {
             return Ok(Self { cluster, alias, is_derived, rsa: None });

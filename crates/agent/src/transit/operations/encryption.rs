@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::batch::{Batch, FailureStyle};
 use super::cipher::Cipher;
+use super::collector::Collector;
 use crate::transit::keys::KeyDirectory;
 use crate::transit::wire::{Fields, KeyName, Reply, Result, Versioned, invalid, to_base64};
 
@@ -13,7 +14,8 @@ pub(crate) async fn encrypt(
     fields: &mut Fields,
 ) -> Result<Reply> {
     fields.refuse_flag("convergent_encryption", "every ciphertext has a random nonce")?;
-    let cipher = &Cipher::find(keys, name).await?;
+    let collector = &Collector::new(&*keys.cluster);
+    let cipher = &Cipher::find(keys, name, collector).await?;
     let batch = Batch::parse(fields, |item| {
         let plaintext =
             item.bytes("plaintext")?.ok_or_else(|| invalid("missing plaintext to encrypt"))?;
@@ -22,7 +24,7 @@ pub(crate) async fn encrypt(
     let perform = |(plaintext, pairs, version)| async move {
         cipher.encrypt(plaintext, pairs, version).await.map(to_json)
     };
-    batch.run(FailureStyle::in_status(json!({}), fields)?, perform).await
+    batch.run_together(collector, FailureStyle::in_status(json!({}), fields)?, perform).await
 }
 
 pub(crate) async fn decrypt(
@@ -30,14 +32,21 @@ pub(crate) async fn decrypt(
     name: &KeyName,
     fields: &mut Fields,
 ) -> Result<Reply> {
-    let cipher = &Cipher::find(keys, name).await?;
+    let collector = &Collector::new(&*keys.cluster);
+    let cipher = &Cipher::find(keys, name, collector).await?;
     let batch =
         Batch::parse(fields, |item| Ok((parse_ciphertext(item)?, cipher.parse_context(item)?)))?;
     let perform = |(text, pairs)| async move {
         let plaintext = cipher.decrypt(&text, pairs).await?;
         Ok(json!({ "plaintext": to_base64(&plaintext) }))
     };
-    batch.run(FailureStyle::in_status(json!({ "plaintext": "" }), fields)?, perform).await
+    batch
+        .run_together(
+            collector,
+            FailureStyle::in_status(json!({ "plaintext": "" }), fields)?,
+            perform,
+        )
+        .await
 }
 
 pub(crate) async fn rewrap(
@@ -45,14 +54,15 @@ pub(crate) async fn rewrap(
     name: &KeyName,
     fields: &mut Fields,
 ) -> Result<Reply> {
-    let cipher = &Cipher::find(keys, name).await?;
+    let collector = &Collector::new(&*keys.cluster);
+    let cipher = &Cipher::find(keys, name, collector).await?;
     let batch = Batch::parse(fields, |item| {
         Ok((parse_ciphertext(item)?, cipher.parse_context(item)?, item.key_version()?))
     })?;
     let perform = |(text, pairs, version)| async move {
         cipher.rewrap(&text, pairs, version).await.map(to_json)
     };
-    batch.run(FailureStyle::in_items(json!({})), perform).await
+    batch.run_together(collector, FailureStyle::in_items(json!({})), perform).await
 }
 
 pub(crate) async fn data_key(
@@ -61,21 +71,33 @@ pub(crate) async fn data_key(
     with_plaintext: bool,
     fields: &mut Fields,
 ) -> Result<Reply> {
-    let len = match fields.number("bits")? {
-        Some(128) => 16,
-        Some(256) | None => 32,
-        Some(512) => 64,
-        Some(_) => return Err(invalid("invalid bit length; give 128, 256 or 512")),
+    let default_len = parse_key_len(fields)?.unwrap_or(32);
+    let collector = &Collector::new(&*keys.cluster);
+    let cipher = &Cipher::find(keys, name, collector).await?;
+    let batch = Batch::parse(fields, |item| {
+        let len = parse_key_len(item)?.unwrap_or(default_len);
+        Ok((len, cipher.parse_context(item)?, item.key_version()?))
+    })?;
+    let perform = |(len, pairs, version)| async move {
+        let (text, plaintext) = cipher.data_key(len, pairs, version, with_plaintext).await?;
+        let mut data = to_json(text);
+        if let Some(plaintext) = plaintext {
+            data["plaintext"] = to_base64(&plaintext).into();
+        }
+        Ok(data)
     };
-    let cipher = Cipher::find(keys, name).await?;
-    let pairs = cipher.parse_context(fields)?;
-    let (text, plaintext) =
-        cipher.data_key(len, pairs, fields.key_version()?, with_plaintext).await?;
-    let mut data = to_json(text);
-    if let Some(plaintext) = plaintext {
-        data["plaintext"] = to_base64(&plaintext).into();
+    batch.run_together(collector, FailureStyle::in_status(json!({}), fields)?, perform).await
+}
+
+/// The field `bits`, in bytes.
+fn parse_key_len(fields: &mut Fields) -> Result<Option<i32>> {
+    match fields.number("bits")? {
+        None => Ok(None),
+        Some(128) => Ok(Some(16)),
+        Some(256) => Ok(Some(32)),
+        Some(512) => Ok(Some(64)),
+        Some(_) => Err(invalid("invalid bit length; give 128, 256 or 512")),
     }
-    Ok(Reply::new(data))
 }
 
 fn parse_ciphertext(fields: &mut Fields) -> Result<Versioned> {

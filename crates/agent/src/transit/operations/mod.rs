@@ -2,6 +2,7 @@
 
 mod batch;
 mod cipher;
+mod collector;
 mod encryption;
 mod random;
 mod scheme;
