@@ -27,6 +27,8 @@ pub struct Measurement {
     pub first_error: Option<String>,
     /// The latencies of the successful requests, sorted by [`measure`].
     latencies_us: Vec<u32>,
+    /// The successful requests that ended within the period, whenever they began.
+    completions: u64,
     duration: Duration,
 }
 
@@ -39,6 +41,12 @@ impl Measurement {
     /// The throughput of successful requests.
     pub fn ops_per_second(&self) -> f64 {
         self.successes() as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
+    }
+
+    /// Like [`Self::ops_per_second`], with the requests that began during the warm-up. The
+    /// difference matters if a request takes a large part of the period.
+    pub fn completions_per_second(&self) -> f64 {
+        self.completions as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
     }
 
     /// The latency at a `quantile` between 0 and 1, or 0 if no request succeeded.
@@ -59,6 +67,7 @@ pub async fn measure(clients: Vec<impl LoadClient>, duration: Duration) -> Measu
     let mut total = Measurement { duration, ..Measurement::default() };
     for part in tasks.join_all().await {
         total.latencies_us.extend(part.latencies_us);
+        total.completions += part.completions;
         total.errors += part.errors;
         total.first_error = total.first_error.or(part.first_error);
     }
@@ -75,6 +84,7 @@ async fn run_client(mut client: impl LoadClient, start: Instant, end: Instant) -
         }
         let outcome = client.call().await;
         let done = Instant::now();
+        measurement.completions += u64::from(outcome.is_ok() && (start..=end).contains(&done));
         match outcome {
             Ok(()) if sent < start || done > end => {}
             Err(_) if done < start => tokio::time::sleep(DELAY_AFTER_ERROR).await,

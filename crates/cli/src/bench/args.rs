@@ -16,6 +16,10 @@ pub(crate) struct BenchArgs {
     /// The operation to measure.
     #[arg(long, value_enum, default_value_t = Operation::Encrypt)]
     pub(crate) op: Operation,
+    /// Send so many operations in each request, as a batch. The throughput then counts items, and
+    /// the latency is that of a whole batch.
+    #[arg(long, value_name = "ITEMS", conflicts_with = "compare", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub(crate) batch: Option<u16>,
     /// The API to call.
     #[arg(long, value_enum, default_value_t = Api::Grpc)]
     pub(crate) api: Api,

@@ -28,6 +28,11 @@ use crate::error::CliError;
 /// # Errors
 /// Also after the report, if requests have failed and none has succeeded.
 pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
+    if args.batch.is_some() && (args.api != Api::Grpc || !args.op.has_batches()) {
+        let problem =
+            "--batch needs the gRPC API, and --op encrypt, decrypt, re-encrypt or data-key";
+        return Err(CliError::Usage(problem.to_owned()));
+    }
     let client = app.client()?;
     let given_key = args.key.clone().name();
     let is_temporary_key = given_key.is_none();
@@ -43,7 +48,7 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     let clients = create_clients(app, args, &client, &key_id, &active_tls).await?;
     let mut grpc_clients = vec![client.clone()];
     for each in &clients {
-        if let BenchClient::Grpc(client, _) = each {
+        if let BenchClient::Grpc(client, _) | BenchClient::Batch(client, ..) = each {
             grpc_clients.push(client.clone());
         }
     }
@@ -102,7 +107,7 @@ async fn create_clients(
     tls: &watch::Sender<TlsMaterial>,
 ) -> Result<Vec<BenchClient>, CliError> {
     let mut ciphertext = Vec::new();
-    if args.op == Operation::Decrypt {
+    if matches!(args.op, Operation::Decrypt | Operation::ReEncrypt) {
         let request = v1::EncryptRequest {
             key_id: key_id.to_owned(),
             plaintext: args.plaintext(),
@@ -118,7 +123,11 @@ async fn create_clients(
     for _ in 0..args.clients {
         clients.push(match args.api {
             Api::Grpc => {
-                BenchClient::Grpc(app.client_for(endpoints.clone())?, Arc::clone(&request))
+                let client = app.client_for(endpoints.clone())?;
+                match args.batch {
+                    Some(len) => BenchClient::Batch(client, Arc::clone(&request), len),
+                    None => BenchClient::Grpc(client, Arc::clone(&request)),
+                }
             }
             Api::Aws => {
                 let (operation, body) = request.json()?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
-use conclave_client::{Client, ClientError};
+use conclave_client::{Client, ClientError, ItemRequest};
 use conclave_crypto::ec::Curve;
 use conclave_crypto::hmac::{MacAlgorithm, MacKey};
 use conclave_crypto::rsa::{Padding, Scheme, Size};
@@ -22,6 +22,8 @@ pub(crate) enum Operation {
     Encrypt,
     /// Decrypt one ciphertext.
     Decrypt,
+    /// Re-encrypt one ciphertext under the same key.
+    ReEncrypt,
     /// Generate a data key.
     DataKey,
     /// Sign the plaintext with an ECDSA key on P-256.
@@ -45,7 +47,7 @@ pub(crate) enum Operation {
 impl Operation {
     fn key_spec_and_usage(self) -> (&'static str, &'static str) {
         match self {
-            Self::Encrypt | Self::Decrypt | Self::DataKey | Self::CreateKey => {
+            Self::Encrypt | Self::Decrypt | Self::ReEncrypt | Self::DataKey | Self::CreateKey => {
                 ("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT")
             }
             Self::SignP256 => ("ECC_NIST_P256", "SIGN_VERIFY"),
@@ -55,6 +57,11 @@ impl Operation {
             Self::SignMlDsa65 => ("ML_DSA_65", "SIGN_VERIFY"),
             Self::Mac => ("HMAC_256", "GENERATE_VERIFY_MAC"),
         }
+    }
+
+    /// Whether a batch can carry the operation.
+    pub(super) fn has_batches(self) -> bool {
+        matches!(self, Self::Encrypt | Self::Decrypt | Self::ReEncrypt | Self::DataKey)
     }
 
     fn signing_algorithm(self) -> &'static str {
@@ -109,7 +116,7 @@ impl Operation {
                 let key = MacKey::new(algorithm, &algorithm.generate(&mut SystemEntropy));
                 per_second(|| drop(black_box(key.mac(message))))
             }
-            Self::Encrypt | Self::Decrypt | Self::DataKey => return Ok(None),
+            Self::Encrypt | Self::Decrypt | Self::ReEncrypt | Self::DataKey => return Ok(None),
             Self::CreateKey | Self::CreateRsa4096 => return Ok(None),
         }))
     }
@@ -131,6 +138,7 @@ fn per_second(mut once: impl FnMut()) -> f64 {
 pub(super) enum BenchRequest {
     Encrypt(v1::EncryptRequest),
     Decrypt(v1::DecryptRequest),
+    ReEncrypt(v1::ReEncryptRequest),
     DataKey(v1::GenerateDataKeyRequest),
     Sign(v1::SignRequest),
     Mac(v1::GenerateMacRequest),
@@ -138,7 +146,7 @@ pub(super) enum BenchRequest {
 }
 
 impl BenchRequest {
-    /// Only `Decrypt` uses `ciphertext`, which must be encrypted with `key_id`.
+    /// Only `Decrypt` and `ReEncrypt` use `ciphertext`, which must be encrypted with `key_id`.
     pub(super) fn new(
         op: Operation,
         key_id: String,
@@ -151,6 +159,11 @@ impl BenchRequest {
             }
             Operation::Decrypt => Self::Decrypt(v1::DecryptRequest {
                 key_id,
+                ciphertext_blob: ciphertext,
+                ..Default::default()
+            }),
+            Operation::ReEncrypt => Self::ReEncrypt(v1::ReEncryptRequest {
+                destination_key_id: key_id,
                 ciphertext_blob: ciphertext,
                 ..Default::default()
             }),
@@ -185,6 +198,7 @@ impl BenchRequest {
         let (name, body) = match self {
             Self::Encrypt(request) => ("Encrypt", serde_json::to_vec(request)),
             Self::Decrypt(request) => ("Decrypt", serde_json::to_vec(request)),
+            Self::ReEncrypt(request) => ("ReEncrypt", serde_json::to_vec(request)),
             Self::DataKey(request) => ("GenerateDataKey", serde_json::to_vec(request)),
             Self::Sign(request) => ("Sign", serde_json::to_vec(request)),
             Self::Mac(request) => ("GenerateMac", serde_json::to_vec(request)),
@@ -193,10 +207,28 @@ impl BenchRequest {
         Ok((name, body.map_err(|_| CliError::Protocol("cannot encode the request as JSON"))?))
     }
 
+    fn to_item(&self) -> Option<ItemRequest> {
+        Some(match self {
+            Self::Encrypt(request) => ItemRequest::Encrypt(request.clone()),
+            Self::Decrypt(request) => ItemRequest::Decrypt(request.clone()),
+            Self::ReEncrypt(request) => ItemRequest::ReEncrypt(request.clone()),
+            Self::DataKey(request) => ItemRequest::GenerateDataKey(request.clone()),
+            Self::Sign(_) | Self::Mac(_) | Self::CreateKey(_) => return None,
+        })
+    }
+
+    /// A batch counts as failed if any item fails.
+    async fn call_batch(&self, client: &Client, len: u16) -> Result<(), String> {
+        let item = self.to_item().ok_or("a batch cannot carry the operation")?;
+        let results = client.batch(vec![item; usize::from(len)]).await;
+        results.into_iter().find_map(Result::err).map_or(Ok(()), |error| Err(error.to_string()))
+    }
+
     async fn call(&self, client: &Client) -> Result<(), ClientError> {
         match self {
             Self::Encrypt(request) => client.encrypt(request.clone()).await.map(drop),
             Self::Decrypt(request) => client.decrypt(request.clone()).await.map(drop),
+            Self::ReEncrypt(request) => client.re_encrypt(request.clone()).await.map(drop),
             Self::DataKey(request) => client.generate_data_key(request.clone()).await.map(drop),
             Self::Sign(request) => client.sign(request.clone()).await.map(drop),
             Self::Mac(request) => client.generate_mac(request.clone()).await.map(drop),
@@ -208,6 +240,8 @@ impl BenchRequest {
 /// A client of either API, with its request.
 pub(super) enum BenchClient {
     Grpc(Client, Arc<BenchRequest>),
+    /// With the number of items in a batch.
+    Batch(Client, Arc<BenchRequest>, u16),
     Aws(AwsClient),
 }
 
@@ -217,6 +251,7 @@ impl LoadClient for BenchClient {
             Self::Grpc(client, request) => {
                 request.call(client).await.map_err(|error| error.to_string())
             }
+            Self::Batch(client, request, len) => request.call_batch(client, *len).await,
             Self::Aws(client) => client.call().await,
         }
     }

@@ -16,6 +16,8 @@ pub(super) struct Report {
     /// The name of `api` in release b0f2417.
     face: String,
     clients: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    batch: Option<u16>,
     size: u16,
     seconds: u64,
     ops_per_second: f64,
@@ -48,9 +50,13 @@ impl Report {
             api: format!("{:?}", args.api),
             face: format!("{:?}", args.api),
             clients: args.clients,
+            batch: args.batch,
             size: args.size,
             seconds: args.seconds,
-            ops_per_second: measured.ops_per_second(),
+            ops_per_second: match args.batch {
+                Some(len) => measured.completions_per_second() * f64::from(len),
+                None => measured.ops_per_second(),
+            },
             p50_us: measured.quantile_us(0.5),
             p99_us: measured.quantile_us(0.99),
             p999_us: measured.quantile_us(0.999),
@@ -70,6 +76,9 @@ impl Report {
                 "{} over {} by {} clients, {} bytes, {} s",
                 self.op, self.api, self.clients, self.size, self.seconds
             )?;
+            if let Some(len) = self.batch {
+                writeln!(out, "batch       {len} operations; latency and errors count batches")?;
+            }
             writeln!(out, "throughput  {:.0} operations/s", self.ops_per_second)?;
             writeln!(
                 out,
