@@ -123,7 +123,7 @@ pub(crate) enum Command {
     ///
     /// The key is optional. If a key is given, ciphertexts of other keys are refused.
     Decrypt(commands::crypto::decrypt::DecryptArgs),
-    /// Encrypt a small ciphertext under another key or context, inside the cluster.
+    /// Encrypt small ciphertexts under another key or context, inside the cluster.
     ReEncrypt(commands::crypto::re_encrypt::ReEncryptArgs),
     /// Generate a data key, to encrypt any amount of data locally.
     DataKey(commands::crypto::data_key::DataKeyArgs),
@@ -197,6 +197,7 @@ mod tests {
             ("key tag k --tag a=1,b=2", "takes one pair"),
             ("decrypt --out -", "a file called -"),
             ("re-encrypt --to k --context a=1 --to-context a=1", ""),
+            ("re-encrypt --to k --lines --request-id a", "no effect with --lines"),
             ("re-encrypt --to k --context a=1", "no encryption context"),
             ("grant list k --grantee=", "counts as absent"),
             ("backup create --to s3://bucket/a", ""),

@@ -93,6 +93,10 @@ fn warn_of_ignored_flags(line: &CommandLine, warnings: &mut Vec<String>) {
     if line.has("request-id") && WITHOUT_REQUEST_ID.contains(&line.first_word()) {
         warnings.push(format!("--request-id has no effect on `conclave {}`", line.command));
     }
+    if line.has("request-id") && line.command == "re-encrypt" && line.has("lines") {
+        warnings
+            .push("--request-id has no effect with --lines; each line gets its own id".to_owned());
+    }
     if line.has("domain-id") && line.command == "dev" {
         warnings.push("--domain-id has no effect on `conclave dev`, which creates a new domain; --domain-name sets the name".to_owned());
     }

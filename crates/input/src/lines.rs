@@ -66,6 +66,11 @@ impl<'a> Lines<'a> {
         }
     }
 
+    /// The number of line ends so far, those of blank lines included.
+    pub fn line_ends(&self) -> u64 {
+        self.line_ends
+    }
+
     fn read_line(&mut self) -> Result<(), InputError> {
         self.line.clear();
         while self.consumed < self.chunk.len() || self.read_chunk()? {

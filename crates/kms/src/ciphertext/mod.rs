@@ -10,6 +10,7 @@
 //! ```
 //! Integers are big-endian. Golden bytes: `tests/it/formats.rs`.
 
+pub mod line;
 pub mod transit;
 pub(crate) mod xks;
 

@@ -6,3 +6,4 @@ pub(crate) mod encrypt;
 mod envelope;
 pub(crate) mod random;
 pub(crate) mod re_encrypt;
+mod re_encrypt_lines;

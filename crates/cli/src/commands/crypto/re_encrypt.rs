@@ -10,7 +10,10 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::crypto::decrypt::{check_size, read_ciphertext},
+    commands::crypto::{
+        decrypt::{check_size, read_ciphertext},
+        re_encrypt_lines,
+    },
     error::CliError,
     files,
     key_arg::parse_key,
@@ -35,9 +38,26 @@ pub(crate) struct ReEncryptArgs {
     /// The file for the new ciphertext; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Re-encrypt any number of ciphertexts, one on each line.
+    ///
+    /// A line is base64 or hex, or a JSON object with the field `ciphertext`. The pairs in the
+    /// object's field `context` belong to both contexts. The output has the same lines with the new
+    /// ciphertexts. A line that fails is named and stays unchanged, and the exit code is not 0.
+    #[arg(long)]
+    lines: bool,
 }
 
 pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> {
+    let template = ReEncryptRequest {
+        source_encryption_context: context(args.context),
+        destination_key_id: args.to,
+        destination_encryption_context: context(args.to_context),
+        ..Default::default()
+    };
+    if args.lines {
+        let (input, out) = (args.input.as_deref(), args.out.as_deref());
+        return re_encrypt_lines::run(app, template, input, out).await;
+    }
     let client = app.client()?;
     let (ciphertext, _) = read_ciphertext(args.input.as_deref())?;
     // The tag of a message's header covers the encrypted data key. A new tag would need the
@@ -48,14 +68,7 @@ pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> 
         ));
     }
     check_size(&ciphertext)?;
-    let request = ReEncryptRequest {
-        ciphertext_blob: ciphertext,
-        source_encryption_context: context(args.context),
-        destination_key_id: args.to,
-        destination_encryption_context: context(args.to_context),
-        source_key_id: String::new(),
-        ..Default::default()
-    };
+    let request = ReEncryptRequest { ciphertext_blob: ciphertext, ..template };
     let reply = app.wait("re-encrypting", client.re_encrypt(request)).await?;
     let ciphertext = &reply.value.ciphertext_blob;
     let mut json =

@@ -221,6 +221,10 @@ impl AuditLog {
         Self { entries, stamps_ms, commitments }
     }
 
+    pub fn entry(&self, revision: Revision) -> Option<&Entry> {
+        self.entries.iter().find(|(at, _)| *at == revision).map(|(_, entry)| entry)
+    }
+
     /// The cluster time of a revision, in Unix milliseconds.
     pub fn stamp_ms(&self, revision: Revision) -> Option<u64> {
         self.stamps_ms.get(&revision).copied()

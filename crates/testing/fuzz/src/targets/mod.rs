@@ -23,6 +23,8 @@ mod wire;
 pub const TARGETS: &[Target] = &[
     wire::kms::KMS_REQUEST,
     wire::kms::CERTIFICATE_REQUEST,
+    wire::batch::BATCH_REQUEST,
+    wire::batch::CIPHERTEXT_LINE,
     json::JSON_REQUEST,
     wire::identity::STS_REQUEST,
     wire::identity::WEB_TOKEN,

@@ -55,6 +55,8 @@ macro_rules! each {
 each![
     kms_request,
     certificate_request,
+    batch_request,
+    ciphertext_line,
     json_request,
     sts_request,
     web_token,

@@ -1,6 +1,7 @@
 //! Targets for gRPC messages from clients and peers.
 
 pub(super) mod agent;
+pub(super) mod batch;
 pub(super) mod console;
 pub(super) mod identity;
 pub(super) mod kms;
