@@ -7,6 +7,7 @@
 //! | 57 | lower-case hex digits | the number of bytes as a byte, and the bytes |
 //! | 58 | a UUID | 16 bytes |
 //! | 59, 60 | an IPv4 or IPv6 address with a port | 4 or 16 bytes, and 2 bytes |
+//! | 61 | a UUID, a hyphen and a decimal number: the id of a batch's item | 16 bytes, and 2 bytes |
 //! | 64 + n | the remembered text n of this entry | nothing |
 //! | 96 + n | template n | a text for each gap, which is not a template |
 //! | 128 + n | word n | nothing |
@@ -29,6 +30,7 @@ const HEX: u8 = 57;
 const UUID: u8 = 58;
 const IPV4: u8 = 59;
 const IPV6: u8 = 60;
+const ITEM_ID: u8 = 61;
 const FIRST_REPEAT: u8 = 64;
 const FIRST_TEMPLATE: u8 = 96;
 const FIRST_WORD: u8 = 128;
@@ -109,7 +111,11 @@ fn split_gaps<'a>(template: &[&str], text: &'a [u8]) -> Option<[&'a [u8]; GAPS_M
 fn write_plain(text: &[u8], out: &mut Vec<u8>) {
     if is_uuid(text) {
         out.push(UUID);
-        text.split(|byte| *byte == b'-').for_each(|group| push_hex_bytes(group, out));
+        push_uuid_bytes(text, out);
+    } else if let Some((uuid, number)) = split_item_id(text) {
+        out.push(ITEM_ID);
+        push_uuid_bytes(uuid, out);
+        out.extend(number.to_be_bytes());
     } else if (4..=510).contains(&text.len()) && is_hex(text) {
         out.extend([HEX, (text.len() / 2) as u8]);
         push_hex_bytes(text, out);
@@ -140,6 +146,19 @@ fn is_uuid(text: &[u8]) -> bool {
     text.len() == UUID_TEXT_LEN
         && groups().map(<[u8]>::len).eq(UUID_GROUPS.map(|bytes| 2 * bytes))
         && groups().all(is_hex)
+}
+
+/// The UUID and the number, if the reader will print exactly `text` for them.
+fn split_item_id(text: &[u8]) -> Option<(&[u8], u16)> {
+    let (uuid, rest) = text.split_at_checked(UUID_TEXT_LEN)?;
+    let digits = rest.strip_prefix(b"-").filter(|it| matches!(it, [b'0'] | [b'1'..=b'9', ..]))?;
+    let number = str::from_utf8(digits).ok()?.parse().ok()?;
+    is_uuid(uuid).then_some((uuid, number))
+}
+
+/// `uuid` must pass [`is_uuid`].
+fn push_uuid_bytes(uuid: &[u8], out: &mut Vec<u8>) {
+    uuid.split(|byte| *byte == b'-').for_each(|group| push_hex_bytes(group, out));
 }
 
 /// `digits` must pass [`is_hex`].
@@ -221,12 +240,15 @@ fn read_plain(code: u8, packed: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
             let len = usize::from(*packed.split_off_first()?);
             push_hex_digits(packed.split_off(..len)?, out);
         }
-        UUID => {
+        UUID | ITEM_ID => {
             for len in UUID_GROUPS {
                 push_hex_digits(packed.split_off(..len)?, out);
                 out.push(b'-');
             }
-            out.pop();
+            match code {
+                UUID => out.truncate(out.len() - 1),
+                _ => write!(out, "{}", u16::from_be_bytes(take_array(packed)?)).ok()?,
+            }
         }
         IPV4 | IPV6 => {
             let ip = match code {

@@ -63,12 +63,17 @@ fn golden_packed_entries() {
         "010b6a804801",
     );
     let rare = Entry {
+        request_id: "00112233-4455-6677-8899-aabbccddeeff-999".into(),
         source_address: "[2001:db8::1]:443".into(),
         action: "Encrypt".into(),
         reason: "x".repeat(56),
         ..Default::default()
     };
-    let rare_bytes = format!("01a0423c20010db8{}0101bb803838{}", "00".repeat(11), "78".repeat(56));
+    let rare_bytes = format!(
+        "01a2423d00112233445566778899aabbccddeeff03e73c20010db8{}0101bb803838{}",
+        "00".repeat(11),
+        "78".repeat(56)
+    );
     for (entry, golden) in [(encrypt_entry(), encrypt), (rare, &rare_bytes)] {
         let canonical = encode_entry(&entry);
         assert_eq!(hex::encode(pack(&canonical).unwrap()), golden);
@@ -148,6 +153,9 @@ fn text() -> impl Strategy<Value = String> + Clone {
         "000000000000",
         "1234abcd-12ab-34cd-56ef-1234567890ab",
         "1234ABCD-12ab-34cd-56ef-1234567890ab",
+        "1234abcd-12ab-34cd-56ef-1234567890ab-",
+        "7",
+        "+7",
         "192.0.2.1:80",
         "192.0.2.1:080",
         "[::ffff:192.0.2.1]:80",

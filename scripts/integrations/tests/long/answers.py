@@ -53,6 +53,7 @@ def fill_segment():
     env = start_aws_agent()
     session = boto3.Session(env["AWS_ACCESS_KEY_ID"], env["AWS_SECRET_ACCESS_KEY"], region_name="local")
     kms = session.client("kms", endpoint_url=env["AWS_ENDPOINT_URL"])
-    request = {"KeyId": "alias/orders", "Plaintext": b"x", "EncryptionContext": dict.fromkeys("abcd", "x" * 2_000)}
+    # An entry would store equal values only once.
+    request = {"KeyId": "alias/orders", "Plaintext": b"x", "EncryptionContext": {it: it * 2_000 for it in "wxyz"}}
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda _: kms.encrypt(**request), range(SEGMENT_ENTRIES)))
