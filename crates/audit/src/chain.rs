@@ -158,10 +158,15 @@ impl Head {
 
     /// Appends a new entry and returns its hash.
     pub fn append(&mut self, data: &ChainFields) -> Hash {
-        self.hash = chain_hash(&self.hash, self.size, data);
+        self.append_hash(chain_hash(&self.hash, self.size, data));
+        self.hash
+    }
+
+    /// Appends the hash of an entry that the caller has computed or verified.
+    pub fn append_hash(&mut self, hash: Hash) {
+        self.hash = hash;
         self.frontier.push(self.size, &self.hash);
         self.size += 1;
-        self.hash
     }
 
     /// Appends an existing chain entry, after verifying the index and hash.
@@ -169,9 +174,7 @@ impl Head {
     /// # Errors
     /// See [`check_chain_entry`]. An error leaves the head unchanged.
     pub fn verify_and_append(&mut self, chain_entry: &ChainEntry) -> Result<Hash, ChainError> {
-        self.hash = check_chain_entry(&self.hash, self.size, chain_entry)?;
-        self.frontier.push(self.size, &self.hash);
-        self.size += 1;
+        self.append_hash(check_chain_entry(&self.hash, self.size, chain_entry)?);
         Ok(self.hash)
     }
 

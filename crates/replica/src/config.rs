@@ -23,6 +23,10 @@ pub const ELECTION_MIN_MS: u64 = 500;
 /// A leader accepts no writes after this long without an acknowledgement from a majority. So the
 /// value must exceed two round trips plus a heartbeat interval.
 pub const ELECTION_MAX_MS: u64 = 1000;
+/// The default for [`ReplicaConfig::fetch_bytes_per_second`].
+pub const FETCH_BYTES_PER_SECOND: u64 = 64 << 20;
+/// The default for [`ReplicaConfig::scrub_bytes_per_second`]: a small part of one processor.
+const SCRUB_BYTES_PER_SECOND: u64 = 8 << 20;
 /// The default for [`ReplicaConfig::disk_check_timeout`].
 pub(crate) const DISK_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Log entries kept behind a snapshot; more than are written during a snapshot transfer. After an
@@ -64,6 +68,10 @@ pub struct ReplicaConfig {
     pub election_max_ms: u64,
     /// The size of one file of the audit log. Must be equal on all replicas, and must never change.
     pub segment_bytes: u64,
+    /// The limit for the fetch of the older audit history; never 0.
+    pub fetch_bytes_per_second: u64,
+    /// The speed at which the older audit files are verified while nobody waits; never 0.
+    pub scrub_bytes_per_second: u64,
     /// How long a starting node waits for silent voters, when the node asks the voters whether its
     /// disk was rolled back.
     pub disk_check_timeout: Duration,
@@ -98,6 +106,8 @@ impl ReplicaConfig {
             election_min_ms: ELECTION_MIN_MS,
             election_max_ms: ELECTION_MAX_MS,
             segment_bytes: conclave_store::limits::SEGMENT_BYTES,
+            fetch_bytes_per_second: FETCH_BYTES_PER_SECOND,
+            scrub_bytes_per_second: SCRUB_BYTES_PER_SECOND,
             disk_check_timeout: DISK_CHECK_TIMEOUT,
             fence_timeout: FENCE_TIMEOUT,
             starts_sealed: false,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
+use conclave_crypto::Key;
 use conclave_proto::seal::SignedApproval;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
@@ -70,6 +71,20 @@ pub(crate) struct Core {
     pub(crate) membership_lock: Arc<Mutex<()>>,
     /// Allows one incoming snapshot at a time.
     pub(crate) snapshot_lock: Arc<Mutex<()>>,
+    /// Whether a survey has asked for the verified history, so that the scrub must hurry.
+    pub(crate) is_history_wanted: AtomicBool,
+    /// Why the last attempt to fetch older audit entries has failed.
+    pub(crate) fetch_failure: std::sync::Mutex<Option<String>>,
+    pub(crate) saved_boundaries: std::sync::Mutex<Option<SavedBoundaries>>,
+}
+
+/// The last write of the audit log's boundaries.
+pub(crate) struct SavedBoundaries {
+    pub(crate) revision: u64,
+    /// The key of the MAC.
+    pub(crate) key: Option<Arc<Key>>,
+    /// Until then, new boundaries are no reason for another write.
+    pub(crate) next_write: Instant,
 }
 
 impl Core {

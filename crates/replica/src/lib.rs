@@ -24,6 +24,7 @@
 //! | `election` | starts elections |
 //! | `proposer` | batches this node's txns and sends them to the leader |
 //! | `startup_check` | compares disk and state with the other voters before the node serves |
+//! | `history` | fetches and verifies the older audit history, and counts its complete copies |
 //! | `service` | incoming calls from other members |
 //! | [`recovery`] | offline recovery after the loss of a quorum |
 //!
@@ -42,6 +43,7 @@ mod fence;
 #[doc(hidden)]
 pub mod fuzzing;
 mod histogram;
+mod history;
 mod leader;
 mod liveness;
 pub mod log;
@@ -60,15 +62,17 @@ mod state_machine;
 mod tasks;
 pub mod types;
 
-pub use audit_log::{AuditLogError, CHAIN_ENTRIES_PER_READ_MAX};
+pub use audit_log::{AuditLogError, CHAIN_ENTRIES_PER_READ_MAX, HistoryStatus};
 pub use clock::{SystemClock, WallClock};
 pub use config::{
-    ConfigError, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, ReplicaConfig, SNAPSHOT_EVERY,
+    ConfigError, ELECTION_MAX_MS, ELECTION_MIN_MS, FETCH_BYTES_PER_SECOND, HEARTBEAT_MS,
+    ReplicaConfig, SNAPSHOT_EVERY,
 };
 pub use counters::{Counter, Counters};
 pub use disk::FileError;
 pub use fence::{Challenge, FENCE_TIMEOUT, FenceStatus};
 pub use histogram::Histogram;
+pub use history::{HistoryCopy, HistorySurvey, PARTIAL_HISTORY_LEVEL};
 pub use leader::{MembershipError, Unavailable};
 pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
 pub use proposer::{ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome, batcher};

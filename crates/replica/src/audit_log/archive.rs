@@ -11,7 +11,6 @@ use conclave_store::AuditStart;
 
 use super::error::AuditLogError;
 use super::files::AuditLog;
-use super::layout::ChainEnd;
 use super::scan::list_files;
 use crate::disk::{FileError, OnFile};
 
@@ -37,17 +36,18 @@ impl AuditLog {
         if start.segment <= self.start.segment {
             return Ok(files);
         }
-        let before = ChainEnd::of(&start.head);
-        let mut starts = self.segments.iter().map(|segment| (segment.number, segment.first));
-        let Some(archived) = starts.position(|found| found == (start.segment, before.size)) else {
-            let (dir, found, named) = (files.dir, self.end(), before.size);
-            return Err(AuditLogError::Differs { dir, found, named });
-        };
+        let named = start.head.size;
+        let is_in_gap = self.gaps.iter().any(|gap| gap.entries().contains(&named));
+        let archived = self.segments.partition_point(|segment| segment.number < start.segment);
+        match self.segments.get_mut(archived).filter(|first| first.first == named) {
+            Some(first) if first.number == start.segment => first.before = Some(start.head.clone()),
+            None if is_in_gap => {}
+            _ => return Err(AuditLogError::Differs { dir: files.dir, found: self.end(), named }),
+        }
         self.segments.drain(..archived);
-        // Without an anchor up to the start, the scrub has yet to verify the oldest files.
-        let passed = self.anchors.partition_point(|anchor| anchor.size <= before.size);
-        self.anchors.splice(..passed, (passed > 0).then_some(before));
+        self.gaps = self.gaps.drain(..).filter_map(|gap| gap.kept_from(&start)).collect();
         self.start = start;
+        self.relayout();
         Ok(files)
     }
 
@@ -55,9 +55,9 @@ impl AuditLog {
     /// files stay until the snapshot is durable.
     pub(crate) fn skip_to(&mut self, start: AuditStart) -> Result<(), AuditLogError> {
         self.sync()?;
-        let before = ChainEnd::of(&start.head);
-        (self.appended, self.written) = (before, before);
-        (self.start, self.segments, self.anchors) = (start, Vec::new(), vec![before]);
+        self.continue_at(&(&start).into());
+        (self.start, self.segments, self.gaps) = (start, Vec::new(), Vec::new());
+        self.relayout();
         Ok(())
     }
 }

@@ -44,6 +44,16 @@ pub enum AuditLogError {
     Absent { first: u64, end: u64, have: u64 },
     #[error("audit entry {first} is archived; this node keeps the entries from {start} on")]
     Archived { first: u64, start: u64 },
+    /// The request touches the gap `first..end`.
+    #[error(
+        "this node has yet to fetch the audit entries {first} to {} from the other members; ask another node, or try again later", end - 1
+    )]
+    NotFetched { first: u64, end: u64 },
+    /// A peer's data is wrong, and this disk is intact.
+    #[error("the fetched audit segment {number} does not fit the chain")]
+    Fetched { number: u64 },
+    #[error("audit log: {} was removed or cut short while the node ran. {REMEDY}", file.display())]
+    Removed { file: PathBuf },
 }
 
 impl AuditLogError {
@@ -52,6 +62,8 @@ impl AuditLogError {
         match self {
             Self::Header { .. } | Self::Misplaced { .. } | Self::Frame { .. } => true,
             Self::Chain { .. } | Self::Differs { .. } | Self::Changed { .. } => true,
+            Self::Removed { .. } => true,
+            Self::NotFetched { .. } | Self::Fetched { .. } => false,
             Self::File(_) | Self::OutOfOrder { .. } | Self::Unchecked => false,
             Self::Absent { .. } | Self::Archived { .. } => false,
         }

@@ -16,13 +16,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use conclave_audit::DomainId;
 use conclave_audit::segment::{self, Header};
+use conclave_audit::{DomainId, Head};
 use conclave_proto::audit::ChainEntry;
 use conclave_store::AuditStart;
 
 use super::error::AuditLogError;
-use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
+use super::gap::{Gap, HistoryStatus, PublishedStatus};
+use super::layout::{ANCHOR_INTERVAL, ChainEnd, ChainPosition, Segment, segment_path};
 use super::scan::truncate_to;
 use crate::disk::{FileError, OnFile, create_dir, is_transient, no_follow};
 use crate::panics::describe_panic;
@@ -38,18 +39,23 @@ pub(crate) struct AuditLog {
     pub(super) start: AuditStart,
     /// Oldest first. The last segment is being written.
     pub(super) segments: Vec<Segment>,
+    /// The entries that `segments` lacks, oldest first.
+    pub(super) gaps: Vec<Gap>,
+    /// The number of the next new segment.
+    next_segment: u64,
     tail: Option<Tail>,
     /// The syncs of full files that were started since the last [`AuditLog::unsynced`].
     syncing: Vec<SyncThread>,
     /// Appended but not yet written, in order.
     pending: VecDeque<PendingWrite>,
     /// The end of the chain, including the pending entries.
-    pub(super) appended: ChainEnd,
+    pub(super) appended: Head,
     /// The end of the chain entries that were written to the files, though perhaps not synced.
     pub(super) written: ChainEnd,
-    /// Chain hashes that are kept in memory to verify later reads from the disk. Oldest first;
-    /// never empty. Older files have no anchors until the scrub has verified them after the start.
-    pub(super) anchors: Vec<ChainEnd>,
+    /// Counts the changes that make the plan of a scrub outdated.
+    pub(super) layout_revision: u64,
+    pub(super) boundaries_revision: u64,
+    status: PublishedStatus,
 }
 
 /// A thread that syncs a full file.
@@ -70,16 +76,18 @@ struct PendingWrite {
 }
 
 impl AuditLog {
-    /// Opens the files and keeps the entries from `start` to `keep`, as the last durable snapshot
-    /// names them. Verifies only the last file, and leaves the older files to [`AuditLog::scrub`].
+    /// Opens the files and keeps the entries from `start` to `keep`, except the `gaps`, as the last
+    /// durable snapshot names them. Verifies only the last file, and leaves the older files to
+    /// [`AuditLog::next_scrub`].
     pub(crate) fn open(
         dir: &Path,
         domain: DomainId,
         start: AuditStart,
-        keep: ChainEnd,
+        gaps: Vec<Gap>,
+        keep: &Head,
     ) -> Result<Self, AuditLogError> {
         create_dir(dir).on(dir)?;
-        let (segments, anchors) = truncate_to(dir, domain, &start, keep)?;
+        let segments = truncate_to(dir, domain, &start, &gaps, ChainEnd::of(keep))?;
         let mut tail = None;
         if let Some(last) = segments.last() {
             let path = segment_path(dir, last.number);
@@ -88,25 +96,84 @@ impl AuditLog {
         }
         let dir_handle = Arc::new(File::open(dir).on(dir)?);
         let (dir, syncing, pending) = (dir.to_owned(), Vec::new(), VecDeque::new());
-        let (appended, written) = (keep, keep);
-        Ok(Self {
+        let next_segment = segments.last().map_or(start.segment, |last| last.number + 1);
+        let log = Self {
             dir,
             dir_handle,
             domain,
             start,
             segments,
+            gaps,
+            next_segment,
             tail,
             syncing,
             pending,
-            appended,
-            written,
-            anchors,
-        })
+            appended: keep.clone(),
+            written: ChainEnd::of(keep),
+            layout_revision: 0,
+            boundaries_revision: 0,
+            status: PublishedStatus::default(),
+        };
+        log.publish_status();
+        Ok(log)
+    }
+
+    pub(crate) fn published_status(&self) -> PublishedStatus {
+        self.status.clone()
+    }
+
+    pub(super) fn publish_status(&self) {
+        self.status.set(HistoryStatus {
+            missing: self.gaps.iter().map(Gap::entries).collect(),
+            unverified_entries: self.segments.iter().map(Segment::unverified_entries).sum(),
+        });
+    }
+
+    /// Notes a change of the older segments or of the gaps.
+    pub(super) fn relayout(&mut self) {
+        self.layout_revision += 1;
+        self.boundaries_revision += 1;
+        self.publish_status();
+    }
+
+    /// The place of the segment `number` in `segments`.
+    pub(super) fn position_of(&self, number: u64) -> Option<usize> {
+        self.segments.binary_search_by_key(&number, |segment| segment.number).ok()
+    }
+
+    /// The places of the segments with any of the entries `first..end`.
+    pub(super) fn overlapping(&self, first: u64, end: u64) -> Range<usize> {
+        let begin = self.segments.partition_point(|segment| segment.end <= first);
+        let later = self.segments.partition_point(|segment| segment.first < end);
+        begin..if first < end { later.max(begin) } else { begin }
+    }
+
+    /// Ends the anchors of the newest segment, which gets no further entry.
+    pub(super) fn anchor_end(&mut self) {
+        if let Some(last) = self.segments.last_mut() {
+            last.add_anchor(ChainEnd::of(&self.appended));
+        }
+    }
+
+    /// Lets the next entry begin the segment at `start`. Nothing may be pending.
+    pub(super) fn continue_at(&mut self, start: &ChainPosition) {
+        (self.appended, self.written) = (start.head.clone(), ChainEnd::of(&start.head));
+        self.next_segment = start.segment;
+    }
+
+    /// The end of the chain, including the pending entries.
+    pub(crate) fn head(&self) -> &Head {
+        &self.appended
     }
 
     /// The index of the next chain entry.
     pub(crate) fn end(&self) -> u64 {
         self.appended.size
+    }
+
+    /// The index after the last entry in the files.
+    pub(crate) fn written_size(&self) -> u64 {
+        self.written.size
     }
 
     /// The number and the entries of each segment, oldest first.
@@ -116,14 +183,19 @@ impl AuditLog {
 
     /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].
     pub(crate) fn append(&mut self, number: u64, entry: &ChainEntry) -> Result<(), AuditLogError> {
-        let current = self.segments.last().map_or(self.start.segment - 1, |last| last.number);
-        let end = self.end();
-        if entry.index != end || number < current || number > current + 1 {
+        let (current, end) = (self.next_segment - 1, self.end());
+        let continues = self.segments.last().is_some_and(|it| (it.number, it.end) == (number, end));
+        if entry.index != end || !(continues || number == self.next_segment) {
             return Err(AuditLogError::OutOfOrder { index: entry.index, number, end, current });
         }
-        if number != current {
+        if !continues {
             let header = Header { number, first_index: end, domain: self.domain };
-            self.segments.push(Segment::new(number, end));
+            if self.segments.last().is_some_and(|last| last.end == end) {
+                self.anchor_end();
+            }
+            self.segments.push(Segment::after(number, &self.appended));
+            self.next_segment += 1;
+            self.boundaries_revision += 1;
             self.buffer(number, &segment::encode_header(&header));
         }
         let frame = segment::encode_frame(entry);
@@ -131,9 +203,9 @@ impl AuditLog {
         if let Some(last) = self.segments.last_mut() {
             last.add_entry(last.bytes + frame.len() as u64);
         }
-        self.appended = ChainEnd::after(entry);
+        self.appended.append_hash(ChainEnd::after(entry).hash);
         if self.appended.size.is_multiple_of(ANCHOR_INTERVAL) {
-            self.anchors.push(self.appended);
+            self.anchor_end();
         }
         Ok(())
     }
@@ -174,7 +246,7 @@ impl AuditLog {
             }
             self.pending.pop_front();
         }
-        self.written = self.appended;
+        self.written = ChainEnd::of(&self.appended);
         Ok(())
     }
 

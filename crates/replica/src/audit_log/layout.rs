@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 use conclave_audit::{Hash, Head, segment};
 use conclave_proto::audit::ChainEntry;
+use conclave_proto::raft as proto;
+use conclave_store::AuditStart;
+use prost::Message;
 
 /// The distance between two chain entries whose file offsets are kept in memory.
 const MARK_INTERVAL: u64 = 64;
@@ -25,15 +28,53 @@ pub(super) struct Segment {
     pub(super) bytes: u64,
     /// Index and offset of every [`MARK_INTERVAL`]th chain entry, beginning with the first. Empty
     /// if the file was not read since the start.
-    pub(super) marks: Marks,
+    pub(super) marks: Vec<(u64, u64)>,
+    /// The *boundary*: the trusted chain before the first entry. `None` if not known yet.
+    pub(super) before: Option<Head>,
+    /// Chain hashes that verify later reads from the disk, oldest first. The anchors of a verified
+    /// file begin with the boundary, and the anchors of a full file end with the file. Empty if the
+    /// file was not read since the start.
+    pub(super) anchors: Vec<ChainEnd>,
 }
-
-pub(super) type Marks = Vec<(u64, u64)>;
 
 impl Segment {
     pub(super) fn new(number: u64, first: u64) -> Self {
         let bytes = segment::HEADER_LEN as u64;
-        Self { number, first, end: first, bytes, marks: Vec::new() }
+        Self {
+            number,
+            first,
+            end: first,
+            bytes,
+            marks: Vec::new(),
+            before: None,
+            anchors: Vec::new(),
+        }
+    }
+
+    /// An empty segment after the trusted chain `before`.
+    pub(super) fn after(number: u64, before: &Head) -> Self {
+        let anchors = vec![ChainEnd::of(before)];
+        Self { before: Some(before.clone()), anchors, ..Self::new(number, before.size) }
+    }
+
+    /// Whether this process has written or verified every entry.
+    pub(super) fn is_verified(&self) -> bool {
+        self.anchors.first().is_some_and(|anchor| anchor.size == self.first)
+    }
+
+    /// The number of entries before the first anchor.
+    pub(super) fn unverified_entries(&self) -> u64 {
+        self.anchors.first().map_or(self.end, |anchor| anchor.size) - self.first
+    }
+
+    pub(super) fn start(&self) -> Option<ChainPosition> {
+        Some(ChainPosition { segment: self.number, head: self.before.clone()? })
+    }
+
+    pub(super) fn add_anchor(&mut self, anchor: ChainEnd) {
+        if self.anchors.last() != Some(&anchor) {
+            self.anchors.push(anchor);
+        }
     }
 
     /// Adds the next chain entry, whose frame ends at `end_offset`.
@@ -62,6 +103,47 @@ impl ChainEnd {
     /// length.
     pub(super) fn after(entry: &ChainEntry) -> Self {
         Self { size: entry.index + 1, hash: entry.hash.as_slice().try_into().unwrap_or_default() }
+    }
+}
+
+/// A place in the audit log: a segment, and the chain up to a point in this segment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ChainPosition {
+    pub(crate) segment: u64,
+    pub(crate) head: Head,
+}
+
+impl ChainPosition {
+    pub(crate) fn to_proto(&self) -> proto::ChainPosition {
+        proto::ChainPosition {
+            segment: self.segment,
+            size: self.head.size,
+            hash: self.head.hash.to_vec().into(),
+            frontier: self.head.frontier().iter().map(|node| node.to_vec().into()).collect(),
+        }
+    }
+
+    /// `None` for a malformed message.
+    pub(crate) fn from_proto(wire: &proto::ChainPosition) -> Option<Self> {
+        let frontier: Vec<_> = wire.frontier.iter().map(|node| node.to_vec()).collect();
+        let head = Head::from_parts(wire.size, &wire.hash, &frontier).ok()?;
+        // Every segment has at least one entry.
+        (1..=head.size + 1).contains(&wire.segment).then_some(Self { segment: wire.segment, head })
+    }
+
+    pub(super) fn encode_all<'a>(positions: impl IntoIterator<Item = &'a Self>) -> Vec<u8> {
+        let positions = positions.into_iter().map(Self::to_proto).collect();
+        proto::ChainPositions { positions }.encode_to_vec()
+    }
+
+    pub(super) fn decode_all(bytes: &[u8]) -> Option<Vec<Self>> {
+        proto::ChainPositions::decode(bytes).ok()?.positions.iter().map(Self::from_proto).collect()
+    }
+}
+
+impl From<&AuditStart> for ChainPosition {
+    fn from(start: &AuditStart) -> Self {
+        Self { segment: start.segment, head: start.head.clone() }
     }
 }
 

@@ -7,15 +7,22 @@
 //! the rest again.
 //!
 //! A start reads only the truncated file, so a long audit log causes no delay. `scrub` verifies the
-//! older files afterwards. `conclave_audit::segment` defines the file format, and the store decides
+//! older files afterwards. `boundaries` remembers the chain before each segment, so that each file
+//! can be verified alone. `conclave_audit::segment` defines the file format, and the store decides
 //! where a new segment begins.
+//!
+//! A *gap* is a range of entries that this node has yet to fetch. The snapshot names the gaps, and
+//! any other missing segment is damage. `fill` closes a gap from its end, one segment at a time.
 //!
 //! `archive` removes the oldest segments, once a durable snapshot says that the history starts
 //! later.
 
 mod archive;
+mod boundaries;
 mod error;
 mod files;
+mod fill;
+mod gap;
 mod layout;
 mod offline;
 mod read;
@@ -26,8 +33,13 @@ mod tests;
 mod verify;
 
 pub use self::error::AuditLogError;
+pub use self::gap::HistoryStatus;
 pub use self::read::CHAIN_ENTRIES_PER_READ_MAX;
 
+pub(crate) use self::boundaries::BoundaryFile;
 pub(crate) use self::files::AuditLog;
-pub(crate) use self::layout::ChainEnd;
+pub(crate) use self::fill::{FetchedSegment, open_gaps};
+pub(crate) use self::gap::{Gap, PublishedStatus};
+pub(crate) use self::layout::{ChainEnd, ChainPosition};
 pub(crate) use self::offline::read_chain;
+pub(crate) use self::scrub::Scrub;

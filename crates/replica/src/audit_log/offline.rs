@@ -6,17 +6,16 @@ use std::path::Path;
 use conclave_audit::check_chain_entry;
 use conclave_audit::segment::Reader;
 use conclave_proto::audit::ChainEntry;
-use conclave_store::AuditStart;
 
 use super::error::AuditLogError;
-use super::layout::{ChainEnd, segment_path};
+use super::layout::{ChainEnd, ChainPosition, segment_path};
 use crate::disk::OnFile;
 
 /// Gives each entry from `start` to `end` to `take`. The entries are authentic only if the call
 /// succeeds.
 pub(crate) fn read_chain(
     dir: &Path,
-    start: &AuditStart,
+    start: &ChainPosition,
     end: ChainEnd,
     take: &mut impl FnMut(&ChainEntry),
 ) -> Result<(), AuditLogError> {

@@ -50,17 +50,18 @@ impl AuditLog {
         if first > end || end > have {
             return Err(AuditLogError::Absent { first, end, have });
         }
-        Ok(())
+        let mut gaps = self.gaps.iter().map(|gap| gap.entries());
+        match gaps.find(|gap| gap.start < end && first < gap.end) {
+            Some(gap) => Err(AuditLogError::NotFetched { first: gap.start, end: gap.end }),
+            None => Ok(()),
+        }
     }
 
     /// Finds the byte ranges of the entries `first..end`: in each segment, from the last mark at or
     /// before `first` to the first mark at or after `end`.
     pub(super) fn locate(&self, first: u64, end: u64) -> ReadPlan {
         let mut parts = Vec::new();
-        for segment in &self.segments {
-            if first == end || segment.first >= end || segment.end <= first {
-                continue;
-            }
+        for segment in &self.segments[self.overlapping(first, end)] {
             let from = segment.marks.partition_point(|(index, _)| *index <= first);
             let whole = (segment.first, HEADER_LEN as u64);
             let mark = from.checked_sub(1).and_then(|mark| segment.marks.get(mark));

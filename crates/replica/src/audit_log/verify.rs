@@ -3,8 +3,8 @@
 //!
 //! The audit log is a hash chain, and the node keeps an *anchor* (a trusted chain hash) in memory
 //! at intervals. A read is widened to the anchors on both sides, and the entries must lead from the
-//! first anchor to the second. After a start, older files have no anchors until the *scrub* has
-//! verified the files in the background.
+//! first anchor to the second. After a start, older files have no anchors until a *scrub* has
+//! verified the files.
 
 use std::ops::Range;
 
@@ -28,7 +28,7 @@ impl AuditLog {
     /// Like [`AuditLog::plan`], for a reader that cannot verify the chain itself.
     ///
     /// # Errors
-    /// [`AuditLogError::Unchecked`] for old entries, until the scrub has ended.
+    /// [`AuditLogError::Unchecked`] for entries whose file needs a scrub first.
     pub(crate) fn plan_verified(
         &self,
         first: u64,
@@ -36,10 +36,15 @@ impl AuditLog {
     ) -> Result<VerifiedReadPlan, AuditLogError> {
         self.check_written(first, end)?;
         let end = end.min(first.saturating_add(CHAIN_ENTRIES_PER_READ_MAX));
-        let before = &self.anchors[..self.anchors.partition_point(|it| it.size <= first)];
-        let from = *before.last().ok_or(AuditLogError::Unchecked)?;
-        let after = self.anchors.get(self.anchors.partition_point(|it| it.size < end));
-        let to = *after.filter(|it| it.size <= self.written.size).unwrap_or(&self.written);
+        let segments = &self.segments[self.overlapping(first, end)];
+        let (mut from, mut to) = (self.written, self.written);
+        if let (Some(oldest), Some(newest)) = (segments.first(), segments.last()) {
+            let before = oldest.anchors.iter().rfind(|anchor| anchor.size <= first);
+            let is_anchored = segments[1..].iter().all(|segment| segment.is_verified());
+            from = *before.filter(|_| is_anchored).ok_or(AuditLogError::Unchecked)?;
+            let after = newest.anchors.iter().find(|anchor| anchor.size >= end);
+            to = *after.filter(|anchor| anchor.size <= self.written.size).unwrap_or(&self.written);
+        }
         Ok(VerifiedReadPlan { plan: self.locate(from.size, to.size), from, to, wanted: first..end })
     }
 }

@@ -14,7 +14,7 @@
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use conclave_crypto::{Key, hmac_sha256};
+use conclave_crypto::{Key, hmac_sha256, sha256};
 
 pub(crate) const TAG_BYTES: usize = 32;
 /// An HMAC-SHA-256 value.
@@ -110,6 +110,17 @@ impl DiskMac {
 /// The MAC of a snapshot, computed from the snapshot's SHA-256.
 pub(crate) fn snapshot_mac(key: &Key, sha256: &[u8; 32]) -> MacTag {
     hmac_sha256(key, &[b"conclave/snapshot/v1", sha256])
+}
+
+/// The MAC of a snapshot whose node lacks the audit entries in the encoded `gaps`.
+pub(crate) fn partial_snapshot_mac(key: &Key, sha256: &[u8; 32], gaps: &[u8]) -> MacTag {
+    hmac_sha256(key, &[b"conclave/partial-snapshot/v1", sha256, gaps])
+}
+
+/// The MAC of the audit log's boundaries. A replica without MACs uses a checksum.
+pub(crate) fn boundaries_mac(key: Option<&Key>, boundaries: &[u8]) -> MacTag {
+    let parts: [&[u8]; 2] = [b"conclave/audit-boundaries/v1", boundaries];
+    key.map_or_else(|| sha256(&parts), |key| hmac_sha256(key, &parts))
 }
 
 /// The MAC of the rollback detector's file.

@@ -9,7 +9,10 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-pub(crate) use self::mac::{DiskMac, MacTag, TAG_BYTES, log_mac, peer_positions_mac, snapshot_mac};
+pub(crate) use self::mac::{
+    DiskMac, MacTag, TAG_BYTES, boundaries_mac, log_mac, partial_snapshot_mac, peer_positions_mac,
+    snapshot_mac,
+};
 
 /// The end of each error about damaged or missing files.
 pub(crate) const REMEDY: &str = "If files were only moved, put them back. Otherwise keep the data \

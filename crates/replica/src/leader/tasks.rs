@@ -4,7 +4,8 @@
 //! A *checkpoint* is a log entry at which every replica notes the digests of its state, which
 //! [`crate::startup_check`] then compares. In addition, every replica takes a snapshot when its log
 //! has grown by many bytes, because openraft counts only entries, and after an archiving, because
-//! audit segments leave the disk only with a snapshot.
+//! audit segments leave the disk only with a snapshot. A replica also replaces a snapshot whose members
+//! or audit gaps are outdated.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,7 +51,9 @@ pub(crate) async fn run_periodic_tasks(core: Arc<Core>) {
             due = Instant::now();
         }
         if (core.applied.unsnapshotted_bytes() > LOG_BYTES_MAX
-            || core.applied.has_archived_segments())
+            || core.applied.has_archived_segments()
+            || has_foreign_snapshot(&core)
+            || has_closed_gaps(&core))
             && core.raft.trigger().snapshot().await.is_err()
         {
             return;
@@ -71,6 +74,20 @@ pub(crate) async fn run_periodic_tasks(core: Arc<Core>) {
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
+}
+
+/// Whether this voter's snapshot names only older members. The receiver of a snapshot fetches audit
+/// entries from the members in the snapshot, and the older members may all be gone.
+fn has_foreign_snapshot(core: &Core) -> bool {
+    let own = core.own_id();
+    core.snapshots.predates(own)
+        && core.applied.read(|content| content.membership.voter_ids().any(|id| id == own))
+}
+
+/// Whether the snapshot still excuses the absence of segments, although copied files have made the
+/// audit history complete.
+fn has_closed_gaps(core: &Core) -> bool {
+    core.snapshots.has_gaps() && core.applied.history().missing.is_empty()
 }
 
 /// Sends heartbeats while this node leads, and keeps the quorum monitor up to date. Runs until Raft

@@ -8,12 +8,13 @@ use conclave_proto::audit::ChainEntry;
 use super::error::RecoveryError;
 use super::read::{LogPages, SourceFiles, decode};
 use super::source::{Source, SourceContents};
-use crate::audit_log::{ChainEnd, read_chain};
+use crate::audit_log::{ChainEnd, open_gaps, read_chain};
 use crate::snapshot::SnapshotStore;
 use crate::state_machine::RestoredState;
 
-/// Gives each kept audit entry of `source` to `take`, oldest first. `contents` must come from
-/// [`read`](super::read()) on the same source.
+/// Gives each kept audit entry of `source` to `take`, oldest first. On a partial disk, begins after
+/// [`SourceContents::missing_audit`]. `contents` must come from [`read`](super::read()) on the same
+/// source.
 ///
 /// # Errors
 /// If the entries do not lead to the audit head in `contents`. Discard all entries after an error.
@@ -24,11 +25,14 @@ pub async fn read_history(
 ) -> Result<(), RecoveryError> {
     let files = SourceFiles::open(source)?;
     let config = files.config();
-    let RestoredState { mut state, last_applied, audit_start, .. } = match &files.snapshot {
-        Some(file) => SnapshotStore::detached(&config).check(file)?.0,
-        None => RestoredState::initial(&config),
-    };
-    read_chain(&files.audit, &audit_start, ChainEnd::of(state.head()), &mut take)?;
+    let RestoredState { mut state, last_applied, audit_start, audit_gaps, .. } =
+        match &files.snapshot {
+            Some(file) => SnapshotStore::detached(&config).check(file)?.0,
+            None => RestoredState::initial(&config),
+        };
+    let newest_gap = open_gaps(&files.audit, config.domain_id, &audit_start, audit_gaps).pop();
+    let start = newest_gap.map_or_else(|| (&audit_start).into(), |gap| gap.until);
+    read_chain(&files.audit, &start, ChainEnd::of(state.head()), &mut take)?;
     if let Some(log) = files.log()? {
         let mut pages = LogPages::after(log, last_applied);
         while let Some(entries) = pages.next(&files).await? {

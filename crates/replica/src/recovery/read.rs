@@ -19,6 +19,7 @@ use prost::Message;
 
 use super::error::RecoveryError;
 use super::source::{Source, SourceContents, SourceMacs};
+use crate::audit_log::{Gap, open_gaps};
 use crate::config::ReplicaConfig;
 use crate::disk::OnFile;
 use crate::log::{LogOwner, LogStore};
@@ -50,10 +51,15 @@ pub async fn read_keeping(
     let (mut blobs, mut voter_sets) = (BTreeMap::new(), Vec::new());
     let mut state = State::with_segment_bytes(config.domain_id, config.segment_bytes);
     let mut last = None;
+    let (mut audit_first, mut gaps) = (0, Vec::new());
     let mut macs = SourceMacs { snapshot: None, log: None };
     if let Some(file) = &files.snapshot {
-        let (RestoredState { state: restored, last_applied, membership, .. }, current) =
-            snapshots.check(file)?;
+        let (
+            RestoredState { state: restored, last_applied, membership, audit_start, audit_gaps },
+            current,
+        ) = snapshots.check(file)?;
+        audit_first = audit_start.head.size;
+        gaps = open_gaps(&files.audit, config.domain_id, &audit_start, audit_gaps);
         (state, last) = (restored, last_applied);
         voter_sets.clone_from(membership.membership().get_joint_config());
         for record in snapshots.records_of(macs.snapshot.insert(current))? {
@@ -110,6 +116,8 @@ pub async fn read_keeping(
         time_ms: state.time().0,
         audit_size: state.head().size,
         audit_head: state.head().hash,
+        audit_first,
+        missing_audit: gaps.iter().map(Gap::entries).collect(),
         state_digest: state.state_digest(),
         records: state.records(),
         keys: MemoryStore::restored(state, blobs, Vec::new()),

@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use super::error::RecoveryError;
 use super::read::{LogPages, SourceFiles};
 use super::source::{Source, SourceContents, SourceMacs};
+use crate::audit_log::BoundaryFile;
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::disk::{DiskMac, FileError, OnFile, create_dir, sync_dir};
@@ -40,7 +41,7 @@ pub const INDEX_GAP: u64 = 1 << 40;
 ///
 /// `summary` must come from [`read`](super::read()) on the same source, and `dir` must be empty or
 /// missing. The new files have MACs under `disk_key`. On return, everything is durable except the
-/// name of `dir`.
+/// name of `dir`. The replica lacks the audit entries in [`SourceContents::missing_audit`].
 ///
 /// # Errors
 /// After an error, the content of `dir` is unusable.
@@ -62,6 +63,11 @@ pub async fn rebuild(
     copy_segments(&files.audit, &config.audit_dir(), summary)?;
     let (snapshots, _) = SnapshotStore::open(&config, mac.clone())?;
     let applied = replay(&files, &summary.macs, &config, &snapshots).await?;
+    if applied.history().missing != summary.missing_audit {
+        return Err(RecoveryError::Changed);
+    }
+    let boundaries = applied.audit_log().boundaries();
+    BoundaryFile::in_dir(dir).save(&boundaries, mac.key().as_deref())?;
     let leader = Leader { term: summary.term + 1, node_id: raft_id };
     let begins = LogId::new(leader, raft_id);
     let members =
@@ -144,8 +150,7 @@ async fn replay(
         applied.fill(snapshots.records_of(file)?.map(|record| record.map_err(Into::into)))?;
     }
     // Verify the older audit files now. A normal start does so in the background.
-    let scrub = applied.audit_log().scrub();
-    scrub.run(|| true)?;
+    applied.audit_log().verify_all()?;
     if let Some(log) = log {
         let mut pages = LogPages::after(log, last);
         while let Some(entries) = pages.next(files).await? {

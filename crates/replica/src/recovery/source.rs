@@ -3,6 +3,7 @@
 //! A recovery builds a new Raft group from the source, after the old group has lost its quorum.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use conclave_crypto::Key;
@@ -52,6 +53,10 @@ pub struct SourceContents {
     pub audit_size: u64,
     /// The chain hash after the last audit entry.
     pub audit_head: [u8; 32],
+    /// The oldest audit entry that is not archived, according to the snapshot.
+    pub audit_first: u64,
+    /// The audit entries that the source's node had yet to fetch, oldest first.
+    pub missing_audit: Vec<Range<u64>>,
     /// The digest over all records after the last log entry.
     pub state_digest: [u8; 32],
     /// The number of records.

@@ -16,6 +16,7 @@
 
 mod backup;
 mod fence;
+mod history;
 mod measurements;
 mod membership;
 mod start;
@@ -39,15 +40,16 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::audit_log::AuditLogError;
+use crate::audit_log::{AuditLogError, BoundaryFile};
 use crate::core::{Core, stop_replica};
 use crate::counters::Counters;
 use crate::disk::FileError;
+use crate::history::{save_boundaries, stop_if_damaged};
 use crate::leader::{LeaderCallError, Unavailable};
 use crate::proposer::{ProposeError, Proposer, QuotaGuard, TxnOutcome};
 use crate::readiness::Readiness;
 use crate::service::ReplicationService;
-use crate::startup_check::{propose_checkpoint, stop_if_damaged};
+use crate::startup_check::propose_checkpoint;
 use crate::state_machine::AppliedView;
 
 pub use self::backup::SnapshotFile;
@@ -74,8 +76,8 @@ pub struct Replica {
 struct Tasks {
     /// The tasks that end when Raft stops.
     raft_tasks: Vec<JoinHandle<()>>,
-    /// Aborted at shutdown, because the task waits for other nodes and needs no cleanup.
-    startup_check: JoinHandle<()>,
+    /// Aborted at shutdown, because these tasks wait for a long time and need no cleanup.
+    aborted: Vec<JoinHandle<()>>,
 }
 
 impl Replica {
@@ -136,6 +138,10 @@ impl Replica {
     /// # Errors
     /// If a disk write fails.
     pub fn set_disk_key(&self, key: Key) -> Result<(), FileError> {
+        if self.core.mac.is_pending() {
+            let boundaries = BoundaryFile::in_dir(&self.core.config.data_dir).load(Some(&key));
+            self.core.applied.audit_log().adopt_boundaries(boundaries);
+        }
         self.core.mac.set(key);
         self.core.snapshots.update_mac()?;
         self.core.rollback.save_unconditionally()
@@ -359,9 +365,9 @@ impl Replica {
             tracing::error!(%error, "Raft did not stop cleanly");
         }
         let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(Tasks { raft_tasks, startup_check }) = tasks {
-            startup_check.abort();
-            for task in raft_tasks.into_iter().chain([startup_check]) {
+        if let Some(Tasks { raft_tasks, aborted }) = tasks {
+            aborted.iter().for_each(JoinHandle::abort);
+            for task in raft_tasks.into_iter().chain(aborted) {
                 // The only error is the abort.
                 let _ = task.await;
             }
@@ -369,6 +375,7 @@ impl Replica {
         if let Err(error) = self.core.rollback.save() {
             tracing::warn!(%error, "cannot save the rollback detector's file: check this node's disk");
         }
+        save_boundaries(&self.core);
         if let Err(error) = self.core.applied.audit_log().sync() {
             tracing::error!(%error, "cannot sync the audit log; the next start restores the missing entries");
         }

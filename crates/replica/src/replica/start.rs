@@ -13,12 +13,14 @@ use tokio::sync::{Mutex, RwLock, mpsc, watch};
 
 use super::unapplied::find_placements;
 use super::{Replica, Tasks};
+use crate::audit_log::BoundaryFile;
 use crate::clock::ClusterClock;
 use crate::config::{ConfigError, ReplicaConfig};
 use crate::core::Core;
 use crate::counters::Counters;
 use crate::disk::{DiskMac, FileError, OnFile, REMEDY, create_dir};
 use crate::election::{run_election_timer, watch_leaders};
+use crate::history::{fetch_history, keep_history_verified};
 use crate::leader::{run_periodic_tasks, send_heartbeats};
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
 use crate::log::{LogOwner, LogStore};
@@ -28,9 +30,9 @@ use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
 use crate::rollback::{DiskPosition, RollbackDetector};
 use crate::snapshot::{SnapshotError, SnapshotStore};
-use crate::startup_check::{run_startup_checks, verify_audit_files};
+use crate::startup_check::run_startup_checks;
 use crate::state_machine::{AppliedState, ApplyError, ProposerEvent, RestoredState};
-use crate::tasks::{run_blocking, spawn_job, spawn_loop, stop_for_bug};
+use crate::tasks::{spawn_job, spawn_loop, stop_for_bug};
 
 impl Replica {
     /// Opens the data directory and starts Raft. The applied state is rebuilt from the last
@@ -139,6 +141,9 @@ impl Replica {
             gate: Arc::new(RwLock::new(())),
             membership_lock: Arc::new(Mutex::new(())),
             snapshot_lock: Arc::new(Mutex::new(())),
+            is_history_wanted: AtomicBool::new(false),
+            fetch_failure: StdMutex::default(),
+            saved_boundaries: StdMutex::default(),
         });
         spawn_job(&core, "the watch of the log", stop_after_panic(core.clone(), log_panic));
         let (proposer, tasks) = Self::spawn_tasks(&core, event_receiver, position, last_log_index);
@@ -156,9 +161,6 @@ impl Replica {
         let mut nonce = [0; 16];
         SystemEntropy.fill(&mut nonce);
         let (proposer, proposing) = Proposer::start(core.clone(), event_receiver, nonce);
-        let scrubbed = core.clone();
-        let scrub = run_blocking(move || verify_audit_files(&scrubbed));
-        spawn_job(core, "the scrub of the audit log", scrub.map(drop));
         let raft_tasks = vec![
             proposing,
             spawn_loop(core, "the periodic task", run_periodic_tasks(core.clone())),
@@ -167,8 +169,12 @@ impl Replica {
             spawn_loop(core, "the watch of the leader", watch_leaders(core.clone())),
         ];
         let checks = run_startup_checks(core.clone(), position, last_log_index);
-        let startup_check = spawn_loop(core, "the check of disk and state", checks);
-        (proposer, Tasks { raft_tasks, startup_check })
+        let aborted = vec![
+            spawn_loop(core, "the check of disk and state", checks),
+            spawn_loop(core, "the scrub of the audit log", keep_history_verified(core.clone())),
+            spawn_loop(core, "the fetch of the audit history", fetch_history(core.clone())),
+        ];
+        (proposer, Tasks { raft_tasks, aborted })
     }
 }
 
@@ -206,6 +212,9 @@ fn open(
         return Err(StartError::Missing { what: "newest snapshot", dir: config.snapshot_dir() });
     }
     let applied = AppliedState::open(config, restored, events, clock, counters)?;
+    if !mac.is_pending() {
+        applied.audit_log().adopt_boundaries(BoundaryFile::in_dir(&config.data_dir).load(None));
+    }
     applied.fill(snapshots.records()?.map(|record| record.map_err(Into::into)))?;
     Ok((Arc::new(applied), Arc::new(snapshots), log))
 }

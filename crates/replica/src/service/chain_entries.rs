@@ -1,7 +1,7 @@
-//! Serves `FetchChainEntries`: streams a range of the audit log to a peer.
+//! Serves `FetchChainEntries` and `GetSegmentStart`: parts of the audit log for a peer.
 //!
 //! The audit log is a hash chain, and a snapshot contains only the end of the chain. So a peer that
-//! receives a snapshot fetches the missing *chain entries* with this call.
+//! receives a snapshot fetches the missing *chain entries* with these calls.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use crate::audit_log::AuditLogError;
+use crate::audit_log::{AuditLogError, ChainPosition};
 use crate::core::Core;
-use crate::startup_check::stop_if_damaged;
+use crate::history::stop_if_damaged;
 
 /// The size at which a response is closed.
 const RESPONSE_BYTES: usize = 1 << 20;
@@ -27,7 +27,7 @@ pub(super) fn send_chain_entries(
 ) {
     while first < end {
         let read = match core.applied.chain_entries(first, end) {
-            // After a start, this node cannot verify old entries until its background check of the
+            // Without saved boundaries, this node cannot verify old entries until its scrub of the
             // files has ended. Send the entries unverified, because the peer verifies the chain
             // too.
             Err(AuditLogError::Unchecked) => {
@@ -39,17 +39,7 @@ pub(super) fn send_chain_entries(
         let entries = match read {
             Ok(entries) => entries,
             Err(error) => {
-                let status = match error {
-                    AuditLogError::Absent { .. } | AuditLogError::Archived { .. } => {
-                        Status::out_of_range(error.to_string())
-                    }
-                    error => {
-                        stop_if_damaged(core, &error);
-                        tracing::error!(%error, "cannot read audit entries for a peer: check this node's disk");
-                        Status::internal("this node cannot read its audit log")
-                    }
-                };
-                let _ = responses.blocking_send(Err(status));
+                let _ = responses.blocking_send(Err(refusal(core, &error)));
                 return;
             }
         };
@@ -58,6 +48,31 @@ pub(super) fn send_chain_entries(
             if responses.blocking_send(Ok(FetchChainEntriesResponse { entries })).is_err() {
                 return;
             }
+        }
+    }
+}
+
+/// The chain before the first entry of the segment `number`. Blocks.
+pub(super) fn segment_start(core: &Arc<Core>, number: u64) -> Result<ChainPosition, Status> {
+    let absent = || Status::out_of_range("this node does not have the segment");
+    let first = core.applied.audit_log().first_entry_of(number).ok_or_else(absent)?;
+    let known = || core.applied.audit_log().boundary(number);
+    if known().is_none() {
+        core.applied.verify_files(first, first + 1).map_err(|error| refusal(core, &error))?;
+    }
+    known().ok_or_else(absent)
+}
+
+fn refusal(core: &Arc<Core>, error: &AuditLogError) -> Status {
+    match error {
+        AuditLogError::Absent { .. }
+        | AuditLogError::Archived { .. }
+        | AuditLogError::NotFetched { .. } => Status::out_of_range(error.to_string()),
+        AuditLogError::Unchecked => Status::unavailable(error.to_string()),
+        error => {
+            stop_if_damaged(core, error);
+            tracing::error!(%error, "cannot read audit entries for a peer: check this node's disk");
+            Status::internal("this node cannot read its audit log")
         }
     }
 }

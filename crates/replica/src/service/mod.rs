@@ -12,7 +12,9 @@
 //! - `get_checkpoint`: this replica's state digests at a checkpoint entry of the log, for
 //!   comparison.
 //! - `poll_fence`: the facts from which a fenced node concludes that nobody has promoted a standby.
-//! - `fetch_chain_entries`: entries of the audit log, for a node that receives a snapshot.
+//! - `fetch_chain_entries`, `get_segment_start`: parts of the audit log, for a node that receives a
+//!   snapshot or lacks the older history.
+//! - `check_history`: whether this node has the complete, verified audit history.
 
 mod append;
 mod chain_entries;
@@ -27,10 +29,11 @@ use std::time::{Duration, Instant};
 use conclave_proto::peer::replication_server::{Replication, ReplicationServer};
 use conclave_proto::peer::{
     AddLearnerRequest, AddLearnerResponse, ChangeMembersRequest, ChangeMembersResponse,
-    FetchChainEntriesRequest, FetchChainEntriesResponse, GetCheckpointRequest,
-    GetCheckpointResponse, GetPeerPositionRequest, GetPeerPositionResponse, PollFenceRequest,
-    PollFenceResponse, ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
-    TransferLeaderResponse, WatchLeaderRequest, WatchLeaderResponse,
+    CheckHistoryRequest, CheckHistoryResponse, FetchChainEntriesRequest, FetchChainEntriesResponse,
+    GetCheckpointRequest, GetCheckpointResponse, GetPeerPositionRequest, GetPeerPositionResponse,
+    GetSegmentStartRequest, PollFenceRequest, PollFenceResponse, ProposeRequest, ProposeResponse,
+    ReadIndexRequest, ReadIndexResponse, TransferLeaderResponse, WatchLeaderRequest,
+    WatchLeaderResponse,
 };
 use conclave_proto::raft as proto;
 use futures::StreamExt;
@@ -42,13 +45,15 @@ use tokio_stream::wrappers::{IntervalStream, ReceiverStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::append::{append_from_proto, append_to_proto, serve_stream};
-use self::chain_entries::send_chain_entries;
+use self::chain_entries::{segment_start, send_chain_entries};
 use self::poll_fence::answer_poll;
 use self::sender::{check_sender, malformed};
 use self::snapshot::receive_snapshot;
 use crate::codec;
 use crate::core::Core;
+use crate::history::check_own_history;
 use crate::network::{MESSAGE_BYTES_MAX, PeerCaller, check};
+use crate::tasks::run_blocking;
 use crate::types::{Types, Vote};
 
 pub(crate) use self::append::parse_append;
@@ -274,6 +279,25 @@ impl Replication for ReplicationService {
         let core = self.core.clone();
         tokio::task::spawn_blocking(move || send_chain_entries(&core, first, end, &responses));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    async fn get_segment_start(
+        &self,
+        request: Request<GetSegmentStartRequest>,
+    ) -> Result<Response<proto::ChainPosition>, Status> {
+        let GetSegmentStartRequest { segment } = self.accept(request)?;
+        let core = self.core.clone();
+        let start = run_blocking(move || segment_start(&core, segment)).await;
+        let start = start.ok_or_else(|| Status::unavailable("this node is stopping"))??;
+        Ok(Response::new(start.to_proto()))
+    }
+
+    async fn check_history(
+        &self,
+        request: Request<CheckHistoryRequest>,
+    ) -> Result<Response<CheckHistoryResponse>, Status> {
+        self.accept(request)?;
+        check_own_history(&self.core).await.map(Response::new)
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! The audit log is a hash chain, and a snapshot contains only the end of the chain. So the steps
 //! are: receive and verify the file, fetch the missing *chain entries* from the leader or another
-//! member, then give both to openraft for the install.
+//! member, then give both to openraft for the install. A new node fetches only the newest segment,
+//! and leaves the older history to [`crate::history`].
 //!
 //! openraft learns of the snapshot only after all network transfers. So a leader that fails midway
 //! causes a retry, and does not stop this node.
@@ -10,22 +11,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_proto::peer::FetchChainEntriesRequest;
+use conclave_audit::Head;
+use conclave_proto::audit::ChainEntry;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
+use futures::TryFutureExt;
 use openraft::raft::AppendEntriesRequest;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
 use super::sender::malformed;
-use crate::audit_log::ChainEnd;
 use crate::codec;
 use crate::core::Core;
+use crate::history::{HistorySource, PARTIAL_HISTORY_LEVEL};
 use crate::network::{PeerCaller, check, is_possible};
-use crate::snapshot::{
-    EntryStager, ReceivedSnapshot, SNAPSHOT_BYTES_MAX, SnapshotError, StagedEntries,
-};
-use crate::types::{PeerNode, RaftId};
+use crate::snapshot::{ReceivedSnapshot, SNAPSHOT_BYTES_MAX, SnapshotError, StagedEntries};
+use crate::types::RaftId;
 
 /// The timeout for each chunk, because a stalled sender blocks all other snapshots.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -136,31 +137,78 @@ async fn receive_file(
     Ok(received)
 }
 
-/// Fetches the missing chain entries from the sender, or else from the other members.
+/// Fetches the chain entries that the install needs, from the sender or else from the other members.
+///
+/// A node with entries leaves a gap only if no member can send the rest, because the node may count
+/// as a complete copy. Without the gap, a partial leader could never bring the node up.
 async fn fetch_missing_entries(
     core: &Arc<Core>,
     sender: RaftId,
     snapshot: &ReceivedSnapshot,
 ) -> Result<StagedEntries, Status> {
-    let target = snapshot.chain_end;
-    let applied = core.applied.read(|content| ChainEnd::of(content.state.head()));
+    let applied = core.applied.read(|content| content.state.head().clone());
     let from =
-        if applied.size < snapshot.chain_start.size { snapshot.chain_start } else { applied };
-    if from.size > target.size {
+        if applied.size < snapshot.chain_start.size { &snapshot.chain_start } else { &applied };
+    if from.size > snapshot.chain_end.size {
         return Err(Status::failed_precondition("this node has applied more than the snapshot"));
     }
-    let mut stager = core.snapshots.stage_entries(from, target).map_err(failed)?;
     // Use the snapshot's membership, because a new learner knows no other nodes.
-    let members = snapshot.meta().last_membership.membership();
-    let (first, others): (Vec<_>, Vec<_>) =
-        members.nodes().filter(|(id, _)| **id != core.own_id()).partition(|(id, _)| **id == sender);
-    let mut last = Status::unavailable("no member has the audit entries that this snapshot needs");
-    for (member, node) in first.into_iter().chain(others) {
-        if stager.missing().0 == stager.missing().1 {
+    let mut sources = HistorySource::all(core, snapshot.meta().last_membership.membership());
+    sources.sort_by_key(|source| source.id != sender);
+    let all = stage_from(core, &sources, from.clone(), snapshot);
+    if snapshot.feature_level < PARTIAL_HISTORY_LEVEL || from.size >= snapshot.newest_segment.first
+    {
+        return all.await;
+    }
+    let newest = stage_newest_segment(core, &sources, snapshot);
+    match applied.size {
+        0 => newest.or_else(|_| all).await,
+        _ => all.or_else(|_| newest).await,
+    }
+}
+
+async fn stage_newest_segment(
+    core: &Core,
+    sources: &[HistorySource],
+    snapshot: &ReceivedSnapshot,
+) -> Result<StagedEntries, Status> {
+    let newest = snapshot.newest_segment;
+    let mut last = no_source();
+    for source in sources {
+        let staged = async {
+            let start = source.segment_start(core, newest.number).await?;
+            if start.head.size != newest.first {
+                return Err(Status::internal("the segment begins at another entry"));
+            }
+            let sources = std::slice::from_ref(source);
+            Ok(stage_from(core, sources, start.head.clone(), snapshot).await?.after_gap(start))
+        };
+        match staged.await {
+            Ok(staged) => return Ok(staged),
+            Err(status) => last = status,
+        }
+    }
+    tracing::warn!(status = %last, "cannot fetch the newest audit segment for a snapshot");
+    Err(last)
+}
+
+/// Collects the entries between `from` and the snapshot's chain end.
+async fn stage_from(
+    core: &Core,
+    sources: &[HistorySource],
+    from: Head,
+    snapshot: &ReceivedSnapshot,
+) -> Result<StagedEntries, Status> {
+    let stager = core.snapshots.stage_entries(from, snapshot.chain_end.clone());
+    let (mut stager, mut last) = (stager.map_err(failed)?, no_source());
+    for source in sources {
+        let (first, end) = stager.missing();
+        if first == end {
             break;
         }
-        if let Err(status) = fetch_from(core, *member, node, &mut stager).await {
-            tracing::warn!(node = node.name, %status, "cannot fetch the audit entries for a snapshot");
+        let push = |entry: &ChainEntry| stager.push(entry).map_err(failed);
+        if let Err(status) = source.read_entries(core, first..end, push).await {
+            tracing::warn!(node = source.node.name, %status, "cannot fetch the audit entries for a snapshot");
             last = status;
         }
     }
@@ -170,23 +218,8 @@ async fn fetch_missing_entries(
     stager.finish().map_err(failed)
 }
 
-async fn fetch_from(
-    core: &Core,
-    member: RaftId,
-    node: &PeerNode,
-    stager: &mut EntryStager,
-) -> Result<(), Status> {
-    let mut client = core.peers.client(member, node)?;
-    let (first, end) = stager.missing();
-    let late = |_| Status::deadline_exceeded("timeout while waiting for audit entries");
-    let call = client.fetch_chain_entries(FetchChainEntriesRequest { first, end });
-    let mut responses = timeout(CHUNK_TIMEOUT, call).await.map_err(late)??.into_inner();
-    while let Some(response) = timeout(CHUNK_TIMEOUT, responses.message()).await.map_err(late)?? {
-        for entry in &response.entries {
-            stager.push(entry).map_err(failed)?;
-        }
-    }
-    Ok(())
+fn no_source() -> Status {
+    Status::unavailable("no member has the audit entries that this snapshot needs")
 }
 
 fn failed(error: SnapshotError) -> Status {

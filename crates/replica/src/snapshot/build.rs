@@ -82,8 +82,8 @@ impl SnapshotStore {
         }
         let fingerprint = writer.finish()?;
         let file = open_file(temp_path).on(temp_path)?;
-        let current =
-            CheckedSnapshot { meta: meta.clone(), path: temp_path.to_owned(), fingerprint };
+        let (path, gaps) = (temp_path.to_owned(), applied.audit_log().gaps().to_vec());
+        let current = CheckedSnapshot { meta: meta.clone(), path, fingerprint, gaps };
         self.make_current(temp_path, current)?;
         let archived = applied.audit_log().advance_start(start)?;
         archived.remove();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::file::SnapshotFileError;
 use crate::audit_log::AuditLogError;
 use crate::codec::CodecError;
-use crate::disk::{FileError, is_transient};
+use crate::disk::{FileError, REMEDY, is_transient};
 
 /// Why a snapshot could not be written, read or installed.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +28,9 @@ pub enum SnapshotError {
     /// The file is a valid snapshot, but not the snapshot that this process checked.
     #[error("snapshot {} changed after it was checked; find out who can write to this disk", file.display())]
     Changed { file: PathBuf },
+    /// The list of the audit log's gaps is not the list that the snapshot's name refers to.
+    #[error("{} is damaged. {REMEDY}", file.display())]
+    Gaps { file: PathBuf },
     /// The blob index failed.
     #[error("{0}")]
     Blob(Box<dyn std::error::Error + Send + Sync>),
@@ -44,7 +47,7 @@ pub enum SnapshotError {
 
 impl SnapshotError {
     /// Whether another attempt may succeed, for example after a full disk.
-    pub(super) fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::File(error)
             | Self::Snapshot(SnapshotFileError::File(error))

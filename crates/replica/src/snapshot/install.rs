@@ -1,7 +1,8 @@
 //! Writes an incoming snapshot to a file, verifies the file, and replaces the applied state.
 //!
 //! The audit log is a hash chain, and a snapshot contains only the end of the chain. The missing
-//! *chain entries* must reach this node's audit log before the snapshot becomes current.
+//! *chain entries* must reach this node's audit log before the snapshot becomes current, except
+//! for a *gap* before the newest segment, which `add_segment` closes later.
 //! `service::snapshot` drives the first three steps, and openraft calls the last step:
 //!
 //! 1. `receive` and `IncomingSnapshot::write` store the chunks in a temporary file.
@@ -10,12 +11,12 @@
 //! 4. `install` appends the chain entries, renames the file, and replaces the state.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{Error, Write};
 use std::path::PathBuf;
 
-use conclave_audit::check_chain_entry;
 use conclave_audit::segment::FRAME_OVERHEAD;
-use conclave_store::{SegmentPosition, State};
+use conclave_audit::{Head, check_chain_entry};
+use conclave_store::SegmentPosition;
 use prost::Message;
 
 use super::error::SnapshotError;
@@ -23,8 +24,8 @@ use super::staging::{EntryStager, STAGED_ENTRIES, StagedEntries};
 use super::store::{
     CheckedSnapshot, PendingInstall, RECEIVING, Snapshot, SnapshotData, SnapshotStore,
 };
-use crate::audit_log::ChainEnd;
-use crate::disk::{OnFile, create_file};
+use crate::audit_log::FetchedSegment;
+use crate::disk::{FileError, OnFile, create_file};
 use crate::state_machine::{AppliedState, RestoredState};
 use crate::types::SnapshotMeta;
 
@@ -39,8 +40,10 @@ pub(crate) struct IncomingSnapshot {
 pub(crate) struct ReceivedSnapshot {
     current: CheckedSnapshot,
     /// The chain before the oldest entry that is not archived.
-    pub(crate) chain_start: ChainEnd,
-    pub(crate) chain_end: ChainEnd,
+    pub(crate) chain_start: Head,
+    pub(crate) chain_end: Head,
+    pub(crate) newest_segment: SegmentPosition,
+    pub(crate) feature_level: u32,
 }
 
 impl IncomingSnapshot {
@@ -67,7 +70,7 @@ impl ReceivedSnapshot {
 
     /// Adds the missing chain entries, which makes the snapshot ready to install.
     pub(crate) fn with_entries(self, entries: StagedEntries) -> Result<Snapshot, SnapshotError> {
-        let CheckedSnapshot { meta, path, fingerprint } = self.current;
+        let CheckedSnapshot { meta, path, fingerprint, .. } = self.current;
         let file = File::open(&path).on(&path)?;
         let received = Some(PendingInstall { path, entries });
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received } })
@@ -84,8 +87,8 @@ impl SnapshotStore {
     /// Starts to collect the chain entries that an incoming snapshot needs.
     pub(crate) fn stage_entries(
         &self,
-        from: ChainEnd,
-        target: ChainEnd,
+        from: Head,
+        target: Head,
     ) -> Result<EntryStager, SnapshotError> {
         EntryStager::create(&self.dir, from, target)
     }
@@ -96,9 +99,14 @@ impl SnapshotStore {
         incoming: IncomingSnapshot,
     ) -> Result<ReceivedSnapshot, SnapshotError> {
         incoming.file.sync_all().on(&incoming.path)?;
-        let (restored, current) = self.check(&incoming.path)?;
-        let chain_start = ChainEnd::of(&restored.audit_start.head);
-        Ok(ReceivedSnapshot { current, chain_start, chain_end: restored.chain_end() })
+        let (RestoredState { state, audit_start, .. }, current) = self.check(&incoming.path)?;
+        Ok(ReceivedSnapshot {
+            current,
+            chain_start: audit_start.head,
+            chain_end: state.head().clone(),
+            newest_segment: state.segment(),
+            feature_level: state.feature_level(),
+        })
     }
 
     /// Installs a received snapshot: syncs the chain entries, renames the file, then replaces the
@@ -110,11 +118,12 @@ impl SnapshotStore {
     ) -> Result<(), SnapshotError> {
         let _exclusive = self.lock_exclusive();
         let received = data.received.ok_or(SnapshotError::NotReceived)?;
-        let (restored, current) = self.check(&received.path)?;
+        let (restored, mut current) = self.check(&received.path)?;
         if current.fingerprint != data.fingerprint {
             return Err(SnapshotError::Changed { file: received.path });
         }
         append_entries(applied, &restored, &received.entries)?;
+        current.gaps = applied.audit_log().gaps().to_vec();
         self.make_current(&received.path, current)?;
         let archived = applied.audit_log().advance_start(restored.audit_start.clone())?;
         archived.remove();
@@ -122,6 +131,26 @@ impl SnapshotStore {
         applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))?;
         let entries = self.dir.join(STAGED_ENTRIES);
         Ok(fs::remove_file(&entries).on(&entries)?)
+    }
+
+    /// Adds a fetched segment to the audit log, and durably shortens the gap. After a crash in
+    /// between, the node fetches the segment again.
+    pub(crate) fn add_segment(
+        &self,
+        applied: &AppliedState,
+        fetched: FetchedSegment,
+    ) -> Result<(), SnapshotError> {
+        // Without this lock, only apply changes the audit log, and apply leaves the gaps alone.
+        let _exclusive = self.lock_exclusive();
+        if !fetched.ends_one_of(applied.audit_log().gaps()) {
+            return Ok(());
+        }
+        // The kernel reports a failed sync only once, so the error must not count as transient.
+        let lasting = |error: FileError| FileError { source: Error::other(error.source), ..error };
+        fetched.rename().map_err(lasting)?;
+        applied.audit_log().fill(fetched);
+        let gaps = applied.audit_log().gaps().to_vec();
+        self.set_gaps(gaps)
     }
 }
 
@@ -132,19 +161,23 @@ fn append_entries(
     restored: &RestoredState,
     staged: &StagedEntries,
 ) -> Result<(), SnapshotError> {
-    let (mut at, mut position) = applied.read(|content| end_of(&content.state));
+    let mut position = applied.read(|content| content.state.segment());
     let mut audit_log = applied.audit_log();
+    let bytes_max = position.bytes_max;
+    let begin = |number, first| SegmentPosition { number, first, bytes: 0, bytes_max };
     let start = &restored.audit_start;
-    if at.size < start.head.size {
+    if audit_log.end() < start.head.size {
         // The entries in between are archived, so no member has them.
         audit_log.skip_to(start.clone())?;
-        at = ChainEnd::of(&start.head);
-        position = SegmentPosition { number: start.segment, first: at.size, bytes: 0, ..position };
+        position = begin(start.segment, start.head.size);
     }
-    staged.for_each(at.size, |entry| {
-        let hash = check_chain_entry(&at.hash, at.size, &entry)
+    if let Some(until) = staged.after_gap.as_ref().filter(|it| audit_log.end() < it.head.size) {
+        audit_log.leave_gap(until.clone())?;
+        position = begin(until.segment, until.head.size);
+    }
+    staged.for_each(audit_log.end(), |entry| {
+        check_chain_entry(&audit_log.head().hash, audit_log.end(), &entry)
             .map_err(|_| SnapshotError::ChainMismatch)?;
-        at = ChainEnd { size: at.size + 1, hash };
         advance_position(&mut position, entry.index, (FRAME_OVERHEAD + entry.encoded_len()) as u64);
         audit_log.append(position.number, &entry)?;
         if audit_log.pending_bytes() >= WRITE_BYTES {
@@ -155,7 +188,7 @@ fn append_entries(
     audit_log.sync()?;
     // The segment position must match the position on the snapshot's creator. Otherwise segments
     // would begin at different entries on different nodes.
-    if (at, position) != end_of(&restored.state) {
+    if (audit_log.head(), position) != (restored.state.head(), restored.state.segment()) {
         return Err(SnapshotError::ChainMismatch);
     }
     Ok(())
@@ -163,10 +196,6 @@ fn append_entries(
 
 /// The size of one write of fetched chain entries.
 const WRITE_BYTES: usize = 1 << 20;
-
-fn end_of(state: &State) -> (ChainEnd, SegmentPosition) {
-    (ChainEnd::of(state.head()), state.segment())
-}
 
 /// Advances `position` by one chain entry, like the store's apply. The caller checks the result
 /// against the snapshot.

@@ -11,12 +11,12 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-use conclave_audit::check_chain_entry;
 use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD, Reader, encode_frame};
+use conclave_audit::{Head, check_chain_entry};
 use conclave_proto::audit::ChainEntry;
 
 use super::error::SnapshotError;
-use crate::audit_log::ChainEnd;
+use crate::audit_log::ChainPosition;
 use crate::disk::{OnFile, create_file};
 
 pub(super) const STAGED_ENTRIES: &str = "entries.tmp";
@@ -26,8 +26,8 @@ pub(crate) struct EntryStager {
     path: PathBuf,
     file: BufWriter<File>,
     first: u64,
-    at: ChainEnd,
-    target: ChainEnd,
+    at: Head,
+    target: Head,
 }
 
 /// The complete staging file.
@@ -35,14 +35,12 @@ pub(crate) struct StagedEntries {
     path: PathBuf,
     first: u64,
     end: u64,
+    /// The start of the snapshot's newest segment, if the entries begin there and leave a gap.
+    pub(super) after_gap: Option<ChainPosition>,
 }
 
 impl EntryStager {
-    pub(super) fn create(
-        dir: &Path,
-        from: ChainEnd,
-        target: ChainEnd,
-    ) -> Result<Self, SnapshotError> {
+    pub(super) fn create(dir: &Path, from: Head, target: Head) -> Result<Self, SnapshotError> {
         let path = dir.join(STAGED_ENTRIES);
         let file = BufWriter::new(create_file(&path).on(&path)?);
         Ok(Self { path, file, first: from.size, at: from, target })
@@ -58,12 +56,12 @@ impl EntryStager {
     pub(crate) fn push(&mut self, entry: &ChainEntry) -> Result<(), SnapshotError> {
         let hash = check_chain_entry(&self.at.hash, self.at.size, entry)
             .map_err(|_| SnapshotError::ChainMismatch)?;
-        let next = ChainEnd { size: self.at.size + 1, hash };
-        if next.size > self.target.size || (next.size == self.target.size && next != self.target) {
+        let size = self.at.size + 1;
+        if size > self.target.size || (size == self.target.size && hash != self.target.hash) {
             return Err(SnapshotError::ChainMismatch);
         }
         self.file.write_all(&encode_frame(entry)).on(&self.path)?;
-        self.at = next;
+        self.at.append_hash(hash);
         Ok(())
     }
 
@@ -73,11 +71,16 @@ impl EntryStager {
             return Err(SnapshotError::ChainMismatch);
         }
         self.file.flush().on(&self.path)?;
-        Ok(StagedEntries { path: self.path, first: self.first, end: self.at.size })
+        Ok(StagedEntries { path: self.path, first: self.first, end: self.at.size, after_gap: None })
     }
 }
 
 impl StagedEntries {
+    /// Lets the install skip the entries before `start`, where the staged entries must begin.
+    pub(crate) fn after_gap(self, start: ChainPosition) -> Self {
+        Self { after_gap: Some(start), ..self }
+    }
+
     /// Passes the entries to `take` in order, beginning with index `from`.
     pub(super) fn for_each(
         &self,

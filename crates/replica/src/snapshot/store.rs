@@ -4,6 +4,9 @@
 //! index>-<MAC>.snap`. The MAC uses the node's *disk key*, which is unknown at the start. So `open`
 //! verifies only the content, and `is_authentic` checks the MAC later.
 //!
+//! While the audit log has gaps, the name also refers to the list of the gaps, and the MAC covers
+//! the list: see `gaps`.
+//!
 //! The store keeps the `Fingerprint` (length and SHA-256) of the verified file in memory. Later
 //! reads compare with the fingerprint, because an attacker may change the file while the node runs.
 
@@ -17,10 +20,14 @@ use conclave_store::{AuditStart, Restorer};
 
 use super::error::SnapshotError;
 use super::file::{Fingerprint, SnapshotReader};
+use super::gaps;
 use super::staging::StagedEntries;
+use crate::audit_log::Gap;
 use crate::codec;
 use crate::config::ReplicaConfig;
-use crate::disk::{DiskMac, FileError, OnFile, create_dir, open_file, snapshot_mac, sync_dir};
+use crate::disk::{
+    DiskMac, FileError, OnFile, create_dir, open_file, partial_snapshot_mac, snapshot_mac, sync_dir,
+};
 use crate::state_machine::{Record, RestoredState};
 use crate::types::{Leader, PeerNode, RaftId, SnapshotMeta};
 
@@ -81,6 +88,8 @@ pub(crate) struct CheckedSnapshot {
     pub(super) meta: SnapshotMeta,
     pub(super) path: PathBuf,
     pub(super) fingerprint: Fingerprint,
+    /// The audit entries that this node lacks.
+    pub(super) gaps: Vec<Gap>,
 }
 
 impl CheckedSnapshot {
@@ -90,9 +99,13 @@ impl CheckedSnapshot {
 
     /// The name contains the MAC, so that the file and its MAC appear atomically.
     fn file_name(&self, key: Option<&Key>) -> String {
-        let tag = key.map(|key| hex::encode(snapshot_mac(key, &self.fingerprint.sha256)));
-        let tag = tag.map(|tag| format!("-{tag}")).unwrap_or_default();
-        format!("{:016x}{tag}.snap", self.index())
+        let sha256 = &self.fingerprint.sha256;
+        let tag = key.map(|key| match self.gaps.is_empty() {
+            true => snapshot_mac(key, sha256),
+            false => partial_snapshot_mac(key, sha256, &Gap::encode_all(&self.gaps)),
+        });
+        let tag = tag.map(|tag| format!("-{}", hex::encode(tag))).unwrap_or_default();
+        format!("{:016x}{tag}{}.snap", self.index(), gaps::name_suffix(&self.gaps))
     }
 
     /// Whether the file was written under `key`.
@@ -164,6 +177,18 @@ impl SnapshotStore {
         self.current().as_ref().map(CheckedSnapshot::index)
     }
 
+    /// Whether there is a snapshot from before `node` became a member.
+    pub(crate) fn predates(&self, node: RaftId) -> bool {
+        let lacks =
+            |it: &CheckedSnapshot| it.meta.last_membership.membership().get_node(&node).is_none();
+        self.current().as_ref().is_some_and(lacks)
+    }
+
+    /// Whether the current snapshot names gaps of the audit log.
+    pub(crate) fn has_gaps(&self) -> bool {
+        self.current().as_ref().is_some_and(|current| !current.gaps.is_empty())
+    }
+
     /// The records of the current snapshot. Empty without a snapshot.
     pub(crate) fn records(
         &self,
@@ -197,9 +222,11 @@ impl SnapshotStore {
             return Err(SnapshotError::IndexMismatch { file: path.to_owned() });
         }
         let fingerprint = records.reader.fingerprint();
-        let current = CheckedSnapshot { meta: meta.clone(), path: path.to_owned(), fingerprint };
+        let audit_gaps = gaps::read(path)?;
+        let (path, gaps) = (path.to_owned(), audit_gaps.clone());
+        let current = CheckedSnapshot { meta: meta.clone(), path, fingerprint, gaps };
         let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
-        Ok((RestoredState { state, last_applied, membership, audit_start }, current))
+        Ok((RestoredState { state, last_applied, membership, audit_start, audit_gaps }, current))
     }
 
     /// Reads a checked file again. If the file has changed, the last item is an error.
@@ -229,6 +256,7 @@ impl SnapshotStore {
         temp_path: &Path,
         mut current: CheckedSnapshot,
     ) -> Result<(), SnapshotError> {
+        gaps::write(&self.dir, &current.gaps)?;
         let mut slot = self.current();
         if slot.as_ref().is_some_and(|existing| existing.index() >= current.index()) {
             return Ok(fs::remove_file(temp_path).on(temp_path)?);
@@ -238,6 +266,21 @@ impl SnapshotStore {
         sync_dir(&self.dir).on(&self.dir)?;
         *slot = Some(current);
         drop(slot);
+        self.remove_others()
+    }
+
+    /// Durably replaces the gaps that the current snapshot names. The caller must hold
+    /// [`Self::lock_exclusive`], and the entries outside `gaps` must be durable.
+    pub(super) fn set_gaps(&self, gaps: Vec<Gap>) -> Result<(), SnapshotError> {
+        gaps::write(&self.dir, &gaps)?;
+        let mut slot = self.current();
+        let Some(current) = slot.as_mut() else { return Ok(()) };
+        let mut next = CheckedSnapshot { gaps, ..current.clone() };
+        next.path = self.dir.join(next.file_name(self.mac.key().as_deref()));
+        fs::rename(&current.path, &next.path).on(&next.path)?;
+        *current = next;
+        drop(slot);
+        sync_dir(&self.dir).on(&self.dir)?;
         self.remove_others()
     }
 
@@ -251,13 +294,15 @@ impl SnapshotStore {
         sync_dir(&self.dir).on(&self.dir)
     }
 
-    /// Removes all snapshots except the current snapshot. Compares indexes and not names, because
-    /// `update_mac` can rename the current snapshot at any time.
+    /// Removes all snapshots and lists of gaps except the current ones. Compares indexes and not
+    /// names, because `update_mac` can rename the current snapshot at any time.
     fn remove_others(&self) -> Result<(), SnapshotError> {
-        let Some(keep) = self.index() else { return Ok(()) };
+        let Some(keep) = self.current().clone() else { return Ok(()) };
         for entry in fs::read_dir(&self.dir).on(&self.dir)? {
             let path = entry.on(&self.dir)?.path();
-            if index_of(&path).is_some_and(|index| index != keep) {
+            if index_of(&path).is_some_and(|index| index != keep.index())
+                || gaps::is_other_list(&path, &keep.gaps)
+            {
                 fs::remove_file(&path).on(&path)?;
             }
         }

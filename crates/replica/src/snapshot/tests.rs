@@ -35,7 +35,8 @@ fn only_the_received_file_is_installed() {
     let mut incoming = store.receive().unwrap();
     incoming.write(&sent).unwrap();
     let received = store.finish_receive(incoming).unwrap();
-    let entries = store.stage_entries(received.chain_end, received.chain_end).unwrap();
+    let end = &received.chain_end;
+    let entries = store.stage_entries(end.clone(), end.clone()).unwrap();
     let received = received.with_entries(entries.finish().unwrap()).unwrap();
     fs::write(store.dir.join(RECEIVING), forged).unwrap();
     let installed = store.install(&fixture.applied, received.snapshot);

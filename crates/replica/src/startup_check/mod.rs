@@ -7,11 +7,7 @@
 //! 2. [`state`]: a majority of the voters must have the same state at a new *checkpoint*, a log
 //!    entry at which every replica notes the digests of its state. Then the node serves. Later
 //!    checkpoints are compared too.
-//!
-//! From the start of the process, [`audit`] verifies the older files of the audit log in the
-//! background.
 
-mod audit;
 mod disk;
 mod state;
 mod voters;
@@ -27,7 +23,6 @@ use crate::rollback::DiskPosition;
 use crate::tasks::run_blocking;
 use crate::types::Types;
 
-pub(crate) use self::audit::{stop_if_damaged, verify_audit_files};
 pub(crate) use self::state::propose_checkpoint;
 
 /// How often the disk positions seen from the other nodes are written to the disk.

@@ -24,7 +24,9 @@ use super::error::{ApplyError, RecordError};
 use super::index::{BlobIndex, IndexBatch};
 use super::recent::RecentEntries;
 use super::view::AppliedView;
-use crate::audit_log::{AuditLog, AuditLogError};
+use crate::audit_log::{
+    AuditLog, AuditLogError, CHAIN_ENTRIES_PER_READ_MAX, HistoryStatus, PublishedStatus, open_gaps,
+};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
@@ -34,10 +36,14 @@ use crate::types::{ApplyReply, Entry, LogId, StoredMembership};
 /// voters request for comparison.
 pub(crate) const CHECKPOINTS_KEPT: usize = 64;
 
+/// A read verifies at most this many files by itself, and leaves more to the background scrub.
+const FILES_VERIFIED_BY_READ_MAX: usize = 3;
+
 /// The applied state, shared by apply, readers and the snapshot builder.
 pub(crate) struct AppliedState {
     pub(super) content: RwLock<AppliedContent>,
     audit_log: Mutex<AuditLog>,
+    history: PublishedStatus,
     recent_entries: Mutex<RecentEntries>,
     applied_index: watch::Sender<u64>,
     checkpoints: Mutex<VecDeque<StateCheckpoint>>,
@@ -71,9 +77,10 @@ impl AppliedState {
         clock: Arc<ClusterClock>,
         counters: Arc<Counters>,
     ) -> Result<Self, ApplyError> {
-        let end = restored.chain_end();
-        let RestoredState { state, last_applied, membership, audit_start } = restored;
-        let audit_log = AuditLog::open(&config.audit_dir(), config.domain_id, audit_start, end)?;
+        let RestoredState { state, last_applied, membership, audit_start, audit_gaps } = restored;
+        let (dir, domain) = (config.audit_dir(), config.domain_id);
+        let gaps = open_gaps(&dir, domain, &audit_start, audit_gaps);
+        let audit_log = AuditLog::open(&dir, domain, audit_start, gaps, state.head())?;
         let applied_index = watch::Sender::new(state.applied().0);
         let index = BlobIndex::create(&config.index_dir)?;
         Ok(Self {
@@ -84,6 +91,7 @@ impl AppliedState {
                 index,
                 pre_images: None,
             }),
+            history: audit_log.published_status(),
             audit_log: Mutex::new(audit_log),
             recent_entries: Mutex::default(),
             applied_index,
@@ -116,8 +124,39 @@ impl AppliedState {
         if end > have {
             return Err(AuditLogError::Absent { first, end, have });
         }
-        let plan = self.audit_log().plan_verified(first, end)?;
-        plan.run()
+        loop {
+            let plan = self.audit_log().plan_verified(first, end);
+            match plan {
+                Err(AuditLogError::Unchecked) => {
+                    self.verify_files(first, end.min(first + CHAIN_ENTRIES_PER_READ_MAX))?;
+                }
+                plan => return plan?.run(),
+            }
+        }
+    }
+
+    /// Verifies the files with the entries `first..end`, ahead of the background scrub.
+    ///
+    /// # Errors
+    /// [`AuditLogError::Unchecked`] if the next trusted hashes are many files apart.
+    pub(crate) fn verify_files(&self, first: u64, end: u64) -> Result<(), AuditLogError> {
+        loop {
+            let Some(mut scrub) = self.audit_log().scrub_for(first, end) else { return Ok(()) };
+            if scrub.files() > FILES_VERIFIED_BY_READ_MAX {
+                return Err(AuditLogError::Unchecked);
+            }
+            let (result, mut audit_log) = (scrub.run(), self.audit_log());
+            match result {
+                Ok(verified) => audit_log.finish_scrub(verified),
+                Err(error) if audit_log.is_current(&scrub) => return Err(error),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// How much of the audit history this node has. Never waits for the files.
+    pub(crate) fn history(&self) -> HistoryStatus {
+        self.history.get()
     }
 
     pub(crate) fn take_recent_chain_entries(&self, range: Range<u64>) -> Option<Vec<ChainEntry>> {

@@ -12,7 +12,7 @@ use conclave_store::{AuditStart, RecordId, State};
 
 use super::error::{ApplyError, RecordError};
 use super::index::{BlobIndex, IndexBatch, IndexError};
-use crate::audit_log::ChainEnd;
+use crate::audit_log::Gap;
 use crate::config::ReplicaConfig;
 use crate::types::{LogId, StoredMembership};
 
@@ -38,6 +38,8 @@ pub(crate) struct RestoredState {
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
     pub(crate) audit_start: AuditStart,
+    /// The audit entries that the snapshot's node lacked. Empty for a received snapshot.
+    pub(crate) audit_gaps: Vec<Gap>,
 }
 
 impl RestoredState {
@@ -48,11 +50,8 @@ impl RestoredState {
             last_applied: None,
             membership: StoredMembership::default(),
             audit_start: AuditStart::genesis(&config.domain_id),
+            audit_gaps: Vec::new(),
         }
-    }
-
-    pub(crate) fn chain_end(&self) -> ChainEnd {
-        ChainEnd::of(self.state.head())
     }
 }
 

@@ -27,7 +27,7 @@ fn record_of(cluster: &Cluster, id: u64) -> Option<String> {
     Some(String::from_utf8(blob.to_vec()).unwrap())
 }
 
-async fn add_learners(cluster: &mut Cluster, via: u64, ids: &[u64]) {
+pub(super) async fn add_learners(cluster: &mut Cluster, via: u64, ids: &[u64]) {
     for id in ids {
         if !cluster.nodes.contains_key(id) {
             cluster.start(*id).await;
@@ -40,7 +40,7 @@ async fn add_learners(cluster: &mut Cluster, via: u64, ids: &[u64]) {
     }
 }
 
-async fn change_voters(cluster: &Cluster, via: u64, voters: &[u64], text: &str) -> u64 {
+pub(super) async fn change_voters(cluster: &Cluster, via: u64, voters: &[u64], text: &str) -> u64 {
     eventually("the voters change", async || {
         match cluster.node(via).change_members(voters, change(text), &BTreeMap::new(), soon()).await
         {

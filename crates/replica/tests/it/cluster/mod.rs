@@ -6,6 +6,7 @@ mod disk;
 mod distance;
 mod elections;
 mod fence;
+mod history;
 mod membership;
 mod replication_stream;
 mod restart;

@@ -35,7 +35,8 @@ pub struct Cluster {
     pub links: Arc<Links>,
     pub nodes: BTreeMap<u64, Node>,
     addresses: BTreeMap<u64, SocketAddr>,
-    tweak: Tweak,
+    /// Applies to each later start of a node.
+    pub tweak: Tweak,
 }
 
 impl Cluster {

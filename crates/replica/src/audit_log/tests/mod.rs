@@ -1,26 +1,30 @@
 //! Tests of truncation, segment changes, reads and damage detection.
 
+mod gaps;
+
 use std::fs::{self, File};
 use std::path::Path;
 
 use conclave_audit::{ChainFields, DomainId, Head, segment};
+use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 use conclave_store::AuditStart;
 
-use super::error::AuditLogError;
-use super::files::AuditLog;
-use super::layout::{ChainEnd, segment_path};
+use crate::audit_log::boundaries::BoundaryFile;
+use crate::audit_log::error::AuditLogError;
+use crate::audit_log::files::AuditLog;
+use crate::audit_log::layout::segment_path;
 
 const DOMAIN: DomainId = [7; 16];
 
 /// A chain of `count` entries, and the chain end of each prefix.
-fn chain(count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
+fn chain(count: u64) -> (Vec<ChainEntry>, Vec<Head>) {
     chain_of(1, count)
 }
 
-fn chain_of(byte: u8, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
+fn chain_of(byte: u8, count: u64) -> (Vec<ChainEntry>, Vec<Head>) {
     let mut head = Head::genesis(&DOMAIN);
-    let mut ends = vec![ChainEnd { size: 0, hash: head.hash }];
+    let mut ends = vec![head.clone()];
     let mut entries = Vec::new();
     for index in 0..count {
         let mut entry = ChainEntry {
@@ -35,14 +39,14 @@ fn chain_of(byte: u8, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
             ..ChainEntry::default()
         };
         entry.hash = head.append(&ChainFields::from_proto(&entry).unwrap()).to_vec();
-        ends.push(ChainEnd { size: head.size, hash: head.hash });
+        ends.push(head.clone());
         entries.push(entry);
     }
     (entries, ends)
 }
 
-fn open(dir: &Path, keep: ChainEnd) -> Result<AuditLog, AuditLogError> {
-    AuditLog::open(dir, DOMAIN, AuditStart::genesis(&DOMAIN), keep)
+fn open(dir: &Path, keep: &Head) -> Result<AuditLog, AuditLogError> {
+    AuditLog::open(dir, DOMAIN, AuditStart::genesis(&DOMAIN), Vec::new(), keep)
 }
 
 /// Writes ten entries per segment.
@@ -57,9 +61,9 @@ fn read(audit_log: &AuditLog, first: u64, end: u64) -> Vec<ChainEntry> {
     audit_log.plan(first, end).unwrap().run().unwrap()
 }
 
-fn written(dir: &Path, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
+fn written(dir: &Path, count: u64) -> (Vec<ChainEntry>, Vec<Head>) {
     let (entries, ends) = chain(count);
-    let mut audit_log = open(dir, ends[0]).unwrap();
+    let mut audit_log = open(dir, &ends[0]).unwrap();
     write(&mut audit_log, &entries);
     assert_eq!(read(&audit_log, 0, count), entries);
     (entries, ends)
@@ -70,7 +74,7 @@ fn written(dir: &Path, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
 fn complete_entries_are_readable_before_a_partly_written_entry() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 5);
-    let audit_log = open(dir.path(), ends[5]).unwrap();
+    let audit_log = open(dir.path(), &ends[5]).unwrap();
     let file = File::options().write(true).open(segment_path(dir.path(), 1)).unwrap();
     file.set_len(file.metadata().unwrap().len() - 9).unwrap();
     assert_eq!(read(&audit_log, 0, 4), &entries[..4]);
@@ -81,7 +85,7 @@ fn complete_entries_are_readable_before_a_partly_written_entry() {
 fn reads_any_range_across_segments() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 205);
-    let audit_log = open(dir.path(), ends[205]).unwrap();
+    let audit_log = open(dir.path(), &ends[205]).unwrap();
     for (first, end) in [(0, 0), (0, 1), (9, 11), (63, 66), (100, 205), (204, 205), (205, 205)] {
         assert_eq!(read(&audit_log, first, end), &entries[first as usize..end as usize]);
     }
@@ -93,7 +97,7 @@ fn cut_back_to_the_snapshot_and_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 35);
     for keep in [35, 34, 30, 21, 20, 1, 0] {
-        let mut audit_log = open(dir.path(), ends[keep]).unwrap();
+        let mut audit_log = open(dir.path(), &ends[keep]).unwrap();
         assert_eq!(audit_log.end(), keep as u64);
         write(&mut audit_log, &entries[keep..]);
         assert_eq!(read(&audit_log, 0, 35), entries);
@@ -104,8 +108,8 @@ fn cut_back_to_the_snapshot_and_written_again() {
 fn the_snapshot_of_another_history_cuts_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 15);
-    assert!(matches!(open(dir.path(), chain_of(2, 5).1[5]), Err(AuditLogError::Differs { .. })));
-    assert_eq!(open(dir.path(), ends[15]).unwrap().scrub().run(|| true).map(drop).ok(), Some(()));
+    assert!(matches!(open(dir.path(), &chain_of(2, 5).1[5]), Err(AuditLogError::Differs { .. })));
+    assert_eq!(open(dir.path(), &ends[15]).unwrap().verify_all().ok(), Some(()));
 }
 
 #[test]
@@ -115,13 +119,13 @@ fn a_torn_end_beyond_the_snapshot_is_cut() {
     let file = segment_path(dir.path(), 2);
     let bytes = fs::read(&file).unwrap();
     fs::write(&file, &bytes[..bytes.len() - 3]).unwrap();
-    assert_eq!(open(dir.path(), ends[14]).unwrap().end(), 14);
+    assert_eq!(open(dir.path(), &ends[14]).unwrap().end(), 14);
 }
 
 /// Runs all checks of a start.
-fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, AuditLogError> {
+fn open_and_scrub(dir: &Path, keep: &Head) -> Result<AuditLog, AuditLogError> {
     let mut audit_log = open(dir, keep)?;
-    audit_log.finish_scrub(audit_log.scrub().run(|| true)?);
+    audit_log.verify_all()?;
     Ok(audit_log)
 }
 
@@ -129,11 +133,11 @@ fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, AuditLogError>
 fn older_files_are_read_on_trust_and_scrubbed_after() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 205);
-    let unread = open(dir.path(), ends[205]).unwrap();
-    assert_eq!(unread.scrub().files(), 20);
+    let unread = open(dir.path(), &ends[205]).unwrap();
+    assert_eq!(unread.published_status().get().unverified_entries, 201);
     assert_eq!(read(&unread, 37, 62), &entries[37..62]);
-    let checked = open_and_scrub(dir.path(), ends[205]).unwrap();
-    assert_eq!(checked.scrub().files(), 0);
+    let checked = open_and_scrub(dir.path(), &ends[205]).unwrap();
+    assert_eq!(checked.published_status().get().unverified_entries, 0);
     assert_eq!(read(&checked, 37, 62), &entries[37..62]);
 }
 
@@ -149,23 +153,23 @@ fn damage_below_the_snapshot_is_found() {
             let mut flipped = bytes.clone();
             flipped[place] ^= 1;
             fs::write(&file, flipped).unwrap();
-            let found = open_and_scrub(dir.path(), ends[35]);
+            let found = open_and_scrub(dir.path(), &ends[35]);
             assert!(found.is_err(), "byte {place} of file {number}");
         }
         // Cut short below the snapshot, or gone.
         fs::write(&file, &bytes[..bytes.len() - 3]).unwrap();
-        assert!(open_and_scrub(dir.path(), ends[35]).is_err());
+        assert!(open_and_scrub(dir.path(), &ends[35]).is_err());
         fs::remove_file(&file).unwrap();
         assert!(matches!(
-            open(dir.path(), ends[35]),
+            open(dir.path(), &ends[35]),
             Err(AuditLogError::Differs { named: 35, .. })
         ));
         fs::write(&file, &bytes).unwrap();
     }
     // Another history of the same length.
-    let other = ChainEnd { hash: [0; 32], ..ends[35] };
+    let other = &chain_of(2, 35).1[35];
     assert!(matches!(open(dir.path(), other), Err(AuditLogError::Differs { found: 35, .. })));
-    assert!(open_and_scrub(dir.path(), ends[35]).is_ok());
+    assert!(open_and_scrub(dir.path(), &ends[35]).is_ok());
 }
 
 #[test]
@@ -177,7 +181,7 @@ fn files_of_two_histories_do_not_join() {
     bytes.extend(chain_of(2, 10).0.iter().flat_map(segment::encode_frame));
     fs::write(&first, bytes).unwrap();
     assert!(matches!(
-        open_and_scrub(dir.path(), ends[25]),
+        open_and_scrub(dir.path(), &ends[25]),
         Err(AuditLogError::Chain { file, .. }) if file == segment_path(dir.path(), 2)
     ));
 }
@@ -186,9 +190,9 @@ fn files_of_two_histories_do_not_join() {
 fn verified_reads_cover_any_range_after_the_scrub() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 600);
-    let unchecked = open(dir.path(), ends[305]).unwrap();
+    let unchecked = open(dir.path(), &ends[305]).unwrap();
     assert!(matches!(unchecked.plan_verified(300, 305), Err(AuditLogError::Unchecked)));
-    let mut audit_log = open_and_scrub(dir.path(), ends[305]).unwrap();
+    let mut audit_log = open_and_scrub(dir.path(), &ends[305]).unwrap();
     write(&mut audit_log, &entries[305..]);
     let edges = [0, 1, 10, 255, 256, 257, 300, 301, 305, 306, 512, 599, 600];
     for first in edges {
@@ -204,10 +208,10 @@ fn verified_reads_cover_any_range_after_the_scrub() {
 fn a_history_that_changes_after_the_start_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 25);
-    let unchecked = open(dir.path(), ends[25]).unwrap();
-    let checked = open_and_scrub(dir.path(), ends[25]).unwrap();
-    write(&mut open(dir.path(), ends[0]).unwrap(), &chain_of(2, 25).0);
-    assert!(matches!(unchecked.scrub().run(|| true), Err(AuditLogError::Changed { .. })));
+    let mut unchecked = open(dir.path(), &ends[25]).unwrap();
+    let checked = open_and_scrub(dir.path(), &ends[25]).unwrap();
+    write(&mut open(dir.path(), &ends[0]).unwrap(), &chain_of(2, 25).0);
+    assert!(matches!(unchecked.verify_all(), Err(AuditLogError::Changed { .. })));
     for first in 0..25 {
         let read = checked.plan_verified(first, first + 1).unwrap().run();
         assert!(matches!(read, Err(AuditLogError::Changed { .. })));
@@ -228,14 +232,14 @@ fn archived_segments_leave_and_the_rest_stays_verified() {
     for (segment, is_scrubbed) in [(2, false), (4, false), (5, false), (2, true), (5, true)] {
         let dir = tempfile::tempdir().unwrap();
         let (entries, ends) = chain(45);
-        write(&mut open(dir.path(), ends[0]).unwrap(), &entries[..35]);
+        write(&mut open(dir.path(), &ends[0]).unwrap(), &entries[..35]);
         let opened = if is_scrubbed { open_and_scrub } else { open };
-        let mut audit_log = opened(dir.path(), ends[35]).unwrap();
+        let mut audit_log = opened(dir.path(), &ends[35]).unwrap();
         write(&mut audit_log, &entries[35..]);
         let start = start_at(&entries, segment);
         let first = start.head.size;
         audit_log.advance_start(start).unwrap().remove();
-        audit_log.finish_scrub(audit_log.scrub().run(|| true).unwrap());
+        audit_log.verify_all().unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count() as u64, 6 - segment);
         let kept = audit_log.plan_verified(first, 45).unwrap().run().unwrap();
         assert_eq!(kept, &entries[first as usize..]);
@@ -249,7 +253,7 @@ fn a_start_finishes_an_archiving_and_finds_any_other_missing_segment() {
     let (entries, ends) = written(dir.path(), 45);
     let start = start_at(&entries, 3);
     let reopen = |start: &AuditStart| {
-        AuditLog::open(dir.path(), DOMAIN, start.clone(), ends[45])?.scrub().run(|| true).map(drop)
+        AuditLog::open(dir.path(), DOMAIN, start.clone(), Vec::new(), &ends[45])?.verify_all()
     };
     // A crash interrupts the removal.
     fs::remove_file(segment_path(dir.path(), 1)).unwrap();
@@ -266,16 +270,46 @@ fn a_skip_over_archived_entries_counts_only_with_its_snapshot() {
     for segment in [3, 5] {
         let dir = tempfile::tempdir().unwrap();
         let (entries, ends) = chain(55);
-        let mut audit_log = open(dir.path(), ends[0]).unwrap();
+        let mut audit_log = open(dir.path(), &ends[0]).unwrap();
         write(&mut audit_log, &entries[..15]);
         let start = start_at(&entries, segment);
         let first = start.head.size;
         audit_log.skip_to(start).unwrap();
         write(&mut audit_log, &entries[first as usize..]);
         assert_eq!(read(&audit_log, first, 55), &entries[first as usize..]);
-        assert_eq!(read(&open_and_scrub(dir.path(), ends[15]).unwrap(), 0, 15), &entries[..15]);
+        assert_eq!(read(&open_and_scrub(dir.path(), &ends[15]).unwrap(), 0, 15), &entries[..15]);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     }
+}
+
+#[test]
+fn saved_boundaries_let_each_file_be_verified_alone_and_count_only_under_their_key() {
+    let (dir, key) = (tempfile::tempdir().unwrap(), Key::generate(&mut SystemEntropy));
+    let (entries, ends) = written(dir.path(), 95);
+    let file = BoundaryFile::in_dir(dir.path());
+    file.save(&open_and_scrub(dir.path(), &ends[95]).unwrap().boundaries(), Some(&key)).unwrap();
+    assert!(file.load(None).is_empty());
+    assert!(file.load(Some(&Key::generate(&mut SystemEntropy))).is_empty());
+
+    let mut audit_log = open(dir.path(), &ends[95]).unwrap();
+    assert_eq!(audit_log.scrub_for(42, 43).unwrap().files(), 10);
+    audit_log.adopt_boundaries(file.load(Some(&key)));
+    let mut scrub = audit_log.scrub_for(42, 43).unwrap();
+    assert_eq!(scrub.files(), 1);
+    audit_log.finish_scrub(scrub.run().unwrap());
+    assert_eq!(audit_log.plan_verified(42, 50).unwrap().run().unwrap(), &entries[42..50]);
+    assert!(matches!(audit_log.plan_verified(42, 51), Err(AuditLogError::Unchecked)));
+
+    // A valid chain from the right boundary, with one other entry.
+    let (mut head, mut forged) = (ends[20].clone(), entries[20..30].to_vec());
+    forged[9].time_ms += 1;
+    let mut bytes = fs::read(segment_path(dir.path(), 3)).unwrap()[..segment::HEADER_LEN].to_vec();
+    for entry in &mut forged {
+        entry.hash = head.append(&ChainFields::from_proto(entry).unwrap()).to_vec();
+        bytes.extend(segment::encode_frame(entry));
+    }
+    fs::write(segment_path(dir.path(), 3), bytes).unwrap();
+    assert!(matches!(audit_log.verify_all(), Err(AuditLogError::Changed { first: 20, end: 30 })));
 }
 
 /// An in-memory file system with a limited number of files.
@@ -318,7 +352,7 @@ impl Drop for SmallDisk {
 fn a_new_segment_waits_for_disk_space() {
     let Some(disk) = SmallDisk::mounted(2) else { return };
     let (entries, ends) = chain(45);
-    let mut audit_log = open(disk.0.path(), ends[0]).unwrap();
+    let mut audit_log = open(disk.0.path(), &ends[0]).unwrap();
     write(&mut audit_log, &entries[..15]);
     write(&mut audit_log, &entries[15..35]);
     assert!(audit_log.pending_bytes() > 0, "the disk was to be full");
@@ -332,6 +366,6 @@ fn a_new_segment_waits_for_disk_space() {
     assert_eq!(read(&audit_log, 0, 45), entries);
     audit_log.sync().unwrap();
     drop(audit_log);
-    let audit_log = open(disk.0.path(), ends[45]).unwrap();
+    let audit_log = open(disk.0.path(), &ends[45]).unwrap();
     assert_eq!(read(&audit_log, 0, 45), entries);
 }

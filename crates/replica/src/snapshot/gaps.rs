@@ -1,0 +1,60 @@
+//! The list of the audit entries that a node has yet to fetch: the *gaps* of its audit log.
+//!
+//! The list is a file beside the snapshot, and the snapshot's name ends with the list's digest. So
+//! a single rename makes a snapshot and its gaps current, and the snapshot's MAC covers the gaps.
+//! Nobody without the disk key can pass a deleted segment off as a gap.
+
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+
+use conclave_crypto::sha256;
+
+use super::error::SnapshotError;
+use crate::audit_log::Gap;
+use crate::disk::{FileError, OnFile, create_file, open_file, sync_dir};
+
+const EXTENSION: &str = "gaps";
+/// Separates the digest from the rest of a snapshot's name.
+const NAME_MARK: &str = "-gaps-";
+/// A gap takes about a kilobyte, and a node rarely has two.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The end of the name of a snapshot with these gaps, before the extension.
+pub(super) fn name_suffix(gaps: &[Gap]) -> String {
+    if gaps.is_empty() { String::new() } else { format!("{NAME_MARK}{}", digest(gaps)) }
+}
+
+/// The gaps that the name of `snapshot` refers to.
+pub(super) fn read(snapshot: &Path) -> Result<Vec<Gap>, SnapshotError> {
+    let stem = snapshot.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
+    let Some((_, named)) = stem.rsplit_once(NAME_MARK) else { return Ok(Vec::new()) };
+    let (file, mut bytes) = (snapshot.with_file_name(file_name(named)), Vec::new());
+    open_file(&file).and_then(|it| it.take(FILE_BYTES_MAX).read_to_end(&mut bytes)).on(&file)?;
+    Gap::decode_all(&bytes).filter(|gaps| digest(gaps) == named).ok_or(SnapshotError::Gaps { file })
+}
+
+/// Makes the list durable in `dir`. The current snapshot may refer to the same list, so the file is
+/// replaced atomically.
+pub(super) fn write(dir: &Path, gaps: &[Gap]) -> Result<(), FileError> {
+    if gaps.is_empty() {
+        return Ok(());
+    }
+    let (temp_path, path) = (dir.join("gaps.tmp"), dir.join(file_name(&digest(gaps))));
+    let mut file = create_file(&temp_path).on(&temp_path)?;
+    file.write_all(&Gap::encode_all(gaps)).and_then(|()| file.sync_all()).on(&temp_path)?;
+    std::fs::rename(&temp_path, &path).on(&path)?;
+    sync_dir(dir).on(dir)
+}
+
+/// Whether `path` is a list of other gaps than `gaps`.
+pub(super) fn is_other_list(path: &Path, gaps: &[Gap]) -> bool {
+    path.extension() == Some(EXTENSION.as_ref()) && !path.ends_with(file_name(&digest(gaps)))
+}
+
+fn file_name(digest: &str) -> PathBuf {
+    format!("{digest}.{EXTENSION}").into()
+}
+
+fn digest(gaps: &[Gap]) -> String {
+    hex::encode(&sha256(&[&Gap::encode_all(gaps)])[..8])
+}
