@@ -302,6 +302,13 @@ groups:
 
   - name: conclave-audit
     rules:
+      - alert: ConclaveAuditHistoryPartial
+        expr: conclave_audit_missing_entries > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has yet to fetch older audit entries"
+          description: "The node answers no search and makes no backup. Keep the disks of the other nodes. If the number does not fall, `conclave doctor` names the cause."
       - alert: ConclaveAuditShippingFailing
         expr: max by (job, target) (conclave_audit_shipping_failing_seconds) > 300
         for: 1m

@@ -21,6 +21,7 @@
 //! | `drill` | rehearsed faults |
 //! | `membership` | init, adding and removing nodes, replacing operator shares |
 //! | `audit` | reading, shipping and archiving the audit log |
+//! | `audit_history` | the rules for a node without the older audit history |
 //! | `admin` | audited procedures, dealing root keys, draining |
 //! | `unseal` | from the stored share to an open node |
 //! | `execute`, `status` | committing requests and system events; the cluster status |
@@ -33,6 +34,7 @@
 
 mod admin;
 mod audit;
+mod audit_history;
 mod backup;
 mod certificates;
 mod config;

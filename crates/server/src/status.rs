@@ -32,6 +32,8 @@ const UNVERIFIED_WORD_BYTES_MAX: usize = 12;
 
 /// The status of this node, as reported to other nodes.
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
+    // Operators look here before a removal, so a new node must not seem complete for a moment.
+    hosted.report_history(&node.findings);
     let replica = hosted.replica.status();
     let has_quorum = hosted.replica.has_quorum();
     let checkpoint = hosted.replica.checkpoints().pop();

@@ -99,6 +99,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             "gets no acknowledgement from a target",
             "read the reason in the leader's log, and repair the target. The nodes keep the events",
         ),
+        FindingKind::AuditHistoryPartial => warning(
+            "nodes",
+            "has a partial audit history, and answers no search and makes no backup",
+            "wait, and keep the disks of the other nodes. If the number does not fall, see docs/guides/audit.md",
+        ),
         FindingKind::CacheDiskNearlyFull => warning(
             "disks",
             "has little space for its cache_dir",

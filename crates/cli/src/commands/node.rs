@@ -72,6 +72,10 @@ pub(crate) enum MemberCommand {
         /// Remove the node even if the domain then misses its survival goal.
         #[arg(long)]
         force: bool,
+        /// Remove the node even if no majority of the others has the complete audit history. The
+        /// audit log records what each of them lacks.
+        #[arg(long)]
+        accept_audit_loss: bool,
         #[command(flatten)]
         deal: DealArgs,
     },
@@ -106,6 +110,10 @@ pub(crate) enum MemberCommand {
         node: Member,
         #[command(flatten)]
         admission: AdmissionArgs,
+        /// Replace the node even if no majority of the others has the complete audit history. The
+        /// audit log records what each of them lacks.
+        #[arg(long)]
+        accept_audit_loss: bool,
     },
     /// Change the region of a node, or give a node its first region.
     ///
@@ -186,8 +194,13 @@ async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError>
                 app.wait("waiting for the cluster", pin_to_other_node(&client, &name)).await?;
             deal::run(app, &client, &deal, Some(&name)).await
         }
-        MemberCommand::Remove { name, force, .. } => {
-            let request = RemoveNodeRequest { name: name.to_string(), force, compromised: false };
+        MemberCommand::Remove { name, force, accept_audit_loss, .. } => {
+            let request = RemoveNodeRequest {
+                name: name.to_string(),
+                force,
+                compromised: false,
+                accept_audit_loss,
+            };
             let reply = app.wait("removing", client.remove_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
                 writeln!(out, "{name} is removed; stop it and wipe its data directory")
@@ -232,8 +245,12 @@ async fn call_cluster(app: &App, command: MemberCommand) -> Result<(), CliError>
             let json = json!({ "name": name.as_ref(), "drained": false });
             app.show(&with_meta(json, &reply), |out| writeln!(out, "{name} serves again"))
         }
-        MemberCommand::Replace { node, admission } => {
-            let request = AddNodesRequest { replace: true, ..admission.request_for(&[node])? };
+        MemberCommand::Replace { node, admission, accept_audit_loss } => {
+            let request = AddNodesRequest {
+                replace: true,
+                accept_audit_loss,
+                ..admission.request_for(&[node])?
+            };
             add(app, &client, request).await
         }
         MemberCommand::SetRegion { name, region, approvals, force } => {

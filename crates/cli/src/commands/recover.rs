@@ -53,12 +53,17 @@ pub(crate) struct RecoveryFlags {
     /// Add the region of this node's certificate to the allowed regions. The change is audited.
     #[arg(long, value_name = "REGION")]
     add_region: Option<RegionName>,
+    /// Go on although the node had not fetched the whole audit history. The domain gives up the
+    /// entries that `recover inspect` names, and the loss is audited.
+    #[arg(long)]
+    accept_audit_loss: bool,
 }
 
 impl RecoveryFlags {
     pub(crate) fn options(&self) -> RecoveryOptions {
-        let Self { hold_clients, finalize_upgrade, ref add_region } = *self;
-        RecoveryOptions { hold_clients, finalize_upgrade, add_region: add_region.clone() }
+        let Self { hold_clients, finalize_upgrade, ref add_region, accept_audit_loss } = *self;
+        let add_region = add_region.clone();
+        RecoveryOptions { hold_clients, finalize_upgrade, add_region, accept_audit_loss }
     }
 }
 
@@ -143,6 +148,7 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let summary = inspect(app, &source).await?;
     let options = args.flags.options();
     recovery::check_target(&args.config, &summary.terms, &options)?;
+    options.check_audit_loss(&summary)?;
     app.print_note(&to_text(&summary));
     if !args.yes {
         confirm(&summary.domain)?;
@@ -206,6 +212,17 @@ pub(crate) fn confirm(domain: &str) -> Result<(), CliError> {
     }
 }
 
+/// The line for a source whose node had not fetched the older audit history.
+pub(crate) fn describe_lost_audit(summary: &SourceSummary) -> Option<String> {
+    let lost = summary.lost_audit.as_ref()?;
+    Some(format!(
+        "The audit entries {} to {} are lost, because this node had not fetched them all. Only \
+         exports, backups and other disks may still have them.\n",
+        lost.start,
+        lost.end - 1
+    ))
+}
+
 fn to_text(summary: &SourceSummary) -> String {
     let SourceSummary { last_index, last_term, committed_index, .. } = summary;
     let operators = format!(
@@ -233,6 +250,8 @@ fn to_text(summary: &SourceSummary) -> String {
              were committed. Clients may have seen an unknown outcome for them.\n"
         ),
     };
+    let lost_audit = describe_lost_audit(summary).map(|text| format!("- {text}"));
+    let lost_audit = lost_audit.unwrap_or_default();
     format!(
         "{facts}\nWhat is lost, and what is uncertain:\n\
          - All changes committed after log entry {last_index} ({}) are lost, including created, \
@@ -240,7 +259,7 @@ fn to_text(summary: &SourceSummary) -> String {
          created since then can never be decrypted.\n\
          - Audit entries from number {} on are lost. With a later checkpoint, `conclave \
          audit verify` will report the missing entries.\n\
-         {uncertain}\
+         {lost_audit}{uncertain}\
          - Of several disks, take the one with the highest term, then the highest entry.\n\
          - The other nodes must never run again on their old disks: a majority of them would create a second \
          history. Lock those disks away, and destroy them after the recovery.\n",
@@ -265,6 +284,7 @@ pub(crate) fn to_json(summary: &SourceSummary) -> Value {
         "time": utc(summary.time_ms),
         "audit_size": summary.audit_size,
         "audit_head": hex::encode(summary.audit_head),
+        "lost_audit": summary.lost_audit.as_ref().map(|it| json!({ "first": it.start, "end": it.end })),
         "records": summary.records,
         "share_epoch": summary.share_epoch,
         "operator_generation": summary.operator_generation,

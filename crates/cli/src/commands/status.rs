@@ -16,7 +16,7 @@ use conclave_analysis::health::{
 use conclave_client::{Client, Endpoint};
 use conclave_inspect::health::{fetch_status, query_open_nodes};
 use conclave_pki::NodeName;
-use conclave_proto::v1::{Finding, NodeStatus, StatusRequest, StatusResponse};
+use conclave_proto::v1::{Finding, FindingKind, NodeStatus, StatusRequest, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 use serde_json::json;
 
@@ -244,7 +244,7 @@ pub(crate) fn state(node: &NodeStatus) -> String {
     if node.drained { format!("{}, drained", node.state) } else { node.state.clone() }
 }
 
-/// The command that opens `node`. `None` unless the node is sealed or fenced.
+/// What `node` waits for. `None` unless the node is sealed, fenced or partial.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, unseal_progress, .. } = node;
     // An impostor must not inject arguments into the suggested command.
@@ -252,6 +252,12 @@ fn hint(node: &NodeStatus) -> Option<String> {
         (id.parse().ok()?, format!("https://{api}").parse().ok()?);
     if let Some(Finding { detail, .. }) = fence(node) {
         return Some(format!("{id} is fenced: {}", printable(detail)));
+    }
+    let is_partial = |it: &&Finding| it.kind() == FindingKind::AuditHistoryPartial;
+    if let Some(Finding { detail, .. }) = node.findings.iter().find(is_partial)
+        && !node.is_in(NodeState::Sealed)
+    {
+        return Some(format!("{id} has a partial audit history: {}", printable(detail)));
     }
     let recover = format!("`conclave operator recover --endpoints {endpoint}`");
     node.is_in(NodeState::Sealed).then(|| {

@@ -3,7 +3,8 @@
 //! The command commits a later start of the kept history, and each replica then deletes its files.
 //! A node cannot see whether the caller keeps the export. So the leader enforces limits that no
 //! caller can lift: the minimum retention and the configured shipping targets. A further limit is
-//! the newest backup that an operator has reported.
+//! the newest backup that an operator has reported. A majority of the voters must have the complete,
+//! verified history.
 
 use std::sync::Arc;
 
@@ -61,6 +62,12 @@ pub(crate) async fn archive_audit(
     let passed_ms = hosted.replica.majority_time_ms().ok_or_else(|| {
         unavailable("only the leader archives, when it knows the clocks of a majority; include the leader in the endpoints")
     })?;
+    hosted.require_complete_history()?;
+    if let Some(survey) = hosted.find_too_few_copies(procedure.roster()?.voters()).await {
+        return Err(precondition(format!(
+            "no majority of the voters has the complete, verified audit history: {survey}. Repeat the command when these nodes have caught up"
+        )));
+    }
     let guard = hosted.replica.view().guard(&AuditStart::RECORD);
     let start = hosted.audit_start()?;
     let (mut removable, export_size) =

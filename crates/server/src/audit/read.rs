@@ -53,7 +53,9 @@ pub(crate) async fn read_chain_entries(
         .await
         .map_err(|_| unavailable("reading the audit log ended unexpectedly"))?
         .map_err(|error| match error {
-            AuditLogError::Unchecked => unavailable(error.to_string()),
+            AuditLogError::Unchecked | AuditLogError::NotFetched { .. } => {
+                unavailable(error.to_string())
+            }
             AuditLogError::Archived { start, .. } => archived(start),
             error => audit_read_failed(error),
         })

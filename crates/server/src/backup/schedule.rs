@@ -78,7 +78,9 @@ impl BackupJob<'_> {
             Duration::from_millis(now_ms.abs_diff(newest.checkpoint.time_ms)) < wait
                 && Some(newest.operator_generation) == generation
         });
-        hosted.is_open() && hosted.replica.has_quorum() && !is_recent
+        // A partial node has its own finding, and makes its backup once the history is complete.
+        let is_complete = hosted.replica.history().missing.is_empty();
+        hosted.is_open() && hosted.replica.has_quorum() && is_complete && !is_recent
     }
 
     /// Makes a backup, unless another node was faster. Sets `newest` even if the retention fails.

@@ -154,7 +154,9 @@ async fn list_segments(
     // After an archiving since the snapshot, the backup fails its verification.
     let start = hosted.audit_start()?;
     (manifest.audit_first, manifest.audit_first_hash) = (start.head.size, start.head.hash.to_vec());
-    for (number, entries) in hosted.replica.audit_segments() {
+    let segments = hosted.replica.audit_segments();
+    hosted.require_complete_history()?;
+    for (number, entries) in segments {
         let end = entries.end.min(size);
         if number >= start.segment && entries.start < end {
             let hash = audit_hash_at(hosted, end).await?;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use conclave_audit::event::{EVENT_BYTES_LIMITS, Shape};
+use conclave_replica::FETCH_BYTES_PER_SECOND;
 use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::ServerName;
 
@@ -23,6 +24,7 @@ const REPLY_MS_MAX_DEFAULT: u64 = 1_500;
 #[serde(deny_unknown_fields)]
 pub(super) struct RawAudit {
     retention_days_min: Option<u64>,
+    fetch_kib_per_second: Option<u64>,
     #[serde(default)]
     files: Vec<RawFiles>,
     #[serde(default)]
@@ -62,6 +64,8 @@ struct RawSyslog {
 pub struct Audit {
     /// Archiving removes no younger entry.
     pub retention_days_min: u64,
+    /// The limit for a new node's fetch of the older history.
+    pub fetch_bytes_per_second: u64,
     /// The receivers of the log, with distinct names.
     pub targets: Vec<ShippingTarget>,
     /// The keys whose values can hardly mean what they say, each with the cause and the next step.
@@ -178,7 +182,10 @@ impl Audit {
         }
         let retention_days_min =
             check_range("audit.retention_days_min", raw.retention_days_min, 90, 0, 36_500)?;
-        Ok(Self { retention_days_min, targets, warnings })
+        let (key, default) = ("audit.fetch_kib_per_second", FETCH_BYTES_PER_SECOND >> 10);
+        let fetch_bytes_per_second =
+            check_range(key, raw.fetch_kib_per_second, default, 16, 1 << 24)? << 10;
+        Ok(Self { retention_days_min, fetch_bytes_per_second, targets, warnings })
     }
 }
 

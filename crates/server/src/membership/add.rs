@@ -9,8 +9,8 @@
 //! 2. For a replacement, remove the lost member with the same name.
 //! 3. Commit an *admission* for each node. The log index of the admission becomes the node's Raft
 //!    id.
-//! 4. Send the current root key. The node starts as a learner, and copies the records and the audit
-//!    log.
+//! 4. Send the current root key. The node starts as a learner, and copies the records. The older
+//!    audit history follows once the node is a voter.
 //! 5. *Deal* a new root key: all members get Shamir shares, and the new nodes become voters (see
 //!    `admin::dealing`).
 //!
@@ -59,7 +59,8 @@ pub(crate) async fn add_nodes(
     request: &AddNodesRequest,
 ) -> Result<(), RequestError> {
     let AdminProcedure { node, hosted, caller, .. } = *procedure;
-    let AddNodesRequest { nodes: new_nodes, approvals, replace, force } = request;
+    let AddNodesRequest { nodes: new_nodes, approvals, replace, force, accept_audit_loss } =
+        request;
     check_nodes(new_nodes, ADDED_MAX)?;
     let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
     procedure.set_resources(&names);
@@ -100,7 +101,7 @@ pub(crate) async fn add_nodes(
         if !procedure.roster()?.voters().contains(lost) {
             return Err(StepError::Conflict.into());
         }
-        procedure.remove_member(&lost.name, None).await?;
+        procedure.remove_member(&lost.name, None, *accept_audit_loss).await?;
     }
     let mut joiners = Vec::new();
     for ((new, verified), approved_by) in new_nodes.iter().zip(verified_nodes).zip(approved_by) {
@@ -271,7 +272,7 @@ pub(crate) async fn add_node_with_token(
         verify_node(node, &new).await?;
         add_nodes(
             &procedure,
-            &AddNodesRequest { nodes: vec![new], approvals, replace: true, force: false },
+            &AddNodesRequest { nodes: vec![new], approvals, replace: true, ..Default::default() },
         )
         .await
     };

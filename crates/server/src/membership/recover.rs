@@ -10,8 +10,8 @@
 //! Until then, no record has the node's Raft id, and the node holds no share. The operator shares
 //! authorize the step, because the record of an authorized principal may be lost.
 //!
-//! The same txn begins a client hold and adds the node's region, if the operators have asked for
-//! either. The node serves no request before this txn.
+//! The same txn begins a client hold, adds the node's region, and gives up the audit history that
+//! the source lacked, as far as the operators have asked. The node serves no request before this txn.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -29,7 +29,7 @@ use conclave_seal::membership::{Placement, REGIONS_LEVEL};
 use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
 use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
 use conclave_seal::{EpochNumber, OperatorKey, OperatorKeyRecord, dealing};
-use conclave_store::{Kind, RecordId, View, Write, feature_level};
+use conclave_store::{AuditStart, Kind, RecordId, View, Write, feature_level};
 use prost::Message;
 use tracing::{info, warn};
 
@@ -264,6 +264,18 @@ fn recovery_extras(
         // An older node would serve the held clients.
         extras.writes.push(feature_level::raise_to(REGIONS_LEVEL));
         extras.parameters.push(("featureLevel", REGIONS_LEVEL.to_string()));
+    }
+    let start_guard = hosted.replica.view().guard(&AuditStart::RECORD);
+    let first = hosted.audit_start()?.head.size;
+    // The kept history has no gap, so the entries before the last gap go too.
+    if from.accept_audit_loss
+        && let Some(start) = hosted.replica.audit_start_after_gaps()
+        && start.head.size > first
+    {
+        guards.insert(AuditStart::RECORD, start_guard);
+        extras.parameters.push(("lostAuditFirst", first.to_string()));
+        extras.parameters.push(("lostAuditEnd", start.head.size.to_string()));
+        extras.writes.push(start.to_write());
     }
     if from.hold_clients {
         let hold = ClientHold { since_ms: hosted.replica.own_clock_ms() };

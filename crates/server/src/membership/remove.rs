@@ -2,8 +2,9 @@
 //!
 //! A leaving node knows the root key. So a removal has these steps:
 //!
-//! 1. Move the leadership away from the leaving node.
-//! 2. *Deal* a new root key: the remaining members get new Shamir shares. The same commit changes
+//! 1. Check that a majority of the remaining voters has the complete audit history.
+//! 2. Move the leadership away from the leaving node.
+//! 3. *Deal* a new root key: the remaining members get new Shamir shares. The same commit changes
 //!    the voters, and lists the node as a *former* member.
 //!
 //! An *admitted* node has received the root key but is not a voter yet. Its removal first revokes
@@ -28,14 +29,14 @@ use prost::Message;
 use crate::admin::dealing::{DealingChange, TheftDealing};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::execute::commit::wait_applied;
-use crate::hosted::records::read_with_guard;
+use crate::hosted::records::{Guards, read_with_guard};
 use crate::hosted::status_texts::REMOVED;
 use crate::peer::dialer::RequiredProof;
 
 /// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
 pub(crate) async fn remove_node(
     procedure: &AdminProcedure<'_>,
-    RemoveNodeRequest { name, force, compromised }: &RemoveNodeRequest,
+    RemoveNodeRequest { name, force, compromised, accept_audit_loss }: &RemoveNodeRequest,
 ) -> Result<(), RequestError> {
     let hosted = procedure.hosted;
     // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
@@ -66,7 +67,7 @@ pub(crate) async fn remove_node(
         let staying = roster.voters().iter().filter(|member| member.name != *name);
         procedure.check_goal(&roster, staying.cloned())?;
     }
-    procedure.remove_member(name, None).await.map(drop)
+    procedure.remove_member(name, None, *accept_audit_loss).await.map(drop)
 }
 
 impl AdminProcedure<'_> {
@@ -75,6 +76,7 @@ impl AdminProcedure<'_> {
         &self,
         name: &str,
         theft: Option<TheftDealing>,
+        accepts_audit_loss: bool,
     ) -> Result<EpochNumber, RequestError> {
         let newest = self.newest_epoch();
         let is_last_step = self.action == AdminAction::RemoveNode;
@@ -101,6 +103,7 @@ impl AdminProcedure<'_> {
         if next.voters().is_empty() {
             return Err(precondition("the last member cannot be removed"));
         }
+        self.check_audit_copies(name, next.voters(), accepts_audit_loss).await?;
         self.transfer_leadership_from(&leaving, next.voters()).await?;
         let change = DealingChange::members_change(newest, next, members_guard, Vec::new());
         // Fewer members can mean a lower Shamir threshold. A replacement keeps the threshold: an
@@ -124,6 +127,26 @@ impl AdminProcedure<'_> {
             self.hosted.set_detail(REMOVED);
         }
         Ok(epoch)
+    }
+
+    /// Refuses the removal of `name` unless a majority of the `staying` voters has the complete,
+    /// verified audit history. With `accepts_loss`, audits the state of each copy instead.
+    async fn check_audit_copies(
+        &self,
+        name: &str,
+        staying: &[Member],
+        accepts_loss: bool,
+    ) -> Result<(), RequestError> {
+        let Some(survey) = self.hosted.find_too_few_copies(staying).await else { return Ok(()) };
+        if !accepts_loss {
+            return Err(precondition(format!(
+                "without {name}, no majority of the voters has the complete, verified audit history: {survey}. Repeat the command when these nodes have caught up. If they cannot, keep the disk of {name}, and give --accept-audit-loss: entries that no other node has are then lost to the domain"
+            )));
+        }
+        let parameters =
+            [("step", "accept audit loss".to_owned()), ("auditCopies", survey.to_string())];
+        self.commit_step(Guards::new(), Vec::new(), &parameters, &[name]).await?;
+        Ok(())
     }
 
     /// Returns a while after this node has wiped its keys, which leaves time for a late answer.

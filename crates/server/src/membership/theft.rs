@@ -114,7 +114,9 @@ impl AdminProcedure<'_> {
         let applied = hosted.replica.wait_applied(begun, Instant::now() + STEP_TIMEOUT).await;
         applied.map_err(|error| unavailable(error.to_string()))?;
 
-        let epoch = self.remove_member(&name, Some(TheftDealing { start_keys, operators })).await?;
+        // A stolen node must leave at once, even with the only complete copy of the audit history.
+        let theft = Some(TheftDealing { start_keys, operators });
+        let epoch = self.remove_member(&name, theft, true).await?;
         self.confirm_removal(&name, epoch).await.map_err(|error| {
             unfinished(unavailable(format!(
                 "{error}. The thief may still use all access keys: delete each key of `conclave access-key list --all`. If the domain has an issuing CA, run `conclave certificate ca retire`"

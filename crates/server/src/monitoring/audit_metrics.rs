@@ -1,4 +1,4 @@
-//! The metrics of searches, shipping and archiving.
+//! The metrics of the history, searches, shipping and archiving.
 
 use std::sync::atomic::Ordering;
 
@@ -14,6 +14,11 @@ pub(super) fn register_audit(registry: &mut Registry, node: &Node, hosted: &Host
     let archived = hosted.audit_start().ok().map(|start| start.head.size);
     let help = "Audit entries that archiving has removed from the nodes";
     optional_gauge(registry, "audit_archived_entries", help, archived);
+    let history = hosted.replica.history();
+    let help = "Older audit entries that this node has yet to fetch";
+    optional_gauge(registry, "audit_missing_entries", help, Some(history.missing_entries()));
+    let help = "Audit entries on the disk that this node has not verified since its start";
+    optional_gauge(registry, "audit_unverified_entries", help, Some(history.unverified_entries));
     register_searches(registry, hosted);
 
     let size = hosted.replica.view().state().head().size;

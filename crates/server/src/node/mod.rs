@@ -306,6 +306,7 @@ impl Node {
         config.heartbeat_ms = raft.heartbeat_ms;
         config.election_min_ms = raft.election_ms_min;
         config.election_max_ms = raft.election_ms_max;
+        config.fetch_bytes_per_second = self.config.audit.fetch_bytes_per_second;
         config.starts_sealed = true;
         let replica = Replica::start(config, Arc::new(self.dialer.clone())).await?;
         let (domain, mut shares) = (DomainId(dir.domain_id), Vec::new());

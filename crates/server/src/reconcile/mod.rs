@@ -24,6 +24,7 @@ use self::shares::{reconcile_hsm, reconcile_shares};
 use crate::admin::client_hold::{REPORT_INTERVAL, report_hold};
 use crate::audit::index::upkeep::keep_audit_index;
 use crate::audit::shipping::start_shipping;
+use crate::audit_history::HISTORY_REPORT_INTERVAL;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
 use crate::links::leader::serve_links;
@@ -50,6 +51,9 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("re-encryption", both(), run_reencryption);
     tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
     tasks.every("client hold", REPORT_INTERVAL, both(), report_hold);
+    tasks.every("audit history", HISTORY_REPORT_INTERVAL, both(), |(node, hosted)| async move {
+        hosted.report_history(&node.findings);
+    });
     compare_own_record(node, hosted);
     tasks.every("member record", COMPARE_INTERVAL, both(), |(node, hosted)| async move {
         compare_own_record(&node, &hosted);

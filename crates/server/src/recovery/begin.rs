@@ -116,6 +116,7 @@ async fn write_domain(
         shares: shares.iter().copied().map(u32::from).collect(),
         hold_clients: target.options.hold_clients,
         add_region: added_region.clone(),
+        accept_audit_loss: target.options.accept_audit_loss && summary.lost_audit.is_some(),
     };
     // The context covers the options, so a version that ignores an option cannot open the disk.
     let (context, domain) = (recovery_context(raft_id, &recovered), DomainId(contents.domain_id));

@@ -1,5 +1,6 @@
 //! Errors of an offline recovery.
 
+use std::ops::Range;
 use std::path::PathBuf;
 
 use conclave_replica::recovery::RecoveryError;
@@ -108,6 +109,15 @@ pub enum RecoverError {
     HoldNeedsLevel {
         /// The level of the source.
         level: u32,
+    },
+    /// The source's node had not fetched the older audit history.
+    #[error(
+        "this node had not fetched the whole audit history, so the domain would lose the entries {} to {}. Use the disk of a complete node, or copy the missing segments to this disk; see docs/guides/recover.md. If the entries are gone, give --accept-audit-loss",
+        lost.start, lost.end - 1
+    )]
+    PartialHistory {
+        /// The entries up to the end of the newest gap.
+        lost: Range<u64>,
     },
     /// The nodes of the domain do not fence themselves.
     #[error(

@@ -25,7 +25,7 @@ pub enum Coverage {
     Exact,
     /// The list has all entries after this log index. The recovered domain may have some of them.
     AfterIndex(u64),
-    /// Like `AfterIndex`, but the first of these entries may have been archived.
+    /// Like `AfterIndex`, but the first of these entries may be archived, or were never fetched.
     Archived(u64),
 }
 

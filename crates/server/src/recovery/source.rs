@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -62,6 +63,9 @@ pub struct SourceSummary {
     pub audit_size: u64,
     /// The hash of the audit chain after `audit_size` entries.
     pub audit_head: [u8; 32],
+    /// The older audit entries that a recovery gives up, because the source's node had not fetched
+    /// all of them.
+    pub lost_audit: Option<Range<u64>>,
     /// Records of all kinds.
     pub records: usize,
     /// The members, by name.
@@ -212,6 +216,7 @@ impl LockedSource {
             time_ms: contents.time_ms,
             audit_size: contents.audit_size,
             audit_head: contents.audit_head,
+            lost_audit: contents.missing_audit.last().map(|gap| contents.audit_first..gap.end),
             records: contents.records,
             members: roster.voters().iter().map(|member| member.name.clone()).collect(),
             share_epoch: epochs.newest().number.0,

@@ -19,6 +19,21 @@ pub struct RecoveryOptions {
     pub finalize_upgrade: bool,
     /// The region of the node, as one more allowed region.
     pub add_region: Option<RegionName>,
+    /// The domain gives up [`SourceSummary::lost_audit`].
+    pub accept_audit_loss: bool,
+}
+
+impl RecoveryOptions {
+    /// Checks that the only voter of the recovered domain will have the complete audit history.
+    ///
+    /// # Errors
+    /// If the source is partial, and the operators have not accepted the loss.
+    pub fn check_audit_loss(&self, summary: &SourceSummary) -> Result<(), RecoverError> {
+        match summary.lost_audit.clone().filter(|_| !self.accept_audit_loss) {
+            Some(lost) => Err(RecoverError::PartialHistory { lost }),
+            None => Ok(()),
+        }
+    }
 }
 
 /// The recovering node, from its configuration and its certificate.
@@ -92,6 +107,7 @@ impl Target {
         {
             return Err(RecoverError::OtherCluster { origin: summary.origin.clone(), cluster });
         }
+        self.options.check_audit_loss(summary)?;
         self.check_terms(&summary.terms)
     }
 

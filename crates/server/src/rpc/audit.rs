@@ -80,15 +80,19 @@ impl AuditRead {
 
 impl AuditApi {
     /// Authorizes and audits a read, then waits until all earlier commits are applied here.
+    /// Refuses before the stream begins if this node lacks an entry from `needed` on, because a
+    /// client resumes no stream at another node.
     async fn authorize_read<T>(
         &self,
         request: &Request<T>,
         export: bool,
+        needed: u64,
         parameters: Vec<(String, String)>,
     ) -> Result<AuditRead, Status> {
         let meta = CallMeta::parse(request.metadata())?;
         let caller = client_caller(request, &meta)?;
         let hosted = self.0.require_quorum()?;
+        hosted.require_history_from(needed)?;
         let _request_guard = self.0.gate.enter()?;
         let reading = KmsRequest::from(ReadAudit { export, parameters });
         let turn = STREAMS.take_turn(&caller.principal).await?;
@@ -116,7 +120,7 @@ impl Audit for AuditApi {
         request: Request<ListAuditRequest>,
     ) -> Result<Response<Self::ListStream>, Status> {
         let filter = Filter::parse(request.get_ref())?;
-        let read = self.authorize_read(&request, false, filter.parameters()).await?;
+        let read = self.authorize_read(&request, false, 0, filter.parameters()).await?;
         Ok(read.respond(|read, send| async move { stream_list(&read, &filter, &send).await }))
     }
 
@@ -127,7 +131,9 @@ impl Audit for AuditApi {
         let export = *request.get_ref();
         let mut parameters = vec![("first".to_owned(), export.first.to_string())];
         parameters.extend(export.follow.then(|| ("follow".to_owned(), true.to_string())));
-        let read = self.authorize_read(&request, true, parameters).await?;
+        // The header has the hash of the entry before the first.
+        let needed = export.first.saturating_sub(1);
+        let read = self.authorize_read(&request, true, needed, parameters).await?;
         let node = Arc::clone(&self.0);
         Ok(read
             .respond(|read, send| async move { stream_export(&read, &node, export, &send).await }))

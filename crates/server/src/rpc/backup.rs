@@ -45,6 +45,7 @@ impl BackupApi {
         parameters: &[(&'static str, String)],
     ) -> Result<BackupRead, RequestError> {
         let hosted = self.0.require_quorum()?;
+        hosted.require_complete_history()?;
         let _request_guard = self.0.gate.enter()?;
         let turn = STREAMS.take_turn(&caller.principal).await?;
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);

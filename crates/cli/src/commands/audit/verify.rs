@@ -59,19 +59,26 @@ async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), Cli
     // An export is an audited operation, which only a majority can commit.
     heads::check_majority_answers(&node_heads)?;
     let sizes: Vec<u64> = node_heads.iter().filter_map(|it| Some(it.head?.size)).collect();
-    let (mut hashes, mut archived) = (BTreeMap::new(), 0);
+    let mut hashes = BTreeMap::new();
+    let (mut archived, mut lost) = (0, 0);
     let visit = |line: &Line, before: Option<&Head>| {
         let wanted = before.filter(|head| sizes.contains(&head.size));
         hashes.extend(wanted.map(|head| (head.size, head.hash)));
         if let Line::Entry(exported) = line {
-            archived = archived_end(&exported.entry).unwrap_or(archived);
+            archived = removed_end(&exported.entry, "ArchiveAudit", "end").unwrap_or(archived);
+            lost = removed_end(&exported.entry, "RecoverDomain", "lostAuditEnd").unwrap_or(lost);
         }
     };
     app.wait("verifying", history.read_cluster(&client, visit)).await?;
     let (report, approvals) = (history.verifier.finish()?, history.approvals);
     // Only the signed log itself can excuse a missing beginning.
-    if report.first > archived {
-        return Err(Finding::Gap { index: archived, first: report.first }.into());
+    if report.first > archived.max(lost) {
+        return Err(Finding::Gap { index: archived.max(lost), first: report.first }.into());
+    }
+    if lost > archived {
+        app.print_warning(&format!(
+            "warning: a recovery has given up the audit entries before {lost}; see its entry RecoverDomain"
+        ));
     }
     node_heads.iter_mut().for_each(|node_head| node_head.ignore_before(report.first));
 
@@ -92,12 +99,12 @@ async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), Cli
     comparison.into_result()
 }
 
-/// The index before which an `ArchiveAudit` entry has removed the log.
-fn archived_end(entry: &Entry) -> Option<u64> {
-    if entry.action != "ArchiveAudit" || entry.outcome() != Outcome::Success {
+/// The index before which an entry of `action` has removed the log, from its `parameter`.
+fn removed_end(entry: &Entry, action: &str, parameter: &str) -> Option<u64> {
+    if entry.action != action || entry.outcome() != Outcome::Success {
         return None;
     }
-    entry.parameters.iter().find(|pair| pair.name == "end")?.value.parse().ok()
+    entry.parameters.iter().find(|pair| pair.name == parameter)?.value.parse().ok()
 }
 
 fn show(

@@ -64,7 +64,7 @@ pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliErro
             )?;
         }
         if let Coverage::Archived(_) = coverage {
-            writeln!(out, "The list may be incomplete: older entries are only in your archive.")?;
+            writeln!(out, "The list may be incomplete: older entries are archived, or this node had not fetched them.")?;
         }
         writeln!(out, "The disk ends at {last_write}. Other old disks may have later changes.")
     })

@@ -95,6 +95,7 @@ fn describe(survey: &Survey, summary: &SourceSummary) -> String {
         let answer = describe_answer(*answer, survey.own_log);
         text += &format!("{:width$}  {answer}\n", printable(name));
     }
+    text.extend(recover::describe_lost_audit(summary));
     match &survey.verdict {
         Ok(Verdict::Lossless) => {
             text + "The silent members are no quorum: no acknowledged write is lost, and the old \

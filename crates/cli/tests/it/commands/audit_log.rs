@@ -62,7 +62,8 @@ fn a_denial_with_a_very_long_name_is_audited() {
     let operator = Certificate::load(&cluster.pki(), "operator");
     let refused = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut client = ClusterClient::new(channel(&cluster.node("n1").api, &operator, &ca));
-        let request = RemoveNodeRequest { name: "n1".to_owned(), compromised: true, force: false };
+        let request =
+            RemoveNodeRequest { name: "n1".to_owned(), compromised: true, ..Default::default() };
         client.remove_node(request).await.unwrap_err()
     });
     assert!(refused.message().contains("node remove --compromised"), "{refused}");

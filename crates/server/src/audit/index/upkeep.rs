@@ -30,6 +30,10 @@ pub(crate) async fn keep_audit_index((findings, hosted): (Findings, Arc<HostedDo
                 "a file of the audit index was damaged, missing or outdated, and is rebuilt; searches stay complete. Unless this node lost power, check its disk"
             );
         }
+        // The index grows from the oldest entry on, and a partial node answers no search.
+        if !hosted.replica.history().missing.is_empty() {
+            continue;
+        }
         if !kept_entries(&hosted).is_ok_and(|kept| indexer.has_work(&hosted.audit_index, &kept)) {
             continue;
         }

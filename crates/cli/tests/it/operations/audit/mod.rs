@@ -3,6 +3,7 @@
 mod archive;
 mod cloudtrail;
 mod exports;
+mod history;
 mod index;
 pub mod shipping;
 
