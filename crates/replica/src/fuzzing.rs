@@ -8,6 +8,7 @@ use conclave_proto::peer::ChangeMembersRequest;
 use conclave_proto::raft::AppendEntriesRequest;
 use conclave_proto::store::SnapshotItem;
 
+use crate::audit_log::Gap;
 use crate::snapshot::SnapshotFileError;
 
 /// Parses an AppendEntries request like a follower.
@@ -28,6 +29,14 @@ pub fn log_record(kind: u8, body: &[u8]) -> bool {
 /// Parses the payload of a log batch.
 pub fn log_payload(payload: Bytes) -> bool {
     crate::log::fuzzing::payload(payload)
+}
+
+/// Parses a list of gaps, and thereby a list of boundaries.
+pub fn audit_gaps(bytes: &[u8]) -> bool {
+    let Some(gaps) = Gap::decode_all(bytes) else { return false };
+    assert!(gaps.iter().all(|gap| !gap.entries().is_empty()));
+    assert_eq!(Gap::decode_all(&Gap::encode_all(&gaps)), Some(gaps));
+    true
 }
 
 /// Passes each item of a snapshot file to `take`, until `take` returns false.

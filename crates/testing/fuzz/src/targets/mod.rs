@@ -51,6 +51,7 @@ pub const TARGETS: &[Target] = &[
     disk::AUDIT_SEGMENT,
     audit::index::AUDIT_INDEX,
     audit::packed::PACKED_ENTRY,
+    audit::gaps::AUDIT_GAPS,
     disk::DATA_DIRECTORY,
     disk::HSM_WRAPPED,
     format_1::FORMAT_1_DISK,

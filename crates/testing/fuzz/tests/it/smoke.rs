@@ -82,6 +82,8 @@ each![
     snapshot_file,
     audit_segment,
     audit_index,
+    packed_entry,
+    audit_gaps,
     data_directory,
     hsm_wrapped,
     format_1_disk,
