@@ -60,6 +60,10 @@ const HEALTH_CHECK_AFTER: Duration = Duration::from_millis(200);
 /// Longer than a round trip between continents.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(450);
 
+/// A node's shorter way to the leader counts as nothing. A node measures rarely, so load could
+/// otherwise drive all clients to the leader.
+const FORWARDING_MIN: Duration = Duration::from_millis(15);
+
 /// The replaceable TLS configuration for new connections.
 #[derive(Clone)]
 pub(crate) struct Tls(Arc<RwLock<Arc<ClientConfig>>>);
@@ -159,7 +163,9 @@ impl Link {
             Ok(Ok(response)) if response.get_ref().status() == ServingStatus::Serving => {
                 let header = response.metadata().get(LEADER_DISTANCE_HEADER);
                 let micros = header.and_then(|value| value.to_str().ok()?.parse().ok());
-                let node_to_leader = Duration::from_micros(micros.unwrap_or(0));
+                let reported = micros.map(Duration::from_micros);
+                let node_to_leader =
+                    reported.filter(|it| *it >= FORWARDING_MIN).unwrap_or_default();
                 Ok(Distance { to_node: began.elapsed(), node_to_leader })
             }
             Ok(Ok(_)) => Err("the node is not ready; see `conclave status`".to_owned()),

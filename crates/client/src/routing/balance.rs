@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::connect::Distance;
 
 /// More than the round trip between the zones of a region, and less than between most regions.
-pub(crate) const NEAR_MARGIN: Duration = Duration::from_millis(5);
+const NEAR_MARGIN: Duration = Duration::from_millis(5);
 /// Long ways also count as equal within this fraction, because their jitter is larger.
 const JITTER_DIVISOR: u32 = 10;
 /// The shortest of this many health checks counts as the round trip. Load and new connections make

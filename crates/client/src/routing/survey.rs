@@ -9,16 +9,19 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
-use super::balance::{Health, NEAR_MARGIN, near_nodes};
+use super::balance::{Health, near_nodes};
 use crate::connect::{Distance, Link};
 
 /// A survey may start after this many calls, if even the fastest call was slow.
 const CALLS_PER_WINDOW: u32 = 32;
-const SLOW_CALL: Duration = NEAR_MARGIN.saturating_mul(2);
+const SLOW_CALL: Duration = Duration::from_millis(25);
+/// A node with a single way below this time is near, and only busy.
+const SHORT_WAY: Duration = Duration::from_millis(10);
 /// The shortest time between two surveys.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(30);
-/// The health checks of each node. The first check may include the handshake.
-const CHECKS: usize = 4;
+/// The most health checks of a node. Load slows single checks, and the first check may include the
+/// handshake.
+const CHECKS_MAX: usize = 8;
 
 /// Decides when a survey is worth its connections.
 #[derive(Default)]
@@ -43,21 +46,30 @@ impl SurveyTimer {
 /// The index of a node that answers clearly faster than the node `current`.
 pub(crate) async fn find_faster_node(links: &[Arc<Link>], current: usize) -> Option<usize> {
     // The calls of a busy cluster are slow at every node, and more connections would not help.
-    if measure(&links[current]).await.is_some_and(|it| it.to_leader_and_back() <= NEAR_MARGIN) {
+    if measure(&links[current]).await.is_some_and(is_short) {
         return None;
     }
     let distances = join_all(links.iter().map(|link| measure(link))).await;
     let near = near_nodes(&distances);
-    near.first().copied().filter(|_| !near.contains(&current))
+    let stays = near.contains(&current) || distances[current].is_some_and(is_short);
+    near.first().copied().filter(|_| !stays)
 }
 
 /// `None` if the node is not ready.
 async fn measure(link: &Link) -> Option<Distance> {
     let mut health = Health::new();
-    for _ in 0..CHECKS {
-        health.record(link.check_ready().await.ok());
+    for _ in 0..CHECKS_MAX {
+        let check = link.check_ready().await.ok();
+        health.record(check);
+        if check.is_some_and(is_short) {
+            break;
+        }
     }
     health.distance()
+}
+
+fn is_short(distance: Distance) -> bool {
+    distance.to_leader_and_back() <= SHORT_WAY
 }
 
 #[cfg(test)]

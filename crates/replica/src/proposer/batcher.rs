@@ -35,8 +35,12 @@ const SEND_NOW_TXNS: usize = 64;
 /// The longest pause between two batches while a batch is in flight. Many small batches are
 /// expensive for all nodes, but on a slow link, waiting for the response costs more.
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(10);
-/// The pause for each outstanding txn. A node with few txns has the time for small batches.
+/// The pause for each outstanding txn, between distant nodes. A node with few txns has the time for
+/// small batches.
 const BATCH_DELAY_PER_TXN: Duration = Duration::from_micros(100);
+/// The nodes count as distant after this many batches in a row above [`BATCH_DELAY_MAX`]. Load makes
+/// single batches slow too, and smaller batches would then add to the load.
+const SLOW_BATCHES_MIN: u32 = 8;
 /// The longest wait of [`AdaptiveBatching`].
 const ADAPTIVE_WAIT_MAX: Duration = Duration::from_millis(4);
 /// A batch without a response is proposed again after this time. Most leader failures are detected
@@ -65,6 +69,8 @@ pub struct Batcher<T> {
     retries: BTreeSet<TxnNumber>,
     in_flight: usize,
     last_sent: Instant,
+    /// The newest batches in a row whose responses took longer than [`BATCH_DELAY_MAX`].
+    slow_batches: u32,
     adaptive: AdaptiveBatching,
     /// The end of the pause after a failed proposal.
     not_before: Instant,
@@ -73,8 +79,8 @@ pub struct Batcher<T> {
 
 /// Identifies a proposal until [`Batcher::finish`].
 pub enum InFlight {
-    /// The session id and the sequence number of each txn.
-    Batch(Vec<TxnNumber>),
+    /// The session id and the sequence number of each txn, and the time of the sending.
+    Batch(Vec<TxnNumber>, Instant),
     /// The registration of this node's client session.
     Registration,
 }
@@ -109,6 +115,7 @@ impl<T> Batcher<T> {
             retries: BTreeSet::new(),
             in_flight: 0,
             last_sent: now,
+            slow_batches: 0,
             adaptive: AdaptiveBatching::new(now),
             not_before: now,
             results: Vec::new(),
@@ -150,7 +157,7 @@ impl<T> Batcher<T> {
         self.in_flight += 1;
         self.last_sent = now;
         let (index, head) = applied();
-        Some((propose_request::Op::Batch(batch.finish(index, head)), InFlight::Batch(txns)))
+        Some((propose_request::Op::Batch(batch.finish(index, head)), InFlight::Batch(txns, now)))
     }
 
     /// When the queued txns become due without another event.
@@ -171,7 +178,9 @@ impl<T> Batcher<T> {
                     self.adopt_session(applied.log_index);
                 }
             }
-            InFlight::Batch(txns) => {
+            InFlight::Batch(txns, sent) => {
+                let is_slow = now > sent + BATCH_DELAY_MAX;
+                self.slow_batches = if is_slow { self.slow_batches.saturating_add(1) } else { 0 };
                 self.in_flight -= 1;
                 self.adaptive.record_outstanding(self.sent.len() + self.waiting.len());
                 self.adaptive.record_response(self.last_sent, now);
@@ -257,6 +266,9 @@ impl<T> Batcher<T> {
 
     /// The pause between two batches while a batch is in flight.
     fn batch_delay(&self) -> Duration {
+        if self.slow_batches < SLOW_BATCHES_MIN {
+            return BATCH_DELAY_MAX;
+        }
         let outstanding = u32::try_from(self.sent.len() + self.waiting.len()).unwrap_or(u32::MAX);
         BATCH_DELAY_MAX.min(BATCH_DELAY_PER_TXN * outstanding)
     }
@@ -379,6 +391,22 @@ impl AdaptiveBatching {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_run_of_slow_batches_shortens_the_pause() {
+        let now = Instant::now();
+        let mut batcher = Batcher::<()>::new(1, [0; 16], now);
+        let mut delay_after = |latency| {
+            batcher.in_flight += 1;
+            batcher.finish(InFlight::Batch(vec![], now), Some(Default::default()), now + latency);
+            batcher.batch_delay()
+        };
+        for _ in 1..SLOW_BATCHES_MIN {
+            assert_eq!(delay_after(BATCH_DELAY_MAX * 4), BATCH_DELAY_MAX);
+        }
+        assert!(delay_after(BATCH_DELAY_MAX * 4) < BATCH_DELAY_MAX);
+        assert_eq!(delay_after(BATCH_DELAY_MAX / 2), BATCH_DELAY_MAX);
+    }
 
     #[test]
     fn a_batch_waits_briefly_for_the_clients_of_the_last_batch() {

@@ -148,7 +148,7 @@ async fn run(
             let (sender, response_sender) = (core.clone(), response_sender.clone());
             spawn_job(&core, "the sending of a proposal", async move {
                 let response = send_proposal(&sender, op).await;
-                if let (InFlight::Batch(_), None) = (&proposal, &response) {
+                if let (InFlight::Batch(..), None) = (&proposal, &response) {
                     sender.counters.propose_retries.increment();
                 }
                 // The proposer may have stopped.

@@ -33,10 +33,13 @@ use crate::types::{LogId, Types};
 /// The number of requests in flight. A larger window would only split the entries into smaller
 /// requests.
 const WINDOW: usize = 4;
-/// After this wait, a request leaves although the window is full. A distant follower would
-/// otherwise cost each commit another round trip. [`RESPONSE_TIMEOUT`] bounds the number of such
-/// requests.
-const WINDOW_WAIT_MAX: Duration = Duration::from_millis(1);
+/// After this wait, a request leaves although the window is full. [`RESPONSE_TIMEOUT`] bounds the
+/// number of such requests.
+const WINDOW_WAIT_MAX: Duration = Duration::from_millis(10);
+/// The wait for a follower with at least [`DISTANT_ROUND_TRIP`]. Its window is full because of the
+/// distance, and not because of load.
+const DISTANT_WINDOW_WAIT_MAX: Duration = Duration::from_millis(1);
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(8);
 /// How long a commit notice waits for the next entries, which carry the same commit index. Sent at
 /// once, the notice wakes both followers before the client gets its response. With more than 2 ms,
 /// followers lag so much that their requests read outdated records.
@@ -197,12 +200,16 @@ struct RequestSender {
 
 impl RequestSender {
     async fn next(&mut self) -> Option<proto::AppendEntriesRequest> {
+        let wait_max = match self.network.round_trips.shortest(Instant::now().into_std()) {
+            Some(round_trip) if round_trip >= DISTANT_ROUND_TRIP => DISTANT_WINDOW_WAIT_MAX,
+            _ => WINDOW_WAIT_MAX,
+        };
         // End the request body together with the session. The transport keeps an unfinished body
         // alive, and openraft's next session waits until `input` is dropped.
         let (permit, request) = tokio::select! {
             () = self.sent.closed() => return None,
             _ = self.reconnects.changed() => return None,
-            next = Self::next_in_window(&self.window, &mut self.rest, &mut self.input) => next?,
+            next = Self::next_in_window(&self.window, wait_max, &mut self.rest, &mut self.input) => next?,
         };
         self.network.check_unfenced().ok()?;
         let prev = request.prev_log_id;
@@ -218,10 +225,11 @@ impl RequestSender {
     /// Waits for a place in the window, then for the next request.
     async fn next_in_window(
         window: &Arc<Semaphore>,
+        wait_max: Duration,
         rest: &mut Option<Request>,
         input: &mut BoxStream<'static, Request>,
     ) -> Option<(Option<OwnedSemaphorePermit>, Request)> {
-        let permit = tokio::time::timeout(WINDOW_WAIT_MAX, Arc::clone(window).acquire_owned());
+        let permit = tokio::time::timeout(wait_max, Arc::clone(window).acquire_owned());
         let permit = permit.await.ok().and_then(Result::ok);
         let request = match rest.take() {
             Some(rest) => rest,
