@@ -6,7 +6,7 @@ from pathlib import Path
 
 import boto3
 from integrations.harness.cluster import Cluster, conclave, start_aws_agent
-from integrations.harness.processes import attempt, ok, refused, run
+from integrations.harness.processes import attempt, ok, refused, run, wait_for
 
 # Entries of 8 KiB that fill one segment.
 SEGMENT_ENTRIES = 2_100
@@ -19,7 +19,8 @@ def main():
     fill_segment()
     run("conclave audit export --out old.jsonl", auditor)
     run("conclave backup create --to backups")
-    first = conclave("audit archive --yes --in old.jsonl")["first"]
+    # The clocks of a majority pass the newest entries only after about two seconds.
+    first = wait_for("an archiving", lambda: conclave("audit archive --yes --in old.jsonl")["first"])
     gap = f"INCOMPLETE: the entries 0 to {first - 1},"
     for command in ("audit usage orders", "audit unused", "audit unusual", "policy history orders", "report"):
         answer = conclave(command, auditor)
