@@ -252,7 +252,11 @@ fn after_a_promotion_the_old_majority_is_fenced_and_clients_never_go_back() {
 
     // Even without the new group, no client that has seen it goes back.
     cluster.kill("n3");
-    let response = agent.generate_random();
+    let mut response = agent.generate_random();
+    // The request may have left before the agent saw the end of its connection to n3.
+    if response.contains("OutcomeUnknownException") {
+        response = agent.generate_random();
+    }
     assert!(response.contains(" 503 ") && response.contains("old group"), "{response}");
     let response = generate_random_at(&cluster, "n1", &header);
     assert!(response.contains(" 503 ") && response.contains("recovery-ms: 0\r\n"), "{response}");
