@@ -15,7 +15,7 @@ use crate::state_machine::AppliedState;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, Types};
 
 /// The limit for entries in one round. A round is a group of entries that is applied under one
-/// lock, with one write to the database of record contents.
+/// lock, with one write to the audit log.
 const ROUND_ENTRIES_MAX: usize = 64;
 /// A round ends once its commands have this many bytes.
 const ROUND_BYTES_MAX: usize = 4 << 20;

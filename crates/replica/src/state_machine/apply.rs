@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::content::{AppliedContent, Record, RestoredState};
 use super::error::{ApplyError, RecordError};
-use super::index::{BlobIndex, IndexBatch};
+use super::index::BlobIndex;
 use super::recent::RecentEntries;
 use super::view::AppliedView;
 use crate::audit_log::{
@@ -211,9 +211,8 @@ impl AppliedState {
         {
             let mut content = self.content.write().expect(UNPOISONED);
             let mut audit_log = self.audit_log();
-            let mut batch = IndexBatch::new();
             for entry in entries {
-                round.apply(&mut content, entry, &mut batch)?;
+                round.apply(&mut content, entry)?;
             }
             for (segment, chain_entry) in &round.chain_entries {
                 audit_log.append(*segment, chain_entry)?;
@@ -221,8 +220,6 @@ impl AppliedState {
             audit_log.write()?;
             let mut recent = self.recent_entries.lock().unwrap_or_else(PoisonError::into_inner);
             round.chain_entries.drain(..).for_each(|(_, chain_entry)| recent.push(chain_entry));
-            drop(recent);
-            content.index.apply(batch)?;
             round.applied_index = content.state.applied().0;
         }
         Ok(self.publish(round, entries.len()))
@@ -326,12 +323,7 @@ struct ApplyRound {
 }
 
 impl ApplyRound {
-    fn apply(
-        &mut self,
-        content: &mut AppliedContent,
-        entry: &Entry,
-        batch: &mut IndexBatch,
-    ) -> Result<(), ApplyError> {
+    fn apply(&mut self, content: &mut AppliedContent, entry: &Entry) -> Result<(), ApplyError> {
         let index = entry.log_id.index;
         let mut reply = ApplyReply::default();
         match &entry.payload.command {
@@ -344,7 +336,7 @@ impl ApplyRound {
                 let applied = content.state.apply(index, &command)?;
                 for (record, blob) in &applied.writes {
                     content.keep_pre_image(record)?;
-                    batch.set(record, blob.as_deref(), index)?;
+                    content.index.set(record, blob.as_deref(), index)?;
                 }
                 self.chain_entries.extend(applied.chain_entries);
                 self.checkpoints.extend(applied.checkpoint);

@@ -11,13 +11,10 @@ use conclave_planted_bugs::Bug;
 use conclave_store::{AuditStart, RecordId, State};
 
 use super::error::{ApplyError, RecordError};
-use super::index::{BlobIndex, IndexBatch, IndexError};
+use super::index::{BlobIndex, IndexError};
 use crate::audit_log::Gap;
 use crate::config::ReplicaConfig;
 use crate::types::{LogId, StoredMembership};
-
-/// Records in one write while the index is rebuilt.
-const REBUILD_BATCH: usize = 256;
 
 /// The old blobs of the records that were replaced or deleted since the state was frozen.
 pub(super) type PreImages = BTreeMap<RecordId, Arc<[u8]>>;
@@ -63,19 +60,15 @@ impl AppliedContent {
         &mut self,
         records: impl Iterator<Item = Result<Record, RecordError>>,
     ) -> Result<(), ApplyError> {
-        let mut batch = IndexBatch::new();
         let mut loses_key = Bug::SnapshotLosesRecord.is_active();
-        for (count, record) in (1..).zip(records) {
+        for record in records {
             let (id, blob) = record?;
             if id.kind() == conclave_store::Kind::Key && std::mem::take(&mut loses_key) {
                 continue;
             }
-            batch.set(&id, Some(&blob), 0)?;
-            if count % REBUILD_BATCH == 0 {
-                self.index.apply(std::mem::replace(&mut batch, IndexBatch::new()))?;
-            }
+            self.index.set(&id, Some(&blob), 0)?;
         }
-        Ok(self.index.apply(batch)?)
+        Ok(())
     }
 
     /// Saves the current blob of `record` before a change, if a frozen state needs the blob.

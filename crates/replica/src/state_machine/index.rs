@@ -26,40 +26,6 @@ struct ValueHeader {
     written_at: u64,
 }
 
-/// Changes that are applied atomically.
-#[derive(Default)]
-pub(super) struct IndexBatch {
-    batch: sled::Batch,
-    is_empty: bool,
-    bytes: u64,
-}
-
-impl IndexBatch {
-    pub(super) fn new() -> Self {
-        Self { batch: sled::Batch::default(), is_empty: true, bytes: 0 }
-    }
-
-    pub(super) fn set(
-        &mut self,
-        record: &RecordId,
-        blob: Option<&[u8]>,
-        written_at: u64,
-    ) -> Result<(), IndexError> {
-        self.is_empty = false;
-        let key = record.to_bytes();
-        let Some(blob) = blob else {
-            self.batch.remove(key.as_slice());
-            return Ok(());
-        };
-        let mut value = bincode::encode_to_vec(ValueHeader { written_at }, ENCODING)
-            .map_err(|error| IndexError::Value(error.to_string()))?;
-        value.extend_from_slice(blob);
-        self.bytes += (key.len() + value.len()) as u64;
-        self.batch.insert(key.as_slice(), value);
-        Ok(())
-    }
-}
-
 /// Disk space reserved beyond the end of sled's file, because a full disk is fatal for sled. A Raft
 /// log on the same disk stops accepting entries before the reserve is used up.
 const RESERVED_BYTES: u64 = 64 << 20;
@@ -99,13 +65,29 @@ impl BlobIndex {
         }
     }
 
-    pub(super) fn apply(&self, batch: IndexBatch) -> Result<(), IndexError> {
-        if !batch.is_empty {
-            self.db.apply_batch(batch.batch)?;
-            if self.unreserved.fetch_add(batch.bytes, Ordering::Relaxed) > RESERVE_EVERY {
-                self.unreserved.store(0, Ordering::Relaxed);
-                self.reserve();
-            }
+    /// Stores or removes the blob of `record`.
+    ///
+    /// The lock of the applied state hides half-written rounds. An atomic batch of sled would add
+    /// two synced writes to each round, on the disk of the Raft log.
+    pub(super) fn set(
+        &self,
+        record: &RecordId,
+        blob: Option<&[u8]>,
+        written_at: u64,
+    ) -> Result<(), IndexError> {
+        let key = record.to_bytes();
+        let Some(blob) = blob else {
+            self.db.remove(key)?;
+            return Ok(());
+        };
+        let mut value = bincode::encode_to_vec(ValueHeader { written_at }, ENCODING)
+            .map_err(|error| IndexError::Value(error.to_string()))?;
+        value.extend_from_slice(blob);
+        let bytes = (key.len() + value.len()) as u64;
+        self.db.insert(key, value)?;
+        if self.unreserved.fetch_add(bytes, Ordering::Relaxed) > RESERVE_EVERY {
+            self.unreserved.store(0, Ordering::Relaxed);
+            self.reserve();
         }
         Ok(())
     }

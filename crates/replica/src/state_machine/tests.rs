@@ -12,7 +12,6 @@ use tokio::sync::mpsc;
 use super::apply::{AppliedState, ProposerEvent};
 use super::content::RestoredState;
 use super::error::ApplyError;
-use super::index::IndexBatch;
 use crate::clock::{ClusterClock, SystemClock};
 use crate::config::ReplicaConfig;
 use crate::types::{ApplyReply, Command, Entry, Leader, LogId, Payload};
@@ -104,10 +103,8 @@ fn a_blob_that_changed_on_disk_is_not_served() {
     let mut fixture = Fixture::new();
     fixture.write(&[(1, Some("a")), (2, Some("b"))]);
     fixture.applied.read(|content| {
-        let mut batch = IndexBatch::new();
-        batch.set(&record(1), Some(b"x"), 2).unwrap();
-        batch.set(&record(2), None, 2).unwrap();
-        content.index.apply(batch).unwrap();
+        content.index.set(&record(1), Some(b"x"), 2).unwrap();
+        content.index.set(&record(2), None, 2).unwrap();
     });
     assert!(matches!(fixture.blob(1), Err(ReadError::Damaged { .. })));
     assert!(matches!(fixture.blob(2), Err(ReadError::Missing { .. })));
