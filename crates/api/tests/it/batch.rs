@@ -1,11 +1,11 @@
 //! Batch calls.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use conclave_api::batch::{BATCH_ITEMS_MAX, BatchCall, ItemOutcome};
-use conclave_api::error::{ErrorKind, RequestError, outcome_unknown, unavailable};
+use conclave_api::error::{ErrorKind, RequestError, invalid, outcome_unknown, unavailable};
 use conclave_kms::Caller;
 use conclave_kms::params::RequestId;
 use conclave_proto::v1::batch_item::Request;
@@ -157,6 +157,21 @@ async fn a_node_that_decides_no_item_fails_the_call() {
     assert_eq!(send(&domain, sent.clone()).await.err().unwrap().kind, ErrorKind::Unavailable);
     domain.set_outage(Some(|| outcome_unknown("no quorum")));
     assert_eq!(send(&domain, sent).await.err().unwrap().kind, ErrorKind::OutcomeUnknown);
+}
+
+#[tokio::test]
+async fn a_slow_batch_returns_its_finished_items_and_begins_no_more() {
+    let domain = domain_with_key();
+    domain.set_outage(Some(|| {
+        static STALL: Once = Once::new();
+        STALL.call_once(|| std::thread::sleep(Duration::from_millis(5_100)));
+        invalid("decided")
+    }));
+    let outcomes = send(&domain, message(vec![encrypt(KEY, b"a"); BATCH_ITEMS_MAX])).await.unwrap();
+    let errors: Vec<_> = outcomes.into_iter().map(|it| it.result.unwrap_err()).collect();
+    let (begun, late) = errors.split_at(errors.partition_point(|it| it.message == "decided"));
+    assert_eq!((begun.len(), late.len()), (256, 744));
+    assert!(late.iter().all(|error| error.kind == ErrorKind::Unavailable));
 }
 
 /// The runtime has one thread, and the domain in memory never waits.

@@ -38,6 +38,7 @@ enum Flood {
     RsaKeys,
     RsaSignatures,
     Encrypts,
+    Batches,
 }
 
 #[derive(Clone)]
@@ -75,6 +76,7 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
         RetirableGrants,
         RsaSignatures,
         Encrypts,
+        Batches,
         RsaKeys,
     ] {
         let memory_before = resident_mib(cluster.pid("n1"));
@@ -196,6 +198,7 @@ async fn repeat(flood: Flood, channel: Channel, keys: Keys, served: Arc<AtomicUs
             Flood::RetirableGrants => kms.list_retirable_grants(retirable()).await.is_ok(),
             Flood::RsaSignatures => kms.sign(signing(&keys)).await.is_ok(),
             Flood::Encrypts => kms.encrypt(encryption(&keys)).await.is_ok(),
+            Flood::Batches => kms.batch(full_batch(&keys)).await.is_ok(),
             Flood::RsaKeys => kms.create_key(rsa_key("RSA_4096")).await.is_ok(),
             _ => unreachable!("{flood:?} has its own function"),
         };
@@ -272,6 +275,11 @@ async fn ordinary_call(
 
 fn encryption(keys: &Keys) -> v1::EncryptRequest {
     v1::EncryptRequest { key_id: keys.symmetric.clone(), plaintext: vec![1], ..Default::default() }
+}
+
+fn full_batch(keys: &Keys) -> v1::BatchRequest {
+    let request = Some(v1::batch_item::Request::Encrypt(encryption(keys)));
+    v1::BatchRequest { items: vec![v1::BatchItem { request_id: String::new(), request }; 1_000] }
 }
 
 fn retirable() -> v1::ListRetirableGrantsRequest {

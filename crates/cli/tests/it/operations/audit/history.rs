@@ -2,11 +2,13 @@
 
 use std::fs;
 
+use super::shipping::event;
 use super::{assert_fails, audit, auditor, create_key};
 use crate::harness::tls::Metrics;
 use crate::harness::traffic::{add_large_entries, encrypt_often};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use crate::operations::backup::create;
+use crate::operations::monitoring::observer::Observer;
 
 /// Entries of 8 KiB that fill one segment.
 const SEGMENT_ENTRIES: u64 = 2_050;
@@ -45,6 +47,9 @@ fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
         let text = String::from_utf8(cluster.cli().arg(command).output().unwrap().stdout).unwrap();
         assert!(text.contains("n2 has a partial audit history"), "{text}");
     }
+    let mut observer = Observer::new(&cluster);
+    observer.add("", r#"AuditHistoryPartial instance="n2""#);
+    observer.check_alerts(&cluster, ".*History.*").unwrap();
 
     let lacks = format!("n2 lacks {missing} entries");
     auditor(&cluster, "export --out all.jsonl");
@@ -54,12 +59,32 @@ fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
     cluster.kill("n1");
     cluster.kill("n2");
 
+    // A partial leader skips no entry for a new target.
+    let target = "[[audit.files]]\nname = 'disk'\ndir = 'events'\n";
+    fs::write(&config, fs::read_to_string(&config).unwrap() + target).unwrap();
+    cluster.restart("n2");
+    cluster.unseal("n2");
+    let failure = wait_for("shipping to fail", LONG, || {
+        cluster.log_of("n2").lines().find(|line| line.contains("cannot ship")).map(str::to_owned)
+    });
+    assert!(failure.contains("fetch"), "{failure}");
+    let events = config.with_file_name("events");
+    let first_event = || {
+        let files = fs::read_dir(&events).ok()?.map(|file| file.unwrap().path());
+        let text = fs::read_to_string(files.min()?).ok()?;
+        event(text.split_once('\n')?.0)["additionalEventData"]["index"].as_u64()
+    };
+    assert_eq!(first_event(), None);
+    cluster.kill("n2");
+
+    let loss = format!("would lose the entries 0 to {}", missing - 1);
+    let promote = format!("standby promote --config {}", config.display());
+    assert_fails(cluster.command(&promote, &[1, 2, 3]), 1, &loss);
     let data_dir = cluster.node("n2").data_dir.clone();
     let disk = data_dir.with_file_name("disk");
     fs::rename(&data_dir, &disk).unwrap();
     let begin =
         format!("recover begin --yes --data-dir {} --config {}", disk.display(), config.display());
-    let loss = format!("would lose the entries 0 to {}", missing - 1);
     assert_fails(cluster.command(&begin, &[1, 2, 3]), 1, &loss);
     let begun = json(&mut cluster.command(&format!("{begin} --accept-audit-loss"), &[1, 2, 3]));
     assert_eq!(begun.unwrap()["recovered_from"]["lost_audit"]["end"], missing);
@@ -74,5 +99,6 @@ fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
         let listed = auditor(&cluster, &format!("list --action {action} --outcome success"));
         assert!(listed.to_string().contains(parameter), "{listed}");
     }
+    assert_eq!(wait_for("an event", LONG, first_event), missing);
     create(cluster.cli(), &cluster.dir.path().join("backups"));
 }

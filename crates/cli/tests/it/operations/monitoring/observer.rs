@@ -132,7 +132,7 @@ impl Observer {
                 it.strip_prefix("disk-nearly-full ").is_none_or(|id| has_own_disk(cluster, id))
             });
             let checked = match found == self.problems {
-                true => self.check_alerts(cluster),
+                true => self.check_alerts(cluster, ".*"),
                 false => Err(format!("expected {:?}, got {report:#}", self.problems)),
             };
             match checked {
@@ -143,7 +143,8 @@ impl Observer {
         }
     }
 
-    fn check_alerts(&self, cluster: &Cluster) -> Result<(), String> {
+    /// Compares the expected alerts with the firing alerts whose names match `pattern`.
+    pub fn check_alerts(&self, cluster: &Cluster, pattern: &str) -> Result<(), String> {
         let rules = document("monitoring/alerts.yml");
         let rules_text = std::fs::read_to_string(&rules).unwrap();
         let sample = |alert: &String| {
@@ -152,11 +153,12 @@ impl Observer {
         };
         let series =
             cluster.names().into_iter().flat_map(|id| self.series(cluster, &id, &rules_text));
+        let firing = format!("ALERTS{{alertstate=\"firing\", alertname=~\"{pattern}\"}}");
         let test = json!({
             "interval": "1m",
             "input_series": series.collect::<Vec<_>>(),
             "promql_expr_test": [{
-                "expr": "max without (job, severity, alertstate) (ALERTS{alertstate=\"firing\"})",
+                "expr": format!("max without (job, severity, alertstate) ({firing})"),
                 "eval_time": format!("{MINUTES}m"),
                 "exp_samples": self.alerts.iter().map(sample).collect::<Vec<_>>(),
             }],
