@@ -1,0 +1,127 @@
+//! Output files that appear whole or not at all.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use super::parent_dir;
+use crate::error::CliError;
+
+/// A temporary file that `commit` syncs and renames into place. Dropping an uncommitted file
+/// removes the file. A device or pipe, such as /dev/null, is written directly and never replaced.
+pub(crate) struct AtomicFile {
+    path: PathBuf,
+    temporary: Option<PathBuf>,
+    file: Option<io::BufWriter<File>>,
+}
+
+impl AtomicFile {
+    pub(crate) fn create(path: &Path, mode: u32) -> Result<Self, CliError> {
+        let Some(name) = path.file_name() else {
+            return Err(CliError::Usage(format!("{} is not a file name", path.display())));
+        };
+        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+            let file = OpenOptions::new().write(true).open(path);
+            let file = Some(io::BufWriter::new(file.map_err(|source| write_failed(path, source))?));
+            return Ok(Self { path: path.to_owned(), temporary: None, file });
+        }
+        let mut hidden = std::ffi::OsString::from(".");
+        hidden.push(name);
+        hidden.push(format!(".{}.tmp", uuid::Uuid::new_v4().simple()));
+        let temporary = path.with_file_name(hidden);
+        let opened = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary);
+        let file = opened.map_err(|source| write_failed(path, source))?;
+        let file = Some(io::BufWriter::new(file));
+        Ok(Self { path: path.to_owned(), temporary: Some(temporary), file })
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+        self.writer().write_all(bytes).map_err(|source| write_failed(&self.path, source))
+    }
+
+    pub(crate) fn writer(&mut self) -> &mut dyn Write {
+        self.file.as_mut().expect("the file is there until it is committed")
+    }
+
+    pub(crate) fn commit(mut self) -> Result<(), CliError> {
+        let file = self.file.take().expect("a file is committed once");
+        let written = file.into_inner().map_err(io::IntoInnerError::into_error);
+        let named = written.and_then(|file| match &self.temporary {
+            Some(temporary) => {
+                file.sync_all()?;
+                fs::rename(temporary, &self.path)?;
+                File::open(parent_dir(&self.path))?.sync_all()
+            }
+            None => Ok(()),
+        });
+        named.map_err(|source| {
+            self.remove();
+            write_failed(&self.path, source)
+        })
+    }
+
+    /// Removes the temporary file. A failure is ignored, because the original error matters more.
+    fn remove(&self) {
+        if let Some(temporary) = &self.temporary {
+            let _ = fs::remove_file(temporary);
+        }
+    }
+}
+
+impl Drop for AtomicFile {
+    fn drop(&mut self) {
+        if self.file.take().is_some() {
+            self.remove();
+        }
+    }
+}
+
+fn write_failed(path: &Path, source: io::Error) -> CliError {
+    CliError::File { verb: "write", path: path.to_owned(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+    use crate::files::{SECRET, write_output};
+
+    #[test]
+    fn a_file_appears_whole_or_not_at_all() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("out");
+        fs::write(&path, "before").unwrap();
+        let mut file = AtomicFile::create(&path, SECRET).unwrap();
+        file.write(b"half").unwrap();
+        drop(file);
+        assert_eq!(fs::read(&path).unwrap(), b"before");
+
+        write_output(Some(&path), b"after", SECRET).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"after");
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else is left");
+    }
+
+    #[test]
+    fn a_device_stays_a_device() {
+        use std::os::unix::fs::FileTypeExt;
+        // Use a new pipe, because a failing test run by root could replace /dev/null.
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("pipe");
+        rustix::fs::mkfifoat(
+            rustix::fs::CWD,
+            &pipe,
+            rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR,
+        )
+        .unwrap();
+        let reader = std::thread::spawn({
+            let pipe = pipe.clone();
+            move || fs::read(pipe).unwrap()
+        });
+        write_output(Some(&pipe), b"through", SECRET).unwrap();
+        assert_eq!(reader.join().unwrap(), b"through");
+        assert!(fs::metadata(&pipe).unwrap().file_type().is_fifo());
+    }
+}
