@@ -2,17 +2,25 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat};
 
 use super::parent_dir;
 use crate::error::CliError;
 
 /// A temporary file that `commit` syncs and renames into place. Dropping an uncommitted file
 /// removes the file. A device or pipe, such as /dev/null, is written directly and never replaced.
+///
+/// If the file system allows, the file has no name before `commit`. A killed command then leaves no
+/// hidden file, which could hold plaintext.
 pub(crate) struct AtomicFile {
     path: PathBuf,
     temporary: Option<PathBuf>,
+    /// Whether the file has yet to get the name `temporary`.
+    is_unnamed: bool,
     file: Option<io::BufWriter<File>>,
 }
 
@@ -24,16 +32,18 @@ impl AtomicFile {
         if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
             let file = OpenOptions::new().write(true).open(path);
             let file = Some(io::BufWriter::new(file.map_err(|source| write_failed(path, source))?));
-            return Ok(Self { path: path.to_owned(), temporary: None, file });
+            return Ok(Self { path: path.to_owned(), temporary: None, is_unnamed: false, file });
         }
         let mut hidden = std::ffi::OsString::from(".");
         hidden.push(name);
         hidden.push(format!(".{}.tmp", uuid::Uuid::new_v4().simple()));
         let temporary = path.with_file_name(hidden);
-        let opened = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary);
-        let file = opened.map_err(|source| write_failed(path, source))?;
+        let unnamed = create_unnamed(parent_dir(path), mode);
+        let is_unnamed = unnamed.is_some();
+        let create = || OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary);
+        let file = unnamed.map_or_else(create, Ok).map_err(|source| write_failed(path, source))?;
         let file = Some(io::BufWriter::new(file));
-        Ok(Self { path: path.to_owned(), temporary: Some(temporary), file })
+        Ok(Self { path: path.to_owned(), temporary: Some(temporary), is_unnamed, file })
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
@@ -50,6 +60,10 @@ impl AtomicFile {
         let named = written.and_then(|file| match &self.temporary {
             Some(temporary) => {
                 file.sync_all()?;
+                // A link cannot replace a file.
+                if self.is_unnamed {
+                    linkat(CWD, descriptor_path(&file), CWD, temporary, AtFlags::SYMLINK_FOLLOW)?;
+                }
                 fs::rename(temporary, &self.path)?;
                 File::open(parent_dir(&self.path))?.sync_all()
             }
@@ -77,6 +91,17 @@ impl Drop for AtomicFile {
     }
 }
 
+/// `None` if the file system has no unnamed files, or if the file could not get a name later.
+fn create_unnamed(dir: &Path, mode: u32) -> Option<File> {
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(dir, flags, Mode::from_raw_mode(mode)).ok()?);
+    descriptor_path(&file).exists().then_some(file)
+}
+
+fn descriptor_path(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
 fn write_failed(path: &Path, source: io::Error) -> CliError {
     CliError::File { verb: "write", path: path.to_owned(), source }
 }
@@ -102,6 +127,20 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"after");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else is left");
+    }
+
+    #[test]
+    fn a_killed_command_leaves_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        if create_unnamed(dir.path(), SECRET).is_none() {
+            return eprintln!(
+                "!! Skipped, the temporary folder has no unnamed files: a killed command"
+            );
+        }
+        let mut file = AtomicFile::create(&dir.path().join("out"), SECRET).unwrap();
+        file.write(&[1; 100_000]).unwrap();
+        std::mem::forget(file);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]
