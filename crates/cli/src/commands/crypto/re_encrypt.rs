@@ -67,6 +67,12 @@ pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> 
             "the input is encrypted under a data key, in the format for large files, and the cluster cannot re-encrypt this format. Run `conclave decrypt`, and then `conclave encrypt` with the new key".to_owned(),
         ));
     }
+    // No ciphertext is plain text.
+    if ciphertext.is_ascii() && ciphertext.trim_ascii().contains(&b'\n') {
+        app.print_warning(
+            "warning: the input has several lines; for one ciphertext on each, give --lines",
+        );
+    }
     check_size(&ciphertext)?;
     let request = ReEncryptRequest { ciphertext_blob: ciphertext, ..template };
     let reply = app.wait("re-encrypting", client.re_encrypt(request)).await?;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use conclave_client::{BATCH_ITEMS_MAX, Client, ClientError, ItemRequest, ItemResponse};
 use conclave_input::{Input, Limit, Lines};
 use conclave_kms::ciphertext::line::{CiphertextLine, LINE_BYTES_MAX};
-use conclave_proto::v1::ReEncryptRequest;
+use conclave_proto::v1::{DescribeKeyRequest, ReEncryptRequest};
 use serde_json::json;
 
 use crate::app::App;
@@ -152,6 +152,10 @@ impl Job<'_> {
             }
         }
         self.send(chunk, waiting, &mut results, progress).await;
+        let is_refusal = |it: &LineResult| matches!(it, Some(Err(it)) if it.request_id.is_some());
+        if self.re_encrypted + self.failed == 0 && results.iter().any(is_refusal) {
+            self.check_destination().await?;
+        }
         let mut output = Vec::new();
         for ((line, parsed), result) in chunk.iter().zip(parsed).zip(results) {
             output.extend(blank_lines(line.blank_lines_before));
@@ -166,6 +170,24 @@ impl Job<'_> {
             output.extend(&line.text);
         }
         Ok(output)
+    }
+
+    /// Ends the run if no line can succeed. A caller who may not describe the key goes on.
+    async fn check_destination(&self) -> Result<(), CliError> {
+        let key_id = self.template.destination_key_id.clone();
+        let request = DescribeKeyRequest { key_id: key_id.clone(), ..Default::default() };
+        let problem = match self.client.describe_key(request).await.map(|it| it.value.key_metadata)
+        {
+            Ok(Some(key)) if key.key_usage != "ENCRYPT_DECRYPT" => {
+                format!("has the usage {}", key.key_usage)
+            }
+            Ok(Some(key)) if !key.enabled && key.key_state != "Updating" => {
+                format!("has the state {}", key.key_state)
+            }
+            Err(error) if error.name() == "NotFoundException" => "does not exist".to_owned(),
+            _ => return Ok(()),
+        };
+        Err(CliError::Usage(format!("the new key {key_id} {problem}, so no line was re-encrypted")))
     }
 
     /// The pairs of a line belong to the old and to the new context, so the line stays true.

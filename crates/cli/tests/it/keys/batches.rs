@@ -110,13 +110,23 @@ async fn assert_lines_move_to_a_new_key(cluster: &Cluster, admin: &Client, lines
     key(cluster, &["create", "--alias", "new"]).unwrap();
     let file = cluster.dir.path().join("lines");
     fs::write(&file, lines).unwrap();
-    let mut command = cluster.cli();
-    command
-        .args(["re-encrypt", "--lines", "--to", "new", "--in"])
-        .arg(&file)
-        .arg("--out")
-        .arg(&file);
-    let output = command.output().unwrap();
+    let move_to = |key: &str| {
+        let mut command = cluster.cli();
+        command.args(["re-encrypt", "--lines", "--to", key, "--in"]).arg(&file);
+        command.arg("--out").arg(&file).output().unwrap()
+    };
+    key(cluster, &["create", "--alias", "off"]).unwrap();
+    key(cluster, &["disable", "off"]).unwrap();
+    for (key, problem) in [("typo", "does not exist"), ("off", "has the state Disabled")] {
+        let output = move_to(key);
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 1), "{stderr}");
+        assert!(stderr.contains(&format!("alias/{key} {problem}")), "{stderr}");
+    }
+    let forgotten = cluster.cli().args(["re-encrypt", "--to", "new", "--in"]).arg(&file).output();
+    assert!(String::from_utf8(forgotten.unwrap().stderr).unwrap().contains("give --lines"));
+
+    let output = move_to("new");
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     assert!(
