@@ -202,6 +202,13 @@ impl CliError {
             {
                 None
             }
+            Self::Client(error @ ClientError::Unreachable { .. })
+                if error.to_string().contains("older audit entries") =>
+            {
+                Some(
+                    "Among the endpoints must be an open node with the whole audit history.".into(),
+                )
+            }
             Self::Client(ClientError::Unreachable { .. }) => Some(unreachable_hint()),
             Self::Client(ClientError::OutcomeUnknown { request_id, .. }) => Some(format!(
                 "Encrypting, decrypting and signing are safe to repeat. After a command that changes \

@@ -102,7 +102,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::AuditHistoryPartial => warning(
             "nodes",
             "has a partial audit history, and answers no search and makes no backup",
-            "wait, and keep the disks of the other nodes. If the number does not fall, see docs/guides/audit.md",
+            "wait, and keep the disks of the other nodes. The number falls after each 16 MiB, at the pace of audit.fetch_kib_per_second; a failing fetch is a separate problem",
         ),
         FindingKind::CacheDiskNearlyFull => warning(
             "disks",

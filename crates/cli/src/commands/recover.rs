@@ -216,10 +216,11 @@ pub(crate) fn confirm(domain: &str) -> Result<(), CliError> {
 pub(crate) fn describe_lost_audit(summary: &SourceSummary) -> Option<String> {
     let lost = summary.lost_audit.as_ref()?;
     Some(format!(
-        "The audit entries {} to {} are lost, because this node had not fetched them all. Only \
-         exports, backups and other disks may still have them.\n",
+        "The audit entries {} to {} are lost, because this node had not fetched them all: {}. \
+         Only exports, backups and other disks may still have them.\n",
         lost.start,
-        lost.end - 1
+        lost.end - 1,
+        summary.lost_audit_reason
     ))
 }
 

@@ -4,7 +4,6 @@
 //! A gap closes from its end, where the chain is trusted. So each fetched segment is verified
 //! before the segment gets its name, and the node never has to take a segment back.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -112,15 +111,28 @@ pub(crate) fn open_gaps(
     mut gaps: Vec<Gap>,
 ) -> Vec<Gap> {
     gaps = gaps.into_iter().filter_map(|gap| gap.kept_from(start)).collect();
-    if !gaps.is_empty() {
-        let files = list_files(dir).unwrap_or_default();
-        gaps.retain(|gap| !is_closed(dir, domain, gap, &files));
-    }
+    gaps.retain(|gap| {
+        let reason = explain_gap(dir, domain, gap);
+        reason.inspect(|reason| tracing::warn!(reason, "the audit history is partial")).is_some()
+    });
     gaps
 }
 
-/// Whether durable files lead to the end of `gap`. Reads nothing while a file is absent.
-fn is_closed(dir: &Path, domain: DomainId, gap: &Gap, files: &BTreeMap<u64, PathBuf>) -> bool {
+/// Why the files in `dir` do not close `gap`. `None` if durable files lead to the end of the gap.
+/// Reads nothing while a file is absent.
+pub(crate) fn explain_gap(dir: &Path, domain: DomainId, gap: &Gap) -> Option<String> {
+    let files = list_files(dir).unwrap_or_default();
+    let absent: Vec<_> = gap.segments().filter(|number| !files.contains_key(number)).collect();
+    let name = |number: &u64| segment_path(Path::new(""), *number).display().to_string();
+    let lacks = format!("{} lacks", dir.display());
+    match absent.as_slice() {
+        [] => {}
+        [only] => return Some(format!("{lacks} the file {}", name(only))),
+        [first, .., last] => {
+            let (count, first, last) = (absent.len(), name(first), name(last));
+            return Some(format!("{lacks} {count} files, from {first} to {last}"));
+        }
+    }
     let verify = || {
         let mut head = gap.after.head.clone();
         for (&number, path) in files.range(gap.segments()) {
@@ -132,10 +144,16 @@ fn is_closed(dir: &Path, domain: DomainId, gap: &Gap, files: &BTreeMap<u64, Path
             File::open(path).and_then(|file| file.sync_all()).on(path)?;
         }
         sync_dir(dir).on(dir)?;
-        Ok::<_, AuditLogError>(head == gap.until.head)
+        Ok::<_, AuditLogError>(head)
     };
-    gap.segments().all(|number| files.contains_key(&number))
-        && verify()
-            .inspect_err(|error| tracing::warn!(%error, "the files in a gap of the audit history are unusable, so the gap stays"))
-            .unwrap_or(false)
+    match verify() {
+        Ok(head) if head == gap.until.head => None,
+        Ok(head) => Some(format!(
+            "the files up to {} have {} entries, and do not lead to the entry {}",
+            segment_path(dir, gap.until.segment - 1).display(),
+            head.size,
+            gap.until.head.size
+        )),
+        Err(error) => Some(error.to_string()),
+    }
 }

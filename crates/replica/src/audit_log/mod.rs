@@ -38,7 +38,7 @@ pub use self::read::CHAIN_ENTRIES_PER_READ_MAX;
 
 pub(crate) use self::boundaries::BoundaryFile;
 pub(crate) use self::files::AuditLog;
-pub(crate) use self::fill::{FetchedSegment, open_gaps};
+pub(crate) use self::fill::{FetchedSegment, explain_gap, open_gaps};
 pub(crate) use self::gap::{Gap, PublishedStatus};
 pub(crate) use self::layout::{ChainEnd, ChainPosition};
 pub(crate) use self::offline::read_chain;

@@ -19,7 +19,7 @@ use prost::Message;
 
 use super::error::RecoveryError;
 use super::source::{Source, SourceContents, SourceMacs};
-use crate::audit_log::{Gap, open_gaps};
+use crate::audit_log::{Gap, explain_gap, open_gaps};
 use crate::config::ReplicaConfig;
 use crate::disk::OnFile;
 use crate::log::{LogOwner, LogStore};
@@ -118,6 +118,7 @@ pub async fn read_keeping(
         audit_head: state.head().hash,
         audit_first,
         missing_audit: gaps.iter().map(Gap::entries).collect(),
+        gap_reason: gaps.last().and_then(|gap| explain_gap(&files.audit, config.domain_id, gap)),
         state_digest: state.state_digest(),
         records: state.records(),
         keys: MemoryStore::restored(state, blobs, Vec::new()),

@@ -57,6 +57,8 @@ pub struct SourceContents {
     pub audit_first: u64,
     /// The audit entries that the source's node had yet to fetch, oldest first.
     pub missing_audit: Vec<Range<u64>>,
+    /// The absent or unusable files that keep the newest gap open.
+    pub gap_reason: Option<String>,
     /// The digest over all records after the last log entry.
     pub state_digest: [u8; 32],
     /// The number of records.

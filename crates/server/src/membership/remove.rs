@@ -140,7 +140,7 @@ impl AdminProcedure<'_> {
         let Some(survey) = self.hosted.find_too_few_copies(staying).await else { return Ok(()) };
         if !accepts_loss {
             return Err(precondition(format!(
-                "without {name}, no majority of the voters has the complete, verified audit history: {survey}. Repeat the command when these nodes have caught up. If they cannot, keep the disk of {name}, and give --accept-audit-loss: entries that no other node has are then lost to the domain"
+                "without {name}, no majority of the voters has the complete, verified audit history: {survey}. Repeat the command when these nodes have caught up. --accept-audit-loss goes on with fewer copies. That loses no entry while a remaining node is complete; otherwise keep the disk of {name}, which may have the only copy"
             )));
         }
         let parameters =

@@ -112,12 +112,14 @@ pub enum RecoverError {
     },
     /// The source's node had not fetched the older audit history.
     #[error(
-        "this node had not fetched the whole audit history, so the domain would lose the entries {} to {}. Use the disk of a complete node, or copy the missing segments to this disk; see docs/guides/recover.md. If the entries are gone, give --accept-audit-loss",
+        "this node had not fetched the whole audit history, so the domain would lose the entries {} to {}: {reason}. Use the disk of a complete node, or copy the missing segments to this disk; see docs/guides/recover.md. If the entries are gone, give --accept-audit-loss",
         lost.start, lost.end - 1
     )]
     PartialHistory {
         /// The entries up to the end of the newest gap.
         lost: Range<u64>,
+        /// The absent or unusable files.
+        reason: String,
     },
     /// The nodes of the domain do not fence themselves.
     #[error(

@@ -66,6 +66,8 @@ pub struct SourceSummary {
     /// The older audit entries that a recovery gives up, because the source's node had not fetched
     /// all of them.
     pub lost_audit: Option<Range<u64>>,
+    /// The absent or unusable files behind [`Self::lost_audit`]; otherwise empty.
+    pub lost_audit_reason: String,
     /// Records of all kinds.
     pub records: usize,
     /// The members, by name.
@@ -217,6 +219,7 @@ impl LockedSource {
             audit_size: contents.audit_size,
             audit_head: contents.audit_head,
             lost_audit: contents.missing_audit.last().map(|gap| contents.audit_first..gap.end),
+            lost_audit_reason: contents.gap_reason.clone().unwrap_or_default(),
             records: contents.records,
             members: roster.voters().iter().map(|member| member.name.clone()).collect(),
             share_epoch: epochs.newest().number.0,

@@ -30,7 +30,10 @@ impl RecoveryOptions {
     /// If the source is partial, and the operators have not accepted the loss.
     pub fn check_audit_loss(&self, summary: &SourceSummary) -> Result<(), RecoverError> {
         match summary.lost_audit.clone().filter(|_| !self.accept_audit_loss) {
-            Some(lost) => Err(RecoverError::PartialHistory { lost }),
+            Some(lost) => Err(RecoverError::PartialHistory {
+                lost,
+                reason: summary.lost_audit_reason.clone(),
+            }),
             None => Ok(()),
         }
     }

@@ -101,7 +101,7 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
         let first = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value.first;
         warnings.extend((first > 0).then(|| {
             format!(
-                "the entries before {first} are archived, and were not searched; read the exports"
+                "the entries before {first} are archived or were given up in a recovery, and were not searched; read the exports"
             )
         }));
     }

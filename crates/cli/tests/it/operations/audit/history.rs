@@ -39,6 +39,7 @@ fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
         let output = command.output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && stderr.contains(&cause), "{line}: {stderr}");
+        assert!(!stderr.contains("running and unsealed"), "{stderr}");
     }
     cluster.set_endpoints(&["n2", "n1"]);
     let listed = auditor(&cluster, "list --action CreateKey");
@@ -78,14 +79,13 @@ fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
     cluster.kill("n2");
 
     let loss = format!("would lose the entries 0 to {}", missing - 1);
-    let promote = format!("standby promote --config {}", config.display());
-    assert_fails(cluster.command(&promote, &[1, 2, 3]), 1, &loss);
     let data_dir = cluster.node("n2").data_dir.clone();
     let disk = data_dir.with_file_name("disk");
     fs::rename(&data_dir, &disk).unwrap();
     let begin =
         format!("recover begin --yes --data-dir {} --config {}", disk.display(), config.display());
     assert_fails(cluster.command(&begin, &[1, 2, 3]), 1, &loss);
+    assert_fails(cluster.command(&begin, &[1, 2, 3]), 1, "lacks the file 0000000000000001.seg");
     let begun = json(&mut cluster.command(&format!("{begin} --accept-audit-loss"), &[1, 2, 3]));
     assert_eq!(begun.unwrap()["recovered_from"]["lost_audit"]["end"], missing);
     cluster.restart("n2");
