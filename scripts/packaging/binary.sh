@@ -4,6 +4,7 @@
 # The C library of RHEL 8.
 oldest_glibc=2.28
 toolchain="${tools:?}/glibc-$oldest_glibc"
+build_folder="${target:?}/package-build"
 # shellcheck disable=SC2034 # for the scripts that source this file
 sysroot="$toolchain/x86_64-conda-linux-gnu/sysroot"
 
@@ -20,19 +21,44 @@ install_toolchain() {
   touch "$toolchain/complete"
 }
 
-# build_binary FILE
+# build_binary FILE [PROFILE]: builds with profile-guided optimization. Without PROFILE, records a profile first.
 build_binary() {
-  local prefix="$toolchain/bin/x86_64-conda-linux-gnu" folder="${target:?}/package-build"
+  local profile="${2:-$build_folder/conclave.profdata}"
   install_toolchain
   # jemalloc needs make.
   have make || install_packages make
+  [ -n "${2:-}" ] || record_profile "$profile"
+  compile "use=$profile"
+  install -m 755 "$build_folder/release/conclave" "$1"
+  # This linker adds its own folder to the search path. Whoever could create that folder on a node would run code there.
+  "$toolchain/bin/patchelf" --remove-rpath "$1"
+}
+
+# record_profile FILE: counts the branches that the nodes take under scripts/packaging/training.
+record_profile() {
+  local counts="$build_folder/counts" major llvm
+  major="$(rustc -vV | grep -oP '^LLVM version: \K[0-9]+')"
+  llvm="$tools/llvm-$major"
+  [ -x "$llvm/bin/llvm-profdata" ] ||
+    micromamba create --quiet --yes --prefix "$llvm" --override-channels --channel conda-forge "llvm-tools=$major" >&2
+  compile "generate=$counts"
+  rm -rf "$counts"
+  scripts/packaging/training "$build_folder/release/conclave" >&2
+  "$llvm/bin/llvm-profdata" merge --output "$1" "$counts"/*.profraw
+}
+
+# compile generate=FOLDER|use=PROFILE
+compile() {
+  local prefix="$toolchain/bin/x86_64-conda-linux-gnu" wrapper="$PWD/scripts/packaging/guided-rustc" packages
+  local options=(--release --locked --target-dir "$build_folder")
+  # Cargo does not see the flags of a wrapper, and would keep the crates of the other phase.
+  mapfile -t packages < <("$wrapper" --packages)
+  cargo clean --quiet "${options[@]}" "${packages[@]/#/--package=}"
   # The two settings of the compiler must agree: the C dependencies choose their symbols by its headers.
   CC="$prefix-gcc" AR="$prefix-ar" CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER="$prefix-gcc" \
     CARGO_ENCODED_RUSTFLAGS="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo" \
-    cargo build --release --locked --target-dir "$folder" --package conclave-cli --features jemalloc
-  install -m 755 "$folder/release/conclave" "$1"
-  # This linker adds its own folder to the search path. Whoever could create that folder on a node would run code there.
-  "$toolchain/bin/patchelf" --remove-rpath "$1"
+    RUSTC_WRAPPER="$wrapper" CONCLAVE_PROFILE="$1" \
+    cargo build "${options[@]}" --package conclave-cli --features jemalloc
 }
 
 # needed_glibc FILE: prints the newest version among the binary's glibc symbols.
@@ -47,6 +73,9 @@ portability_problems() {
   dynamic="$(readelf --wide --dynamic "$1")"
   if [ "$(printf '%s\n' "$glibc" "$oldest_glibc" | sort --version-sort | tail -n 1)" != "$oldest_glibc" ]; then
     echo "the binary needs glibc $glibc, and so does not run with glibc $oldest_glibc"
+  fi
+  if [[ "$(readelf --wide --section-headers "$1")" == *__llvm_prf* ]]; then
+    echo "the binary counts its branches, and would write the counts to a file"
   fi
   sed -nE 's/.*\((RPATH|RUNPATH)\).*\[(.*)\]/the binary searches for libraries in \2/p' <<<"$dynamic"
   sed -nE '/\[(lib(c|m|dl|rt|pthread|gcc_s)|ld-linux-x86-64)\.so/d
