@@ -122,16 +122,31 @@ const USER_AGENT: &str = concat!("conclave/", env!("CARGO_PKG_VERSION"));
 /// A channel to one node that connects on first use and reconnects after a failure.
 pub(crate) struct Link {
     pub(crate) channel: NodeChannel,
-    /// The clock of the newest connection.
-    clock: Arc<RwLock<Option<ConnectionClock>>>,
+    newest: Arc<RwLock<Option<ConnectionTimes>>>,
+}
+
+#[derive(Clone, Copy)]
+struct ConnectionTimes {
+    clock: ConnectionClock,
+    tcp_handshake: Duration,
 }
 
 impl Link {
+    /// How long the newest connection took before TLS. The node's kernel answers, so a busy node
+    /// does not add to this time.
+    pub(crate) fn tcp_handshake(&self) -> Option<Duration> {
+        self.newest().map(|times| times.tcp_handshake)
+    }
+
+    fn newest(&self) -> Option<ConnectionTimes> {
+        *self.newest.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Creates a request with the header for the send time. Before the first connection, the header
     /// is absent.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        let clock = *self.clock.read().unwrap_or_else(PoisonError::into_inner);
+        let clock = self.newest().map(|times| times.clock);
         if let Some(Ok(mut sent)) = clock.map(|clock| AsciiMetadataValue::try_from(clock.stamp())) {
             sent.set_sensitive(true);
             request.metadata_mut().insert(SENT_HEADER, sent);
@@ -194,21 +209,21 @@ pub(crate) fn link(
     let server_name = ServerName::try_from(endpoint.host().to_owned()).map_err(|_| unusable())?;
     let tls = tls.clone();
     let endpoint = endpoint.clone();
-    let clock = Arc::new(RwLock::new(None));
-    let newest = Arc::clone(&clock);
+    let newest = Arc::new(RwLock::new(None));
+    let shared = Arc::clone(&newest);
     let target = target.user_agent(USER_AGENT).expect("the version is a valid header value");
     let channel = target.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let (endpoint, name, connector) = (endpoint.clone(), server_name.clone(), tls.connector());
-        let newest = Arc::clone(&newest);
+        let newest = Arc::clone(&shared);
         async move {
-            let (stream, clock) = connect(&endpoint, name, &connector, requirements).await?;
-            *newest.write().unwrap_or_else(PoisonError::into_inner) = Some(clock);
+            let (stream, times) = connect(&endpoint, name, &connector, requirements).await?;
+            *newest.write().unwrap_or_else(PoisonError::into_inner) = Some(times);
             Ok::<_, ConnectError>(TokioIo::new(stream))
         }
     }));
     let is_proven = requirements.domain.is_some() && !requirements.allow_sealed;
     let recovery_time = is_proven.then(|| Arc::clone(recovery_time));
-    Ok(Link { channel: NodeChannel { channel, recovery_time }, clock })
+    Ok(Link { channel: NodeChannel { channel, recovery_time }, newest })
 }
 
 /// A failure to connect to a node. No request was sent.
@@ -238,15 +253,15 @@ async fn connect(
     name: ServerName<'static>,
     connector: &TlsConnector,
     requirements: NodeRequirements,
-) -> Result<(TlsStream<TcpStream>, ConnectionClock), ConnectError> {
-    let ProofStream { stream, exporter, proof } =
+) -> Result<(TlsStream<TcpStream>, ConnectionTimes), ConnectError> {
+    let (ProofStream { stream, exporter, proof }, tcp_handshake) =
         open_stream(endpoint, name, connector, domain::ALPN).await?;
-    let clock = ConnectionClock::start(&exporter);
+    let times = ConnectionTimes { clock: ConnectionClock::start(&exporter), tcp_handshake };
     let NodeRequirements { domain, allow_sealed } = requirements;
     let (proof, message) = (proof.unwrap_or_default(), domain::proof_message(&exporter));
     match domain.map_or(Ok(()), |domain| domain.verify_proof(&proof, &message)) {
-        Err(ProofError::Sealed) if allow_sealed => Ok((stream, clock)),
-        checked => checked.map(|()| (stream, clock)).map_err(ConnectError::Domain),
+        Err(ProofError::Sealed) if allow_sealed => Ok((stream, times)),
+        checked => checked.map(|()| (stream, times)).map_err(ConnectError::Domain),
     }
 }
 
@@ -272,21 +287,25 @@ pub async fn connect_for_proof(
 ) -> Result<ProofStream, ConnectError> {
     let name = ServerName::try_from(endpoint.host().to_owned());
     let name = name.map_err(|error| ConnectError::Tls(error.to_string()))?;
-    open_stream(endpoint, name, &with_protocol(config, protocol).into(), protocol).await
+    Ok(open_stream(endpoint, name, &with_protocol(config, protocol).into(), protocol).await?.0)
 }
 
+/// Also returns the duration of the TCP handshake.
 async fn open_stream(
     endpoint: &Endpoint,
     name: ServerName<'static>,
     connector: &TlsConnector,
     protocol: &[u8],
-) -> Result<ProofStream, ConnectError> {
+) -> Result<(ProofStream, Duration), ConnectError> {
     let connecting = async {
+        let began = Instant::now();
         let stream = TcpStream::connect((endpoint.host(), endpoint.port()))
             .await
             .map_err(ConnectError::Tcp)?;
+        let tcp_handshake = began.elapsed();
         stream.set_nodelay(true).map_err(ConnectError::Tcp)?;
-        read_proof(connector.connect(name, stream).await.map_err(tls_error)?, protocol).await
+        let stream = connector.connect(name, stream).await.map_err(tls_error)?;
+        Ok((read_proof(stream, protocol).await?, tcp_handshake))
     };
     tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(ConnectError::Timeout))
 }

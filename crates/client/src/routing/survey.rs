@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use tokio::sync::Mutex;
 
 use super::balance::{Health, near_nodes};
 use crate::connect::{Distance, Link};
@@ -22,6 +23,10 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(30);
 /// The most health checks of a node. Load slows single checks, and the first check may include the
 /// handshake.
 const CHECKS_MAX: usize = 8;
+
+/// The clients of a process take turns. A busy process finds every node slow, and the handshakes of
+/// all its clients at once would halve the throughput.
+static TURN: Mutex<()> = Mutex::const_new(());
 
 /// Decides when a survey is worth its connections.
 #[derive(Default)]
@@ -45,8 +50,9 @@ impl SurveyTimer {
 
 /// The index of a node that answers clearly faster than the node `current`.
 pub(crate) async fn find_faster_node(links: &[Arc<Link>], current: usize) -> Option<usize> {
-    // The calls of a busy cluster are slow at every node, and more connections would not help.
-    if measure(&links[current]).await.is_some_and(is_short) {
+    let _turn = TURN.lock().await;
+    let link = &links[current];
+    if measure(link).await.is_some_and(|checked| is_only_busy(checked, link.tcp_handshake())) {
         return None;
     }
     let distances = join_all(links.iter().map(|link| measure(link))).await;
@@ -68,6 +74,13 @@ async fn measure(link: &Link) -> Option<Distance> {
     health.distance()
 }
 
+/// The calls of a busy cluster are slow at every node, and more connections would not help. Load
+/// slows the health checks too, but not the TCP handshake.
+fn is_only_busy(checked: Distance, tcp_handshake: Option<Duration>) -> bool {
+    let to_node = checked.to_node.min(tcp_handshake.unwrap_or(Duration::MAX));
+    is_short(Distance { to_node, ..checked })
+}
+
 fn is_short(distance: Distance) -> bool {
     distance.to_leader_and_back() <= SHORT_WAY
 }
@@ -75,6 +88,17 @@ fn is_short(distance: Distance) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quick_handshake_tells_load_from_distance() {
+        let ms = Duration::from_millis;
+        let busy = |check, to_leader, handshake: Option<u64>| {
+            let checked = Distance { to_node: ms(check), node_to_leader: ms(to_leader) };
+            is_only_busy(checked, handshake.map(ms))
+        };
+        assert!(busy(60, 0, Some(1)) && busy(1, 0, Some(60)) && busy(1, 0, None));
+        assert!(!busy(41, 0, Some(40)) && !busy(1, 40, Some(1)) && !busy(60, 0, None));
+    }
 
     #[test]
     fn only_a_run_of_slow_calls_starts_a_survey_and_not_too_often() {
