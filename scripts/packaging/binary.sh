@@ -49,11 +49,11 @@ record_profile() {
 
 # compile generate=FOLDER|use=PROFILE
 compile() {
-  local prefix="$toolchain/bin/x86_64-conda-linux-gnu" wrapper="$PWD/scripts/packaging/guided-rustc" packages
+  local prefix="$toolchain/bin/x86_64-conda-linux-gnu" wrapper="$PWD/scripts/packaging/guided-rustc" crates
   local options=(--release --locked --target-dir "$build_folder")
   # Cargo does not see the flags of a wrapper, and would keep the crates of the other phase.
-  mapfile -t packages < <("$wrapper" --packages)
-  cargo clean --quiet "${options[@]}" "${packages[@]/#/--package=}"
+  mapfile -t crates < <("$wrapper" --packages)
+  cargo clean --quiet "${options[@]}" "${crates[@]/#/--package=}"
   # The two settings of the compiler must agree: the C dependencies choose their symbols by its headers.
   CC="$prefix-gcc" AR="$prefix-ar" CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER="$prefix-gcc" \
     CARGO_ENCODED_RUSTFLAGS="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo" \

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat};
 
-use super::parent_dir;
 use crate::error::CliError;
 
 /// A temporary file that `commit` syncs and renames into place. Dropping an uncommitted file
@@ -102,6 +101,10 @@ fn descriptor_path(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
+pub(super) fn parent_dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
 fn write_failed(path: &Path, source: io::Error) -> CliError {
     CliError::File { verb: "write", path: path.to_owned(), source }
 }
@@ -111,7 +114,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::files::{SECRET, write_output};
+
+    const SECRET: u32 = 0o600;
+
+    fn write_whole(path: &Path, bytes: &[u8]) {
+        let mut file = AtomicFile::create(path, SECRET).unwrap();
+        file.write(bytes).unwrap();
+        file.commit().unwrap();
+    }
 
     #[test]
     fn a_file_appears_whole_or_not_at_all() {
@@ -123,7 +133,7 @@ mod tests {
         drop(file);
         assert_eq!(fs::read(&path).unwrap(), b"before");
 
-        write_output(Some(&path), b"after", SECRET).unwrap();
+        write_whole(&path, b"after");
         assert_eq!(fs::read(&path).unwrap(), b"after");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else is left");
@@ -159,7 +169,7 @@ mod tests {
             let pipe = pipe.clone();
             move || fs::read(pipe).unwrap()
         });
-        write_output(Some(&pipe), b"through", SECRET).unwrap();
+        write_whole(&pipe, b"through");
         assert_eq!(reader.join().unwrap(), b"through");
         assert!(fs::metadata(&pipe).unwrap().file_type().is_fifo());
     }

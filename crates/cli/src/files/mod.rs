@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 pub(crate) use self::atomic::AtomicFile;
+use self::atomic::parent_dir;
 use crate::error::CliError;
 
 /// Mode of files that hold a secret.
@@ -102,8 +103,4 @@ pub(crate) fn create_private_dir(path: &Path) -> Result<(), CliError> {
         .create(path)
         .and_then(|()| File::open(parent_dir(path))?.sync_all())
         .map_err(|source| CliError::File { verb: "create", path: path.to_owned(), source })
-}
-
-fn parent_dir(path: &Path) -> &Path {
-    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
