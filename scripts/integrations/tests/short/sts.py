@@ -26,7 +26,10 @@ def main():
     check_policies(cluster, kms)
     check_strangers(cluster, issuer)
 
-    run(f"conclave role distrust {TRUST}")
+    narrow = "app --issuer test --subject pod:a"
+    run(f"conclave role trust {narrow} {share_flags(cluster)}")
+    assert "still trusts pod:* of test" in run(f"conclave role distrust {narrow}")
+    assert conclave(f"role distrust {TRUST}")["overlapping_trusts"] == []
     assert "the trust was removed" in error_of(kms.list_keys)
     run(f"conclave role trust {TRUST} {share_flags(cluster)}")
     for command in ["key list", "status", "audit list"]:

@@ -100,7 +100,10 @@ pub(crate) async fn run(app: &App, command: RoleCommand) -> Result<(), CliError>
         RoleCommand::Trust(args) => {
             trust::add(app, &find(app, &client, &args.subjects.role).await?, args).await
         }
-        RoleCommand::Distrust(args) => trust::remove(app, args).await,
+        RoleCommand::Distrust(args) => {
+            let (name, reader) = (args.role.clone(), app.client_without_request_id()?);
+            trust::remove(app, args, find(app, &reader, &name)).await
+        }
         RoleCommand::Delete { role } => {
             let call = client.delete_role(DeleteRoleRequest { name: role.clone() });
             show_change(app, &app.wait("deleting the role", call).await?, &role, "deleted", &[])

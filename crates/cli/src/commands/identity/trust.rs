@@ -11,7 +11,7 @@ use super::{issuer, widening::ChangeArgs};
 use crate::{
     app::App,
     error::CliError,
-    output::{pair_list, with_meta},
+    output::{escaped, pair_list, with_meta},
     time::{duration, parse_seconds},
     values::Pair,
 };
@@ -57,19 +57,46 @@ pub(crate) async fn add(app: &App, role: &RoleInfo, args: TrustArgs) -> Result<(
     app.show(&json, |out| writeln!(out, "role {} trusts {}", role.name, describe(&trust)))
 }
 
-pub(crate) async fn remove(app: &App, args: SubjectArgs) -> Result<(), CliError> {
+/// `read_role` runs after the removal, so that a missing right to list roles cannot keep a trust.
+pub(crate) async fn remove(
+    app: &App,
+    args: SubjectArgs,
+    read_role: impl Future<Output = Result<RoleInfo, CliError>>,
+) -> Result<(), CliError> {
     let SubjectArgs { role, issuer, subject, claims } = args;
     let request = RemoveTrustRequest {
         role: role.clone(),
-        issuer,
-        subject,
+        issuer: issuer.clone(),
+        subject: subject.clone(),
         claims: distinct_claims(claims)?,
     };
     let reply = app.wait("removing the trust", app.client()?.remove_trust(request)).await?;
-    app.show(&with_meta(json!({ "name": role }), &reply), |out| {
+    let overlapping = read_role.await.ok().map(|RoleInfo { mut trusts, .. }| {
+        trusts.retain(|trust| trust.issuer == issuer && overlap(&trust.subject, &subject));
+        trusts
+    });
+    let listed = overlapping.as_ref().map(|trusts| trusts.iter().map(to_json).collect::<Value>());
+    app.show(&with_meta(json!({ "name": role, "overlapping_trusts": listed }), &reply), |out| {
         writeln!(out, "removed the trust; its credentials have ended")?;
-        writeln!(out, "Another trust may cover the same subject: see `conclave role show {role}`.")
+        let Some(overlapping) = &overlapping else {
+            return writeln!(
+                out,
+                "Another trust may cover the same subject: see `conclave role show {role}`."
+            );
+        };
+        for trust in overlapping {
+            writeln!(out, "warning: role {role} still trusts {}", escaped(&describe(trust)))?;
+        }
+        Ok(())
     })
+}
+
+/// Whether some subject matches both patterns. The only wildcard is a final `*`.
+fn overlap(first: &str, second: &str) -> bool {
+    let covers = |pattern: &str, other: &str| {
+        pattern.strip_suffix('*').is_some_and(|start| other.starts_with(start))
+    };
+    first == second || covers(first, second) || covers(second, first)
 }
 
 pub(crate) fn describe(trust: &TrustInfo) -> String {
@@ -99,4 +126,26 @@ fn distinct_claims(pairs: Vec<Pair>) -> Result<BTreeMap<String, String>, CliErro
         }
     }
     Ok(claims)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::overlap;
+
+    #[test]
+    fn patterns_overlap_if_a_subject_can_match_both() {
+        for (first, second, expected) in [
+            ("pod:a", "pod:a", true),
+            ("pod:a", "pod:*", true),
+            ("pod:a", "pod:a*", true),
+            ("pod:a*", "pod:*", true),
+            ("pod:a", "*", true),
+            ("pod:a", "pod:ab", false),
+            ("pod:a", "pod:ab*", false),
+            ("pod:a*", "pod:b*", false),
+        ] {
+            let both_ways = (overlap(first, second), overlap(second, first));
+            assert_eq!(both_ways, (expected, expected), "{first} and {second}");
+        }
+    }
 }
