@@ -14,6 +14,8 @@ use super::{Cluster, LONG, wait_for};
 
 /// The timeout of a request, including retries.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+/// The entries of [`add_large_entries`] that fill one audit segment.
+pub const SEGMENT_ENTRIES: u64 = 2_050;
 /// The number of round trips before a client reconnects, starting at the next endpoint.
 const ROUNDS_PER_CLIENT: usize = 10;
 

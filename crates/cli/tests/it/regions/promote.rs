@@ -11,8 +11,8 @@ use tokio::net::TcpStream;
 use super::start;
 use crate::harness::files::read_tree;
 use crate::harness::keys::key;
-use crate::harness::tls::{Ca, Certificate, handshake, tls};
-use crate::harness::traffic::Traffic;
+use crate::harness::tls::{Ca, Certificate, Metrics, handshake, tls};
+use crate::harness::traffic::{SEGMENT_ENTRIES, Traffic, add_large_entries, encrypt_often};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 
 /// A command with JSON output and three operator shares.
@@ -317,4 +317,40 @@ fn a_hold_raises_the_feature_level_of_an_old_backup_only_on_request() {
     status.env_remove("CONCLAVE_DOMAIN").args(["--output", "json", "status"]);
     assert_eq!(json(&mut status).unwrap()["feature_level"], 3);
     assert!(call_aws_api(&cluster, "n1").contains("Clients are held"));
+}
+
+#[test]
+fn a_partial_standby_is_promoted_only_with_consent_to_the_loss() {
+    let mut cluster = start("a,a,b", "standby", &["--home", "a", "--snapshot-entries", "20"]);
+    cluster.kill("n3");
+    cluster.set_endpoints(&["n1", "n2"]);
+    let kept = create_key(&cluster);
+    add_large_entries(&cluster, &kept, &["n1"], SEGMENT_ENTRIES);
+    // The newest snapshot must end in the second segment.
+    encrypt_often(&cluster, &kept, &["n1"], 40, 1);
+    let config = cluster.node("n3").config.clone();
+    let settings = fs::read_to_string(&config).unwrap();
+    fs::write(&config, format!("{settings}\n[audit]\nfetch_kib_per_second = 16\n")).unwrap();
+    // Only a new node is partial: a node that lags fetches its entries before the snapshot.
+    cluster.rejoin("n3");
+    run(cluster.cli_at("n3").args(["key", "describe", &kept]));
+    assert!(Metrics::of(&cluster, "n3").value("conclave_audit_missing_entries") > 0);
+    for id in ["n1", "n2", "n3"] {
+        cluster.kill(id);
+    }
+
+    let domains = cluster.node("n3").data_dir.join("domains");
+    let before = read_tree(&domains);
+    let refused = promote(&cluster, "n3", "--switched-off n1,n2");
+    assert_refused(refused, "this node had not fetched the whole audit history");
+    assert!(read_tree(&domains) == before, "the refusal has changed the disk");
+
+    let promoted = promote(&cluster, "n3", "--switched-off n1,n2 --accept-audit-loss").unwrap();
+    let first = promoted["recovered_from"]["lost_audit"]["end"].as_u64().unwrap();
+    assert!(first > SEGMENT_ENTRIES / 2);
+    finish(&mut cluster, "n3").unwrap();
+    key(&cluster, &["describe", &kept]).unwrap();
+    let verified = json(cluster.cli().args(["--output", "json", "audit", "verify"])).unwrap();
+    assert_eq!(verified["first"], first);
+    assert_recovery_entry(&cluster, "b", ("lostAuditEnd", &first.to_string()));
 }

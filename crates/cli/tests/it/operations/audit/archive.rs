@@ -7,13 +7,10 @@ use std::path::PathBuf;
 use serde_json::Value;
 
 use super::{assert_fails, audit, auditor, create_key};
-use crate::harness::traffic::add_large_entries;
+use crate::harness::traffic::{SEGMENT_ENTRIES, add_large_entries};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use crate::operations::backup::create;
 use crate::operations::restore::{restore_command, restore_into};
-
-/// Entries of 8 KiB that fill one segment.
-const SEGMENT_ENTRIES: u64 = 2_050;
 
 fn segment(cluster: &Cluster, id: &str, number: u64) -> PathBuf {
     let mut domains = fs::read_dir(cluster.node(id).data_dir.join("domains")).unwrap();
