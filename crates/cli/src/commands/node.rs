@@ -26,7 +26,7 @@ use crate::{
     app::App,
     commands::operator::approvals::{self, ApprovalArgs, Hours, RegionArgs},
     commands::operator::deal::{self, DealArgs},
-    commands::status::{members, node_json, nodes_table, state},
+    commands::status::{describe_partial, members, node_json, nodes_table, state},
     error::CliError,
     output::{or_dash, table, with_meta},
     start_codes::{self, NamedCode, StartCodes},
@@ -391,6 +391,9 @@ async fn add(app: &App, client: &Client, request: AddNodesRequest) -> Result<(),
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
+        for partial in nodes.iter().filter_map(describe_partial) {
+            writeln!(out, "{partial}; keep the disks of the other nodes.")?;
+        }
         if nodes.iter().all(|node| node.is_open()) {
             return Ok(());
         }

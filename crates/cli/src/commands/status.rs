@@ -244,6 +244,12 @@ pub(crate) fn state(node: &NodeStatus) -> String {
     if node.drained { format!("{}, drained", node.state) } else { node.state.clone() }
 }
 
+/// `None` if `node` has the complete audit history.
+pub(crate) fn describe_partial(node: &NodeStatus) -> Option<String> {
+    let finding = node.findings.iter().find(|it| it.kind() == FindingKind::AuditHistoryPartial)?;
+    Some(printable(&format!("{} has a partial audit history: {}", node.id, finding.detail)))
+}
+
 /// What `node` waits for. `None` unless the node is sealed, fenced or partial.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, unseal_progress, .. } = node;
@@ -253,11 +259,8 @@ fn hint(node: &NodeStatus) -> Option<String> {
     if let Some(Finding { detail, .. }) = fence(node) {
         return Some(format!("{id} is fenced: {}", printable(detail)));
     }
-    let is_partial = |it: &&Finding| it.kind() == FindingKind::AuditHistoryPartial;
-    if let Some(Finding { detail, .. }) = node.findings.iter().find(is_partial)
-        && !node.is_in(NodeState::Sealed)
-    {
-        return Some(format!("{id} has a partial audit history: {}", printable(detail)));
+    if let Some(partial) = describe_partial(node).filter(|_| !node.is_in(NodeState::Sealed)) {
+        return Some(partial);
     }
     let recover = format!("`conclave operator recover --endpoints {endpoint}`");
     node.is_in(NodeState::Sealed).then(|| {

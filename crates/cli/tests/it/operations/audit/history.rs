@@ -5,13 +5,10 @@ use std::fs;
 use super::shipping::event;
 use super::{assert_fails, audit, auditor, create_key};
 use crate::harness::tls::Metrics;
-use crate::harness::traffic::{add_large_entries, encrypt_often};
+use crate::harness::traffic::{SEGMENT_ENTRIES, add_large_entries, encrypt_often};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use crate::operations::backup::create;
 use crate::operations::monitoring::observer::Observer;
-
-/// Entries of 8 KiB that fill one segment.
-const SEGMENT_ENTRIES: u64 = 2_050;
 
 /// The only complete node is removed, so the operators must accept the loss twice.
 #[test]
@@ -27,7 +24,8 @@ fn a_partial_node_serves_keys_but_no_history_and_a_loss_needs_consent() {
     let settings = fs::read_to_string(&config).unwrap();
     fs::write(&config, format!("{settings}\n[audit]\nfetch_kib_per_second = 16\n")).unwrap();
     cluster.restart("n2");
-    run(&mut cluster.add_command(&["n2"]));
+    let added = String::from_utf8(run(&mut cluster.add_command(&["n2"]))).unwrap();
+    assert!(added.contains("n2 has a partial audit history"), "{added}");
 
     run(cluster.cli_at("n2").args(["key", "create"]));
     let missing = Metrics::of(&cluster, "n2").value("conclave_audit_missing_entries");
