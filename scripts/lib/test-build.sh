@@ -3,14 +3,16 @@
 
 # shellcheck disable=SC2034 # for the scripts that source this file
 checks="${target:?}/checks"
+checks_rustc="$PWD/scripts/lib/checks-rustc"
 
 # checks_cargo ARGUMENT...: runs Cargo with the settings of the profile `checks`.
 #
 # - Clippy's driver compiles our crates, so a single compilation gives the lints and the binaries.
+# - Programs have fixed addresses. Relocating an unoptimized binary takes a third of the time of a short command.
 # - aws-lc seeds its generator from the kernel alone. The default also gathers CPU jitter, which takes half of
 #   the time of a short command, and the tests run thousands of commands.
 checks_cargo() {
-  RUSTC_WORKSPACE_WRAPPER="$(command -v clippy-driver)" CLIPPY_ARGS="-Dwarnings" AWS_LC_SYS_NO_JITTER_ENTROPY=1 \
+  RUSTC_WORKSPACE_WRAPPER="$checks_rustc" CLIPPY_ARGS="-Dwarnings" AWS_LC_SYS_NO_JITTER_ENTROPY=1 \
     cargo "$@"
 }
 
