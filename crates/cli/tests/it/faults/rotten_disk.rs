@@ -206,33 +206,40 @@ fn a_rolled_back_index_is_rebuilt() {
 }
 
 #[test]
-fn a_rolled_back_disk_stops_the_node() {
+fn a_rolled_back_disk_stops_the_leader() {
+    roll_back_disk(true);
+}
+
+#[test]
+fn a_rolled_back_disk_stops_a_follower() {
+    roll_back_disk(false);
+}
+
+fn roll_back_disk(leads: bool) {
     if !faults::ready() {
         return;
     }
     let mut cluster = Cluster::start_with(NODES, &["--snapshot-entries", "150"]);
     let load = Load::start(&cluster);
-    for leads in [false, true] {
-        let id = pick(&cluster, leads);
-        let image = cluster.dir.path().join("image");
-        cluster.terminate(&id);
-        replace_with_copy(&cluster.node(&id).data_dir, &image);
-        cluster.restart(&id);
-        cluster.unseal_all(&[&id]);
-        load.wait_for_more();
-        cluster.kill(&id);
-        replace_with_copy(&image, &cluster.node(&id).data_dir);
-        // Once open, the node asks its peers, detects the rollback and stops.
-        let from = cluster.log_of(&id).len();
-        cluster.launch(&id, &[]);
-        harness::wait_for("the node to take the shares", harness::LONG, || {
-            cluster.enter_shares(&id, &[1, 2, 3]).status.success().then_some(())
-        });
-        let words = cluster.wait_exited(&id, from);
-        eprintln!("{id}, which led: {leads}: {}", refusal(&words));
-        cluster.rejoin(&id);
-        load.wait_for_more();
-    }
+    let id = pick(&cluster, leads);
+    let image = cluster.dir.path().join("image");
+    cluster.terminate(&id);
+    replace_with_copy(&cluster.node(&id).data_dir, &image);
+    cluster.restart(&id);
+    cluster.unseal_all(&[&id]);
+    load.wait_for_more();
+    cluster.kill(&id);
+    replace_with_copy(&image, &cluster.node(&id).data_dir);
+    // Once open, the node asks its peers, detects the rollback and stops.
+    let from = cluster.log_of(&id).len();
+    cluster.launch(&id, &[]);
+    harness::wait_for("the node to take the shares", harness::LONG, || {
+        cluster.enter_shares(&id, &[1, 2, 3]).status.success().then_some(())
+    });
+    let words = cluster.wait_exited(&id, from);
+    eprintln!("{id}, which led: {leads}: {}", refusal(&words));
+    cluster.rejoin(&id);
+    load.wait_for_more();
     load.stop_and_verify(&cluster);
 }
 
