@@ -237,9 +237,10 @@ def stay_open(tab, key):
     tab.visit("overview")
     tab.press("Check the policies too")
     tab.see("No defect in the policies")
-    tab.page.set_viewport_size({"width": 420, "height": 800})
-    tab.visit(views["key"])
-    tab.photograph("narrow")
+    tab.page.set_viewport_size({"width": 390, "height": 800})
+    for name, address in views.items():
+        tab.visit(address)
+        tab.photograph(f"narrow-{name}")
 
 
 def deny(action, condition):
