@@ -8,7 +8,7 @@ from pathlib import Path
 import boto3
 import grpc
 from integrations.harness.cluster import Cluster, audit, conclave
-from integrations.harness.processes import ok, refused, run
+from integrations.harness.processes import attempt, ok, refused, run
 from integrations.tests.support.web_identity import ROLES, Issuer, assume, error_of, share_flags
 
 SUBJECT = "oidc/test/pod:a"
@@ -28,7 +28,14 @@ def main():
 
     narrow = "app --issuer test --subject pod:a"
     run(f"conclave role trust {narrow} {share_flags(cluster)}")
-    assert "still trusts pod:* of test" in run(f"conclave role distrust {narrow}")
+    removed = attempt(f"conclave role distrust {narrow}")
+    assert removed.returncode == 0 and "still trusts pod:* of test" in removed.stderr, removed
+    for wrong, cause in [
+        (narrow, "still trusts pod:* of test"),
+        (narrow.replace("test", "tset"), "no trust of an issuer named tset"),
+        (narrow.replace("app", "apq"), "no role is named apq"),
+    ]:
+        assert "no such trust" in refused(f"conclave role distrust {wrong}", cause)
     assert conclave(f"role distrust {TRUST}")["overlapping_trusts"] == []
     assert "the trust was removed" in error_of(kms.list_keys)
     run(f"conclave role trust {TRUST} {share_flags(cluster)}")

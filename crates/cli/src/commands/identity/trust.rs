@@ -70,24 +70,36 @@ pub(crate) async fn remove(
         subject: subject.clone(),
         claims: distinct_claims(claims)?,
     };
-    let reply = app.wait("removing the trust", app.client()?.remove_trust(request)).await?;
-    let overlapping = read_role.await.ok().map(|RoleInfo { mut trusts, .. }| {
-        trusts.retain(|trust| trust.issuer == issuer && overlap(&trust.subject, &subject));
-        trusts
-    });
-    let listed = overlapping.as_ref().map(|trusts| trusts.iter().map(to_json).collect::<Value>());
-    app.show(&with_meta(json!({ "name": role, "overlapping_trusts": listed }), &reply), |out| {
-        writeln!(out, "removed the trust; its credentials have ended")?;
-        let Some(overlapping) = &overlapping else {
-            return writeln!(
-                out,
-                "Another trust may cover the same subject: see `conclave role show {role}`."
-            );
-        };
-        for trust in overlapping {
-            writeln!(out, "warning: role {role} still trusts {}", escaped(&describe(trust)))?;
+    let removed = match app.wait("removing the trust", app.client()?.remove_trust(request)).await {
+        Err(error) if error.name() != "NotFoundException" => return Err(error.into()),
+        // "No such trust" must not read as "no access", so the warnings apply here too.
+        removed => removed,
+    };
+    let overlapping = match read_role.await {
+        Ok(RoleInfo { mut trusts, .. }) => {
+            trusts.retain(|trust| trust.issuer == issuer);
+            if trusts.is_empty() && removed.is_err() {
+                app.print_warning(&escaped(&format!(
+                    "warning: role {role} has no trust of an issuer named {issuer}"
+                )));
+            }
+            trusts.retain(|trust| overlap(&trust.subject, &subject));
+            for trust in &trusts {
+                let trust = escaped(&describe(trust));
+                app.print_warning(&format!("warning: role {role} still trusts {trust}"));
+            }
+            Some(trusts.iter().map(to_json).collect::<Value>())
         }
-        Ok(())
+        Err(error) => {
+            app.print_warning(&escaped(&format!(
+                "warning: cannot check for other trusts: {error}"
+            )));
+            None
+        }
+    };
+    let json = json!({ "name": role, "overlapping_trusts": overlapping });
+    app.show(&with_meta(json, &removed?), |out| {
+        writeln!(out, "removed the trust; its credentials have ended")
     })
 }
 
