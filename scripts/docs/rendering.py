@@ -14,14 +14,13 @@ import cmarkgfm  # type: ignore[import-not-found]
 
 OPTIONS = cmarkgfm.Options.CMARK_OPT_UNSAFE | cmarkgfm.Options.CMARK_OPT_SOURCEPOS
 # A browser shows nothing for any other tag, such as the placeholder <name>.
-KNOWN_TAGS = {
-    *"h1 h2 h3 h4 h5 h6 p blockquote hr br ul ol li pre code table thead tbody tr th td".split(),
-    *"a img em strong del sub sup kbd details summary".split(),
-}
+KNOWN_TAG = re.compile(
+    "h[1-6]|p|blockquote|hr|br|ul|ol|li|pre|code|table|thead|tbody|tr|th|td|a|img|em|strong|del|sub|sup|details|summary"
+)
 # Markup that remains in the visible text was not understood.
 LEFTOVERS = {
     "a comment is shown as text": re.compile(r"<!--|-->"),
-    "a table is shown as text": re.compile(r"^\||-{3,} *\|", re.M),
+    "a table is shown as text": re.compile(r"^\||-{3,} *\|", re.MULTILINE),
     "a list item is shown as text": re.compile(r"\n *(?:[-*]|\d+\.) "),
     "a fence or a code span is shown as text": re.compile(r"`|~~~"),
     "a link, a heading or bold type is shown as text": re.compile(r"\]\(|\*\*|\n *#+ "),
@@ -55,7 +54,7 @@ class Page(html.parser.HTMLParser):
         self.problems.append(Problem(self.line, text))
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        if tag not in KNOWN_TAGS:
+        if not KNOWN_TAG.fullmatch(tag):
             self.report(f"<{tag}> is taken for HTML, and is not shown; put it into a code span")
         if tag == "code":
             self.in_code = True

@@ -82,7 +82,8 @@ class Rendering(unittest.TestCase):
         with tempfile.TemporaryDirectory() as folder:
             page = pathlib.Path(folder, "page.md")
             page.write_text(SOUND.replace("a\\|b", "a|b"))
-            result = subprocess.run([sys.executable, "-B", rendering.__file__, page], capture_output=True, text=True)
+            command = [sys.executable, "-B", rendering.__file__, page]
+            result = subprocess.run(command, capture_output=True, text=True, check=False)
         self.assertEqual(result.returncode, 1)
         self.assertIn(f"{page}:17: ", result.stderr)
 
