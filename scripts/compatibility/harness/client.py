@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from compatibility.harness import processes
+from compatibility.harness.clock import REAL_TIME, Clock
 from compatibility.harness.processes import DEADLINE_SECS, Outcome
 from compatibility.report import GateError
 
@@ -21,12 +22,13 @@ class Client:
     binary: Path
     cwd: Path
     env: dict[str, str] = field(default_factory=dict)
+    clock: Clock = REAL_TIME
 
     def attempt(self, line: str) -> Outcome:
         """Runs `conclave LINE` with JSON output."""
         words = shlex.split(line)
         timeout = [] if "--timeout" in words else ["--timeout", str(DEADLINE_SECS)]
-        return processes.run([self.binary, *words, "--output", "json", *timeout], self.cwd, self.env)
+        return processes.run([self.binary, *words, "--output", "json", *timeout], self.cwd, self.env | self.clock.env)
 
     def call(self, line: str) -> Json:
         """Returns the result of a command that must succeed."""
@@ -42,6 +44,9 @@ class Client:
         """The client with the certificate of `name`, from the folder of the CA."""
         pki = Path(self.env["CONCLAVE_CA_CERT"]).parent
         return self.with_env(CONCLAVE_CLIENT_CERT=f"{pki}/{name}.pem", CONCLAVE_CLIENT_KEY=f"{pki}/{name}.key")
+
+    def without_certificate(self) -> "Client":
+        return replace(self, env={name: value for name, value in self.env.items() if "_CLIENT_" not in name})
 
     def at(self, *addresses: str) -> "Client":
         return self.with_env(CONCLAVE_ENDPOINTS=",".join(f"https://{address}" for address in addresses))

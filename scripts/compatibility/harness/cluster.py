@@ -8,8 +8,9 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from compatibility.harness import ports, processes
+from compatibility.harness import hsm, ports, processes
 from compatibility.harness.client import Client, Json
+from compatibility.harness.clock import REAL_TIME, Clock
 from compatibility.harness.processes import DEADLINE_SECS, wait_for
 from compatibility.report import GateError
 
@@ -18,6 +19,8 @@ CLUSTER = "compat"
 # The fixed ports are below the ports that tests reserve, and below the ephemeral ports.
 FIXED_API_PORT = 9_740
 FIXED_PEER_PORT = 9_741
+# The longest term that `pki init` allows.
+CA_DAYS = 7_305
 # Longer than the default, so that a loaded machine causes no election in the middle of a procedure.
 ELECTION_TIMEOUTS = "election_ms_min = 2000\nelection_ms_max = 3000\n"
 
@@ -31,6 +34,9 @@ class Node:
     sigv4: str
     probe: str
     process: subprocess.Popen[bytes] | None = None
+    has_hsm: bool = False
+    # Further sections of the configuration.
+    sections: str = ""
 
     def configure(self, snapshot_entries: int = 20_000) -> None:
         (self.folder / "conclave.toml").write_text(
@@ -40,6 +46,7 @@ class Node:
             f'[probe]\nlisten = "{self.probe}"\nmetrics = true\n'
             f'[tls]\nca = "../pki/ca.pem"\ncert = "{self.name}.pem"\nkey = "{self.name}.key"\n'
             f"[raft]\n{ELECTION_TIMEOUTS}snapshot_entries = {snapshot_entries}\n"
+            f"{hsm.seal_section() if self.has_hsm else ''}{self.sections}"
         )
 
     def assert_running(self) -> None:
@@ -55,16 +62,31 @@ class Node:
 
 
 class Cluster:
-    """A folder with a new CA, and a subfolder for each node. The nodes end when `stack` closes."""
+    """A folder with a CA, and a subfolder for each node. The nodes end when `stack` closes."""
 
-    def __init__(self, stack: ExitStack, binary: Path, folder: Path, principals: Sequence[str]) -> None:
-        """The first of `principals` runs the commands of `client`."""
+    def __init__(
+        self,
+        stack: ExitStack,
+        binary: Path,
+        folder: Path,
+        principals: Sequence[str],
+        clock: Clock = REAL_TIME,
+        days: int = 365,
+        has_ca: bool = False,
+    ) -> None:
+        """The first of `principals` runs the commands of `client`. New certificates are valid for `days`.
+
+        With `has_ca`, the folder already has the CA and the certificates of the principals.
+        """
         folder.mkdir(parents=True, exist_ok=True)
         self._stack = stack
-        self._base = Client(binary, folder, {"CONCLAVE_CA_CERT": "pki/ca.pem"}).as_principal(principals[0])
-        self._base.call(f"pki init --cluster {CLUSTER} --dir pki")
+        self._base = Client(binary, folder, {"CONCLAVE_CA_CERT": "pki/ca.pem"}, clock).as_principal(principals[0])
+        self._days = days
+        if has_ca:
+            return
+        self._base.call(f"pki init --cluster {CLUSTER} --dir pki --days {CA_DAYS}")
         for name in principals:
-            self._base.call(f"pki issue client {name} --dir pki")
+            self._base.call(f"pki issue client {name} --dir pki --days {days}")
 
     def set_identity(self, domain_id: str, audit_key: str) -> None:
         self._base = self._base.with_env(CONCLAVE_DOMAIN=domain_id, CONCLAVE_AUDIT_KEY=audit_key)
@@ -73,7 +95,7 @@ class Cluster:
         start_codes = ":".join(f"{node.folder.name}/start-code" for node in nodes)
         return self._base.at(*(node.api for node in nodes)).with_env(CONCLAVE_START_CODES=start_codes)
 
-    def create_node(self, name: str, folder: str | None = None, host: str | None = None) -> Node:
+    def create_node(self, name: str, folder: str | None = None, host: str | None = None, region: str = "eu") -> Node:
         """Issues a certificate and writes a configuration. The folder may already have a data directory.
 
         With `host`, the node has fixed ports on this loopback address, and the caller must prevent collisions.
@@ -81,10 +103,14 @@ class Cluster:
         folder = folder or name
         (self._base.cwd / folder).mkdir(exist_ok=True)
         hosts = "--host 127.0.0.1" + (f" --host {host}" if host else "")
-        self._base.call(f"pki issue node {name} --dir pki --out {folder} {hosts} --region eu")
+        self._base.call(f"pki issue node {name} --dir pki --out {folder} {hosts} --region {region} --days {self._days}")
+        return self.adopt_node(name, folder, host)
+
+    def adopt_node(self, name: str, folder: str | None = None, host: str | None = None) -> Node:
+        """Like `create_node`, for a folder that has the node's certificate."""
         node = Node(
             name=name,
-            folder=self._base.cwd / folder,
+            folder=self._base.cwd / (folder or name),
             api=f"{host}:{FIXED_API_PORT}" if host else ports.claim_address(self._stack),
             peer=f"{host}:{FIXED_PEER_PORT}" if host else ports.claim_address(self._stack),
             sigv4=ports.claim_address(self._stack),
@@ -105,8 +131,9 @@ class Cluster:
                 "--config",
                 "conclave.toml",
             ]
+            env = self._base.clock.env | (hsm.configure(node.folder) if node.has_hsm else {})
             with (node.folder / "log").open("ab") as log:
-                node.process = self._stack.enter_context(processes.start(argv, node.folder, log=log))
+                node.process = self._stack.enter_context(processes.start(argv, node.folder, env, log))
         for node in nodes:
             self._wait_until_started(node)
 

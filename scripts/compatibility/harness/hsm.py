@@ -1,0 +1,32 @@
+"""The SoftHSM token of a node. The token and its PIN are in the folder `hsm` beside the node's configuration."""
+
+from pathlib import Path
+
+from compatibility.harness import processes, tools
+from compatibility.report import GateError
+
+# Released fixtures contain the label and the names of the files.
+LABEL = "compat"
+PIN = "123456"
+
+
+def create_token(node_folder: Path) -> None:
+    (node_folder / "hsm/tokens").mkdir(parents=True)
+    (node_folder / "hsm/pin").touch(0o600)
+    (node_folder / "hsm/pin").write_text(PIN)
+    flags = f"--init-token --free --label {LABEL} --pin {PIN} --so-pin {PIN} --module".split()
+    outcome = processes.run([tools.softhsm_util(), *flags, tools.softhsm_module()], node_folder, configure(node_folder))
+    if outcome.code != 0:
+        raise GateError(f"softhsm2-util failed with {outcome}")
+
+
+def configure(node_folder: Path) -> dict[str, str]:
+    """Writes SoftHSM's configuration, and returns the variable that names it."""
+    path = node_folder / "softhsm2.conf"
+    path.write_text(f"directories.tokendir = {node_folder / 'hsm/tokens'}\nobjectstore.backend = file\n")
+    return {"SOFTHSM2_CONF": str(path)}
+
+
+def seal_section() -> str:
+    token = f'module = "{tools.softhsm_module()}"\ntoken_label = "{LABEL}"\npin_file = "hsm/pin"\n'
+    return f'[seal]\ntype = "pkcs11"\n[seal.pkcs11]\n{token}'
