@@ -7,6 +7,7 @@ from compatibility.surface.facts import Facts, read_facts, write_facts
 
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = ROOT / "crates/cli/tests/releases"
+CHART = "scripts/packaging/helm/conclave"
 
 NOTE = """\
 # Release {name}
@@ -14,7 +15,8 @@ NOTE = """\
 `scripts/compatibility/gate add` wrote this folder with the binary of commit {commit}.
 Never edit the files; see [compatibility](../../../../../docs/compatibility.md).
 
-- `surface/` has the public names and types, one fact a line.
+- `surface/` has the public names and types, one fact a line, and the chart's default values.
+- `examples/` has Rust programs and values files for the chart, as a user of this release would write them.
 - `fixture.tar.xz` has three data directories, a backup, operator shares, an audit export and ciphertexts.
   Its `manifest.json` has the requests that each check sends, with the responses of this release.
 
@@ -34,15 +36,33 @@ class Release:
     def fixture(self) -> Path:
         return self.folder / "fixture.tar.xz"
 
+    @property
+    def examples(self) -> Path:
+        """The folder with what a user of the release has written: Rust programs, and values files for the chart."""
+        return self.folder / "examples"
+
+    @property
+    def chart_defaults(self) -> Path:
+        return self.folder / "surface/values.yaml"
+
+    def list_examples(self, suffix: str) -> list[Path]:
+        return sorted(self.examples.glob(f"*{suffix}"))
+
+    def has(self, part: str) -> bool:
+        return self._facts_file(part).exists()
+
     def read(self, part: str) -> Facts:
-        return read_facts(self.folder / "surface" / f"{part}.txt")
+        return read_facts(self._facts_file(part))
 
     def write(self, part: str, facts: Facts) -> None:
         (self.folder / "surface").mkdir(parents=True, exist_ok=True)
-        write_facts(self.folder / "surface" / f"{part}.txt", facts)
+        write_facts(self._facts_file(part), facts)
 
     def write_note(self, commit: str) -> None:
         (self.folder / "README.md").write_text(NOTE.format(name=self.name, commit=commit))
+
+    def _facts_file(self, part: str) -> Path:
+        return self.folder / "surface" / f"{part}.txt"
 
 
 def list_releases() -> list[Release]:

@@ -6,7 +6,7 @@ from pathlib import Path
 from compatibility.harness.client import share_flags
 from compatibility.harness.cluster import Cluster, Node
 from compatibility.session import routes
-from compatibility.session.recorder import Recorder
+from compatibility.session.recorder import MEASUREMENTS, Recorder
 
 SHARES = share_flags("shares", 2)
 
@@ -31,9 +31,10 @@ def run(session: Recorder, folder: Path) -> None:
 def _change_members(session: Recorder, cluster: Cluster, nodes: list[Node]) -> None:
     n1, n2, n3 = nodes
     session = session.using(cluster.client(*nodes).at(n1.api))
+    session.step("node start-code", "--file n3/start-code")
     session.step("node token", f"n4 --out n4.token {SHARES}")
     session.step("operator approve", f"--add-node n3 {share_flags('shares', 1)}")
-    session.step("node add", f"n3={n3.peer} {SHARES}")
+    session.step("node add", f"n3={n3.peer} {SHARES}", untyped=MEASUREMENTS)
     cluster.wait_until_open(*nodes)
     session.step("node drain", "n3", untyped=["spare_voters"])
     session.step("node undrain", "n3")
@@ -43,7 +44,8 @@ def _change_members(session: Recorder, cluster: Cluster, nodes: list[Node]) -> N
     session.step("node exclude", "n3")
     successor = cluster.create_node("n3", folder="n3-successor")
     cluster.start(successor)
-    session.using(cluster.client(n1, n2, successor).at(n1.api)).step("node replace", f"n3={successor.peer} {SHARES}")
+    replacing = session.using(cluster.client(n1, n2, successor).at(n1.api))
+    replacing.step("node replace", f"n3={successor.peer} {SHARES}", untyped=MEASUREMENTS)
     cluster.wait_until_open(n1, n2, successor)
     session.step("node remove", "n3")
     successor.stop()
@@ -66,12 +68,14 @@ def _recover(session: Recorder, cluster: Cluster, n1: Node, n2: Node) -> None:
     n2.stop()
     session.step("recover inspect", "--data-dir n1/data")
     recovered, restored = cluster.create_node("n1", folder="recovered"), cluster.create_node("n1", folder="restored")
-    session.step("recover begin", f"--data-dir n1/data --config recovered/conclave.toml --yes {SHARES}")
+    session.step("recover begin", f"--data-dir n1/data --config recovered/conclave.toml --hold-clients --yes {SHARES}")
     session.step("backup restore", f"backups --config restored/conclave.toml --yes {SHARES}")
     cluster.start(recovered, restored)
     session.using(cluster.client(recovered)).step("recover finish", SHARES)
+    session.using(cluster.client(recovered)).step("recover admit-clients")
     session = session.using(cluster.client(restored))
     session.step("operator recover", SHARES)
     cluster.wait_until_open(restored)
     session.step("operator deal", f"--shares 2-of-3 --shares-out new-shares {SHARES}")
     session.step("operator rotate-domain-key")
+    session.step("node set-region", f"n1 --region us {share_flags('new-shares', 2)}")

@@ -1,12 +1,12 @@
 """Steps for certificates, the audit log, backups, drills and the health of a cluster."""
 
-import json
+from contextlib import ExitStack
 
-from compatibility.harness import processes
 from compatibility.harness.client import Json, share_flags
 from compatibility.harness.cluster import settled_status
 from compatibility.harness.processes import wait_for
-from compatibility.session.recorder import Recorder
+from compatibility.serving import start_serving
+from compatibility.session.recorder import MEASUREMENTS, Recorder, has_measurements
 
 SHARES = share_flags("dev/operator-shares", digits=2)
 # The verdict of a health check depends on the machine's load and disk, but the fields do not.
@@ -77,24 +77,22 @@ def health(session: Recorder) -> None:
 
     def complete_status() -> Json:
         status = settled_status(client, ["n1", "n2", "n3"])
-        return status if status and None not in (status["spare_voters"], status["records_to_reencrypt"]) else None
+        is_counted = status and None not in (status["spare_voters"], status["records_to_reencrypt"])
+        return status if is_counted and has_measurements(status) else None
 
     session.record("status", wait_for("a status with the reports of all nodes", complete_status))
     session.step("doctor", "--after before.json", "after", codes=EITHER_VERDICT)
-    session.step("operator status", untyped=["leader", "spare_voters", "records_to_reencrypt"])
-    session.step("node list")
+    session.step("operator status", untyped=["leader", "spare_voters", "records_to_reencrypt", "records_to_reseal"])
+    session.step("node list", untyped=MEASUREMENTS)
     level = session.step("upgrade status")["feature_level"]
     session.step("upgrade finalize", str(level))
 
 
 def load_and_agent(session: Recorder) -> None:
-    client = session.client
     session.step("bench", "--key main --clients 1 --seconds 1")
-    argv = [str(client.binary), "agent", "--output", "json", "--listen", "127.0.0.1:0", "--credentials-file", "agent"]
-    log = client.cwd / "agent.log"
-    with log.open("wb") as file, processes.start(argv, client.cwd, client.env, file) as agent:
-        wait_for("the agent", lambda: "}\n" in log.read_text() or agent.poll() is not None)
-    session.record("agent", json.loads(log.read_text().splitlines()[-1]))
+    with ExitStack() as stack:
+        line = "agent --listen 127.0.0.1:0 --credentials-file agent"
+        session.record("agent", start_serving(stack, session.client, "agent", line))
 
 
 SCENES = [certificates, audit_log, audit_events, backups, drills, health, load_and_agent]

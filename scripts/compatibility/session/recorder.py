@@ -1,7 +1,7 @@
 """Runs the steps of the session, and records the shape of each output."""
 
 import json
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 
 from compatibility.harness.client import Client, Json
@@ -11,6 +11,8 @@ from compatibility.surface.json_shapes import read_shape
 
 # The exit codes of a cluster that does not answer. Each further step would wait for its timeout.
 OUTAGE_CODES = (3, 4)
+# The fields of a node that are null until the leader has measured them.
+MEASUREMENTS = ["lag_ms", "round_trip_us"]
 
 
 @dataclass
@@ -38,6 +40,11 @@ class Recorder:
     def as_principal(self, name: str) -> "Recorder":
         return self.using(self.client.as_principal(name))
 
+    def run_scenes(self, scenes: Sequence[Callable[["Recorder"], None]]) -> None:
+        for scene in scenes:
+            with self.report.guard(f"session, scene {scene.__name__}"):
+                scene(self)
+
     def step(
         self,
         command: str,
@@ -48,7 +55,7 @@ class Recorder:
     ) -> Json:
         """Returns the result. After an unexpected exit code, the step reports a break and returns an empty object.
 
-        The fields in `untyped` are null or not depending on timing, so the step records only their presence.
+        The fields in `untyped`, at any depth, vary with timing, so the step records only their presence.
         """
         outcome = self.client.attempt(f"{command} {arguments}")
         self.seen.commands.add(command)
@@ -58,8 +65,7 @@ class Recorder:
                 raise GateError(message)
             self.report.add("session", [message])
             return {}
-        output = json.loads(outcome.stdout)
-        return self.record(command, output | {name: None for name in untyped if name in output}, variant)
+        return self.record(command, _erase(json.loads(outcome.stdout), untyped), variant)
 
     def record(self, command: str, output: Json, variant: str = "") -> Json:
         name = f"{command} ({variant})" if variant else command
@@ -76,3 +82,13 @@ class Recorder:
         if has_json and outcome.code != 0:
             error = self.record("error", json.loads(outcome.stderr.splitlines()[-1]), situation)
             self.seen.exit_codes[f"{situation}: error name"] = error["error"]["name"]
+
+
+def has_measurements(output: Json) -> bool:
+    return any(all(node[name] is not None for name in MEASUREMENTS) for node in output["nodes"])
+
+
+def _erase(value: Json, names: Collection[str]) -> Json:
+    if isinstance(value, dict):
+        return {name: None if name in names else _erase(field, names) for name, field in value.items()}
+    return [_erase(item, names) for item in value] if isinstance(value, list) else value

@@ -1,6 +1,6 @@
 """Observes the HTTP routes, the AWS operations and the metrics."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from http import HTTPStatus
 
 from compatibility.harness import web
@@ -13,6 +13,7 @@ PROBE_ROUTES = [*API_ROUTES, "/health", "/ready"]
 # A node has these series only as leader, or after it has applied a change.
 LATE_SERIES = {
     "conclave_peer_lag_entries{peer}",
+    "conclave_peer_lag_seconds{peer}",
     "conclave_peer_round_trip_seconds{peer}",
     "conclave_restart_single_loss_bool{loss}",
 }
@@ -42,12 +43,13 @@ def observe_aws_operations(session: Recorder, operations: Sequence[str]) -> None
         session.seen.http["aws sts GetCallerIdentity"] = "served"
 
 
-def observe_metrics(session: Recorder) -> None:
+def observe_metrics(session: Recorder, late_series: Collection[str]) -> None:
+    """Reads the metrics of all nodes until they have shown `late_series`."""
     tls = web.tls_context(session.client)
 
     def scrape() -> bool:
         for address in session.client.addresses:
             session.seen.metrics.update(read_metrics(web.send(address, tls, "/metrics").body))
-        return session.seen.metrics.keys() >= LATE_SERIES
+        return all(series in session.seen.metrics for series in late_series)
 
-    wait_for(f"the metrics {', '.join(sorted(LATE_SERIES))}", scrape)
+    wait_for(f"the metrics {', '.join(sorted(late_series))}", scrape)

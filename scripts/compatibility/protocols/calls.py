@@ -1,0 +1,110 @@
+"""Sends the requests of a protocol, and turns the responses into facts."""
+
+import hashlib
+import hmac
+import json
+import ssl
+import time
+from base64 import b64encode
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPSConnection
+
+from compatibility.harness.client import Json
+from compatibility.harness.processes import DEADLINE_SECS, wait_for
+from compatibility.harness.web import AccessKey, Response
+from compatibility.report import GateError
+from compatibility.surface.facts import Facts
+from compatibility.surface.json_shapes import read_shape
+
+# No field of a request takes this value.
+INVALID: Json = [[]]
+
+
+@dataclass
+class Calls:
+    """The facts of one protocol. Releases refer to a call by its name, so a call is never renamed or removed."""
+
+    protocol: str
+    facts: Facts = field(default_factory=dict)
+
+    def record(self, name: str, status: object, body: Json) -> None:
+        if f"{self.protocol} {name}: status" in self.facts:
+            raise GateError(f"{self.protocol} has two calls `{name}`")
+        self.note(name, "status", status)
+        self.facts.update(read_shape(f"{self.protocol} {name}", body))
+
+    def note(self, name: str, subject: str, value: object) -> None:
+        """Records a value that clients depend on."""
+        self.facts[f"{self.protocol} {name}: {subject}"] = str(value)
+
+    def call_json(self, name: str, send_body: Callable[[Json], Response], request: Json = None) -> Json:
+        """Records the response, and which fields of the request the server reads.
+
+        A server ignores an unknown field, so a field counts as read if an invalid value turns a success into a refusal.
+        """
+        response = send_body(request)
+        body = json.loads(response.body or "null")
+        self.record(name, response.status, body)
+        if response.status < HTTPStatus.BAD_REQUEST:
+            for path, invalid in _invalidate_each_field(request or {}):
+                if send_body(invalid).status == HTTPStatus.BAD_REQUEST:
+                    self.note(name, f"request field {path}", "read")
+        return body
+
+
+@dataclass(frozen=True)
+class Server:
+    address: str
+    tls: ssl.SSLContext | None = None
+
+    def send(self, method: str, path: str, body: str, headers: dict[str, str]) -> Response:
+        """Like the clients of these protocols, the method waits while the server reports an outage."""
+
+        def poll() -> Response | None:
+            connection = (
+                HTTPSConnection(self.address, timeout=DEADLINE_SECS, context=self.tls)
+                if self.tls
+                else HTTPConnection(self.address, timeout=DEADLINE_SECS)
+            )
+            with closing(connection):
+                connection.request(method, path, body, headers)
+                response = connection.getresponse()
+                answer = Response(response.status, response.read().decode())
+            return None if answer.status in (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT) else answer
+
+        return wait_for(f"{self.address} to serve {path}", poll)
+
+    def post_signed(self, path: str, body: str, headers: dict[str, str], key: AccessKey, service: str) -> Response:
+        """Sends a POST with Signature Version 4."""
+        stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        headers = dict(sorted((headers | {"host": self.address, "x-amz-date": stamp}).items()))
+        names = ";".join(headers)
+        lines = [f"{name}:{value}" for name, value in headers.items()]
+        canonical = "\n".join(["POST", path, "", *lines, "", names, _sha256(body)])
+        scope = f"{stamp[:8]}/{key.region}/{service}/aws4_request"
+        digest = f"AWS4{key.secret}".encode()
+        for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{_sha256(canonical)}"]:
+            digest = hmac.digest(digest, part.encode(), "sha256")
+        fields = f"Credential={key.key_id}/{scope}, SignedHeaders={names}, Signature={digest.hex()}"
+        return self.send("POST", path, body, headers | {"authorization": f"AWS4-HMAC-SHA256 {fields}"})
+
+
+def encode(data: bytes) -> str:
+    return b64encode(data).decode()
+
+
+def _invalidate_each_field(request: Json) -> Iterator[tuple[str, Json]]:
+    """Yields the path of each field, and a copy of the request with an invalid value there."""
+    for name, value in request.items():
+        if isinstance(value, dict):
+            for path, invalid in _invalidate_each_field(value):
+                yield f"{name}.{path}", request | {name: invalid}
+        else:
+            yield name, request | {name: INVALID}
+
+
+def _sha256(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
