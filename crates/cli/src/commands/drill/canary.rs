@@ -17,6 +17,7 @@ use conclave_client::{Client, ClientError, Endpoint, Reply};
 use conclave_proto::v1;
 use futures::future::join_all;
 
+use super::routes::Route;
 use crate::app::App;
 use crate::error::CliError;
 
@@ -47,21 +48,20 @@ impl Canary {
     /// Connects a worker to each node, and creates the missing keys. Later drills reuse the keys.
     pub(super) async fn prepare(
         app: &App,
-        nodes: &[v1::NodeStatus],
+        routes: &[Route],
         balancer: Option<&Endpoint>,
     ) -> Result<Self, CliError> {
         let control = app.client_without_request_id()?;
-        let endpoints = nodes.iter().map(|node| node.api.parse());
-        let mut endpoints = endpoints.collect::<Result<Vec<Endpoint>, _>>()?;
+        let mut endpoints: Vec<_> = routes.iter().map(|route| route.endpoint.clone()).collect();
         let mut workers = Vec::new();
-        for (number, node) in (1..).zip(nodes) {
+        for (number, route) in (1..).zip(routes) {
             let direct = quiet_client(app, endpoints.clone())?;
             let client = match balancer {
                 Some(balancer) => quiet_client(app, vec![balancer.clone()])?,
                 None => direct.clone(),
             };
             let key_id = find_or_create_key(&control, canary_alias(number)).await?;
-            workers.push(Worker { node: node.id.clone(), direct, client, key_id });
+            workers.push(Worker { node: route.node.clone(), direct, client, key_id });
             endpoints.rotate_left(1);
         }
         let canary = Self { workers, log: RefCell::default(), is_stopped: Cell::new(false) };

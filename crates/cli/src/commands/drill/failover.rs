@@ -15,6 +15,7 @@ use futures::future::join_all;
 use super::args::FailoverArgs;
 use super::canary::{Canary, check_balancer};
 use super::publish::{Publisher, Signals, new_report};
+use super::routes::find_routes;
 use crate::app::App;
 use crate::error::CliError;
 use crate::output::printable;
@@ -49,11 +50,13 @@ pub(super) async fn run(
     if let Some(balancer) = &args.balancer {
         check_balancer(app, balancer).await?;
     }
-    let mut nodes = publisher.status.nodes.clone();
-    nodes.retain(|node| node.is_voter());
+    let routes = app.wait("calling each node", find_routes(app, &client, &publisher.status));
+    let routes = routes.await?;
+    // The fault may end a tunnel to a target, and the command may have no other endpoint.
+    let any_node = app.client_for(routes.iter().map(|route| route.endpoint.clone()).collect())?;
     let canary = match args.report.check {
         true => None,
-        false => Some(Canary::prepare(app, &nodes, args.balancer.as_ref()).await?),
+        false => Some(Canary::prepare(app, &routes, args.balancer.as_ref()).await?),
     };
     let mut signals = Signals::listen()?;
     let mut report = new_report(kind, rto_target_ms);
@@ -98,7 +101,7 @@ pub(super) async fn run(
     tokio::join!(canary.run(&drill.id, &targets), control);
     let seen = controller.seen.into_inner();
     judge(&mut report, &seen, &canary.log.take());
-    publisher.publish(report).await
+    publisher.through(&any_node).publish(report).await
 }
 
 struct Controller<'a> {

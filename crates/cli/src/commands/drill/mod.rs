@@ -9,6 +9,7 @@ mod canary;
 mod failover;
 mod publish;
 mod restore;
+mod routes;
 mod sandbox;
 
 use conclave_analysis::drill::{Summary, format_ms};

@@ -66,6 +66,11 @@ impl<'a> Publisher<'a> {
         Ok(Self { app, client, args, origin, earlier, status, shares: Vec::new() })
     }
 
+    /// Records the result through `client`, instead of the command's endpoints.
+    pub(super) fn through(self, client: &'a Client) -> Self {
+        Self { client, ..self }
+    }
+
     pub(super) fn show_preflight(&self, report: &Report) -> Result<(), CliError> {
         let checks = table(Report::CHECK_COLUMNS, report.check_rows());
         let plan = printable(&report.subject());

@@ -1,5 +1,6 @@
 //! Drills on live clusters: the measurements, the limits of a fault, and the restore drill.
 
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -194,6 +195,43 @@ fn the_nodes_refuse_a_drill_that_is_unsafe_or_not_allowed() {
     assert_eq!(blocked(&mut drill(&cluster, &["node", "n2"])).1, "date");
 }
 
+/// As outside a Kubernetes cluster, only the command's endpoints lead to the nodes.
+#[test]
+fn a_drill_needs_a_route_to_every_node_and_finds_it_among_the_endpoints() {
+    let mut cluster = Cluster::start(3);
+    let dead_end = TcpListener::bind("127.0.0.1:0").unwrap();
+    let [n1, n2] = ["n1", "n2"].map(|id| cluster.node(id).api.clone());
+    let advertised = [n2, n1.clone(), dead_end.local_addr().unwrap().to_string()];
+    std::thread::spawn(move || dead_end.incoming().for_each(drop));
+    for (node, address) in cluster.nodes.iter().zip(&advertised) {
+        let config = std::fs::read_to_string(&node.config).unwrap();
+        let section = format!("[api]\nadvertise = '{address}'");
+        std::fs::write(&node.config, config.replacen("[api]", &section, 1)).unwrap();
+    }
+    cluster.empty_in(&["eu"; 3]);
+    cluster.init_again(&[]).unwrap();
+    back_up(&cluster);
+    wait_until_ready(&cluster);
+
+    cluster.set_endpoints(&["n1"]);
+    for kind in [&["leader"][..], &["node", "n2"], &["zone", "a"], &["region", "eu"]] {
+        for flags in [&["--check"][..], &[]] {
+            let output = drill(&cluster, kind).args(flags).output().unwrap();
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(1), "{error}");
+            assert!(error.contains(&format!("- n2: https://{n1} leads to n1")), "{error}");
+            assert!(error.contains("- n3: ") && error.contains(&advertised[2]), "{error}");
+            assert!(!error.contains("- n1: ") && error.contains("--endpoints"), "{error}");
+        }
+    }
+    assert!(cluster.nodes.iter().all(|node| !cluster.log_of(&node.id).contains("drill:")));
+
+    cluster.set_endpoints(&["n3", "n1", "n2"]);
+    wait_until_ready(&cluster);
+    let mut command = drill(&cluster, &["node", "n2", "--rto", "10s"]);
+    assert_audited(&cluster, &report(command.output().unwrap(), "succeeded"));
+}
+
 #[test]
 fn an_isolation_ends_with_its_lease_an_abort_a_new_root_key_or_a_second_fault() {
     const CUT_OFF: &str = "this node is cut off";
@@ -256,7 +294,7 @@ fn a_stopped_node_returns_without_controller_and_without_people() {
     run(cluster.cli().args(["drill", "abort"]));
 
     kill(start_fault(&cluster, "n3", STAYS_DOWN, &LONGEST));
-    assert!(std::net::TcpStream::connect(&target.api).is_err());
+    assert!(TcpStream::connect(&target.api).is_err());
     cluster.kill("n2");
     wait_until_serving(&cluster, "n3", EARLY);
     assert!(cluster.log_of("n3").contains("second fault: n2"));
