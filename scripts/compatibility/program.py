@@ -27,6 +27,8 @@ def find_libraries(paths: Sequence[Path]) -> Libraries:
     libraries: Libraries = {}
     for path in paths:
         files = list(path.glob("*.rlib") if path.is_dir() else _read_artifacts(path))
+        if not files:
+            raise GateError(f"{path} has no library")
         for crate in set(CRATES) - libraries.keys():
             found = {file for file in files if re.fullmatch(rf"lib{crate}(-\w+)?\.rlib", file.name)}
             if len(found) > 1:

@@ -17,8 +17,9 @@ Never edit the files; see [compatibility](../../../../../docs/compatibility.md).
 
 - `surface/` has the public names and types, one fact a line, and the chart's default values.
 - `examples/` has Rust programs and values files for the chart, as a user of this release would write them.
-- `fixture.tar.xz` has three data directories, a backup, operator shares, an audit export and ciphertexts.
-  Its `manifest.json` has the requests that each check sends, with the responses of this release.
+- `fixture.tar.xz` has the data directories, HSM tokens, CAs and operator shares of two linked domains, a backup,
+  audit exports, ciphertexts and credentials.
+  The `manifest.json` of each domain has the requests that each check sends, with the responses of this release.
 
 **All keys, shares and secrets in the fixture are throw-away test keys.** They are public and protect nothing.
 """
