@@ -115,6 +115,9 @@ pub fn membership_from_proto(membership: &proto::Membership) -> Result<Membershi
 fn config_from_proto(voters: &proto::Voters) -> Result<BTreeSet<u64>, CodecError> {
     bound("voters in a configuration", voters.raft_ids.len(), NODES_MAX)?;
     let config: BTreeSet<u64> = voters.raft_ids.iter().copied().collect();
+    if config.is_empty() {
+        return Err(CodecError::Membership("a configuration has no voter".to_owned()));
+    }
     if config.len() != voters.raft_ids.len() {
         return Err(CodecError::Contradiction { what: "a configuration names one voter twice" });
     }

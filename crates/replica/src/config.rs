@@ -149,7 +149,7 @@ impl ReplicaConfig {
             enable_elect: false,
             election_timeout_min: shortest.midpoint(lease),
             election_timeout_max: lease,
-            // A leader without a majority pauses its heartbeats for this time. Its followers can
+            // A leader without a majority sends nothing for this time. Its followers can
             // then elect a new leader together with the voters that the old leader does not reach.
             quorum_loss_probe_interval: Some(2 * lease),
             install_snapshot_timeout: INSTALL_SNAPSHOT_MS,
@@ -164,7 +164,7 @@ impl ReplicaConfig {
             enable_leader_restore: Some(false),
             enable_pre_vote: Some(true),
             // Short pauses, so that a returning peer is contacted soon.
-            backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+            backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
             ..openraft::Config::default()
         };
         config.validate().map_err(|error| ConfigError::Refused(error.to_string()))

@@ -26,9 +26,9 @@ pub type Vote = openraft::Vote<Leader>;
 /// The voters and the learners.
 pub type Membership = openraft::Membership<RaftId, PeerNode>;
 /// A membership with the id of its log entry.
-pub type StoredMembership = openraft::StoredMembership<Leader, RaftId, PeerNode>;
+pub type StoredMembership = openraft::StoredMembership<Leader, Membership>;
 /// The last log id and the membership of a snapshot.
-pub type SnapshotMeta = openraft::storage::SnapshotMeta<Leader, RaftId, PeerNode>;
+pub type SnapshotMeta = openraft::storage::SnapshotMeta<Leader, Membership>;
 /// One entry of the Raft log.
 pub type Entry = openraft::Entry<Leader, Payload>;
 /// The callback that tells openraft when an append is durable.
@@ -116,8 +116,7 @@ pub struct Payload {
 
 impl RaftPayload for Payload {
     type D = Command;
-    type NodeId = RaftId;
-    type Node = PeerNode;
+    type Membership = Membership;
 
     fn blank() -> Self {
         Self::default()

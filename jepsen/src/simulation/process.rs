@@ -19,7 +19,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use prost::Message;
@@ -270,7 +270,7 @@ impl RaftNetworkV2<Types> for RaftClient {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
+    ) -> RpcResult<AppendResult<Types>> {
         Ok(self.call(|it| async move { it.raft.append_entries(rpc).await.ok() }).await?)
     }
 

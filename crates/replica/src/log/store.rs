@@ -427,7 +427,7 @@ impl RaftLogReader<Types> for LogStore {
         Ok(if joins { found } else { Vec::new() })
     }
 
-    /// Reads the entries for apply in pages, so that a long backlog is never in memory at once.
+    /// Reads the entries for apply in pages, so that no single read of the disk is large.
     /// Stops at the end of the log, and fails instead of skipping a purged entry.
     async fn entries_stream<R>(
         &mut self,

@@ -13,7 +13,7 @@ use conclave_planted_bugs::Bug;
 use conclave_proto::raft as proto;
 use openraft::errors::{RPCError, Unreachable};
 use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use tonic::Status;
 
 use super::caller::is_possible;
@@ -31,6 +31,15 @@ pub(crate) const APPEND_BYTES: usize = 2 << 20;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// Includes the voter's fsync.
 pub(super) const VOTE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The entries of one AppendEntries message.
+#[derive(Clone, Copy)]
+pub(super) struct SentRange {
+    /// The entry before the first one.
+    pub(super) prev: Option<LogId>,
+    /// Equals `prev` in a message without entries.
+    pub(super) last: Option<LogId>,
+}
 
 /// The Raft client for one member.
 #[derive(Clone)]
@@ -82,22 +91,23 @@ impl PeerNetwork {
         }
     }
 
-    /// Records the sender's disk position and clock, and decodes the result.
-    pub(crate) fn process_append_response(
+    /// Records the sender's disk position and clock, and decodes the result for the entries `sent`.
+    pub(super) fn process_append_response(
         &self,
         response: proto::AppendEntriesResponse,
-    ) -> Result<AppendEntriesResponse<Types>, Unreachable<Types>> {
+        sent: SentRange,
+    ) -> Result<AppendResult<Types>, Unreachable<Types>> {
         self.check_unfenced()?;
         self.record_disk_position(response.position.as_ref())?;
         if response.clock_ms != 0 {
             self.clock.record_sample(self.target, response.clock_ms, Instant::now());
         }
-        let response =
-            append_response_from_proto(response).map_err(|error| Unreachable::new(&error))?;
-        if let AppendEntriesResponse::HigherVote(vote) = &response {
+        let result =
+            append_result_from_proto(response, sent).map_err(|error| Unreachable::new(&error))?;
+        if let Err(AppendError::HigherVote(vote)) = &result {
             self.check_term(vote)?;
         }
-        Ok(response)
+        Ok(result)
     }
 
     /// Refuses an impossibly high term. Otherwise a compromised member could respond with
@@ -124,9 +134,11 @@ impl PeerNetwork {
         &self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let mut client = self.client()?;
-        let (entries, sent_to) = encode_within(&rpc, APPEND_BYTES);
+        let (entries, cut_at) = encode_within(&rpc, APPEND_BYTES);
+        // If the size limit cuts the request, the result tells openraft how far the follower has come.
+        let sent = SentRange { prev: rpc.prev_log_id, last: cut_at.or(rpc.last_log_id()) };
         let heartbeat = entries.is_empty();
         let timeout =
             if heartbeat { option.hard_ttl() } else { option.hard_ttl().max(APPEND_TIMEOUT) };
@@ -148,7 +160,7 @@ impl PeerNetwork {
             result
         };
         let result = if heartbeat {
-            // On a slow link, openraft may abandon a heartbeat before the response arrives. A
+            // On a slow link, a heartbeat may time out before the response arrives. A
             // separate task still records the clock sample.
             let call = tokio::spawn(tokio::time::timeout(SAMPLE_AGE_MAX, call));
             call_with_timeout(timeout, async { flatten_spawned(call.await) }).await
@@ -156,16 +168,10 @@ impl PeerNetwork {
             call_with_timeout(timeout, call).await
         };
         if result.is_err() && Bug::AppendNotStored.is_active() {
-            return Ok(AppendEntriesResponse::Success);
+            return Ok(Ok(rpc.last_log_id()));
         }
         let response = self.log_reachability(result)?;
-        // If the size limit cut the request, tell openraft how far the follower has come.
-        Ok(match (self.process_append_response(response)?, sent_to) {
-            (AppendEntriesResponse::Success, Some(sent_to)) => {
-                AppendEntriesResponse::PartialSuccess(Some(sent_to))
-            }
-            (response, _) => response,
-        })
+        Ok(self.process_append_response(response, sent)?)
     }
 
     pub(super) async fn vote_or_pre_vote(
@@ -179,7 +185,7 @@ impl PeerNetwork {
             vote: Some(codec::vote_to_proto(&rpc.vote)),
             last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
             pre_vote,
-            leader_transfer: rpc.leadership_transfer,
+            leader_transfer: rpc.leadership_transfer_from.is_some(),
             position: Some(self.rollback.own_position()),
         };
         let timeout = option.hard_ttl().max(VOTE_TIMEOUT);
@@ -243,20 +249,26 @@ pub(crate) fn encode_within(
     (encoded, last.filter(|_| cut))
 }
 
-fn append_response_from_proto(
+fn append_result_from_proto(
     response: proto::AppendEntriesResponse,
-) -> Result<AppendEntriesResponse<Types>, codec::CodecError> {
+    sent: SentRange,
+) -> Result<AppendResult<Types>, Status> {
     use proto::append_entries_response::Result;
-    match response.result {
-        Some(Result::Success(_)) => Ok(AppendEntriesResponse::Success),
-        Some(Result::PartialSuccess(id)) => {
-            Ok(AppendEntriesResponse::PartialSuccess(Some(codec::log_id_from_proto(&id))))
+    let invalid = |what| Status::internal(format!("the follower reported {what}"));
+    match response.result.ok_or_else(|| invalid("no result"))? {
+        Result::Success(_) => Ok(Ok(sent.last)),
+        Result::PartialSuccess(id) => {
+            let reached = Some(codec::log_id_from_proto(&id));
+            match (sent.prev..=sent.last).contains(&reached) {
+                true => Ok(Ok(reached)),
+                false => Err(invalid("an entry that it was not sent")),
+            }
         }
-        Some(Result::Conflict(_)) => Ok(AppendEntriesResponse::Conflict),
-        Some(Result::HigherVote(vote)) => {
-            Ok(AppendEntriesResponse::HigherVote(codec::vote_from_proto(&vote)))
-        }
-        None => Err(codec::CodecError::Missing { what: "AppendEntriesResponse.result" }),
+        Result::Conflict(_) => match sent.prev {
+            Some(log_id) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            None => Err(invalid("a conflict for an append without a previous entry")),
+        },
+        Result::HigherVote(vote) => Ok(Err(AppendError::HigherVote(codec::vote_from_proto(&vote)))),
     }
 }
 
@@ -264,6 +276,25 @@ fn append_response_from_proto(
 mod tests {
     use super::*;
     use crate::types::{Command, Entry, Leader, Payload};
+
+    #[test]
+    fn a_follower_acknowledges_only_entries_that_it_was_sent() {
+        use proto::append_entries_response::Result;
+        let id = |index| LogId::new(Leader { term: 1, node_id: 1 }, index);
+        let decode = |result, prev| {
+            let response = proto::AppendEntriesResponse { result, ..Default::default() };
+            append_result_from_proto(response, SentRange { prev, last: Some(id(7)) }).ok()
+        };
+        let partial = |index| Some(Result::PartialSuccess(codec::log_id_to_proto(&id(index))));
+        assert_eq!(decode(Some(Result::Success(true)), Some(id(4))), Some(Ok(Some(id(7)))));
+        assert_eq!(decode(partial(6), Some(id(4))), Some(Ok(Some(id(6)))));
+        assert_eq!(decode(partial(8), Some(id(4))), None);
+        assert_eq!(decode(partial(3), Some(id(4))), None);
+        let conflict = Err(AppendError::Conflict { log_id: id(4), hint: None });
+        assert_eq!(decode(Some(Result::Conflict(true)), Some(id(4))), Some(conflict));
+        assert_eq!(decode(Some(Result::Conflict(true)), None), None);
+        assert_eq!(decode(None, None), None);
+    }
 
     #[test]
     fn a_long_append_is_cut_and_says_where() {

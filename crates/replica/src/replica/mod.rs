@@ -361,7 +361,7 @@ impl Replica {
         async move {
         self.core.is_shutting_down.store(true, Ordering::Relaxed);
         self.core.applied.stop_proposer();
-        if let Err(error) = self.core.raft.shutdown().await {
+        if let Err(error) = self.core.raft.try_shutdown().await {
             tracing::error!(%error, "Raft did not stop cleanly");
         }
         let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner).take();

@@ -81,7 +81,7 @@ impl ReplicaStatus {
             audit_head,
             time_ms,
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             is_joint: membership.get_joint_config().len() > 1,
             nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
             lags,

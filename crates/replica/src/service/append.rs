@@ -11,7 +11,7 @@ use std::time::Instant;
 use conclave_proto::raft as proto;
 use futures::Stream;
 use futures::stream::{StreamExt, unfold};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
 
@@ -77,28 +77,22 @@ pub(crate) fn parse_append(
 
 pub(crate) fn append_to_proto(
     core: &Core,
-    response: AppendEntriesResponse<Types>,
+    result: AppendResult<Types>,
 ) -> proto::AppendEntriesResponse {
     proto::AppendEntriesResponse {
-        result: Some(append_result_to_proto(response)),
+        result: Some(append_result_to_proto(result)),
         clock_ms: core.clock.own_ms(),
         position: Some(core.rollback.own_position()),
     }
 }
 
-fn append_result_to_proto(
-    response: AppendEntriesResponse<Types>,
-) -> proto::append_entries_response::Result {
+fn append_result_to_proto(result: AppendResult<Types>) -> proto::append_entries_response::Result {
     use proto::append_entries_response::Result;
-    match response {
-        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(None) => {
-            Result::Success(true)
-        }
-        AppendEntriesResponse::PartialSuccess(Some(id)) => {
-            Result::PartialSuccess(codec::log_id_to_proto(&id))
-        }
-        AppendEntriesResponse::Conflict => Result::Conflict(true),
-        AppendEntriesResponse::HigherVote(vote) => Result::HigherVote(codec::vote_to_proto(&vote)),
+    match result {
+        Ok(_) => Result::Success(true),
+        // Without the hint, the leader finds the end of the common log by a binary search.
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => Result::Conflict(true),
+        Err(AppendError::HigherVote(vote)) => Result::HigherVote(codec::vote_to_proto(&vote)),
     }
 }
 
@@ -123,17 +117,13 @@ pub(crate) fn serve_stream(
     let results = core.raft.stream_append(input).boxed();
     unfold(Some((results, refused, core)), |state| async move {
         let (mut results, refused, core) = state?;
-        let response = match results.next().await {
-            Some(Ok(Ok(_))) => AppendEntriesResponse::Success,
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => AppendEntriesResponse::Conflict,
-            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
-                AppendEntriesResponse::HigherVote(vote)
-            }
+        let result = match results.next().await {
+            Some(Ok(result)) => result,
             Some(Err(fatal)) => return Some((Err(Status::unavailable(fatal.to_string())), None)),
             None => return refused.await.ok().map(|status| (Err(status), None)),
         };
-        let should_continue = response.is_success();
-        let message = append_to_proto(&core, response);
+        let should_continue = result.is_ok();
+        let message = append_to_proto(&core, result);
         Some((Ok(message), should_continue.then_some((results, refused, core))))
     })
 }

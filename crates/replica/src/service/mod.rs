@@ -37,6 +37,7 @@ use conclave_proto::peer::{
 };
 use conclave_proto::raft as proto;
 use futures::StreamExt;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderError, TransferLeaderRequest, VoteRequest};
 use tokio::sync::mpsc;
@@ -122,8 +123,11 @@ impl Replication for ReplicationService {
         let vote = require_vote(request.vote.as_ref(), "VoteRequest.vote")?;
         let last_log_id = request.last_log_id.as_ref().map(codec::log_id_from_proto);
         let mut rpc = VoteRequest::new(vote, last_log_id);
-        rpc.leadership_transfer = request.leader_transfer;
         let raft = &self.core.raft;
+        if request.leader_transfer {
+            let own_vote = raft.server_metrics().borrow_watched().vote;
+            rpc.leadership_transfer_from = transferring_leader(own_vote, vote);
+        }
         let response = match request.pre_vote {
             true => raft.pre_vote(rpc).await,
             false => raft.vote(rpc).await,
@@ -317,4 +321,28 @@ fn require_vote(vote: Option<&proto::Vote>, what: &'static str) -> Result<Vote, 
 
 fn stopped(error: RaftError<Types>) -> Status {
     Status::unavailable(error.to_string())
+}
+
+/// The leader whose lease a candidate of a leadership transfer may override.
+///
+/// The request does not name that leader, but the candidate's term follows the leader's term. So a
+/// delayed request from an earlier transfer cannot depose a newer leader.
+fn transferring_leader(own_vote: Vote, candidate: Vote) -> Option<Vote> {
+    let next_term = own_vote.leader_id.term.checked_add(1)?;
+    (candidate.leader_id.term == next_term).then_some(own_vote)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_overrides_only_the_lease_of_the_leader_before_its_term() {
+        let candidate = Vote::new(5, 2);
+        let leader = Vote::new_committed(4, 1);
+        assert_eq!(transferring_leader(leader, candidate), Some(leader));
+        for term in [3, 5, u64::MAX] {
+            assert_eq!(transferring_leader(Vote::new_committed(term, 1), candidate), None);
+        }
+    }
 }

@@ -68,7 +68,8 @@ pub(crate) async fn receive_snapshot(
         let prev_log_id = snapshot.meta.last_log_id;
         let empty =
             AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
-        raft.append_entries(empty).await.map_err(|error| error.to_string())?;
+        // A conflict is the usual result, and the install reports a higher vote again.
+        let _ = raft.append_entries(empty).await.map_err(|error| error.to_string())?;
         raft.install_full_snapshot(vote, snapshot).await.map_err(|fatal| fatal.to_string())
     });
     let response = installing.await.map_err(|error| Status::internal(error.to_string()))?;

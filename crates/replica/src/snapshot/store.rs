@@ -29,10 +29,10 @@ use crate::disk::{
     DiskMac, FileError, OnFile, create_dir, open_file, partial_snapshot_mac, snapshot_mac, sync_dir,
 };
 use crate::state_machine::{Record, RestoredState};
-use crate::types::{Leader, PeerNode, RaftId, SnapshotMeta};
+use crate::types::{Leader, Membership, RaftId, SnapshotMeta};
 
 /// openraft's snapshot type.
-pub(crate) type Snapshot = openraft::storage::Snapshot<Leader, RaftId, PeerNode, SnapshotData>;
+pub(crate) type Snapshot = openraft::storage::Snapshot<Leader, Membership, SnapshotData>;
 
 /// Largest snapshot that a node receives, in bytes.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 16 << 30;

@@ -76,7 +76,18 @@ impl Core {
 }
 
 pub(super) type Guards = Vec<(RecordId, Option<GuardDigest>)>;
-pub(super) type Preconditions = [Precondition<Types>; 2];
+
+/// What openraft checks just before it appends a membership entry.
+pub(super) struct Preconditions {
+    pub(super) same_leader: Precondition<Types>,
+    pub(super) same_membership: Precondition<Types>,
+}
+
+impl Preconditions {
+    pub(super) fn both(self) -> [Precondition<Types>; 2] {
+        [self.same_leader, self.same_membership]
+    }
+}
 
 /// Binds a membership change to the term and the membership in `metrics`. `None` until the leader
 /// has committed an entry of its own term.
@@ -87,10 +98,12 @@ pub(super) type Preconditions = [Precondition<Types>; 2];
 pub(super) fn change_preconditions(metrics: &RaftMetrics) -> Option<Preconditions> {
     let committed_leader_id = metrics.local_committed?.leader_id;
     let last_membership_log_id = *metrics.membership_config.log_id();
-    (metrics.state.is_leader() && committed_leader_id == metrics.vote.leader_id).then_some([
-        Precondition::CommittedLeaderId { committed_leader_id },
-        Precondition::LastMembershipLogId { last_membership_log_id },
-    ])
+    (metrics.state.is_leader() && committed_leader_id == metrics.vote.leader_id).then_some(
+        Preconditions {
+            same_leader: Precondition::CommittedLeaderId { committed_leader_id },
+            same_membership: Precondition::LastMembershipLogId { last_membership_log_id },
+        },
+    )
 }
 
 pub(super) fn parse_guards(wire: &[Guard]) -> Result<Guards, MembershipChangeError> {

@@ -104,7 +104,7 @@ impl Core {
         let dropped = async {
             let (metrics, _) = self.wait_until_stable(|_| true).await?;
             let learners: BTreeSet<_> =
-                metrics.membership_config.membership().learner_ids().collect();
+                metrics.membership_config.membership().non_write_voter_ids().collect();
             if learners.is_empty() {
                 return Ok(());
             }
@@ -128,7 +128,7 @@ impl Core {
         while self.metrics().membership_config.get_joint_config().len() == 1 {
             let (_, preconditions) = self.wait_until_stable(|_| true).await.map_err(|_| retry())?;
             let request = ChangeMembershipRequest::new(change.clone(), true)
-                .with_preconditions(preconditions);
+                .with_preconditions(preconditions.both());
             match self.raft.change_membership_with_payload(request).await.map_err(from_raft_error) {
                 // The metrics lag behind the previous change.
                 Err(MembershipChangeError::Conflict) => tokio::time::sleep(POLL).await,

@@ -1,6 +1,6 @@
 //! Changes the voters, and ends a joint configuration that an earlier leader left behind.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -10,19 +10,19 @@ use conclave_proto::peer::{
 use conclave_proto::store::{MemberChange, command};
 use openraft::LogIdOptionExt;
 use openraft::entry::RaftPayload;
-use openraft::raft::{ChangeMembershipOutcome, ChangeMembershipRequest, Precondition};
+use openraft::raft::Precondition;
 use tokio::sync::{OwnedMutexGuard, OwnedRwLockWriteGuard};
 
 use super::checks::{
-    Guards, MembershipChangeError, VOTER_LAG_MAX, caller_removed, change_preconditions,
-    from_raft_error, is_membership_stable, lag, parse_guards, refused,
+    Guards, MembershipChangeError, Preconditions, VOTER_LAG_MAX, caller_removed,
+    change_preconditions, from_raft_error, is_membership_stable, lag, parse_guards, refused,
 };
 use crate::codec::NODES_MAX;
 use crate::core::{Core, RaftMetrics};
 use crate::leader::error::MembershipError;
 use crate::leader::write::WriteError;
 use crate::network::{PeerCaller, check};
-use crate::types::{Payload, RaftId, Types};
+use crate::types::{LogId, Membership, Payload, RaftId};
 
 /// The age at which a request to change the voters is refused, so that a request that was held back
 /// cannot take effect much later. Covers the network and the wait until the log is applied.
@@ -70,8 +70,6 @@ impl Core {
         // A cancelled write has released the gate, but may still be in openraft's queue, and could
         // change a guarded record. So openraft must refuse the change if the log has grown.
         let last_log_id = self.applied.read(|content| content.last_applied);
-        let preconditions =
-            preconditions.into_iter().chain([Precondition::LastLogId { last_log_id }]);
         let now_ms = self.clock.now_ms().unwrap_or_else(|| self.clock.own_ms());
         let is_late = now_ms.saturating_sub(change.sent_ms) > REQUEST_AGE_MS_MAX;
         if is_late || !self.guards_hold(&change.guards) {
@@ -86,44 +84,67 @@ impl Core {
                 }
             })?;
         let (with_records, blank) = (Payload::normal(command), Payload::blank());
-        let (joint, last) = if removes { (with_records, blank) } else { (blank, with_records) };
-        let request = ChangeMembershipRequest::new(change.voters, false)
-            .with_payload(joint, last)
-            .with_preconditions(preconditions);
-        let outcome = self.commit_change(request, exclusive, gate).await?;
-        if removes {
-            self.drop_learners().await;
+        let (joint_payload, final_payload) =
+            if removes { (with_records, blank) } else { (blank, with_records) };
+        let current = metrics.membership_config.membership();
+        let old_voters = current.voter_ids().collect();
+        let entries = ChangeEntries {
+            joint: with_voters(current, vec![old_voters, change.voters.clone()], false)?,
+            joint_payload,
+            last: with_voters(current, vec![change.voters], false)?,
+            final_payload,
+            preconditions,
+            last_log_id,
+        };
+        let indexes = self.commit_change(entries, exclusive, gate).await?;
+        if !removes {
+            return Ok(indexes.last);
         }
-        let records_in = if removes { outcome.joint.as_ref() } else { None };
-        Ok(records_in.unwrap_or(&outcome.uniform).log_id.index)
+        self.drop_learners().await;
+        Ok(indexes.joint)
     }
 
     /// Runs the change in a separate task, so that a cancelled request cannot release the locks
     /// halfway.
     async fn commit_change(
         self: &Arc<Self>,
-        request: ChangeMembershipRequest<Types>,
+        entries: ChangeEntries,
         exclusive: OwnedMutexGuard<()>,
         gate: OwnedRwLockWriteGuard<()>,
-    ) -> Result<ChangeMembershipOutcome<Types>, MembershipChangeError> {
+    ) -> Result<ChangeIndexes, MembershipChangeError> {
         let core = self.clone();
         let change = tokio::spawn(async move {
-            let outcome = core.raft.change_membership_with_payload(request).await;
+            let indexes = core.append_entries_of_change(entries).await;
             drop((exclusive, gate));
-            outcome
+            indexes
         });
-        match change.await {
-            Ok(Ok(outcome)) => Ok(outcome),
-            Ok(Err(error)) => match from_raft_error(error) {
-                MembershipChangeError::Conflict => Err(MembershipChangeError::Conflict),
-                // openraft gives the same errors before and after it has appended the joint entry.
-                MembershipChangeError::Refused(reason) => {
-                    Err(MembershipChangeError::Interrupted(reason))
-                }
-                _ => Err(MembershipChangeError::Interrupted("the leader has changed".to_owned())),
-            },
-            Err(error) => Err(MembershipChangeError::Interrupted(error.to_string())),
-        }
+        change.await.map_err(|error| MembershipChangeError::Interrupted(error.to_string()))?
+    }
+
+    /// Commits the joint entry, and then the final entry. openraft's `change_membership` would
+    /// change a single voter without a joint entry, and so lose the records of a removal.
+    async fn append_entries_of_change(
+        &self,
+        entries: ChangeEntries,
+    ) -> Result<ChangeIndexes, MembershipChangeError> {
+        let ChangeEntries { joint, joint_payload, last, final_payload, preconditions, last_log_id } =
+            entries;
+        let Preconditions { same_leader, same_membership } = preconditions;
+        let conditions =
+            [same_leader.clone(), same_membership, Precondition::LastLogId { last_log_id }];
+        let appended = self.raft.append_membership(joint, joint_payload, conditions).await;
+        let joint_id = match appended.map_err(from_raft_error) {
+            Ok(response) => response.log_id,
+            Err(MembershipChangeError::Conflict) => return Err(MembershipChangeError::Conflict),
+            // openraft gives the same errors before and after it has appended the entry.
+            Err(error) => return Err(interrupted(error)),
+        };
+        let follows_joint =
+            Precondition::LastMembershipLogId { last_membership_log_id: Some(joint_id) };
+        let appended =
+            self.raft.append_membership(last, final_payload, [same_leader, follows_joint]).await;
+        let last_id = appended.map_err(from_raft_error).map_err(interrupted)?.log_id;
+        Ok(ChangeIndexes { joint: joint_id.index, last: last_id.index })
     }
 
     /// Checks that the new voters include this leader, have caught up, and have a live majority.
@@ -184,15 +205,64 @@ impl Core {
             roll_back,
             "resolving a membership change that an earlier leader left unfinished"
         );
-        let request =
-            ChangeMembershipRequest::new(voters, roll_back).with_preconditions(preconditions);
-        if let Err(error) = self.raft.change_membership_with_payload(request).await {
-            tracing::warn!(%error, "cannot leave the joint configuration yet, trying again");
+        let resolved = async {
+            let last = with_voters(membership.membership(), vec![voters], roll_back)?;
+            let appended =
+                self.raft.append_membership(last, Payload::blank(), preconditions.both());
+            appended.await.map_err(from_raft_error)
+        };
+        if let Err(error) = resolved.await {
+            tracing::warn!(?error, "cannot leave the joint configuration yet, trying again");
         } else if !roll_back {
             drop(exclusive);
             self.drop_learners().await;
         }
     }
+}
+
+/// The two log entries of a change of voters.
+struct ChangeEntries {
+    joint: Membership,
+    joint_payload: Payload,
+    last: Membership,
+    final_payload: Payload,
+    preconditions: Preconditions,
+    /// The end of the log when the guards were checked.
+    last_log_id: Option<LogId>,
+}
+
+/// The log indexes of the two entries.
+struct ChangeIndexes {
+    joint: u64,
+    last: u64,
+}
+
+/// `current` with other sets of voters. Its learners stay, and its other voters stay as learners
+/// only with `keeps_former_voters`.
+fn with_voters(
+    current: &Membership,
+    voter_sets: Vec<BTreeSet<RaftId>>,
+    keeps_former_voters: bool,
+) -> Result<Membership, MembershipChangeError> {
+    let mut nodes: BTreeMap<_, _> = current.nodes().map(|(id, node)| (*id, node.clone())).collect();
+    for id in current.voter_ids() {
+        if !keeps_former_voters && !voter_sets.iter().any(|voters| voters.contains(&id)) {
+            nodes.remove(&id);
+        }
+    }
+    Membership::new(voter_sets, nodes).or_else(|error| refused(error.to_string()))
+}
+
+/// The error of a change whose joint entry may be in the log.
+fn interrupted(error: MembershipChangeError) -> MembershipChangeError {
+    MembershipChangeError::Interrupted(match error {
+        MembershipChangeError::Refused(reason) | MembershipChangeError::Interrupted(reason) => {
+            reason
+        }
+        MembershipChangeError::NotLeader(_) | MembershipChangeError::Conflict => {
+            "the leader has changed".to_owned()
+        }
+    })
 }
 
 /// Whether the request passes the parser. For fuzzing.

@@ -22,13 +22,13 @@ use futures::stream::{BoxStream, StreamExt, iter, unfold};
 use futures::{Stream, TryStreamExt};
 use openraft::errors::{RPCError, Unreachable};
 use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Status, Streaming};
 
-use super::client::{APPEND_BYTES, PeerNetwork, encode_within};
-use crate::types::{LogId, Types};
+use super::client::{APPEND_BYTES, PeerNetwork, SentRange, encode_within};
+use crate::types::Types;
 
 /// The number of requests in flight. A larger window would only split the entries into smaller
 /// requests.
@@ -48,7 +48,7 @@ const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Request = AppendEntriesRequest<Types>;
-pub(crate) type AppendResult = Result<StreamAppendResult<Types>, RPCError<Types>>;
+pub(crate) type AppendResult = Result<openraft::raft::AppendResult<Types>, RPCError<Types>>;
 
 /// Runs one replication session: sends the requests of `input` until the input ends or an append
 /// fails.
@@ -81,11 +81,8 @@ where
         let mut open = match self {
             SessionState::FirstCall(mut input) => {
                 let request = input.next().await?;
-                let (prev, last) = (request.prev_log_id, last_log_id(&request));
-                let appended = match network.send_append(request, option).await {
-                    Ok(response) => to_append_result(response, prev, last),
-                    Err(error) => Err(error),
-                };
+                let last = request.last_log_id();
+                let appended = network.send_append(request, option).await;
                 // If only some of the entries were sent, openraft sends the rest in a new session.
                 let should_continue = matches!(&appended, Ok(Ok(reached)) if *reached == last);
                 return Some((
@@ -126,8 +123,7 @@ struct ReplicationStream {
 
 /// A request that waits for its response.
 struct PendingRequest {
-    prev: Option<LogId>,
-    last: Option<LogId>,
+    range: SentRange,
     sent_at: Instant,
     /// The request's place in the window.
     _permit: Option<OwnedSemaphorePermit>,
@@ -164,8 +160,10 @@ impl ReplicationStream {
     /// The result of the oldest request in flight. `None` at the normal end of the session.
     async fn next(&mut self) -> Option<AppendResult> {
         let Some(sent) = self.in_flight.recv().await else {
-            // Either openraft has nothing more to send, or the connection has failed.
-            let end = self.responses.try_next().await.err()?;
+            // Either openraft has nothing more to send, or the connection has failed. openraft
+            // polls a closed session to its end, so a silent follower must not keep it open.
+            let end = tokio::time::timeout(RESPONSE_TIMEOUT, self.responses.try_next());
+            let end = end.await.ok()?.err()?;
             return Some(Err(Unreachable::new(&end).into()));
         };
         let deadline = sent.sent_at + RESPONSE_TIMEOUT;
@@ -179,11 +177,7 @@ impl ReplicationStream {
             Err(elapsed) => return Some(Err(Unreachable::new(&elapsed).into())),
         };
         self.network.round_trips.observe(sent.sent_at.elapsed());
-        let response = self.network.process_append_response(response);
-        Some(match response {
-            Ok(response) => to_append_result(response, sent.prev, sent.last),
-            Err(error) => Err(error.into()),
-        })
+        Some(self.network.process_append_response(response, sent.range).map_err(RPCError::from))
     }
 }
 
@@ -205,20 +199,19 @@ impl RequestSender {
             _ => WINDOW_WAIT_MAX,
         };
         // End the request body together with the session. The transport keeps an unfinished body
-        // alive, and openraft's next session waits until `input` is dropped.
+        // alive, and `input` with its handle of the log.
         let (permit, request) = tokio::select! {
             () = self.sent.closed() => return None,
             _ = self.reconnects.changed() => return None,
             next = Self::next_in_window(&self.window, wait_max, &mut self.rest, &mut self.input) => next?,
         };
         self.network.check_unfenced().ok()?;
-        let prev = request.prev_log_id;
         let (request, entries, rest) = split_request(request, APPEND_BYTES);
-        let last = last_log_id(&request);
+        let range = SentRange { prev: request.prev_log_id, last: request.last_log_id() };
         let message = self.network.append_message(&request, entries);
         self.rest = rest;
         let sent_at = Instant::now();
-        self.sent.send(PendingRequest { prev, last, sent_at, _permit: permit }).ok()?;
+        self.sent.send(PendingRequest { range, sent_at, _permit: permit }).ok()?;
         Some(message)
     }
 
@@ -270,31 +263,10 @@ fn split_request(mut request: Request, bytes_max: usize) -> (Request, Vec<Bytes>
     (request, encoded, rest)
 }
 
-/// The log id up to which the follower matches the leader after a successful `request`.
-fn last_log_id(request: &Request) -> Option<LogId> {
-    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
-}
-
-fn to_append_result(
-    response: AppendEntriesResponse<Types>,
-    prev: Option<LogId>,
-    last: Option<LogId>,
-) -> AppendResult {
-    match (response, prev) {
-        (AppendEntriesResponse::Conflict, None) => {
-            let invalid = Status::internal(
-                "the follower reported a conflict for an append without a previous entry",
-            );
-            Err(Unreachable::new(&invalid).into())
-        }
-        (response, prev) => Ok(response.into_stream_result(prev, last)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Command, Entry, Leader, Payload, Vote};
+    use crate::types::{Command, Entry, Leader, LogId, Payload, Vote};
 
     const LEADER: Leader = Leader { term: 1, node_id: 1 };
 
@@ -339,7 +311,7 @@ mod tests {
             let (cut, encoded, rest) = split_request(request, 1_500);
             assert_eq!(cut.entries.len(), encoded.len());
             let prev = cut.prev_log_id.map(|id| id.index);
-            sent.push((prev, last_log_id(&cut).map(|id| id.index)));
+            sent.push((prev, cut.last_log_id().map(|id| id.index)));
             left = rest;
         }
         assert_eq!(sent, [(Some(6), Some(8)), (Some(8), Some(10)), (Some(10), Some(11))]);

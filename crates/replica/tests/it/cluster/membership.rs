@@ -207,6 +207,20 @@ async fn a_half_done_admission_is_taken_back() {
     assert_eq!(record_of(&cluster, 2).as_deref(), Some("three"));
 }
 
+/// Raft would allow this change in one entry, which a later leader could not take back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_admission_of_a_single_voter_passes_through_a_joint_configuration() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    cluster.commit(1, 1).await;
+    add_learners(&mut cluster, 1, &[2]).await;
+    cluster.links.isolate(2, true);
+    let deadline = std::time::Instant::now() + Duration::from_millis(800);
+    let response =
+        cluster.node(1).change_members(&[1, 2], change("two"), &BTreeMap::new(), deadline).await;
+    assert!(matches!(response, Err(MembershipError::OutcomeUnknown(_))), "{response:?}");
+    assert!(cluster.node(1).status().is_joint);
+}
+
 /// The first attempt of an addition arrives after a retry has added the node, and an operator has
 /// removed the node again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

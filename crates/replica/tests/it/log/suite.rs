@@ -12,7 +12,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 
 type TestSnapshot =
-    Snapshot<conclave_replica::types::Leader, u64, conclave_replica::types::PeerNode, ()>;
+    Snapshot<conclave_replica::types::Leader, conclave_replica::types::Membership, ()>;
 
 #[derive(Clone, Default)]
 struct Machine {
