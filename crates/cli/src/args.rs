@@ -12,7 +12,7 @@ use crate::{
 
 /// A replicated key management service.
 #[derive(Debug, Parser)]
-#[command(name = "conclave", version, subcommand_required = true)]
+#[command(name = "conclave", version = env!("CONCLAVE_BUILD_VERSION"), subcommand_required = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: GlobalOptions,

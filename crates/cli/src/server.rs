@@ -38,7 +38,8 @@ pub(crate) fn run(app: &App, args: &ServerArgs) -> Result<(), CliError> {
             return Err(CliError::Server("the parent process has already exited".to_owned()));
         }
     }
-    conclave_server::run(&args.config).map_err(|error| CliError::Server(error.to_string()))
+    conclave_server::run(&args.config, env!("CONCLAVE_BUILD_COMMIT"))
+        .map_err(|error| CliError::Server(error.to_string()))
 }
 
 fn check(app: &App, args: &ServerArgs) -> Result<(), CliError> {

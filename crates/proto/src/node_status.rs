@@ -97,4 +97,13 @@ impl NodeStatus {
     pub fn is_voter(&self) -> bool {
         self.has_role(MemberRole::Voter)
     }
+
+    /// The node's version as `conclave --version` prints it, with the commit if that is known.
+    /// Empty if the node does not answer.
+    pub fn version_with_commit(&self) -> String {
+        match self.commit.as_str() {
+            "" => self.version.clone(),
+            commit => format!("{} ({commit})", self.version),
+        }
+    }
 }

@@ -113,13 +113,14 @@ pub use data_dir::error::DataDirError;
 pub use node::start_error::StartError;
 
 /// Runs a node on its own runtime until SIGTERM or SIGINT. The first signal drains the node before
-/// the shutdown. A second signal stops the node immediately.
+/// the shutdown. A second signal stops the node immediately. The node reports `commit` as the
+/// origin of its program; empty means unknown.
 ///
 /// # Errors
 /// If the configuration, the certificates, the data directory or a port is unusable. No port is
 /// bound before the whole configuration is checked.
-pub fn run(path: &Path) -> Result<(), StartError> {
-    run_with_self_tests(path, &known_answers())
+pub fn run(path: &Path, commit: &'static str) -> Result<(), StartError> {
+    run_with_self_tests(path, commit, &known_answers())
 }
 
 /// Like [`run`], with the given self-tests. Lets tests inject a failing self-test.
@@ -127,7 +128,11 @@ pub fn run(path: &Path) -> Result<(), StartError> {
 /// # Errors
 /// See [`run`]. A failed self-test is not an error: the node runs and stays sealed.
 #[doc(hidden)]
-pub fn run_with_self_tests(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
+pub fn run_with_self_tests(
+    path: &Path,
+    commit: &'static str,
+    self_tests: &[KnownAnswer],
+) -> Result<(), StartError> {
     let config = Config::load(path)?;
     let threads = config.worker_threads;
     let mut runtime = match threads {
@@ -136,10 +141,15 @@ pub fn run_with_self_tests(path: &Path, self_tests: &[KnownAnswer]) -> Result<()
     };
     let runtime = runtime.worker_threads(threads).enable_all().build();
     let runtime = runtime.map_err(|source| StartError::Threads { threads, source })?;
-    runtime.block_on(serve(config, path, self_tests))
+    runtime.block_on(serve(config, path, commit, self_tests))
 }
 
-async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
+async fn serve(
+    config: Config,
+    path: &Path,
+    commit: &'static str,
+    self_tests: &[KnownAnswer],
+) -> Result<(), StartError> {
     catch_signals().map_err(StartError::Signals)?;
     start_logging(&config);
     log_panics();
@@ -180,11 +190,11 @@ async fn serve(config: Config, path: &Path, self_tests: &[KnownAnswer]) -> Resul
             format!("the file descriptors allow only {}; raise LimitNOFILE", quota.connections);
         findings.raise(FindingKind::SettingIgnored, "limits.connections", detail);
     }
-    let start = Node::start(config, certificates, tested, hooks, findings, tasks.clone());
+    let start = Node::start(config, commit, certificates, tested, hooks, findings, tasks.clone());
     let probes = probe_listener.as_ref().map(|(listener, _)| Arc::clone(listener));
     let node = serve_probes_during(probes, start).await?;
     let certificates = &node.certificates;
-    info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
+    info!(name = node.name, version = env!("CARGO_PKG_VERSION"), commit, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
     start_node_tasks(&node, path, hangup);
     if let Some((listener, metrics)) = probe_listener {
         let router = probe_router(Arc::clone(&node), metrics);

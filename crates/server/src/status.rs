@@ -29,6 +29,8 @@ use crate::peer::dialer::RequiredProof;
 /// The limit on the `seal` and `version` fields of an unverified report. Real values fit, but an
 /// impostor cannot use the fields to show operators a false start code or domain id.
 const UNVERIFIED_WORD_BYTES_MAX: usize = 12;
+/// An abbreviated commit id with the suffix `-dirty`.
+const COMMIT_BYTES_MAX: usize = 16;
 
 /// The status of this node, as reported to other nodes.
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
@@ -77,6 +79,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
             .unwrap_or_default(),
         term: replica.term,
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: node.commit.to_owned(),
         detail: match &replica.readiness {
             Readiness::Ready if replica.disk_space == DiskSpace::Exhausted => {
                 "its disk is full: the Raft log waits for free space".to_owned()
@@ -166,6 +169,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             region: node.region.clone(),
             zone: node.config.zone.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: node.commit.to_owned(),
             detail: "belongs to no domain yet".to_owned(),
             certificate_not_after: material.expiry().not_after,
             ca_not_after: material.issuer_expiry().not_after,
@@ -314,6 +318,7 @@ pub(crate) async fn fetch_member_status(
         for word in [&mut report.seal, &mut report.version] {
             word.truncate(word.floor_char_boundary(UNVERIFIED_WORD_BYTES_MAX));
         }
+        report.commit.truncate(report.commit.floor_char_boundary(COMMIT_BYTES_MAX));
         if !report.is_in(NodeState::Sealed) && !report.is_in(NodeState::ShareReady) {
             report.state = NodeState::Unproven.as_str().to_owned();
             report.detail = "says that it is open, without proof".to_owned();
@@ -346,6 +351,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         zone: member.zone,
         role: role.as_str().to_owned(),
         version: report.version,
+        commit: report.commit,
         feature_level: report.feature_level,
         detail: report.detail,
         unseal_progress: report.unseal_progress,

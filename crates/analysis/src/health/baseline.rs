@@ -63,7 +63,7 @@ fn facts(status: &StatusResponse) -> BTreeMap<String, String> {
             format!("member {}", node.id),
             format!("{} with Raft id {}", node.role, node.raft_id),
         );
-        facts.insert(format!("version of {}", node.id), node.version.clone());
+        facts.insert(format!("version of {}", node.id), node.version_with_commit());
         facts.insert(format!("seal of {}", node.id), node.seal.clone());
     }
     facts.retain(|_, value| !value.is_empty());

@@ -197,9 +197,9 @@ fn check_replicas(Observation { status, .. }: &Observation, problems: &mut Vec<P
 
 fn check_versions(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
     let nodes = || status.nodes.iter().filter(|node| !node.version.is_empty());
-    if nodes().map(|node| &node.version).collect::<BTreeSet<_>>().len() > 1 {
+    if nodes().map(|node| node.version_with_commit()).collect::<BTreeSet<_>>().len() > 1 {
         let versions: Vec<_> =
-            nodes().map(|node| format!("{} {}", node.id, node.version)).collect();
+            nodes().map(|node| format!("{} {}", node.id, node.version_with_commit())).collect();
         let message = format!("the nodes run different versions: {}", versions.join(", "));
         problems.push(Problem::warning(MIXED_VERSIONS, "", message, "finish the upgrade"));
     }
@@ -400,7 +400,7 @@ mod tests {
     #[test]
     fn each_fault_of_a_node_causes_exactly_one_problem() {
         type Fault = fn(&mut NodeStatus);
-        let faults: [(Fault, &str); 11] = [
+        let faults: [(Fault, &str); 12] = [
             (|node| node.zone = "n1".to_owned(), "zone-loss-stops-domain"),
             (|node| node.applied_index = 100, "node-lagging n3"),
             (|node| node.has_quorum = false, "node-cut-off n3"),
@@ -408,6 +408,7 @@ mod tests {
             (|node| node.state = "unproven".to_owned(), "node-unproven n3"),
             (|node| node.role = "admitted".to_owned(), "node-not-voter n3"),
             (|node| node.version = "1.1.0".to_owned(), "mixed-versions"),
+            (|node| node.commit = "0123456789".to_owned(), "mixed-versions"),
             (|node| node.state_digest = "cc".to_owned(), "replicas-differ records"),
             (|node| node.audit_head = "cc".to_owned(), "replicas-differ audit logs"),
             (|node| node.ca_not_after = 1, "ca-expiry n3"),

@@ -124,6 +124,7 @@ pub fn node_json(node: &NodeStatus) -> Value {
         "api": node.api,
         "peer": node.peer,
         "version": node.version,
+        "commit": node.commit,
         "detail": node.detail,
         "unseal_progress": node.unseal_progress,
         "term": node.term,

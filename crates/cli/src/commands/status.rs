@@ -8,6 +8,8 @@
 //!
 //! `operator status`, `node list` and `node add` reuse functions of this module.
 
+use std::collections::BTreeMap;
+
 pub(crate) use conclave_analysis::health::{EMPTY_NODE_ADVICE, node_json};
 use conclave_analysis::health::{
     expiry, explain_no_quorum, fence, has_other_region, has_quorum, is_current, restart_readiness,
@@ -121,13 +123,14 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             let readiness = status.restart_readiness.as_ref();
             let readiness = readiness.map(|it| restart_readiness::summary(it, &status.nodes));
             let placement = status.placement.as_ref();
-let regions = placement.map(|it| it.regions.join(", "));
+            let regions = placement.map(|it| it.regions.join(", "));
             let text = lines([
                 ("cluster", or_dash(&status.cluster)),
                 ("domain", or_dash(&status.domain)),
                 ("domain id", hex::encode(&status.domain_id)),
                 ("leader", or_dash(&status.leader)),
                 ("answered by", or_dash(&status.answered_by)),
+                ("version", or_dash(&versions(&status.nodes))),
                 ("nodes that may stop", or_dash(&spare_voters(status))),
                 ("allowed regions", or_dash(&regions.unwrap_or_else(|| "any".to_owned()))),
                 ("survival goal", placement.map_or_else(|| "none".to_owned(), goal_line)),
@@ -158,6 +161,20 @@ let regions = placement.map(|it| it.regions.join(", "));
 /// The next step during a client hold.
 pub(crate) const HOLD_ADVICE: &str = "Only operators get through: repair the undone changes, and \
     then run `conclave recover admit-clients`.";
+
+/// The version of the nodes that answer. During an upgrade, each version with its nodes.
+fn versions(nodes: &[NodeStatus]) -> String {
+    let mut names = BTreeMap::<String, Vec<&str>>::new();
+    for node in nodes.iter().filter(|node| !node.version.is_empty()) {
+        names.entry(node.version_with_commit()).or_default().push(&node.id);
+    }
+    let is_mixed = names.len() > 1;
+    let describe = |(version, names): (String, Vec<&str>)| match is_mixed {
+        true => format!("{version} on {}", names.join(", ")),
+        false => version,
+    };
+    printable(&names.into_iter().map(describe).collect::<Vec<_>>().join("; "))
+}
 
 /// The number of nodes that may stop without an outage. Empty if the leader does not respond.
 fn spare_voters(status: &StatusResponse) -> String {
@@ -309,6 +326,19 @@ mod tests {
             vec![NodeStatus { id: "n1".to_owned(), raft_id: 7, ..NodeStatus::default() }];
         let json = status_json(&status);
         assert_eq!((&json["leader"], &json["nodes"][0]["raft_id"]), (&json!("n1"), &json!(7)));
+    }
+
+    #[test]
+    fn mixed_versions_are_shown_with_their_nodes() {
+        let node = |id: &str, version: &str, commit: &str| NodeStatus {
+            id: id.to_owned(),
+            version: version.to_owned(),
+            commit: commit.to_owned(),
+            ..NodeStatus::default()
+        };
+        let nodes = [node("n1", "0.4.0", "abc"), node("n2", "", ""), node("n3", "0.1.0", "")];
+        assert_eq!(versions(&nodes[..2]), "0.4.0 (abc)");
+        assert_eq!(versions(&nodes), "0.1.0 on n3; 0.4.0 (abc) on n1");
     }
 
     #[test]

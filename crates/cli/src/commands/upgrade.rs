@@ -121,7 +121,7 @@ fn show_status(app: &App, status: &StatusResponse) -> Result<(), CliError> {
     app.show(&json, |out| {
         let rows = nodes.iter().map(|node| {
             let level = supported_level(node).map(|level| level.to_string()).unwrap_or_default();
-            [node.id.clone(), state(node), or_dash(&node.version), or_dash(&level)]
+            [node.id.clone(), state(node), or_dash(&node.version_with_commit()), or_dash(&level)]
         });
         writeln!(out, "{}", table(["NODE", "STATE", "VERSION", "SUPPORTS LEVEL"], rows))?;
         writeln!(out, "The domain has feature level {feature_level}.")?;
@@ -142,6 +142,7 @@ fn node_json(node: &NodeStatus) -> Value {
         "id": node.id,
         "state": node.state,
         "version": node.version,
+        "commit": node.commit,
         "feature_level": supported_level(node),
     })
 }

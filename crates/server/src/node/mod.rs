@@ -88,6 +88,8 @@ type StatusCache = tokio::sync::Mutex<Option<(Instant, StatusResponse)>>;
 /// A node and everything its listeners share.
 pub(crate) struct Node {
     pub(crate) config: Config,
+    /// The commit from which the program was built. Empty: not known.
+    pub(crate) commit: &'static str,
     pub(crate) name: String,
     /// The region in the node's certificate. Empty: none.
     pub(crate) region: String,
@@ -137,6 +139,7 @@ impl Node {
     /// Opens the data directory, and hosts the stored domain, if any.
     pub(crate) async fn start(
         mut config: Config,
+        commit: &'static str,
         certificates: Arc<Certificates>,
         tested: Result<(), SelfTestFailed>,
         hooks: NodeHooks,
@@ -170,6 +173,7 @@ impl Node {
         let limits = config.limits;
         let credentials = Arc::new(Credentials::new(name.clone()));
         let node = Arc::new(Self {
+            commit,
             dialer: Dialer::new(
                 Arc::clone(&certificates),
                 cluster.clone(),

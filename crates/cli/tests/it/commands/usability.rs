@@ -13,6 +13,32 @@ use crate::common::{CliFixture, ScriptedResponse};
 use crate::harness::{Cluster, conclave, run};
 
 #[test]
+fn the_program_and_its_nodes_name_the_same_version_and_commit() {
+    let printed = stdout(conclave(), "--version");
+    let version = printed.trim_end().strip_prefix("conclave ").unwrap();
+    let number = regex::escape(env!("CARGO_PKG_VERSION"));
+    let pattern =
+        regex::Regex::new(&format!(r"^{number}(?: \(([0-9a-f]+(?:-dirty)?)\))?$")).unwrap();
+    let commit = pattern.captures(version).unwrap().get(1).map_or("", |it| it.as_str());
+    if std::env::var_os("CONCLAVE_COMMIT").is_none() {
+        let workspace = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+        assert_eq!(!commit.is_empty(), fs::exists(format!("{workspace}/.git")).unwrap());
+    }
+
+    let cluster = Cluster::start(2);
+    let status = stdout(cluster.cli(), "status");
+    let line = status.lines().find_map(|line| line.strip_prefix("version:"));
+    assert_eq!(line.map(str::trim), Some(version), "{status}");
+    assert_eq!(stdout(cluster.cli(), "upgrade status").matches(version).count(), 2);
+    let status: Value =
+        serde_json::from_str(&stdout(cluster.cli(), "status --output json")).unwrap();
+    for node in status["nodes"].as_array().unwrap() {
+        assert_eq!(node["version"], env!("CARGO_PKG_VERSION"));
+        assert_eq!(node["commit"], commit);
+    }
+}
+
+#[test]
 fn global_options_are_shown_once() {
     for line in ["help options", "options"] {
         let help = stdout(conclave(), line);

@@ -22,7 +22,9 @@ fn a_node_whose_self_test_fails_stays_sealed_and_says_which() {
     tracing_subscriber::fmt().with_ansi(false).with_writer(writer).init();
     let config = cluster.node(BROKEN).config.clone();
     let answers: Vec<KnownAnswer> = known_answers().into_iter().map(corrupt_ed25519).collect();
-    std::thread::spawn(move || conclave_server::run_with_self_tests(&config, &answers).unwrap());
+    std::thread::spawn(move || {
+        conclave_server::run_with_self_tests(&config, "", &answers).unwrap()
+    });
 
     let status = wait_for("the node to have caught up", LONG, || {
         let status = cluster.own_status(BROKEN)?;
