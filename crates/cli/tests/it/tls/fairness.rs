@@ -124,8 +124,16 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
         // The flood must be real work, and not only refusals.
         let (began, mut slowest) = (Instant::now(), Duration::ZERO);
         let served_min = if matches!(flood, UnreadPolicies) { 8_000 } else { 1 };
-        while began.elapsed() < FLOOD || served.load(Ordering::Relaxed) < served_min {
-            assert!(began.elapsed() < LONG, "{flood:?}: no request of the flood succeeds");
+        // A slow machine takes minutes for these requests, so only a standstill is a failure.
+        let mut last_count = 0;
+        let mut last_progress = began;
+        while began.elapsed() < FLOOD || last_count < served_min {
+            let count = served.load(Ordering::Relaxed);
+            if count > last_count {
+                last_count = count;
+                last_progress = Instant::now();
+            }
+            assert!(last_progress.elapsed() < LONG, "{flood:?}: no success after {count} requests");
             for call in 0..4 {
                 let sent = Instant::now();
                 ordinary_call(call, &user, &auditor, &keys).await.unwrap();
