@@ -1,5 +1,7 @@
 """Terraform's AWS provider: create, plan without drift, change and destroy."""
 
+import os
+import shlex
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -34,25 +36,22 @@ def skip(reason):
 def life_cycle(way):
     (way.directory / "main.tf").write_text(blocks(GUIDE, "hcl", "Terraform")[0].replace("alias/orders", f"alias/orders-{way.name}"))
     shutil.copy(Path(__file__).with_name("keys.tf"), way.directory)
-    try:
-        way.run("terraform init -input=false -no-color")
-    except RuntimeError as error:
-        if "Failed to query available provider packages" not in str(error):
-            raise
-        return skip("the AWS provider cannot be fetched; name a local copy with TF_CLI_ARGS_init=-plugin-dir=DIR")
+    installed = os.environ["CONCLAVE_TERRAFORM_DIR"]
+    terraform = shlex.quote(f"{installed}/bin/terraform")
+    way.run(f"{terraform} init -input=false -no-color -plugin-dir={shlex.quote(installed)}/plugins")
     # The provider waits for AWS's eventual consistency, so all resources should wait at once.
     options = f"-input=false -no-color -parallelism=32 -var prefix={way.name}"
     for number, expected in ((1, ["Enabled"] * KEYS), (2, ["Disabled"] + ["Enabled"] * (KEYS - 1))):
-        way.run(f"terraform apply -auto-approve {options} -var round={number}")
-        way.run(f"terraform plan -detailed-exitcode {options} -var round={number}")
+        way.run(f"{terraform} apply -auto-approve {options} -var round={number}")
+        way.run(f"{terraform} plan -detailed-exitcode {options} -var round={number}")
         expect(f"{way.name}, round {number}", states(f"{way.name} {number}"), expected)
-    way.run(f"terraform destroy -auto-approve {options} -var round=2")
+    way.run(f"{terraform} destroy -auto-approve {options} -var round=2")
     expect(f"{way.name}, destroyed", states(f"{way.name} 2"), ["PendingDeletion"] * KEYS)
 
 
 def keys_of_every_kind_are_created_changed_and_destroyed():
-    if not shutil.which("terraform"):
-        return skip("terraform is not installed")
+    if "CONCLAVE_TERRAFORM_DIR" not in os.environ:
+        return skip("install micromamba")
     with ThreadPoolExecutor() as threads:
         list(threads.map(life_cycle, WAYS))
 
