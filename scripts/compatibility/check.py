@@ -125,4 +125,4 @@ PARTS: dict[str, Callable[[Check], None]] = {
     "fixture": Check._check_fixtures,
 }
 # The parts of a lane run one after the other, which bounds the load on the clusters of the other lanes.
-LANES = [["session"], ["fixture"], ["protos", "commands", "settings", "chart", "protocols", "program"]]
+LANES = [["session"], ["fixture"], ["protos", "commands", "settings", "chart"], ["protocols", "program"]]

@@ -1,10 +1,7 @@
 """Sends the requests of a protocol, and turns the responses into facts."""
 
-import hashlib
-import hmac
 import json
 import ssl
-import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -14,7 +11,7 @@ from http.client import HTTPConnection, HTTPSConnection
 
 from compatibility.harness.client import Json
 from compatibility.harness.processes import DEADLINE_SECS, wait_for
-from compatibility.harness.web import AccessKey, Response
+from compatibility.harness.web import AccessKey, Response, _sign
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts
 from compatibility.surface.json_shapes import read_shape
@@ -79,17 +76,9 @@ class Server:
 
     def post_signed(self, path: str, body: str, headers: dict[str, str], key: AccessKey, service: str) -> Response:
         """Sends a POST with Signature Version 4."""
-        stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        headers = dict(sorted((headers | {"host": self.address, "x-amz-date": stamp}).items()))
-        names = ";".join(headers)
-        lines = [f"{name}:{value}" for name, value in headers.items()]
-        canonical = "\n".join(["POST", path, "", *lines, "", names, _sha256(body)])
-        scope = f"{stamp[:8]}/{key.region}/{service}/aws4_request"
-        digest = f"AWS4{key.secret}".encode()
-        for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{_sha256(canonical)}"]:
-            digest = hmac.digest(digest, part.encode(), "sha256")
-        fields = f"Credential={key.key_id}/{scope}, SignedHeaders={names}, Signature={digest.hex()}"
-        return self.send("POST", path, body, headers | {"authorization": f"AWS4-HMAC-SHA256 {fields}"})
+        return self.send(
+            "POST", path, body, _sign(headers | {"host": self.address}, body, key, service=service, path=path)
+        )
 
 
 def encode(data: bytes) -> str:
@@ -104,7 +93,3 @@ def _invalidate_each_field(request: Json) -> Iterator[tuple[str, Json]]:
                 yield f"{name}.{path}", request | {name: invalid}
         else:
             yield name, request | {name: INVALID}
-
-
-def _sha256(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()
