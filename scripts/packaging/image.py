@@ -3,6 +3,7 @@
     image.py ROOT VERSION GZIP_LEVEL FILE
 
 FILE is an OCI archive. FILE also has the manifest.json of `docker save`, so that every version of Docker loads it.
+The variable CONCLAVE_COMMIT, unless it is empty, becomes the label org.opencontainers.image.revision.
 """
 
 import datetime
@@ -65,6 +66,8 @@ def main(root: pathlib.Path, version: str, gzip_level: int, output: str) -> None
 def describe_image(version: str, layer_digest: str) -> dict[str, object]:
     created = datetime.datetime.fromtimestamp(TIME, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     labels = {"title": "Conclave", "version": version, "licenses": "Apache-2.0"}
+    if commit := os.environ.get("CONCLAVE_COMMIT"):
+        labels["revision"] = commit
     return {
         "created": created,
         "architecture": "amd64",
