@@ -1,28 +1,52 @@
-"""A real control plane on loopback, and a stand-in for the scheduler, the kubelet and the cluster's DNS."""
+"""The control plane, the cluster's DNS, the Service addresses and the volumes. All are the real programs."""
 
-import contextlib
 import functools
 import json
-import select
-import shlex
-import socket
-import threading
-import time
-import traceback
+import pathlib
 
-from chart import NAMESPACE, WORK
+from chart import NAMESPACE, WORK, run, wait_for
 from integrations.harness.kubernetes import ApiServer
 from integrations.harness.processes import Server
-from pods import Pod, create_folder_in_memory, publish_names
+from machines import DEBIAN, KUBECONFIG, OOM_SCORE
+from pods import BRIDGE, HOST_ADDRESS, SEALING_HOST
 
-FOLDER = WORK / "kubernetes"
-CONTROLLERS = f"""kube-controller-manager --kubeconfig {WORK}/.kube/config --leader-elect=false --secure-port 0
-    --controllers statefulset,disruption,serviceaccount,pvc-protection"""
+SERVICE_NETWORK = "10.96.0.0/24"
+# The guide gives each of two nodes a new volume, and then one of them another.
+DISKS_PER_MACHINE = 3
+CLIENT_FLAGS = f"--kubeconfig {KUBECONFIG} --leader-elect=false --secure-port 0"
+CONTROLLERS = [
+    "statefulset",
+    "disruption",
+    "serviceaccount",
+    "root-ca-cert-publisher",
+    "nodelifecycle",
+    "endpointslice",
+    "persistentvolume-binder",
+    "pvc-protection",
+]
+# The zeros keep kube-proxy from changing the kernel's settings for connection tracking.
+PROXY_FLAGS = f"""--kubeconfig {KUBECONFIG} --proxy-mode nftables --oom-score-adj {OOM_SCORE} --conntrack-max-per-core 0
+    --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0"""
+COREFILE = f""". {{
+    bind {HOST_ADDRESS}
+    hosts /dev/null {SEALING_HOST} {{
+        {HOST_ADDRESS} {SEALING_HOST}
+    }}
+    kubernetes cluster.local {{
+        kubeconfig {KUBECONFIG} test
+    }}
+}}
+"""
 
 
 @functools.cache
 def api_server():
     return ApiServer()
+
+
+def start_api_server(flags):
+    """Kills a running API server first."""
+    api_server().start(f"--kubelet-preferred-address-types InternalIP {flags}")
 
 
 def call(method, path, body=None):
@@ -39,89 +63,57 @@ def get(path):
     return json.loads(text)
 
 
-def start_control_plane():
-    create_folder_in_memory(FOLDER.name)
-    with contextlib.chdir(FOLDER):
-        api_server().start()
-        Server("kube-controller-manager", CONTROLLERS)
+def as_stream(objects):
+    return "\n".join(map(json.dumps, objects))
 
 
-def in_background(work, *arguments):
-    threading.Thread(target=work, args=arguments, daemon=True).start()
+def is_ready(found):
+    """Whether a pod or a machine is ready, and not about to end."""
+    conditions = {it["type"]: it["status"] for it in found["status"].get("conditions", [])}
+    return conditions.get("Ready") == "True" and "deletionTimestamp" not in found["metadata"]
 
 
-class Kubelet:
-    """Runs the pods of the namespace, restarts their processes, and reports their readiness."""
+def complete_cluster(machines):
+    """Starts everything but the API server and the machines. The test then resolves names as a pod does."""
+    Server("controllers", f"kube-controller-manager {CLIENT_FLAGS} --controllers {','.join(CONTROLLERS)}")
+    Server("scheduler", f"kube-scheduler {CLIENT_FLAGS}")
+    (WORK / "Corefile").write_text(COREFILE)
+    Server("coredns", f"coredns -conf {WORK}/Corefile")
+    resolver = pathlib.Path("/etc/resolv.conf")
+    resolver.unlink(missing_ok=True)
+    resolver.write_text(f"nameserver {HOST_ADDRESS}\nsearch cluster.local\noptions ndots:5\n")
 
-    def __init__(self):
-        self.pods, self.errors, self.stopping = {}, [], set()
-        self.ready_min = 0
-        in_background(self._run)
-        in_background(self._forward_port)
+    wait_for("the machines", lambda: sum(map(is_ready, get("/api/v1/nodes")["items"])) == len(machines))
+    # The machines share a network namespace, so one proxy serves all of them.
+    run("ip", "route", "add", SERVICE_NETWORK, "dev", BRIDGE)
+    libraries = {"LD_LIBRARY_PATH": f"{DEBIAN}/lib/x86_64-linux-gnu"}
+    Server("proxy", f"kube-proxy {PROXY_FLAGS} --hostname-override {next(iter(machines))}", libraries)
+    create_volumes(machines)
 
-    def pod(self, node):
-        return self.pods.get(f"conclave-{node}-0")
 
-    def _run(self):
-        while True:
-            try:
-                self._synchronize()
-            except Exception:  # noqa: BLE001 (the test fails on `errors`)
-                self.errors.append(traceback.format_exc())
-            time.sleep(0.5)
+def create_volumes(machines):
+    """Creates the default storage class, with a few local volumes on each machine."""
+    storage_class = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+        "provisioner": "kubernetes.io/no-provisioner",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    }
+    volumes = [describe_volume(machine, number) for machine in machines for number in range(DISKS_PER_MACHINE)]
+    for volume in volumes:
+        pathlib.Path(volume["spec"]["local"]["path"], "lost+found").mkdir(mode=0o700, parents=True)
+    run("kubectl", "create", "--filename", "-", input=as_stream([storage_class, *volumes]))
 
-    def _synchronize(self):
-        for manifest in get("pods")["items"]:
-            name = manifest["metadata"]["name"]
-            if name not in self.pods:
-                self._admit(name, manifest)
-            pod = self.pods[name]
-            if "deletionTimestamp" in manifest["metadata"]:
-                self._terminate(pod)
-                continue
-            pod.refresh_volumes()
-            if pod.process.poll() is not None:
-                pod.start()
-            self._report(pod, pod.passes("readiness"))
-        publish_names(get("services")["items"], self.pods.values())
-        self.ready_min = min(self.ready_min, sum(pod.was_ready for pod in self.pods.values()))
 
-    def _admit(self, name, manifest):
-        call("POST", f"pods/{name}/binding", {"metadata": {"name": name}, "target": {"kind": "Node", "name": name}})
-        pod = Pod(name, manifest, lambda kind, name: get(f"{kind.lower()}s/{name}"))
-        (WORK / f"exec-{name}").write_text(f'exec {shlex.join(pod.exec_prefix())} "$@"\n')
-        pod.start()
-        self.pods[name] = pod
-        self._report(pod, False, is_first=True)
-
-    def _report(self, pod, is_ready, is_first=False):
-        if is_first or is_ready != pod.was_ready:
-            status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
-            call("PATCH", f"pods/{pod.name}/status", {"status": status})
-            pod.was_ready = is_ready
-
-    def _terminate(self, pod):
-        if pod not in self.stopping:
-            self.stopping.add(pod)
-            pod.was_ready = False
-            threading.Timer(pod.container["lifecycle"]["preStop"]["sleep"]["seconds"], pod.process.terminate).start()
-        if pod.process.poll() is not None:
-            pod.disconnect()
-            del self.pods[pod.name]
-            call("DELETE", f"pods/{pod.name}", {"gracePeriodSeconds": 0})
-
-    def _forward_port(self):
-        """In place of `kubectl port-forward conclave-n1-0 7400`."""
-
-        def relay(client):
-            with (
-                client,
-                contextlib.suppress(OSError, AttributeError),
-                socket.create_connection((self.pod("n1").address, 7400)) as node,
-            ):
-                while data := (source := select.select([client, node], [], [])[0][0]).recv(65536):
-                    (node if source is client else client).sendall(data)
-
-        listener = socket.create_server(("127.0.0.1", 7400))
-        while True:
-            in_background(relay, listener.accept()[0])
+def describe_volume(machine, number):
+    name = f"{machine}-{number}"
+    place = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}
+    spec = {
+        "storageClassName": "local",
+        "capacity": {"storage": "20Gi"},
+        "accessModes": ["ReadWriteOnce"],
+        "local": {"path": f"{WORK}/disks/{name}"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [place]}]}},
+    }
+    return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}

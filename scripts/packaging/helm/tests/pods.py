@@ -15,7 +15,9 @@ import urllib.request
 
 from chart import NAMESPACE, WORK, run, selects
 
-HOST_ADDRESS = "10.77.0.1"
+BRIDGE = "pods"
+NETWORK = "10.77.0"
+HOST_ADDRESS = f"{NETWORK}.1"
 SEALING_HOST = "n4.example.test"
 HOSTS = WORK / "hosts"
 BINARY = pathlib.Path(shutil.which("conclave")).resolve()
@@ -34,9 +36,9 @@ def create_machine():
         create_folder_in_memory(name)
     run("mount", "-t", "tmpfs", "run", "/run")
     commands = f"""link set lo up
-        link add pods address 02:00:00:00:00:01 type bridge
-        address add {HOST_ADDRESS}/24 dev pods
-        link set pods up"""
+        link add {BRIDGE} address 02:00:00:00:00:01 type bridge
+        address add {HOST_ADDRESS}/24 dev {BRIDGE}
+        link set {BRIDGE} up"""
     run("ip", "-batch", "-", input=commands)
     HOSTS.touch()
     HOSTS.chmod(0o644)
@@ -48,7 +50,7 @@ def publish_names(services, pods):
     lines = ["127.0.0.1 localhost", f"{HOST_ADDRESS} {SEALING_HOST}"]
     for service, pod in itertools.product(services, pods):
         spec = service["spec"]
-        if selects(spec["selector"], pod.manifest) and (pod.was_ready or spec.get("publishNotReadyAddresses")):
+        if selects(spec["selector"], pod.manifest) and spec.get("publishNotReadyAddresses"):
             lines.append(f"{pod.address} {service['metadata']['name']}.{NAMESPACE}.svc")
     # A single write of a fixed length, so that no reader sees an empty file.
     with HOSTS.open("r+") as file:
@@ -64,10 +66,10 @@ class Pod:
         security = manifest["spec"]["securityContext"]
         self.user, self.group, self.volume_group = (security[key] for key in ("runAsUser", "runAsGroup", "fsGroup"))
         number = next(NUMBERS)
-        self.address, self.network = f"10.77.0.{number}", f"pod{number}"
+        self.address, self.network = f"{NETWORK}.{number}", f"pod{number}"
         self.folder = WORK / "pods" / f"{name}.{number}"
         self.log = self.folder / "log"
-        self.projected, self.process, self.was_ready = {}, None, False
+        self.process = None
         self._create_network()
         self._create_root()
 
@@ -91,10 +93,6 @@ class Pod:
         process.kill()
         process.wait()
 
-    def disconnect(self):
-        """Removes the pod's address from the network, so that packets to the address get no answer."""
-        run("ip", "link", "delete", self.network)
-
     def passes(self, kind):
         """Whether the probe `kind` succeeds."""
         probe = self.container[f"{kind}Probe"]
@@ -106,13 +104,12 @@ class Pod:
         except OSError:
             return False
 
-    def refresh_volumes(self):
-        """Writes changed ConfigMaps and Secrets as the kubelet does: into a new folder, behind the link `..data`."""
+    def _fill_volumes(self):
+        """Writes ConfigMaps and Secrets as the kubelet does: into a new folder, behind the link `..data`."""
         for volume in self.manifest["spec"]["volumes"]:
             files, mode = self._files_of(volume)
-            if not files or self.projected.get(volume["name"]) == files:
+            if not files:
                 continue
-            self.projected[volume["name"]] = files
             folder = self.folder / "volumes" / volume["name"]
             version = folder / f"..{os.urandom(4).hex()}"
             version.mkdir()
@@ -121,10 +118,8 @@ class Pod:
                 (version / name).write_bytes(content)
                 (version / name).chmod(mode)
                 os.chown(version / name, 0, self.volume_group)
-                if not (folder / name).is_symlink():
-                    (folder / name).symlink_to(f"..data/{name}")
-            (folder / "..new").symlink_to(version.name)
-            (folder / "..new").replace(folder / "..data")
+                (folder / name).symlink_to(f"..data/{name}")
+            (folder / "..data").symlink_to(version.name)
 
     def _files_of(self, volume):
         if source := volume.get("configMap"):
@@ -146,7 +141,7 @@ class Pod:
 
     def _create_network(self):
         name = self.network
-        outside = f"netns add {name}\nlink add {name} up master pods type veth peer eth0 netns {name}"
+        outside = f"netns add {name}\nlink add {name} up master {BRIDGE} type veth peer eth0 netns {name}"
         run("ip", "-batch", "-", input=outside)
         inside = f"link set lo up\naddress add {self.address}/24 dev eth0\nlink set eth0 up"
         run("ip", "-netns", name, "-batch", "-", input=inside)
@@ -159,7 +154,7 @@ class Pod:
         volumes = {volume["name"]: self._create_volume(volume) for volume in self.manifest["spec"]["volumes"]}
         for mount in self.container["volumeMounts"]:
             mounts.append((volumes[mount["name"]], mount["mountPath"], mount.get("readOnly", False)))
-        self.refresh_volumes()
+        self._fill_volumes()
 
         root = self.folder / "root"
         table = [f"{root} {root} none bind,ro"]

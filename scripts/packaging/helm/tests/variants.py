@@ -3,23 +3,19 @@
 import base64
 import copy
 import http.server
-import json
 import ssl
+import threading
 import urllib.parse
 
 from chart import WORK, refusal, render, run, variants, wait_for
 from domains import Client
-from kubernetes import call, in_background
+from kubernetes import as_stream, call
 from pods import HOST_ADDRESS, SEALING_HOST
 from short import base_values, create_pod, secret, tls_secret
 
 NAMESPACE = "strict"
 CREATE = f"kubectl create --namespace {NAMESPACE} --dry-run=server --validate=strict --warnings-as-errors -f -".split()
 USAGES = {"digital signature": None, "server auth": "serverAuth", "client auth": "clientAuth"}
-
-
-def as_stream(objects):
-    return "\n".join(map(json.dumps, objects))
 
 
 def validate_at_api_server(sealing):
@@ -98,7 +94,7 @@ def start_mock_sts(access_key):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(WORK / "root/pki/n4.pem", WORK / "root/pki/n4.key")
     server.socket = context.wrap_socket(server.socket, server_side=True)
-    in_background(server.serve_forever)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
 def check_configurations(sealing, secrets):
