@@ -135,7 +135,7 @@ def call_aws(
         "x-amz-target": f"TrentService.{operation}",
     }
     if access_key:
-        headers = _sign(headers, body, access_key, client.clock)
+        headers = sign_request(headers, body, access_key, client.clock)
     if connections:
         response = connections.post(client, access_key is None, body, headers)
     else:
@@ -148,11 +148,11 @@ def call_xks(client: Client, path: str, request: Json, access_key: AccessKey) ->
     address = client.addresses[0]
     body = json.dumps(request)
     headers = {"content-type": "application/json", "host": address}
-    headers = _sign(headers, body, access_key, client.clock, "kms-xks-proxy", path)
+    headers = sign_request(headers, body, access_key, client.clock, "kms-xks-proxy", path)
     return json.loads(post(address, tls_context(client, with_certificate=False), body, headers, path).body)
 
 
-def _sign(
+def sign_request(
     headers: dict[str, str],
     body: str,
     access_key: AccessKey,

@@ -11,7 +11,7 @@ from http.client import HTTPConnection, HTTPSConnection
 
 from compatibility.harness.client import Json
 from compatibility.harness.processes import DEADLINE_SECS, wait_for
-from compatibility.harness.web import AccessKey, Response, _sign
+from compatibility.harness.web import AccessKey, Response, sign_request
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts
 from compatibility.surface.json_shapes import read_shape
@@ -77,7 +77,7 @@ class Server:
     def post_signed(self, path: str, body: str, headers: dict[str, str], key: AccessKey, service: str) -> Response:
         """Sends a POST with Signature Version 4."""
         return self.send(
-            "POST", path, body, _sign(headers | {"host": self.address}, body, key, service=service, path=path)
+            "POST", path, body, sign_request(headers | {"host": self.address}, body, key, service=service, path=path)
         )
 
 
