@@ -73,10 +73,10 @@ remember_steps() {
 # the files that they name.
 fingerprint_sources() {
   local name file
+  while IFS= read -r -d '' file; do
+    [ ! -f "$file" ] || printf '%s\0' "$file"
+  done < <(git ls-files -z -co --exclude-standard | LC_ALL=C sort -zu) >"$scratch/sources"
   {
-    git ls-files -z -co --exclude-standard | LC_ALL=C sort -zu | while IFS= read -r -d '' file; do
-      [ ! -f "$file" ] || printf '%s\0' "$file"
-    done >"$scratch/sources"
     xargs -0 sha256sum <"$scratch/sources"
     xargs -0 stat --format=%A <"$scratch/sources"
     rustc --version
