@@ -87,7 +87,7 @@ pub(crate) enum Command {
     /// Follow and finish an upgrade to a new version.
     #[command(subcommand)]
     Upgrade(commands::upgrade::UpgradeCommand),
-    /// Migrate a data directory of commit b0f2417 (format 1) to a new node, offline.
+    /// Migrate a data directory of version 0.1 (format 1) to a new node, offline.
     Migrate(commands::migrate::MigrateArgs),
     /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]

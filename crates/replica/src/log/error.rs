@@ -31,7 +31,7 @@ pub enum OpenError {
     )]
     Damaged { path: PathBuf, damage: Damage },
     #[error(
-        "the Raft log {path:?} has format 1, of commit b0f2417; convert its data directory with \
+        "the Raft log {path:?} has format 1, of version 0.1; convert its data directory with \
          `conclave migrate`, as docs/guides/migrate-from-format-1.md describes"
     )]
     NeedsMigration { path: PathBuf },

@@ -33,7 +33,7 @@ use crate::time::now_ms;
 
 #[derive(Debug, Args)]
 pub(crate) struct MigrateArgs {
-    /// The data directory of a stopped node of commit b0f2417. The command only reads it.
+    /// The data directory of a stopped node of version 0.1. The command only reads it.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
     /// The configuration of the new node. The command creates the configured data_dir.
