@@ -247,7 +247,7 @@ async function backupHistory(options) {
         "Location or reason": (entry) => h("div.wrap", {}, entry.reason || mono(parameter(entry, "location"))),
         By: (entry) => entry.principal,
       },
-      "The audit log has no backup. Make one with `conclave backup create`.",
+      "The audit log has no backup. Make one with `conclave backup create --to DIR`.",
     ),
   ];
 }

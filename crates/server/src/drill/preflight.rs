@@ -146,9 +146,11 @@ impl<'a> Preflight<'a> {
     }
 
     fn check_backup(&self) -> Result<String, String> {
-        const REMEDY: &str = "run `conclave backup create`";
+        const REMEDY: &str = "run `conclave backup create --to DIR`";
         let Some(backup_ms) = self.backup_ms else {
-            return Err(format!("no verified backup fits the current operator shares; {REMEDY}"));
+            return Err(format!(
+                "no verified backup was made with the current operator shares; {REMEDY}"
+            ));
         };
         let minutes = self.now_ms.saturating_sub(backup_ms) / 60_000;
         let text = format!("the newest verified backup is {minutes} min old");
