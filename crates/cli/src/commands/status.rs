@@ -130,7 +130,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
                 ("domain id", hex::encode(&status.domain_id)),
                 ("leader", or_dash(&status.leader)),
                 ("answered by", or_dash(&status.answered_by)),
-                ("version", or_dash(&versions(&status.nodes))),
+                ("version of the nodes", or_dash(&versions(&status.nodes))),
                 ("nodes that may stop", or_dash(&spare_voters(status))),
                 ("allowed regions", or_dash(&regions.unwrap_or_else(|| "any".to_owned()))),
                 ("survival goal", placement.map_or_else(|| "none".to_owned(), goal_line)),

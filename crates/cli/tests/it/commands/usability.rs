@@ -27,7 +27,7 @@ fn the_program_and_its_nodes_name_the_same_version_and_commit() {
 
     let cluster = Cluster::start(2);
     let status = stdout(cluster.cli(), "status");
-    let line = status.lines().find_map(|line| line.strip_prefix("version:"));
+    let line = status.lines().find_map(|line| line.strip_prefix("version of the nodes:"));
     assert_eq!(line.map(str::trim), Some(version), "{status}");
     assert_eq!(stdout(cluster.cli(), "upgrade status").matches(version).count(), 2);
     let status: Value =
