@@ -1,7 +1,7 @@
 # Keys of every kind that the provider knows, with aliases, grants and policies. `round = 2` changes everything that can change.
 terraform {
   required_providers {
-    aws = { source = "hashicorp/aws", version = "~> 5.100" }
+    aws = { source = "hashicorp/aws", version = "~> 6.46" }
   }
 }
 
