@@ -52,12 +52,17 @@ class Recorder:
         variant: str = "",
         codes: Collection[int] = (0,),
         untyped: Collection[str] = (),
+        attempts: int = 1,
     ) -> Json:
         """Returns the result. After an unexpected exit code, the step reports a break and returns an empty object.
 
         The fields in `untyped`, at any depth, vary with timing, so the step records only their presence.
+        Further `attempts` are for a command that is refused without effect if a busy node answers late.
         """
         outcome = self.client.attempt(f"{command} {arguments}")
+        for _ in range(attempts - 1):
+            if outcome.code not in codes:
+                outcome = self.client.attempt(f"{command} {arguments}")
         self.seen.commands.add(command)
         if outcome.code not in codes or not outcome.stdout:
             message = f"`conclave {command} {arguments}` failed with {outcome}"

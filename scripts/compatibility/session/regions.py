@@ -23,7 +23,7 @@ def run(session: Recorder, folder: Path) -> None:
         client, description = start_dev(stack, session.client.binary, folder, TOPOLOGY, f"[raft]\n{ELECTION_TIMEOUTS}")
         session = session.using(client)
         wait_for("all nodes", lambda: settled_status(client, ["n1", "n2", "n3"]))
-        session.step("domain set", f"--regions eu,us,asia {SHARES}", untyped=MEASUREMENTS)
+        session.step("domain set", f"--regions eu,us,asia {SHARES}", untyped=MEASUREMENTS, attempts=5)
         session.record("domain show", wait_for("the leader's measurements", lambda: _show_measured(client)))
         session.step("drill region", "us --check", codes=EITHER_VERDICT)
         session.step("standby resume", share_flags("dev/operator-shares", count=1, digits=2))
