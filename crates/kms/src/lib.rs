@@ -56,7 +56,6 @@ pub mod residency {
 /// [`Request::start_task`] begins the exchange about a key.
 pub mod links {
     pub use crate::engine::link_question::LinkQuestion;
-    pub use crate::engine::reads::LINKS_LEVEL;
     pub use crate::engine::response::{OutgoingTask, TaskTicket};
     pub use crate::model::refusal::link::{LinkRefusal, MergeError};
     pub use crate::model::replication::LinkPeer;
@@ -83,7 +82,7 @@ pub mod identity {
 
 /// Revocation, the inventory and the issuing CA, for the parts of a node outside a decision.
 pub mod certificates {
-    pub use crate::model::certificate_family::{CERTIFICATES_LEVEL, CertificateStatus};
+    pub use crate::model::certificate_family::CertificateStatus;
     pub use crate::model::refusal::certificate::CertificateRefusal;
     pub use crate::operations::certificates::{
         certificate_status, find_expiring_certificates, read_certificates, read_issuing_ca,

@@ -4,6 +4,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use conclave_proto::Feature;
+
 use crate::action::{CONTEXT_ACTIONS, OTHER_ALIAS_ACTIONS, is_action_on_key};
 
 /// A row of the table of condition keys.
@@ -215,16 +217,16 @@ impl ConditionKey {
         }
     }
 
-    /// The feature level from which all nodes can parse a policy with the key.
-    pub fn feature_level(&self) -> u32 {
+    /// The feature that a domain needs before all its nodes can parse a policy with the key.
+    pub fn feature(&self) -> Option<Feature> {
         match self {
             Self::XksPrincipalArn
             | Self::XksViaService
             | Self::XksKeyArn
             | Self::XksOperation
             | Self::XksSourceVpc
-            | Self::XksSourceVpce => 6,
-            _ => 1,
+            | Self::XksSourceVpce => Some(Feature::Xks),
+            _ => None,
         }
     }
 

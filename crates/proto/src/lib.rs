@@ -6,6 +6,7 @@
 #![allow(clippy::all, reason = "generated")]
 
 pub mod codec;
+mod feature;
 mod finding;
 pub mod json;
 mod node_status;
@@ -71,6 +72,7 @@ pub use conclave::seal::v1 as seal;
 pub use conclave::store::v1 as store;
 /// The gRPC API for clients.
 pub use conclave::v1;
+pub use feature::{Feature, TooEarly};
 pub use node_status::{MemberRole, NodeState};
 
 include!(concat!(env!("OUT_DIR"), "/operations.rs"));

@@ -72,7 +72,7 @@ pub use counters::{Counter, Counters};
 pub use disk::FileError;
 pub use fence::{Challenge, FENCE_TIMEOUT, FenceStatus};
 pub use histogram::Histogram;
-pub use history::{HistoryCopy, HistorySurvey, PARTIAL_HISTORY_LEVEL};
+pub use history::{HistoryCopy, HistorySurvey};
 pub use leader::{MembershipError, Unavailable};
 pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
 pub use proposer::{ProposeError, QUEUE_MAX, QuotaGuard, TxnOutcome, batcher};

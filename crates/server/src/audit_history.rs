@@ -4,8 +4,9 @@
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
+use conclave_proto::Feature;
 use conclave_proto::record::Member;
-use conclave_replica::{HistorySurvey, PARTIAL_HISTORY_LEVEL};
+use conclave_replica::HistorySurvey;
 
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
@@ -37,7 +38,7 @@ impl HostedDomain {
     /// The answers of `voters`, unless a majority of them has the complete, verified history.
     pub(crate) async fn find_too_few_copies(&self, voters: &[Member]) -> Option<HistorySurvey> {
         // Below this level, no node is partial, and an older node cannot answer.
-        if self.feature_level() < PARTIAL_HISTORY_LEVEL {
+        if !Feature::PartialHistory.is_in(self.feature_level()) {
             return None;
         }
         let ids: Vec<u64> = voters.iter().map(|member| member.raft_id).collect();

@@ -19,6 +19,7 @@
 //! Leader and followers call [`check_command`] before appending, so fatal commands stay out of the
 //! log.
 
+use conclave_proto::Feature;
 use conclave_proto::store as proto;
 use prost::Message;
 
@@ -30,7 +31,7 @@ use crate::{BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TxnId, fe
 
 /// The highest feature level that this version can apply. A command's *feature level* is the
 /// version of the state machine that the command requires. See [`feature_level`].
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = Feature::LEVEL_MAX;
 
 /// An error that stops the node, because applying the log entry would make the replica diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use conclave_kms::{DomainInfo, access::AWS_MEANING_LEVEL};
+use conclave_kms::DomainInfo;
 use conclave_policy::{Environment, Policy, PolicyKind};
+use conclave_proto::Feature;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -83,7 +84,7 @@ pub fn try_plan(
             name: "local".to_owned(),
             account: account.unwrap_or_else(|| "0".repeat(12)),
         },
-        feature_level: AWS_MEANING_LEVEL,
+        feature_level: Feature::AwsDenies.level(),
         now_ms,
         caller: String::new(),
         node_region: String::new(),

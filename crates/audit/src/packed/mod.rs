@@ -23,9 +23,6 @@ use self::text::{TextReader, TextWriter};
 use crate::entry::MAX_ENTRY;
 use crate::wire::{Value, for_each_field, take_field};
 
-/// The feature level from which nodes write packed entries.
-pub const PACKED_LEVEL: u32 = 7;
-
 /// The first byte of a packed entry. No protobuf message begins with this byte.
 const MARK: u8 = 1;
 

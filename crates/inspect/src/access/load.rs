@@ -10,12 +10,11 @@ use conclave_client::Client;
 use conclave_kms::{
     DomainInfo,
     access::{Role, Settings},
-    links::{LINKS_LEVEL, LinkRefusal},
     residency::{Regions, ResidencyRefusal, Rule, Rules},
 };
 use conclave_policy::{Policy, PolicyKind};
+use conclave_proto::Feature;
 use conclave_proto::v1;
-use conclave_seal::membership::REGIONS_LEVEL;
 
 use crate::{
     calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, now_ms, retry_throttled},
@@ -92,10 +91,10 @@ pub async fn load_rules(
     manifest: &Manifest,
 ) -> Result<Option<StoredRules>, InspectError> {
     let declared = || manifest.residency.iter().flat_map(BTreeMap::values);
-    if model.feature_level < REGIONS_LEVEL {
-        return declared().next().map_or(Ok(None), |_| {
-            Err(InspectError::Invalid(ResidencyRefusal::TooEarly.to_string()))
-        });
+    if let Err(too_early) = Feature::ResidencyRules.require(model.feature_level) {
+        return declared()
+            .next()
+            .map_or(Ok(None), |_| Err(InspectError::Invalid(too_early.to_string())));
     }
     let is_required = manifest.residency.is_some();
     if !is_required && manifest.keys.is_empty() {
@@ -109,8 +108,8 @@ pub async fn load_links(
     client: &Client,
     model: &Model,
 ) -> Result<Option<Vec<v1::LinkStatus>>, InspectError> {
-    if model.feature_level < LINKS_LEVEL {
-        return Err(InspectError::NotDone(LinkRefusal::TooEarly.to_string()));
+    if let Err(too_early) = Feature::Links.require(model.feature_level) {
+        return Err(InspectError::NotDone(too_early.to_string()));
     }
     let call = retry_throttled(client, || client.list_links(v1::ListLinksRequest {}));
     Ok(read(model, false, "ListLinks", call).await?.map(|reply| reply.value.links))

@@ -15,9 +15,8 @@ use std::sync::Arc;
 
 use conclave_audit::annotation::{Annotations, attach_user_agent};
 use conclave_audit::new_entry;
-use conclave_audit::packed::PACKED_LEVEL;
 use conclave_crypto::{Entropy, Secret};
-use conclave_proto::{audit, record};
+use conclave_proto::{Feature, audit, record};
 use conclave_seal::Keyring;
 use conclave_store::limits::MAX_WRITES_PER_TXN;
 use conclave_store::{RecordId, RecordUse, TxnBody, Write, newest_key_version};
@@ -114,6 +113,11 @@ impl<'a> TxnBuilder<'a> {
     pub(crate) fn mark_principal_unknown(&mut self) {
         self.is_principal_unknown = true;
         self.entry.decided_by = vec!["principal:unknown".to_owned()];
+    }
+
+    /// Refuses what the oldest possible node of the domain would not understand.
+    pub(crate) fn require(&mut self, feature: Feature) -> Result<(), Abort> {
+        Ok(feature.require(self.reads.feature_level()?).map_err(Refusal::from)?)
     }
 
     /// The record of the caller.
@@ -404,9 +408,9 @@ impl<'a> TxnBuilder<'a> {
         {
             attach_user_agent(&mut entry, user_agent);
         }
-        let encrypted = match self.reads.unguarded_feature_level() {
-            PACKED_LEVEL.. => self.keyring.encrypt_packed_entry(&entry, self.entropy),
-            _ => self.keyring.encrypt_entry(&entry, self.entropy),
+        let encrypted = match Feature::PackedEntries.is_in(self.reads.unguarded_feature_level()) {
+            true => self.keyring.encrypt_packed_entry(&entry, self.entropy),
+            false => self.keyring.encrypt_entry(&entry, self.entropy),
         };
         let body = self.reads.add_to(TxnBody {
             writes: self.writes,

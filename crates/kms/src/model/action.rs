@@ -1,5 +1,7 @@
 //! The names and properties of all operations, made from the rows of `operations/table.rs`.
 
+use conclave_proto::Feature;
+
 use super::built_in_role::BuiltInRole;
 
 /// The action in policies for the destination key of ReEncrypt.
@@ -7,10 +9,10 @@ pub(crate) const RE_ENCRYPT_TO: &str = "kms:ReEncryptTo";
 
 macro_rules! define_actions {
     (
-        procedures { $($(#[$step_doc:meta])* $step:ident: roles [$($step_role:ident),*] $(, level $level:literal)?;)* }
+        procedures { $($(#[$step_doc:meta])* $step:ident: roles [$($step_role:ident),*] $(, since $since:ident)?;)* }
         operations { $(
             $(#[$doc:meta])* $prefix:ident $name:ident: $kind:ident $(($parser:path))?,
-            roles [$($role:ident),*] $(, $flag:ident $($value:literal)?)*;
+            roles [$($role:ident),*] $(, $flag:ident $($value:literal)? $($feature:ident)?)*;
         )* }
     ) => {
         /// An operation, named as in AWS KMS where AWS KMS has an equivalent.
@@ -28,10 +30,10 @@ macro_rules! define_actions {
 
         /// The row of each action, in the order of the variants.
         static ROWS: &[Row] = &[
-            $(Row::new("conclave", stringify!($step), &[$(BuiltInRole::$step_role),*])$(.level($level))?,)*
+            $(Row::new("conclave", stringify!($step), &[$(BuiltInRole::$step_role),*])$(.since(Feature::$since))?,)*
             $(
                 Row::new(stringify!($prefix), stringify!($name), &[$(BuiltInRole::$role),*])
-                    $(.$flag($($value)?))*,
+                    $(.$flag($($value)? $(Feature::$feature)?))*,
             )*
         ];
 
@@ -120,8 +122,8 @@ impl Row {
         Self { is_costly: true, ..self }
     }
 
-    const fn level(self, feature_level: u32) -> Self {
-        Self { feature_level, ..self }
+    const fn since(self, feature: Feature) -> Self {
+        Self { feature_level: feature.level(), ..self }
     }
 
     const fn key_use(self, number: u32) -> Self {

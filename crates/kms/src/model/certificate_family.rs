@@ -9,8 +9,6 @@ use conclave_pki::lineage::Lineage;
 use conclave_proto::record::{self, FamilyMember};
 use conclave_store::{Kind, RecordId};
 
-/// The feature level of revocation, the inventory and the issuing CA.
-pub const CERTIFICATES_LEVEL: u32 = 5;
 /// From this size on, a renewal forgets expired members.
 const MEMBERS_KEPT: usize = 32;
 /// The members that one renewal forgets. Each takes a write.

@@ -1,6 +1,6 @@
 //! The names needed by most operations.
 
-pub(super) use conclave_proto::v1;
+pub(super) use conclave_proto::{Feature, v1};
 
 pub(super) use crate::engine::audit_fields::{AuditFields, Target};
 pub(super) use crate::engine::idempotency::{KeySummary, WriteOutcome};

@@ -6,7 +6,6 @@ use conclave_proto::record;
 use crate::engine::reads::SERVICES;
 use crate::model::key_ref::AliasName;
 use crate::model::refusal::bounds::truncated;
-use crate::operations::level::require_integrations;
 use crate::operations::prelude::*;
 use crate::params::PrincipalRef;
 
@@ -39,7 +38,7 @@ impl Operation for RegisterService {
 
 impl WriteOperation for RegisterService {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        require_integrations(txn, "a managed key")?;
+        txn.require(Feature::ManagedKeys)?;
         let name = self.name.clone();
         let principal = without_role_path(&self.principal.arn(txn.domain)?).into_owned();
         check_exists(txn, &principal)?;

@@ -14,7 +14,7 @@
 //! | `roles` | the built-in roles that allow the action |
 //! | `costly` | computes with a key pair, and so can take many times longer than an Encrypt |
 //! | `key_use N` | counts as the last use of a key. Records store the number, so never reuse one |
-//! | `level N` | stored policies may name the action from this feature level on. Every new row needs it |
+//! | `since FEATURE` | stored policies may name the action once the domain has this `Feature`. Every new row needs it |
 //!
 //! The `procedures` are the steps of administration that the server prepares (`AdminStep`). Their
 //! prefix is `conclave`.
@@ -74,41 +74,48 @@ macro_rules! operation_table {
             conclave ResetMfa: write(mfa::ResetMfa::parse), roles [Operator];
 
             // Workload identity.
-            conclave PutIssuer: write(identity::PutIssuer::parse), roles [Operator], level 6;
-            conclave RemoveIssuer: write(identity::RemoveIssuer::parse), roles [Operator], level 6;
-            conclave ListIssuers: list(identity::ListIssuers::parse), roles [Operator, Auditor], level 6;
-            conclave AddTrust: write(identity::AddTrust::parse), roles [Operator], level 6;
-            conclave RemoveTrust: write(identity::RemoveTrust::parse), roles [Operator], level 6;
+            conclave PutIssuer: write(identity::PutIssuer::parse), roles [Operator], since WorkloadIdentity;
+            conclave RemoveIssuer: write(identity::RemoveIssuer::parse), roles [Operator], since WorkloadIdentity;
+            conclave ListIssuers: list(identity::ListIssuers::parse), roles [Operator, Auditor], since WorkloadIdentity;
+            conclave AddTrust: write(identity::AddTrust::parse), roles [Operator], since WorkloadIdentity;
+            conclave RemoveTrust: write(identity::RemoveTrust::parse), roles [Operator], since WorkloadIdentity;
             /// A trust authorizes the action, without a policy.
             conclave AssumeRoleWithWebIdentity: internal, roles [];
 
             // Residency rules.
             conclave GetResidencyRules: list(residency::GetResidencyRules::parse),
-                roles [Operator, KeyAdministrator, Auditor], level 3;
-            conclave PutResidencyRules: write(residency::PutResidencyRules::parse), roles [Operator], level 3;
+                roles [Operator, KeyAdministrator, Auditor], since ResidencyRules;
+            conclave PutResidencyRules: write(residency::PutResidencyRules::parse),
+                roles [Operator], since ResidencyRules;
             conclave ListResidencyViolations: list(residency::ListResidencyViolations::parse),
-                roles [Operator, Auditor], level 3;
+                roles [Operator, Auditor], since ResidencyRules;
 
             // Links to other domains.
-            conclave AddLink: write(links::AddLink::parse), roles [Operator], level 4;
-            conclave SuspendLink: write(links::SuspendLink::parse), roles [Operator], level 4;
-            conclave RemoveLink: write(links::RemoveLink::parse), roles [Operator], level 4;
-            conclave ListLinks: list(links::ListLinks::parse), roles [Operator, KeyAdministrator, Auditor], level 4;
+            conclave AddLink: write(links::AddLink::parse), roles [Operator], since Links;
+            conclave SuspendLink: write(links::SuspendLink::parse), roles [Operator], since Links;
+            conclave RemoveLink: write(links::RemoveLink::parse), roles [Operator], since Links;
+            conclave ListLinks: list(links::ListLinks::parse), roles [Operator, KeyAdministrator, Auditor], since Links;
             /// The news in a greeting of the other domain.
             conclave UpdateLink: internal, roles [];
 
             // Certificates. The domain's settings let every principal renew its own.
-            conclave ListCertificates: list(certificates::ListCertificates::parse), roles [Operator, Auditor], level 5;
-            conclave RevokeCertificate: read(certificates::RevokeCertificate::parse), roles [Operator], level 5;
-            conclave RenewCertificate: read(certificates::RenewCertificate::parse), roles [], costly, level 5;
+            conclave ListCertificates: list(certificates::ListCertificates::parse),
+                roles [Operator, Auditor], since Certificates;
+            conclave RevokeCertificate: read(certificates::RevokeCertificate::parse),
+                roles [Operator], since Certificates;
+            conclave RenewCertificate: read(certificates::RenewCertificate::parse),
+                roles [], costly, since Certificates;
             conclave CreateEnrolmentToken: read(certificates::CreateEnrolmentToken::parse),
-                roles [Operator], costly, level 5;
+                roles [Operator], costly, since Certificates;
             /// The token authorizes the action, without a policy.
-            conclave EnrolClient: read(certificates::EnrolClient::parse), roles [], costly, level 5;
-            conclave CreateIssuingCa: read(certificates::CreateIssuingCa::parse), roles [Operator], costly, level 5;
-            conclave EnableIssuingCa: write(certificates::EnableIssuingCa::parse), roles [Operator], costly, level 5;
-            conclave RetireIssuingCa: write(certificates::RetireIssuingCa::parse), roles [Operator], level 5;
-            conclave GetIssuingCa: read(certificates::GetIssuingCa::parse), roles [Operator, Auditor], level 5;
+            conclave EnrolClient: read(certificates::EnrolClient::parse), roles [], costly, since Certificates;
+            conclave CreateIssuingCa: read(certificates::CreateIssuingCa::parse),
+                roles [Operator], costly, since Certificates;
+            conclave EnableIssuingCa: write(certificates::EnableIssuingCa::parse),
+                roles [Operator], costly, since Certificates;
+            conclave RetireIssuingCa: write(certificates::RetireIssuingCa::parse), roles [Operator], since Certificates;
+            conclave GetIssuingCa: read(certificates::GetIssuingCa::parse),
+                roles [Operator, Auditor], since Certificates;
             /// The uses of certificates in calls without an audit entry.
             conclave RecordCertificateUses: internal, roles [];
             conclave PruneCertificates: internal, roles [];
@@ -147,10 +154,10 @@ macro_rules! operation_table {
             kms GetKeyTombstone: read(keys::GetKeyTombstone::parse), roles [KeyAdministrator, Auditor];
 
             // Services with a managed key.
-            conclave RegisterService: write(services::RegisterService::parse), roles [Operator], level 6;
-            conclave RemoveService: write(services::RemoveService::parse), roles [Operator], level 6;
+            conclave RegisterService: write(services::RegisterService::parse), roles [Operator], since ManagedKeys;
+            conclave RemoveService: write(services::RemoveService::parse), roles [Operator], since ManagedKeys;
             conclave ListServices: list(services::ListServices::parse),
-                roles [Operator, KeyAdministrator, Auditor], level 6;
+                roles [Operator, KeyAdministrator, Auditor], since ManagedKeys;
 
             // Key policies and grants.
             kms GetKeyPolicy: read(policies::GetKeyPolicy::parse), roles [KeyAdministrator, Auditor];

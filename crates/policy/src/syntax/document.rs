@@ -1,5 +1,7 @@
 //! The policy document and its statements.
 
+use conclave_proto::Feature;
+
 use super::condition::{Condition, parse_conditions};
 use super::element::{ObjectReader, Selector, one_or_many, parse_string, parse_strings};
 use super::json::Json;
@@ -114,7 +116,7 @@ impl Policy {
     /// The condition key with the highest feature level.
     pub fn newest_condition_key(&self) -> Option<&ConditionKey> {
         let keys = self.statements.iter().flat_map(Statement::condition_keys);
-        keys.max_by_key(|key| key.feature_level())
+        keys.max_by_key(|key| key.feature().map(Feature::level))
     }
 
     /// Checks that all principals in the policy belong to `account`.

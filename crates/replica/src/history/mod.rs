@@ -21,7 +21,3 @@ pub(crate) use self::fetch::fetch_history;
 pub(crate) use self::peers::HistorySource;
 pub(crate) use self::scrub::{keep_history_verified, save_boundaries, stop_if_damaged};
 pub(crate) use self::survey::{check_own_history, survey_history};
-
-/// The feature level from which a node may be partial. An older version would refuse its own disk
-/// after a downgrade, and would remove a member without counting the complete copies.
-pub const PARTIAL_HISTORY_LEVEL: u32 = 7;

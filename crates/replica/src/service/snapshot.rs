@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_audit::Head;
+use conclave_proto::Feature;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
@@ -23,7 +24,7 @@ use tonic::{Status, Streaming};
 use super::sender::malformed;
 use crate::codec;
 use crate::core::Core;
-use crate::history::{HistorySource, PARTIAL_HISTORY_LEVEL};
+use crate::history::HistorySource;
 use crate::network::{PeerCaller, check, is_possible};
 use crate::snapshot::{ReceivedSnapshot, SNAPSHOT_BYTES_MAX, SnapshotError, StagedEntries};
 use crate::types::RaftId;
@@ -157,7 +158,8 @@ async fn fetch_missing_entries(
     let mut sources = HistorySource::all(core, snapshot.meta().last_membership.membership());
     sources.sort_by_key(|source| source.id != sender);
     let all = stage_from(core, &sources, from.clone(), snapshot);
-    if snapshot.feature_level < PARTIAL_HISTORY_LEVEL || from.size >= snapshot.newest_segment.first
+    if !Feature::PartialHistory.is_in(snapshot.feature_level)
+        || from.size >= snapshot.newest_segment.first
     {
         return all.await;
     }

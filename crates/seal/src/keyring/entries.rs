@@ -45,7 +45,7 @@ impl Keyring {
     }
 
     /// Like [`Keyring::encrypt_entry`], in the packed form if possible. The domain must have the
-    /// feature level [`packed::PACKED_LEVEL`].
+    /// feature level [`conclave_proto::Feature::PackedEntries`].
     pub fn encrypt_packed_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> EncryptedEntry {
         let encoded = encode_entry(entry);
         let Some(packed) = packed::pack(&encoded) else {

@@ -8,8 +8,7 @@ mod survival;
 
 pub use conclave_proto::{MemberRole, NodeState};
 pub use placement::{
-    ForeignRegion, Placement, PlacementError, REGIONS_LEVEL, REGIONS_MAX, SurvivalGoal,
-    members_parameter,
+    ForeignRegion, Placement, PlacementError, REGIONS_MAX, SurvivalGoal, members_parameter,
 };
 pub use roster::Roster;
 pub use survival::{GoalBroken, describe_fatal_zones};

@@ -9,8 +9,6 @@ use conclave_proto::record;
 use conclave_store::{Kind, RecordId, View, Write};
 use prost::Message;
 
-/// The feature level of placements, standbys and residency rules.
-pub const REGIONS_LEVEL: u32 = 3;
 /// The limit on allowed regions.
 pub const REGIONS_MAX: usize = 16;
 

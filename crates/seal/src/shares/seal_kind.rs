@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use crate::shares::kms::KmsKeyArn;
+use conclave_proto::Feature;
 
-/// The first feature level with the seal `kms`. An older node cannot read a dealing with this seal.
-const KMS_SEAL_LEVEL: u32 = 5;
+use crate::shares::kms::KmsKeyArn;
 
 /// The mechanism that protects a node's share at rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,7 +41,7 @@ impl SealKind {
     pub fn feature_level(self) -> u32 {
         match self {
             Self::Operator | Self::Pkcs11 => 1,
-            Self::Kms => KMS_SEAL_LEVEL,
+            Self::Kms => Feature::KmsSeal.level(),
         }
     }
 }

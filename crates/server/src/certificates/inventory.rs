@@ -6,11 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use conclave_api::error::RequestError;
-use conclave_kms::certificates::{
-    CERTIFICATES_LEVEL, find_expiring_certificates, read_certificates,
-};
+use conclave_kms::certificates::{find_expiring_certificates, read_certificates};
 use conclave_kms::{Caller, Request};
 use conclave_pki::Identity;
+use conclave_proto::Feature;
 use tracing::warn;
 
 use crate::execute::decide::look_up_now;
@@ -70,7 +69,7 @@ fn is_serving(hosted: &HostedDomain) -> bool {
         && hosted.replica.has_quorum()
         && hosted.replica.now_ms().is_some()
         && !hosted.awaits_recovery_txn()
-        && hosted.feature_level() >= CERTIFICATES_LEVEL
+        && Feature::Certificates.is_in(hosted.feature_level())
 }
 
 /// Returns the time of the job's next run.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use conclave_api::error::{RequestError, invalid, precondition};
+use conclave_proto::Feature;
 use conclave_proto::record::DrillResult;
 use conclave_proto::v1::{FinishDrillRequest, StartDrillRequest};
-use conclave_seal::membership::REGIONS_LEVEL;
 use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
 
 use crate::drill::scope::Scope;
@@ -78,11 +78,9 @@ pub(super) fn require_regions_level(
     hosted: &HostedDomain,
     feature: &str,
 ) -> Result<(), RequestError> {
-    match hosted.feature_level() {
-        level if level >= REGIONS_LEVEL => Ok(()),
-        level => Err(precondition(format!(
-            "{feature} needs feature level {REGIONS_LEVEL}, and the domain has level {level}; upgrade all nodes, and run `conclave upgrade finalize`"
-        ))),
+    match Feature::Regions.is_in(hosted.feature_level()) {
+        true => Ok(()),
+        false => Err(precondition(Feature::Regions.too_early(feature).to_string())),
     }
 }
 

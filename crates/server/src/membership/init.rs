@@ -17,11 +17,12 @@ use conclave_api::error::{
 };
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_kms::Caller;
+use conclave_proto::Feature;
 use conclave_proto::peer::{InitializeRequest, NodeDescription, StoreShareRequest};
 use conclave_proto::record::{self, Member};
 use conclave_proto::v1::{InitMember, InitPlan, InitShares};
 use conclave_replica::PeerNode;
-use conclave_seal::membership::{Placement, REGIONS_LEVEL, members_parameter};
+use conclave_seal::membership::{Placement, members_parameter};
 use conclave_seal::operator_share::OperatorSplit;
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_seal::{DomainInitInput, RaftId, SealKind, init_domain};
@@ -284,7 +285,7 @@ fn check_members<'a>(
 
 fn check_placed(placement: &Placement, node: &NodeDescription) -> Result<(), RequestError> {
     let NodeDescription { name, region, feature_level, .. } = node;
-    if *feature_level < REGIONS_LEVEL {
+    if !Feature::Regions.is_in(*feature_level) {
         return Err(precondition(format!("{name} is too old for --regions; upgrade it first")));
     }
     placement.check(name, region).map_err(|error| {

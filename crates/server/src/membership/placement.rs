@@ -8,12 +8,13 @@ use std::time::Instant;
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use conclave_kms::residency::check_new_regions;
+use conclave_proto::Feature;
 use conclave_proto::record::{self, Member};
 use conclave_proto::seal::AllowRegions;
 use conclave_proto::v1::{SetPlacementRequest, SetPlacementResponse};
 use conclave_seal::Roster;
 use conclave_seal::approval::Action;
-use conclave_seal::membership::{Placement, REGIONS_LEVEL};
+use conclave_seal::membership::Placement;
 use conclave_store::{Kind, RecordId, View};
 use futures::future::try_join_all;
 
@@ -132,11 +133,7 @@ fn merge(before: &record::Placement, request: &SetPlacementRequest) -> record::P
 fn check_settled(procedure: &AdminProcedure<'_>) -> Result<(), RequestError> {
     let hosted = procedure.hosted;
     let level = hosted.feature_level();
-    if level < REGIONS_LEVEL {
-        return Err(precondition(format!(
-            "regions need feature level {REGIONS_LEVEL}, and the domain has level {level}; upgrade all nodes, and run `conclave upgrade finalize {REGIONS_LEVEL}`"
-        )));
-    }
+    Feature::Regions.require(level).map_err(|too_early| precondition(too_early.to_string()))?;
     let mut admitted = hosted.admissions().admissions.into_iter().filter_map(|it| it.member);
     if let Some(Member { name, .. }) = admitted.next() {
         return Err(precondition(format!(
@@ -175,7 +172,7 @@ async fn locate_members(
             return Ok(local_status(node, hosted));
         }
         match fetch_member_status(node, hosted, member).await {
-            Some((report, true)) if report.feature_level >= REGIONS_LEVEL => Ok(report),
+            Some((report, true)) if Feature::Regions.is_in(report.feature_level) => Ok(report),
             _ => Err(precondition(format!(
                 "{0} does not answer as an open node, so its region is not known; start and unseal {0}, or remove it",
                 member.name

@@ -20,12 +20,13 @@ use std::time::Duration;
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_crypto::SystemEntropy;
 use conclave_kms::residency::check_new_regions;
+use conclave_proto::Feature;
 use conclave_proto::record::{Admissions, ClientHold, RecoveryPoint};
 use conclave_proto::seal::{RecoverDomain, SignedApproval};
 use conclave_proto::v1::RecoveredNode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::members::recipients;
-use conclave_seal::membership::{Placement, REGIONS_LEVEL};
+use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
 use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
 use conclave_seal::{EpochNumber, OperatorKey, OperatorKeyRecord, dealing};
@@ -235,7 +236,7 @@ async fn become_sole_member(
     Ok(number)
 }
 
-/// The parts of the recovery's txn that need [`REGIONS_LEVEL`].
+/// The parts of the recovery's txn that need [`conclave_proto::Feature::Regions`].
 #[derive(Default)]
 struct RecoveryExtras {
     writes: Vec<Write>,
@@ -251,7 +252,8 @@ fn recovery_extras(
 ) -> Result<RecoveryExtras, RequestError> {
     let (mut extras, level) = (RecoveryExtras::default(), hosted.feature_level());
     let recovered = hosted.dir.recovered.as_ref();
-    let Some(from) = recovered.filter(|from| from.hold_clients || level >= REGIONS_LEVEL) else {
+    let Some(from) = recovered.filter(|from| from.hold_clients || Feature::Regions.is_in(level))
+    else {
         return Ok(extras);
     };
     extras.point = Some(RecoveryPoint {
@@ -260,10 +262,10 @@ fn recovery_extras(
         audit_size: from.audit_size,
         audit_head: from.audit_head.clone(),
     });
-    if level < REGIONS_LEVEL {
+    if !Feature::Regions.is_in(level) {
         // An older node would serve the held clients.
-        extras.writes.push(feature_level::raise_to(REGIONS_LEVEL));
-        extras.parameters.push(("featureLevel", REGIONS_LEVEL.to_string()));
+        extras.writes.push(feature_level::raise_to(Feature::Regions.level()));
+        extras.parameters.push(("featureLevel", Feature::Regions.level().to_string()));
     }
     let start_guard = hosted.replica.view().guard(&AuditStart::RECORD);
     let first = hosted.audit_start()?.head.size;

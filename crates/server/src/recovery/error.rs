@@ -3,8 +3,9 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
+use conclave_proto::Feature;
 use conclave_replica::recovery::RecoveryError;
-use conclave_seal::membership::{ForeignRegion, PlacementError, REGIONS_LEVEL};
+use conclave_seal::membership::{ForeignRegion, PlacementError};
 use conclave_seal::pool::PoolError;
 
 use crate::config::ConfigError;
@@ -103,7 +104,8 @@ pub enum RecoverError {
     Rules(#[from] conclave_kms::residency::RegionsError),
     /// A version without client holds could still join the domain.
     #[error(
-        "--hold-clients needs feature level {REGIONS_LEVEL}, and this domain has level {level}. With --finalize-upgrade, the recovery raises the level like `conclave upgrade finalize`: older versions can never run again{}. Otherwise omit --hold-clients, and keep clients out with a firewall",
+        "--hold-clients needs feature level {}, and this domain has level {level}. With --finalize-upgrade, the recovery raises the level like `conclave upgrade finalize`: older versions can never run again{}. Otherwise omit --hold-clients, and keep clients out with a firewall",
+        Feature::ClientHolds.level(),
         if *level < 2 { ", and a Deny gets AWS's meaning" } else { "" }
     )]
     HoldNeedsLevel {

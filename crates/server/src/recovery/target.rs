@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use conclave_pki::{ClusterName, RegionName};
-use conclave_seal::membership::{Placement, REGIONS_LEVEL};
+use conclave_proto::Feature;
+use conclave_seal::membership::Placement;
 
 use crate::config::Config;
 use crate::data_dir::renewed_tls;
@@ -137,7 +138,8 @@ impl Target {
     fn check_terms(&self, terms: &DomainTerms) -> Result<(), RecoverError> {
         self.next_placement(terms)?;
         let RecoveryOptions { hold_clients, finalize_upgrade, .. } = self.options;
-        match hold_clients && terms.feature_level < REGIONS_LEVEL && !finalize_upgrade {
+        match hold_clients && !Feature::ClientHolds.is_in(terms.feature_level) && !finalize_upgrade
+        {
             true => Err(RecoverError::HoldNeedsLevel { level: terms.feature_level }),
             false => Ok(()),
         }

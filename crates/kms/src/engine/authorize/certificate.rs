@@ -2,6 +2,7 @@
 //! domain has a record of it if the issuing CA has signed it.
 
 use conclave_pki::{Identity, IdentityKind};
+use conclave_proto::Feature;
 
 use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
@@ -22,7 +23,7 @@ pub(crate) fn check_certificate(txn: &mut TxnBuilder<'_>, request: &Request) -> 
     let record = entry_record_id(certificate.lineage());
     let entry = txn.reads.unguarded_certificate_entry(record)?;
     // An entry proves the level, which saves nearly every request a read and a guard.
-    let has_level = entry.is_some() || txn.reads.has_certificates_level()?;
+    let has_level = entry.is_some() || txn.reads.has(Feature::Certificates)?;
     let family = if has_level { txn.reads.family(certificate.lineage())? } else { None };
     let status = family.as_deref().unwrap_or(&CertificateFamily::default()).status(certificate);
     let checked = match status {
@@ -64,7 +65,7 @@ impl CertificateStatus {
 /// Whether the certificate with which an approver has signed is revoked by now.
 pub(super) fn is_revoked(txn: &mut TxnBuilder<'_>, der: &[u8]) -> Result<bool, DecideError> {
     let Ok(certificate) = Identity::from_der(&der.into()) else { return Ok(false) };
-    if !txn.reads.has_certificates_level()? {
+    if !txn.reads.has(Feature::Certificates)? {
         return Ok(false);
     }
     let family = txn.reads.family(certificate.lineage())?;

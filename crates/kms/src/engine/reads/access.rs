@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use conclave_crypto::sha256;
 use conclave_policy::without_role_path;
+use conclave_proto::Feature;
 use conclave_store::{ChildSet, Kind, LastUse, RecordId, feature_level};
 
 use super::{ACCESS_SETTINGS, Reads, grant_record_id, grant_set, key_record_id, misplaced};
@@ -26,6 +27,11 @@ impl Reads<'_> {
     pub(crate) fn feature_level(&mut self) -> Result<u32, DecideError> {
         self.guard(feature_level::RECORD);
         Ok(feature_level::read(self.view)?)
+    }
+
+    /// Whether the domain has `feature`. Guards the level, like [`Self::feature_level`].
+    pub(crate) fn has(&mut self, feature: Feature) -> Result<bool, DecideError> {
+        Ok(feature.is_in(self.feature_level()?))
     }
 
     /// Whether a principal of this name has existed, and was deleted.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use conclave_pki::lineage::Lineage;
+use conclave_proto::Feature;
 use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 use prost::Message;
@@ -11,15 +12,11 @@ use prost::Message;
 use super::{Reads, misplaced};
 use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
-use crate::model::certificate_family::{CERTIFICATES_LEVEL, CertificateFamily};
+use crate::model::certificate_family::CertificateFamily;
 
 pub(crate) const ISSUING_CA: RecordId = RecordId::singleton(Kind::IssuingCa);
 
 impl Reads<'_> {
-    pub(crate) fn has_certificates_level(&mut self) -> Result<bool, DecideError> {
-        Ok(self.feature_level()? >= CERTIFICATES_LEVEL)
-    }
-
     /// `None` stands for a family without members.
     pub(crate) fn family(
         &mut self,
@@ -58,7 +55,7 @@ impl Reads<'_> {
     }
 
     pub(crate) fn issuing_ca(&mut self) -> Result<record::IssuingCa, DecideError> {
-        if !self.has_certificates_level()? {
+        if !self.has(Feature::Certificates)? {
             return Ok(record::IssuingCa::default());
         }
         Ok(self.read_uncached(ISSUING_CA)?.unwrap_or_default())

@@ -11,16 +11,11 @@ use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
 use crate::model::identity::issuer::Issuer;
 
-const IDENTITY_LEVEL: u32 = 6;
 /// The limit on issuers, removed issuers included. Each token is compared with all issuers.
 pub(crate) const ISSUERS_MAX: usize = 128;
 const ISSUERS: ChildSet = ChildSet::new(DOMAIN, Kind::Issuer);
 
 impl Reads<'_> {
-    pub(crate) fn has_identity_level(&mut self) -> Result<bool, DecideError> {
-        Ok(self.feature_level()? >= IDENTITY_LEVEL)
-    }
-
     /// Also returns a removed issuer.
     pub(crate) fn issuer(&mut self, name: &str) -> Result<Option<Arc<Issuer>>, DecideError> {
         let record = self.issuer_record_id(name);

@@ -1,6 +1,7 @@
 //! Reads of links and their tasks. An older node stops at a guard on these records, so a caller
 //! checks the feature level first, or has found a replicated key.
 
+use conclave_proto::Feature;
 use conclave_proto::record;
 use conclave_store::{ChildSet, Kind, RecordId};
 use prost::Message;
@@ -10,8 +11,6 @@ use crate::engine::plan::DecideError;
 use crate::model::key_ref::KeyId;
 use crate::model::replication::{KeyCopy, Link};
 
-/// The feature level of links and replicas.
-pub const LINKS_LEVEL: u32 = 4;
 /// The limit on links, removed links included. A change of the residency rules visits all links in
 /// one transaction.
 pub(crate) const LINKS_MAX: u32 = 32;
@@ -19,10 +18,6 @@ pub(crate) const LINKS_MAX: u32 = 32;
 const LINKS: ChildSet = ChildSet::new(DOMAIN, Kind::Link);
 
 impl Reads<'_> {
-    pub(crate) fn has_links_level(&mut self) -> Result<bool, DecideError> {
-        Ok(self.feature_level()? >= LINKS_LEVEL)
-    }
-
     pub(crate) fn link(&mut self, name: &str) -> Result<Option<Link>, DecideError> {
         self.link_at(self.link_record_id(name))
     }
@@ -30,7 +25,7 @@ impl Reads<'_> {
     /// All links, sorted by name.
     pub(crate) fn links(&mut self) -> Result<Vec<Link>, DecideError> {
         let mut links = Vec::new();
-        if self.has_links_level()? {
+        if self.has(Feature::Links)? {
             for record in self.children(LINKS, LINKS_MAX as usize) {
                 links.extend(self.link_at(record)?);
             }

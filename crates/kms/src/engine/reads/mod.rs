@@ -38,9 +38,8 @@ use conclave_store::{ChildSet, GuardDigest, Kind, LastUse, RecordId, TimeMs, Txn
 use prost::Message;
 
 pub(crate) use self::certificates::ISSUING_CA;
-pub use self::links::LINKS_LEVEL;
 pub(crate) use self::links::LINKS_MAX;
-pub(crate) use self::services::{INTEGRATIONS_LEVEL, SERVICES};
+pub(crate) use self::services::SERVICES;
 use super::cache::{Cache, CachedRecord};
 use super::plan::DecideError;
 use crate::model::grant::GrantId;

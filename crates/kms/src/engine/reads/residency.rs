@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use conclave_proto::Feature;
 use conclave_seal::OperatorKeyRecord;
-use conclave_seal::membership::{Placement, REGIONS_LEVEL};
+use conclave_seal::membership::Placement;
 use conclave_store::{Kind, RecordId};
 
 use super::{Reads, key_record_id, misplaced, tombstone_record_id};
@@ -16,14 +17,8 @@ use crate::model::residency::{Regions, Rules};
 impl Reads<'_> {
     pub(crate) const RESIDENCY: RecordId = RecordId::singleton(Kind::Residency);
 
-    /// Whether all nodes know the records `Residency` and `Placement`. An older node could not
-    /// even decode a guard on these records.
-    pub(crate) fn has_regions_level(&mut self) -> Result<bool, DecideError> {
-        Ok(self.feature_level()? >= REGIONS_LEVEL)
-    }
-
     pub(crate) fn residency(&mut self) -> Result<Arc<Rules>, DecideError> {
-        if !self.has_regions_level()? {
+        if !self.has(Feature::Regions)? {
             return Ok(Arc::default());
         }
         match self.read_cached(Self::RESIDENCY)? {
@@ -35,7 +30,7 @@ impl Reads<'_> {
 
     /// Empty without a placement.
     pub(crate) fn allowed_regions(&mut self) -> Result<Regions, DecideError> {
-        if !self.has_regions_level()? {
+        if !self.has(Feature::Regions)? {
             return Ok(Regions::new());
         }
         self.guard(Placement::RECORD);

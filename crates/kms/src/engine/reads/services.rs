@@ -1,5 +1,6 @@
 //! Reads of the services that have a managed key.
 
+use conclave_proto::Feature;
 use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 
@@ -7,14 +8,12 @@ use super::Reads;
 use crate::engine::plan::DecideError;
 use crate::model::key_ref::{AliasName, KeyId};
 
-/// The feature level of managed keys, of access keys for XKS, and of keys from Vault.
-pub(crate) const INTEGRATIONS_LEVEL: u32 = 6;
 pub(crate) const SERVICES: RecordId = RecordId::singleton(Kind::Services);
 
 impl Reads<'_> {
     /// All services, sorted by name. Below the level, an older node would stop at the guard.
     pub(crate) fn services(&mut self) -> Result<Vec<record::RegisteredService>, DecideError> {
-        if self.feature_level()? < INTEGRATIONS_LEVEL {
+        if !self.has(Feature::ManagedKeys)? {
             return Ok(Vec::new());
         }
         Ok(self.read_uncached::<record::Services>(SERVICES)?.unwrap_or_default().services)

@@ -14,7 +14,7 @@ pub use super::built_in_role::BuiltInRole;
 pub use approval::{approval_message, verify_approval};
 pub use built_in::{built_in_role, default_key_policy};
 pub use facts::{Facts, KeyFacts, MEMBER_REGION};
-pub use meaning::{AWS_MEANING_LEVEL, deny_meaning};
+pub use meaning::deny_meaning;
 pub use role::Role;
 pub use settings::Settings;
 pub(crate) use settings::{APPROVERS_MAX, DELETION_PROTECTION, EMERGENCY_APPROVAL};

@@ -32,10 +32,6 @@ pub enum CertificateRefusal {
     TokenVoid(&'static str),
     #[error("{name} is or was the name of {of}; an enrolment token needs a new name")]
     NameInUse { name: String, of: &'static str },
-    #[error(
-        "certificates are managed from feature level 5 on; first run `conclave upgrade finalize`"
-    )]
-    TooEarly,
     #[error("{given:?} is not a serial number, which has up to 40 hexadecimal digits")]
     Serial { given: String },
     #[error("{given:?} is not a kind of certificate; write client or node")]
@@ -82,7 +78,6 @@ impl CertificateRefusal {
             | Self::NotApproved { .. }
             | Self::Issuing(IssuingError::OtherName { .. }) => Exception::AccessDenied,
             Self::NameInUse { .. } => Exception::AlreadyExists,
-            Self::TooEarly => Exception::UnsupportedOperation,
             Self::Serial { .. } | Self::Kind { .. } | Self::OtherKey | Self::Issuing(_) => {
                 Exception::Validation
             }

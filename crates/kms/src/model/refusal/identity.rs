@@ -8,8 +8,6 @@ use super::exception::Exception;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum IdentityRefusal {
-    #[error("workload identity needs feature level 6; first run `conclave upgrade finalize`")]
-    TooEarly,
     #[error("{given:?} is not a valid {field}: {rule}")]
     Value { field: &'static str, given: String, rule: &'static str },
     #[error("the key set is unusable: {0}")]
@@ -55,7 +53,6 @@ pub enum IdentityRefusal {
 impl IdentityRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
-            Self::TooEarly => Exception::UnsupportedOperation,
             Self::Value { .. } | Self::KeySet(_) | Self::DurationTooLong { .. } => {
                 Exception::Validation
             }

@@ -6,9 +6,6 @@ use super::exception::Exception;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum IntegrationRefusal {
-    #[error("{feature} needs feature level {level}; first run `conclave upgrade finalize`")]
-    TooEarly { feature: String, level: u32 },
-
     #[error("{given:?} is not the name of a service, which has 1 to 63 of a-z, 0-9 and '-'")]
     ServiceName { given: String },
     #[error("the service {name} is registered already, for {principal}")]
@@ -50,7 +47,7 @@ pub enum IntegrationRefusal {
 impl IntegrationRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
-            Self::TooEarly { .. } | Self::TransitTarget => Exception::UnsupportedOperation,
+            Self::TransitTarget => Exception::UnsupportedOperation,
             Self::ServiceName { .. }
             | Self::TransitCipher { .. }
             | Self::TransitVersions { .. }

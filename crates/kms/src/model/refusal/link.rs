@@ -8,8 +8,6 @@ use super::exception::Exception;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum LinkRefusal {
-    #[error("links and replicas need feature level 4; first run `conclave upgrade finalize`")]
-    TooEarly,
     #[error("{given:?} is not a valid name of a {what}: use 1 to 63 of a-z, 0-9 and '-'")]
     Name { what: &'static str, given: String },
     #[error("{given:?} is not a domain id, which has 32 hexadecimal digits")]
@@ -113,9 +111,7 @@ pub enum LinkRefusal {
 impl LinkRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
-            Self::TooEarly | Self::NoLink { .. } | Self::Replica { .. } => {
-                Exception::UnsupportedOperation
-            }
+            Self::NoLink { .. } | Self::Replica { .. } => Exception::UnsupportedOperation,
             Self::Name { .. }
             | Self::DomainId { .. }
             | Self::Endpoint { .. }

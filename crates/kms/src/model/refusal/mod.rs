@@ -14,7 +14,7 @@ pub(crate) mod residency;
 
 use conclave_pki::issuing::IssuingError;
 use conclave_policy::PolicyError;
-use conclave_proto::audit;
+use conclave_proto::{Feature, TooEarly, audit};
 
 use self::certificate::CertificateRefusal;
 use self::exception::{Exception, GrpcCode, RefusalClass};
@@ -45,6 +45,8 @@ pub enum Refusal {
     Integration(#[from] IntegrationRefusal),
     #[error(transparent)]
     Certificate(#[from] CertificateRefusal),
+    #[error(transparent)]
+    TooEarly(#[from] TooEarly),
     #[error("Alias names beginning with alias/aws/ are reserved")]
     AliasReserved,
     #[error("Invalid marker: pass the NextMarker of the previous page, or list from the start")]
@@ -225,8 +227,9 @@ pub enum Refusal {
     )]
     InvalidPrincipal { given: String },
     #[error(
-        "A grant for a role with a path needs feature level 2: '{given}'. Omit the path, or ask an \
-         operator to run `conclave upgrade finalize`"
+        "A grant for a role with a path needs feature level {}: '{given}'. Omit the path, or ask an \
+         operator to run `conclave upgrade finalize`",
+        Feature::RolePaths.level()
     )]
     RolePathTooEarly { given: String },
     #[error(
@@ -371,7 +374,8 @@ impl Refusal {
             Self::KeyUsage { .. } | Self::IncompatibleAlgorithm { .. } => {
                 Exception::InvalidKeyUsage
             }
-            Self::NotRotatable
+            Self::TooEarly(_)
+            | Self::NotRotatable
             | Self::NotPrimary { .. }
             | Self::BuiltInRole { .. }
             | Self::Unsupported { .. }

@@ -18,8 +18,6 @@ pub enum ResidencyRefusal {
     Invalid { rule: String, problem: RuleProblem },
     #[error("the residency rules have {found} {unit}, but at most {max} are allowed; {advice}")]
     TooLarge { found: usize, unit: &'static str, max: usize, advice: &'static str },
-    #[error("residency rules need feature level 3; first run `conclave upgrade finalize`")]
-    TooEarly,
     #[error(
         "residency rules need allowed regions, and this domain has none; first run \
          `conclave domain set --regions …`"
@@ -80,8 +78,7 @@ impl ResidencyRefusal {
             | Self::KeepsNothingOut { .. }
             | Self::WrongAlias { .. } => Exception::Validation,
             Self::TooLarge { .. } => Exception::LimitExceeded,
-            Self::TooEarly
-            | Self::NoPlacement
+            Self::NoPlacement
             | Self::RegionOutside { .. }
             | Self::BeyondBorder { .. }
             | Self::RuleMissing { .. } => Exception::InvalidState,

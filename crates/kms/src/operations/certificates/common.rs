@@ -11,13 +11,6 @@ use crate::model::certificate_family::{CertificateFamily, MEMBERS_MAX, end_ms};
 use crate::model::records::{entry_record_id, new_certificate_entry};
 use crate::operations::prelude::*;
 
-pub(super) fn require_level(txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
-    match txn.reads.has_certificates_level()? {
-        true => Ok(()),
-        false => Err(CertificateRefusal::TooEarly.into()),
-    }
-}
-
 pub(super) fn own_certificate<'a>(txn: &TxnBuilder<'a>) -> Result<&'a Identity, Abort> {
     let caller = txn.caller;
     let certificate = caller.certificate.as_deref().filter(|_| caller.access_key_id.is_none());
@@ -37,7 +30,7 @@ pub(super) struct ActiveCa {
 
 impl ActiveCa {
     pub(super) fn read(txn: &mut TxnBuilder<'_>) -> Result<Self, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         let stored = txn.reads.issuing_ca()?;
         if stored.key.is_empty() {
             return Err(CertificateRefusal::NoCa.into());

@@ -8,7 +8,7 @@ use conclave_pki::issuing::RenewalRequest;
 use conclave_pki::lineage::Lineage;
 use conclave_proto::record;
 
-use super::common::{ActiveCa, own_certificate, read_family, require_level, require_unexpired};
+use super::common::{ActiveCa, own_certificate, read_family, require_unexpired};
 use super::create_enrolment_token::require_new_name;
 use crate::model::certificate_family::{CertificateStatus, end_ms};
 use crate::model::records::entry_record_id;
@@ -36,7 +36,7 @@ impl Operation for EnrolClient {
 impl ReadOperation for EnrolClient {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let token = own_certificate(txn)?;
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         let (name, record) = (token.name(), entry_record_id(token.lineage()));
         txn.add_resource(format!("principal/{name}"));
         let family = read_family(txn, token.lineage())?;

@@ -8,7 +8,6 @@ use conclave_pki::lineage::Lineage;
 use conclave_store::{Kind, ReadError, RecordId, View};
 use prost::Message;
 
-use super::common::require_level;
 use crate::engine::context::RequestContext;
 use crate::engine::request::{Request, RequestKind};
 use crate::model::certificate_family::{CertificateFamily, CertificateStatus};
@@ -97,7 +96,7 @@ impl Request {
         seen: &mut Vec<Arc<Identity>>,
     ) -> Result<Option<Self>, DecideError> {
         let (mut txn, mut batch) = (TxnBuilder::new(ctx), Vec::<Arc<Identity>>::new());
-        if !txn.reads.has_certificates_level()? {
+        if !txn.reads.has(Feature::Certificates)? {
             seen.clear();
         }
         while batch.len() < BATCH_MAX {
@@ -170,7 +169,7 @@ impl Operation for RecordUses {
 
 impl ReadOperation for RecordUses {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         for certificate in &self.0 {
             if let Some(entry) = entry_after_sighting(txn, certificate)? {
                 txn.put_message(entry_record_id(certificate.lineage()), &entry);

@@ -8,7 +8,7 @@ use conclave_proto::record;
 use conclave_proto::seal::{self, SignedApproval};
 use conclave_seal::approval;
 
-use super::common::{now_seconds, require_level};
+use super::common::now_seconds;
 use crate::engine::authorize::use_operator_approvals;
 use crate::engine::context::RequestContext;
 use crate::engine::reads::ISSUING_CA;
@@ -41,7 +41,7 @@ impl Operation for CreateIssuingCa {
 impl ReadOperation for CreateIssuingCa {
     /// Keeps a pending key, so neither a retry nor a second operator voids a signed request.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         let mut stored = txn.reads.issuing_ca()?;
         if stored.pending_key.is_empty() {
             stored.pending_key = IssuingKey::generate()?.to_pkcs8();
@@ -98,7 +98,7 @@ impl Operation for EnableIssuingCa {
 
 impl WriteOperation for EnableIssuingCa {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         let mut stored = txn.reads.issuing_ca()?;
         let is_certified = |key: &[u8]| {
             IssuingKey::from_pkcs8(key).is_ok_and(|key| key.public_key() == self.chain.public_key())

@@ -3,7 +3,6 @@
 use conclave_pki::IdentityKind;
 use conclave_store::{Kind, RecordId};
 
-use super::common::require_level;
 use crate::engine::context::RequestContext;
 use crate::model::certificate_family::CertificateFamily;
 use crate::model::records::{entry_kind, entry_lineage};
@@ -36,7 +35,7 @@ impl Operation for ListCertificates {
 impl ReadOperation for ListCertificates {
     /// The order is by record id, which is a hash of the name and the serial.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         let (certificates, last) = read_page(txn, self.after.as_ref(), self.limit.get())?;
         Ok(Response::ListCertificates(v1::ListCertificatesResponse {
             certificates,

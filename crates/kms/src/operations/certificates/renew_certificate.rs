@@ -8,9 +8,7 @@ use std::sync::Arc;
 use conclave_pki::Identity;
 use conclave_pki::issuing::RenewalRequest;
 
-use super::common::{
-    ActiveCa, own_certificate, owner_resource, read_family, require_level, require_unexpired,
-};
+use super::common::{ActiveCa, own_certificate, owner_resource, read_family, require_unexpired};
 use crate::engine::request::{Request, RequestKind};
 use crate::model::certificate_family::end_ms;
 use crate::operations::prelude::*;
@@ -63,7 +61,7 @@ impl ReadOperation for RenewCertificate {
             Some(own) => own,
             None => own_certificate(txn)?,
         };
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         read_family(txn, present.lineage())?.status(present).require_good(present)?;
         require_unexpired(txn, present)?;
         let issued = ActiveCa::read(txn)?.issue_successor(txn, present, &self.request)?;

@@ -10,7 +10,7 @@ use conclave_pki::{Identity, IdentityKind};
 use conclave_proto::record;
 use conclave_store::{ReadError, View};
 
-use super::common::{owner_resource, put_family, read_family, require_level};
+use super::common::{owner_resource, put_family, read_family};
 use super::inventory::view_family;
 use crate::engine::request::Request;
 use crate::model::certificate_family::CertificateFamily;
@@ -129,7 +129,7 @@ impl Operation for RevokeCertificate {
 
 impl ReadOperation for RevokeCertificate {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::Certificates)?;
         let (name, serial) = (self.name.as_str(), &self.serial);
         let record = entry_record_id(&self.lineage);
         let mut family = read_family(txn, &self.lineage)?;

@@ -4,7 +4,6 @@ use conclave_crypto::sha256;
 use conclave_store::Kind;
 
 use crate::engine::reads::{GRANTS_MAX, grant_record_id, key_record_id};
-use crate::model::access::AWS_MEANING_LEVEL;
 use crate::model::grant::{GrantOperation, GrantOperations};
 use crate::model::identity::session::grant_issuer;
 use crate::model::key_state::check_usable;
@@ -89,7 +88,7 @@ impl WriteOperation for CreateGrant {
         }
         let mut principals = self.retiring.iter().chain([&self.grantee]);
         if let Some(role) = principals.find(|principal| principal.has_path())
-            && txn.reads.feature_level()? < AWS_MEANING_LEVEL
+            && !txn.reads.has(Feature::RolePaths)?
         {
             return Err(Refusal::RolePathTooEarly { given: role.as_given() }.into());
         }

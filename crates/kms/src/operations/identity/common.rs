@@ -35,12 +35,8 @@ pub(super) fn use_approvals(
     })
 }
 
-pub(super) fn require_level(txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
-    if txn.reads.has_identity_level()? { Ok(()) } else { Err(IdentityRefusal::TooEarly.into()) }
-}
-
 pub(super) fn find_issuer(txn: &mut TxnBuilder<'_>, name: &str) -> Result<Arc<Issuer>, Abort> {
-    require_level(txn)?;
+    txn.require(Feature::WorkloadIdentity)?;
     let issuer = txn.reads.issuer(name)?.filter(|issuer| issuer.is_registered());
     issuer.ok_or_else(|| IdentityRefusal::UnknownIssuer { name: name.to_owned() }.into())
 }

@@ -4,8 +4,7 @@ use conclave_crypto::Key;
 use conclave_proto::seal::SignedApproval;
 
 use super::common::{
-    describe_issuer, find_issuer, limit_approvals, put_issuer, random_id, require_level,
-    use_approvals,
+    describe_issuer, find_issuer, limit_approvals, put_issuer, random_id, use_approvals,
 };
 use crate::engine::reads::identity::ISSUERS_MAX;
 use crate::model::identity::issuer::{Issuer, IssuerKey, IssuerTerms};
@@ -89,7 +88,7 @@ impl Operation for PutIssuer {
 
 impl WriteOperation for PutIssuer {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::WorkloadIdentity)?;
         let mut issuer = self.registration(txn)?;
         self.refuse_twin(txn)?;
         let change =

@@ -3,9 +3,7 @@
 use conclave_proto::record;
 use conclave_proto::seal::SignedApproval;
 
-use super::common::{
-    describe_issuer, find_issuer, limit_approvals, random_id, require_level, use_approvals,
-};
+use super::common::{describe_issuer, find_issuer, limit_approvals, random_id, use_approvals};
 use crate::model::identity::trust::{TRUSTS_MAX, check_texts, check_trust, trust_info};
 use crate::model::identity::widening::IdentityChange;
 use crate::model::principal::check_name;
@@ -114,7 +112,7 @@ impl Operation for RemoveTrust {
 
 impl WriteOperation for RemoveTrust {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        require_level(txn)?;
+        txn.require(Feature::WorkloadIdentity)?;
         let mut stored = txn.reads.live_trusts(&self.role)?;
         if !stored.trusts.iter().any(|old| self.removes(old)) {
             return Err(IdentityRefusal::UnknownTrust { role: self.role.clone() }.into());
@@ -137,7 +135,7 @@ pub(crate) fn approve_policies(
     role: &v1::RoleInfo,
     approvals: &[SignedApproval],
 ) -> Result<(), Abort> {
-    if !txn.reads.has_identity_level()? {
+    if !txn.reads.has(Feature::WorkloadIdentity)? {
         return Ok(());
     }
     let mut stored = txn.reads.live_trusts(&role.name)?;
@@ -155,7 +153,7 @@ pub(crate) fn add_trusts_to(
     txn: &mut TxnBuilder<'_>,
     roles: &mut [v1::RoleInfo],
 ) -> Result<(), Abort> {
-    if txn.reads.has_identity_level()? {
+    if txn.reads.has(Feature::WorkloadIdentity)? {
         for role in roles {
             let stored = txn.reads.unguarded_live_trusts(&role.name)?;
             role.trusts = stored.trusts.iter().map(trust_info).collect();

@@ -19,7 +19,6 @@ use crate::model::records::{Rotation, new_version};
 use crate::model::refusal::bounds::truncated;
 use crate::model::refusal::invalid::MaterialError;
 use crate::model::spec::VERSIONS_MAX;
-use crate::operations::level::require_integrations;
 use crate::operations::metadata::expiration_model;
 use crate::operations::prelude::*;
 use crate::params::BinaryParam;
@@ -107,7 +106,7 @@ impl WriteOperation for ImportTransitKey {
         if key.spec != KeySpec::SymmetricDefault || key.multi_region || key.versions() > 0 {
             return Err(IntegrationRefusal::TransitTarget.into());
         }
-        require_integrations(txn, "the import of a transit key")?;
+        txn.require(Feature::TransitImport)?;
         let token = ImportToken::decrypt(self.token.bytes(), key.id, txn.keyring, txn.now_ms)?;
         let wrapped = self.wrapped.clone();
         let unwrapped = self.unwrapped.get(sha256(&[self.token.bytes()]), move || {

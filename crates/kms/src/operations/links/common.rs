@@ -13,9 +13,7 @@ use crate::operations::prelude::*;
 
 /// Reads a link that the request may also create.
 pub(super) fn find_link(txn: &mut TxnBuilder<'_>, name: &str) -> Result<Option<Link>, Abort> {
-    if !txn.reads.has_links_level()? {
-        return Err(LinkRefusal::TooEarly.into());
-    }
+    txn.require(Feature::Links)?;
     if name == txn.domain.name {
         return Err(LinkRefusal::OwnDomain.into());
     }

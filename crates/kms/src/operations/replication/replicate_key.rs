@@ -182,5 +182,5 @@ pub(super) fn check_multi_region(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> R
     if !key.multi_region || !key.id.is_multi_region() {
         return Err(Refusal::NotPrimary { arn: txn.domain.key_arn(key.id) }.into());
     }
-    if txn.reads.has_links_level()? { Ok(()) } else { Err(LinkRefusal::TooEarly.into()) }
+    txn.require(Feature::Links)
 }

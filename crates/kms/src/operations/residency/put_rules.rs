@@ -83,9 +83,7 @@ impl Operation for PutResidencyRules {
 
 impl WriteOperation for PutResidencyRules {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        if !txn.reads.has_regions_level()? {
-            return Err(Refusal::from(ResidencyRefusal::TooEarly).into());
-        }
+        txn.require(Feature::ResidencyRules)?;
         let current = Rules::clone(&*txn.reads.residency()?);
         if current.version() != self.rules.version() {
             return Err(Refusal::Conflict.into());

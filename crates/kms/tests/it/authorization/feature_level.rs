@@ -1,7 +1,8 @@
 //! A Deny gains AWS's meaning at feature level 2, and grants then take roles with a path.
 
-use conclave_kms::access::{AWS_MEANING_LEVEL, MEMBER_REGION};
+use conclave_kms::access::MEMBER_REGION;
 use conclave_kms::{decide_blocking, find_policy_changes};
+use conclave_proto::Feature;
 use conclave_store::{Outcome, feature_level};
 
 use super::*;
@@ -32,7 +33,7 @@ fn grant(key: &str, grantee: &str) -> v1::CreateGrantRequest {
 
 impl Service {
     fn finalize(&mut self) {
-        self.store.write(vec![feature_level::raise_to(AWS_MEANING_LEVEL)]);
+        self.store.write(vec![feature_level::raise_to(Feature::AwsDenies.level())]);
     }
 }
 

@@ -9,11 +9,10 @@ mod revocation;
 
 use std::sync::Arc;
 
-use conclave_kms::certificates::CERTIFICATES_LEVEL;
 use conclave_kms::{Caller, Refusal, Request};
 use conclave_pki::Identity;
 use conclave_pki::issuing::IssuingChain;
-use conclave_proto::{audit, seal, v1};
+use conclave_proto::{Feature, audit, seal, v1};
 use conclave_seal::approval;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_store::{Outcome, feature_level};
@@ -26,7 +25,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 
 fn new_service() -> Service {
     let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(CERTIFICATES_LEVEL)]);
+    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level())]);
     service
 }
 

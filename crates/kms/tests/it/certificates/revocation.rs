@@ -46,7 +46,7 @@ fn an_unseen_serial_needs_a_confirmation() {
 #[test]
 fn below_the_level_no_txn_names_a_new_kind_and_none_commits_after_the_raise() {
     let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(CERTIFICATES_LEVEL - 1)]);
+    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level() - 1)]);
     let (key, operator) = (service.key(""), client("olga"));
     for request in every_request(&key, &key, b"x") {
         let caller = service.holder(&operator);
@@ -58,7 +58,7 @@ fn below_the_level_no_txn_names_a_new_kind_and_none_commits_after_the_raise() {
     assert_refused(service.call("olga", revoke(&operator)), "feature level 5");
 
     let conflicts = service.decide_early(&client("uma"), encrypt(&key, b"x"));
-    service.store.write(vec![feature_level::raise_to(CERTIFICATES_LEVEL)]);
+    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level())]);
     assert!(conflicts(&mut service), "the decision has no guard on the family");
 }
 
@@ -71,7 +71,7 @@ fn new_access_key(service: &mut Service, certificate: &Arc<Identity>) -> String 
 fn access_keys_end_with_their_certificate_and_older_keys_are_listed() {
     let (mut service, first) = (Service::new(), client("uma"));
     let older = new_access_key(&mut service, &first);
-    service.store.write(vec![feature_level::raise_to(CERTIFICATES_LEVEL)]);
+    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level())]);
     service.enable_new_ca();
     let (renewed, other) = (service.renew(&first), service.seen("uma"));
     let conflicts = service

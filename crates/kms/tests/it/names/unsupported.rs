@@ -30,8 +30,8 @@ fn replicas_and_custom_key_stores_are_refused() {
         arn(&format!("key/{single}"))
     );
     let too_early =
-        "UnsupportedOperationException: links and replicas need feature level 4; first \
-                     run `conclave upgrade finalize`"
+        "UnsupportedOperationException: a link or a replica needs feature level 4; upgrade all \
+                     nodes, and run `conclave upgrade finalize`"
             .to_owned();
     let not_offered = |what: &str| {
         format!(

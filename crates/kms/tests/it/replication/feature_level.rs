@@ -1,8 +1,8 @@
 //! Below feature level 4, an older node must be able to apply every transaction.
 
-use conclave_kms::links::{LINKS_LEVEL, read_links};
+use conclave_kms::links::read_links;
 use conclave_kms::{KeyId, Request};
-use conclave_proto::{record, v1};
+use conclave_proto::{Feature, record, v1};
 use conclave_seal::membership::Placement;
 use conclave_store::{ChildSet, Kind, RecordId, TxnBody, View, feature_level};
 use prost::Message as _;
@@ -35,7 +35,7 @@ fn names_new_kinds(body: &TxnBody) -> bool {
 
 #[test]
 fn no_txn_names_a_new_kind_and_no_key_gets_a_new_field() {
-    for level in 1..=LINKS_LEVEL {
+    for level in 1..=Feature::Links.level() {
         let (mut service, key) = at_level(level);
         let ciphertext = service.encrypt(&key, b"x");
         let mut requests = every_request(&key, &key, &ciphertext);
@@ -56,13 +56,13 @@ fn no_txn_names_a_new_kind_and_no_key_gets_a_new_field() {
             }
         }
         // The last level shows that the check can fail.
-        assert_eq!(naming.is_empty(), level < LINKS_LEVEL, "{level}: {naming:?}");
+        assert_eq!(naming.is_empty(), !Feature::Links.is_in(level), "{level}: {naming:?}");
     }
 }
 
 #[test]
 fn the_scheduler_and_the_loop_of_the_links_name_no_new_kind() {
-    let (mut service, key) = at_level(LINKS_LEVEL - 1);
+    let (mut service, key) = at_level(Feature::Links.level() - 1);
     let rotation = v1::EnableKeyRotationRequest { key_id: key.clone(), ..Default::default() };
     let changes: [Request; 2] =
         [rotation.try_into().unwrap(), schedule_deletion(&key).try_into().unwrap()];
@@ -83,7 +83,7 @@ fn the_scheduler_and_the_loop_of_the_links_name_no_new_kind() {
 
 #[test]
 fn the_new_operations_name_the_next_step() {
-    let (service, key) = at_level(LINKS_LEVEL - 1);
+    let (service, key) = at_level(Feature::Links.level() - 1);
     let mut world = World::unlinked();
     world[EU].service = service;
     let add = world[EU].add_link_request("us", world[US].peer.ids[0], &["iad"]);

@@ -3,13 +3,13 @@
 use std::ops::{Deref, DerefMut, Index, IndexMut};
 
 use conclave_kms::links::{
-    FollowUp, LINKS_LEVEL, LinkPeer, LinkQuestion, OutgoingTask, TaskInfo, check_response,
-    own_greeting, read_tasks, receive_greeting, sync_response,
+    FollowUp, LinkPeer, LinkQuestion, OutgoingTask, TaskInfo, check_response, own_greeting,
+    read_tasks, receive_greeting, sync_response,
 };
 use conclave_kms::{Caller, Decision, Refusal, Request, RequestContext, Response, decide};
 use conclave_pki::domain::DomainId;
 use conclave_proto::link::{Greeting, SharedKey, SyncKeyRequest, SyncKeyResponse};
-use conclave_proto::{audit, record, seal, v1};
+use conclave_proto::{Feature, audit, record, seal, v1};
 use conclave_seal::approval;
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
@@ -42,7 +42,7 @@ impl Domain {
         let ids = vec![service.keyring.domain()];
         let peer = LinkPeer { name: name.to_owned(), ids, recovery_ms: 0 };
         let mut domain = Self { service, peer, region, material_received: 0 };
-        domain.store.write(vec![feature_level::raise_to(LINKS_LEVEL)]);
+        domain.store.write(vec![feature_level::raise_to(Feature::Links.level())]);
         domain.allow_regions(&[region]);
         domain
     }

@@ -7,9 +7,9 @@ mod pins;
 use conclave_kms::residency::{RegionsError, RuleChange, Rules, check_new_regions};
 use conclave_kms::{Refusal, Request};
 use conclave_proto::seal::SignedApproval;
-use conclave_proto::{record, v1};
+use conclave_proto::{Feature, record, v1};
 use conclave_seal::approval;
-use conclave_seal::membership::{Placement, REGIONS_LEVEL};
+use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_store::feature_level;
 
@@ -59,7 +59,7 @@ fn create(pairs: &[(&str, &str)]) -> v1::CreateKeyRequest {
 impl Service {
     fn with_regions() -> Self {
         let mut service = Self::new();
-        service.store.write(vec![feature_level::raise_to(REGIONS_LEVEL)]);
+        service.store.write(vec![feature_level::raise_to(Feature::Regions.level())]);
         service.place("fra,par");
         service
     }

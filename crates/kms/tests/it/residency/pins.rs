@@ -143,6 +143,6 @@ fn before_the_feature_level_no_txn_names_the_new_records() {
         }
     }
     assert_has(&service.put_rules(&[eu()], Vec::new()), "conclave upgrade finalize");
-    service.store.write(vec![feature_level::raise_to(REGIONS_LEVEL)]);
+    service.store.write(vec![feature_level::raise_to(Feature::Regions.level())]);
     assert_has(&service.put_rules(&[eu()], Vec::new()), "conclave domain set");
 }

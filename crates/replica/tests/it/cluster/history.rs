@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use conclave_crypto::Key;
+use conclave_proto::Feature;
 use conclave_replica::HistoryCopy::{Complete, Partial, Unknown};
 use conclave_replica::recovery::{Source, read, read_history, rebuild};
-use conclave_replica::{AuditLogError, PARTIAL_HISTORY_LEVEL, Replica};
+use conclave_replica::{AuditLogError, Replica};
 use conclave_store::{TxnBody, feature_level};
 
 use super::membership::{add_learners, change_voters};
@@ -31,7 +32,7 @@ fn key(byte: u8) -> Key {
 }
 
 async fn raise_level(node: &Replica) {
-    let writes = vec![feature_level::raise_to(PARTIAL_HISTORY_LEVEL)];
+    let writes = vec![feature_level::raise_to(Feature::PartialHistory.level())];
     let body = TxnBody { writes, ..TxnBody::new(node.own_clock_ms(), encrypted_entry(0)) };
     node.propose(body, soon()).await.unwrap();
 }

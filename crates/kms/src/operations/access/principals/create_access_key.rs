@@ -9,7 +9,6 @@ use zeroize::Zeroizing;
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKey, AccessKeyId};
 use crate::model::records::stored_access_key;
 use crate::model::refusal::bounds::check_len;
-use crate::operations::level::require_integrations;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -45,7 +44,7 @@ impl WriteOperation for CreateAccessKey {
         }
         let record = txn.reads.principal_record_id(&principal.name);
         if self.for_xks {
-            require_integrations(txn, "an access key for XKS")?;
+            txn.require(Feature::Xks)?;
         }
         let generate = if self.for_xks { AccessKey::generate_for_xks } else { AccessKey::generate };
         let mut key = generate(record, txn.now_ms, txn.entropy);
@@ -53,7 +52,7 @@ impl WriteOperation for CreateAccessKey {
         while principal.access_key(key.id).is_some() {
             key = generate(record, txn.now_ms, txn.entropy);
         }
-        if txn.reads.has_certificates_level()? {
+        if txn.reads.has(Feature::Certificates)? {
             key.certificate_serial.clone_from(&txn.caller.certificate_serial);
         }
         txn.add_parameter("AccessKeyId", key.id.to_string());

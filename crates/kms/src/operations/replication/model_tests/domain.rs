@@ -16,7 +16,7 @@ use crate::engine::cache::Cache;
 use crate::engine::context::{Caller, RequestContext};
 use crate::engine::decide::{Decision, decide};
 use crate::engine::link_question::LinkQuestion;
-use crate::engine::reads::{LINKS_LEVEL, Reads};
+use crate::engine::reads::Reads;
 use crate::engine::request::Request;
 use crate::model::access::Settings;
 use crate::model::principal::{PrincipalName, Roles};
@@ -102,7 +102,7 @@ impl Domain {
         };
         let placement = record::Placement { regions: vec![region.into()], ..Default::default() };
         store.write(vec![
-            feature_level::raise_to(LINKS_LEVEL),
+            feature_level::raise_to(Feature::Links.level()),
             Placement::parse(&placement).unwrap().to_write(),
             put(RecordId::singleton(Kind::AccessSettings), &settings.encode_to_vec()),
             put(

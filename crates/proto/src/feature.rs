@@ -1,0 +1,98 @@
+//! The features that an older node cannot ignore, each with its feature level.
+//!
+//! A *feature level* is the oldest version that may take part in a domain. A level on the main
+//! branch never gains a feature, because any commit there may be a release.
+
+use std::fmt;
+
+macro_rules! define_features {
+    ($($(#[$doc:meta])* $feature:ident: $level:literal, $name:literal;)*) => {
+        /// Something that a domain may use only from a feature level on.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Feature {
+            $($(#[$doc])* $feature,)*
+        }
+
+        impl Feature {
+            /// Every feature, in the order of the levels.
+            pub const ALL: &[Self] = &[$(Self::$feature,)*];
+
+            /// The lowest level that has the feature.
+            pub const fn level(self) -> u32 {
+                match self {
+                    $(Self::$feature => $level,)*
+                }
+            }
+
+            /// The feature as the subject of a sentence.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$feature => $name,)*
+                }
+            }
+        }
+    };
+}
+
+define_features! {
+    /// A Deny also applies where it would apply in AWS.
+    AwsDenies: 2, "AWS's meaning of a Deny";
+    RolePaths: 2, "a grant for a role with a path";
+    /// Allowed regions, survival goals and standbys.
+    Regions: 3, "a list of allowed regions";
+    ClientHolds: 3, "a client hold";
+    ResidencyRules: 3, "a residency rule";
+    Links: 4, "a link or a replica";
+    /// Revocation, the inventory and the issuing CA.
+    Certificates: 5, "the management of certificates";
+    KmsSeal: 5, "the seal kms";
+    WorkloadIdentity: 6, "workload identity";
+    ManagedKeys: 6, "a managed key";
+    TransitImport: 6, "the import of a transit key";
+    /// The access keys and the condition keys of XKS.
+    Xks: 6, "an external key store";
+    PackedEntries: 7, "a packed audit entry";
+    /// A node may lack the older audit history. An older version would refuse its own disk after a
+    /// downgrade, and would remove a member without counting the complete copies.
+    PartialHistory: 7, "a partial audit history";
+}
+
+impl Feature {
+    /// The highest level that this version supports.
+    pub const LEVEL_MAX: u32 = Self::ALL[Self::ALL.len() - 1].level();
+
+    /// Whether a domain at `level` has the feature.
+    pub const fn is_in(self, level: u32) -> bool {
+        level >= self.level()
+    }
+
+    /// Refuses the feature in a domain at `level`, unless the domain has it.
+    pub fn require(self, level: u32) -> Result<(), TooEarly> {
+        if self.is_in(level) { Ok(()) } else { Err(self.too_early(self.name())) }
+    }
+
+    /// The refusal of `subject`, which is a part of the feature.
+    pub fn too_early(self, subject: impl Into<String>) -> TooEarly {
+        TooEarly { subject: subject.into(), level: self.level() }
+    }
+}
+
+/// The domain's feature level is too low.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TooEarly {
+    subject: String,
+    level: u32,
+}
+
+impl fmt::Display for TooEarly {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { subject, level } = self;
+        write!(
+            f,
+            "{subject} needs feature level {level}; upgrade all nodes, and run `conclave upgrade finalize`"
+        )
+    }
+}
+
+impl std::error::Error for TooEarly {}
