@@ -10,6 +10,11 @@ use crate::{
     old_syntax, output, server::ServerArgs,
 };
 
+/// The commands that allow core dumps and tracing. Every other command may hold a share, a private
+/// key or a plaintext. `dev` has only throw-away secrets, and the user's program under `--exec` would
+/// inherit the limit for core files.
+const UNHARDENED: [&str; 1] = ["dev"];
+
 /// A replicated key management service.
 #[derive(Debug, Parser)]
 #[command(name = "conclave", version = env!("CONCLAVE_BUILD_VERSION"), subcommand_required = true)]
@@ -21,6 +26,9 @@ pub(crate) struct Cli {
     /// The flags that cannot mean what was written.
     #[arg(skip)]
     pub(crate) warnings: Vec<String>,
+    /// Whether the process must forbid core dumps and tracing before it reads any input.
+    #[arg(skip)]
+    pub(crate) needs_hardening: bool,
 }
 
 impl Cli {
@@ -33,8 +41,13 @@ impl Cli {
         let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let mut warnings = find_warnings(&command, &matches);
         warnings.extend(find_ignored_domain_variable());
-        Self { warnings, ..cli }
+        let needs_hardening = matches.subcommand_name().is_none_or(needs_hardening);
+        Self { warnings, needs_hardening, ..cli }
     }
+}
+
+fn needs_hardening(command: &str) -> bool {
+    !UNHARDENED.contains(&command)
 }
 
 /// Prints help or a usage error. clap's own output would pass on the escape sequences of an argument.
@@ -185,6 +198,29 @@ pub(crate) enum Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The options that name a file with a share, key material, a plaintext, a PIN or a private key.
+    const SECRET_INPUTS: [&str; 4] = ["share-file", "in", "pin-file", "tls-key"];
+
+    /// Whether `command`, or a command below it, has the option.
+    fn has_option(command: &clap::Command, option: &str) -> bool {
+        command.get_arguments().any(|argument| argument.get_long() == Some(option))
+            || command.get_subcommands().any(|below| has_option(below, option))
+    }
+
+    #[test]
+    fn every_command_that_reads_a_secret_is_hardened() {
+        let tree = Cli::command();
+        for option in SECRET_INPUTS {
+            assert!(has_option(&tree, option), "no command has --{option}");
+            for command in tree.get_subcommands().filter(|it| has_option(it, option)) {
+                assert!(needs_hardening(command.get_name()), "{} --{option}", command.get_name());
+            }
+        }
+        for name in UNHARDENED {
+            assert!(tree.find_subcommand(name).is_some(), "there is no command {name}");
+        }
+    }
 
     #[test]
     fn a_flag_that_cannot_mean_what_was_written_gets_a_warning() {

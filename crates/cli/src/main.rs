@@ -48,6 +48,9 @@ const UNLOCKED_SECRETS: &str = "secrets were in memory that could not be locked,
 
 fn main() -> ExitCode {
     let cli = Cli::parse_or_exit();
+    if cli.needs_hardening {
+        let _ = ProcessHardening::apply();
+    }
     let app = App::new(cli.global);
     files::skipped::set_format(app.output());
     let mut warnings = cli.warnings;
@@ -85,27 +88,6 @@ fn main() -> ExitCode {
 async fn run(app: &App, command: Command) -> Result<(), CliError> {
     // With a handler, a write beyond `ulimit -f` is an error, and the partial file is removed.
     let _ = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()));
-    // These commands hold operator shares, the CA's key or the plaintexts of others in memory.
-    if let Command::Operator(_)
-    | Command::Node(_)
-    | Command::Link(_)
-    | Command::Issuer(_)
-    | Command::Role(_)
-    | Command::Access(_)
-    | Command::Backup(_)
-    | Command::Migrate(_)
-    | Command::Recover(_)
-    | Command::Standby(_)
-    | Command::Cluster(_)
-    | Command::Pki(_)
-    | Command::Hsm(_)
-    | Command::Certificate(_)
-    | Command::Drill(_)
-    | Command::Console(_)
-    | Command::Agent(_) = command
-    {
-        let _ = ProcessHardening::apply();
-    }
     match command {
         Command::Dev(_) | Command::Server(_) => {
             Err(CliError::Usage("dev and server run by themselves".to_owned()))

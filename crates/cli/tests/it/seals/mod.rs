@@ -1,5 +1,6 @@
 //! Unsealing, shares and HSMs, and the protection of secrets on disk and in memory.
 
+mod hardening;
 mod hsm;
 mod kms;
 mod memory;
