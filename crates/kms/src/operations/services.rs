@@ -53,13 +53,7 @@ impl WriteOperation for RegisterService {
         if services.len() >= SERVICES_MAX {
             return Err(IntegrationRefusal::ServiceLimit { max: SERVICES_MAX }.into());
         }
-        // A registration never hands an existing key to somebody else.
-        if let Some(alias) = txn.reads.alias(&AliasName::of_service(&name))?
-            && let Some(stored) = txn.reads.key_policy(alias.key)?
-            && stored.policy.principals().all(|named| named.to_string() != principal)
-        {
-            return Err(IntegrationRefusal::KeyOfOtherPrincipal { name }.into());
-        }
+        check_existing_key(txn, &name, &principal)?;
         let registered_ms = txn.now_ms;
         services.insert(position, record::RegisteredService { name, principal, registered_ms });
         txn.put_message(SERVICES, &record::Services { services });
@@ -145,6 +139,23 @@ pub(super) fn check_no_service(txn: &mut TxnBuilder<'_>, key: KeyId) -> Result<(
         if txn.reads.unguarded_managed_key(&name)? == Some(key) {
             return Err(IntegrationRefusal::ServiceNeedsKey { name }.into());
         }
+    }
+    Ok(())
+}
+
+/// A registration never hands an existing key to somebody else, and never takes a key whose
+/// destruction is scheduled: [`check_no_service`] would come too late.
+fn check_existing_key(txn: &mut TxnBuilder<'_>, name: &str, principal: &str) -> Result<(), Abort> {
+    let Some(alias) = txn.reads.alias(&AliasName::of_service(name))? else { return Ok(()) };
+    let name = name.to_owned();
+    if let Some(stored) = txn.reads.key_policy(alias.key)?
+        && stored.policy.principals().all(|named| named.to_string() != principal)
+    {
+        return Err(IntegrationRefusal::KeyOfOtherPrincipal { name }.into());
+    }
+    let key = txn.reads.key(alias.key)?;
+    if key.is_some_and(|key| matches!(key.state, KeyState::PendingDeletion { .. })) {
+        return Err(IntegrationRefusal::KeyAwaitsDeletion { name }.into());
     }
     Ok(())
 }

@@ -20,6 +20,11 @@ pub enum IntegrationRefusal {
     )]
     KeyOfOtherPrincipal { name: String },
     #[error(
+        "the key alias/aws/{name} is pending deletion, and the service would lose its data; first \
+         run `conclave key cancel-deletion alias/aws/{name}`, or choose another name"
+    )]
+    KeyAwaitsDeletion { name: String },
+    #[error(
         "Alias {arn} is not found. A managed key exists after `conclave service register` and the \
          first use by that service"
     )]
@@ -57,7 +62,9 @@ impl IntegrationRefusal {
             }
             Self::UnknownService { .. } | Self::NoManagedKey { .. } => Exception::NotFound,
             Self::ServiceLimit { .. } => Exception::LimitExceeded,
-            Self::ServiceNeedsKey { .. } => Exception::InvalidState,
+            Self::ServiceNeedsKey { .. } | Self::KeyAwaitsDeletion { .. } => {
+                Exception::InvalidState
+            }
             Self::TransitCiphertext(_) => Exception::InvalidCiphertext,
         }
     }

@@ -138,6 +138,25 @@ fn the_key_can_be_disabled_at_once_and_deleted_only_without_its_service() {
 }
 
 #[test]
+fn a_service_and_a_deletion_of_its_key_exclude_each_other_in_any_order() {
+    let (mut service, key_id) = with_key();
+    service.call("olga", remove()).reply.unwrap();
+    let delete =
+        v1::ScheduleKeyDeletionRequest { key_id: key_id.clone(), pending_window_in_days: None };
+    let operator = service.caller("olga");
+    let late = service.decide(&operator, &register("uma").try_into().unwrap());
+    service.call("ada", delete.clone()).reply.unwrap();
+    assert!(matches!(service.store.commit(late.body, service.now_ms), Outcome::Conflict { .. }));
+    assert_refused(service.call("olga", register("uma")), "key cancel-deletion alias/aws/s3");
+
+    service.call("ada", v1::CancelKeyDeletionRequest { key_id }).reply.unwrap();
+    let administrator = service.caller("ada");
+    let late = service.decide(&administrator, &delete.try_into().unwrap());
+    service.call("olga", register("uma")).reply.unwrap();
+    assert!(matches!(service.store.commit(late.body, service.now_ms), Outcome::Conflict { .. }));
+}
+
+#[test]
 fn mistakes_are_named() {
     let mut service = at_level(6);
     assert_refused(service.call("olga", register("umma")), "umma");
