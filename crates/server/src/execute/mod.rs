@@ -10,5 +10,6 @@ mod follow_up;
 mod outcome;
 pub(crate) mod principal_queues;
 pub(crate) mod rate_limit;
+pub(crate) mod refresh;
 pub(crate) mod request;
 pub(crate) mod system_events;

@@ -112,6 +112,8 @@ pub(crate) struct Node {
     pub(crate) tasks: Tasks,
     pub(crate) links: LinkTable,
     pub(crate) status_cache: StatusCache,
+    /// The start of the newest shared read barrier, and whether the barrier has succeeded.
+    pub(crate) last_refresh: tokio::sync::Mutex<Option<(Instant, bool)>>,
     pub(crate) last_failure: LastFailure,
     /// The request rate limit for each principal.
     pub(crate) throttle: Throttle,
@@ -200,6 +202,7 @@ impl Node {
             stranger_throttle: Throttle::for_strangers(),
             membership: MembershipState::default(),
             status_cache: StatusCache::default(),
+            last_refresh: tokio::sync::Mutex::default(),
             last_failure: LastFailure::default(),
             started: Instant::now(),
             is_seal_approved: AtomicBool::new(false),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_api::{ExecutedRequest, KeyService};
@@ -10,20 +10,15 @@ use conclave_crypto::Secret;
 use conclave_kms::{
     AccessKeyId, Action, Caller, DecideError, Request, RequestContext, find_access_key,
 };
-use tokio::sync::Mutex;
 
 use crate::certificates::inventory::flush_uses;
 use crate::certificates::revoke::revoke_certificate;
-use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::decide::{look_up, look_up_now};
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::rate_limit::check_rate;
+use crate::execute::refresh::refresh_records;
 use crate::execute::request::execute_request;
 use crate::node::Node;
-
-/// The shortest time between two read barriers for failed signatures. A barrier costs a Raft
-/// round, and strangers can cause barriers.
-const BARRIER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The messages of open batches. A principal gets as much memory as for its single requests.
 static BATCH_KIB: PrincipalQueues = PrincipalQueues::new("KiB of batches", 65_536, 0);
@@ -33,13 +28,11 @@ static BATCH_ITEMS: PrincipalQueues = PrincipalQueues::new("places for batch ite
 
 pub(crate) struct NodeService {
     node: Arc<Node>,
-    /// The start of the newest read barrier, and whether the barrier has succeeded.
-    last_barrier: Mutex<Option<(Instant, bool)>>,
 }
 
 impl NodeService {
     pub(crate) fn new(node: &Arc<Node>) -> Arc<Self> {
-        Arc::new(Self { node: Arc::clone(node), last_barrier: Mutex::default() })
+        Arc::new(Self { node: Arc::clone(node) })
     }
 }
 
@@ -92,24 +85,8 @@ impl KeyService for NodeService {
         look_up(&*self.node.require_hosted()?, |ctx| find_access_key(ctx, id))
     }
 
-    /// All waiting requests share a read barrier.
     async fn refresh_records(&self) -> Result<(), RequestError> {
-        let hosted = self.node.require_hosted()?;
-        let arrived = Instant::now();
-        let mut last = self.last_barrier.lock().await;
-        match *last {
-            Some((began, true)) if began >= arrived => return Ok(()),
-            _ => drop(self.node.require_quorum()?),
-        }
-        if let Some((began, _)) = *last {
-            tokio::time::sleep_until((began + BARRIER_INTERVAL).into()).await;
-        }
-        // Note the start first, because a client can cancel its request during the barrier.
-        let began = Instant::now();
-        *last = Some((began, false));
-        read_barrier(&hosted, began + COMMIT_TIMEOUT).await?;
-        *last = Some((began, true));
-        Ok(())
+        refresh_records(&self.node).await
     }
 
     fn look_up<T>(
