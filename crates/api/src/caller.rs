@@ -20,6 +20,11 @@ pub struct CallMeta {
 }
 
 impl CallMeta {
+    /// For a call whose headers are not read.
+    pub fn unknown() -> Self {
+        Self { request_id: RequestId::random(), age: Duration::ZERO, user_agent: None }
+    }
+
     /// The request id, if this attempt is a retry.
     pub fn retry_of(&self) -> Option<RequestId> {
         (!self.age.is_zero()).then(|| self.request_id.clone())

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use conclave_crypto::Secret;
+use conclave_kms::RequestContext;
 use conclave_kms::identity::{
     AssumeRole, RoleQuota, Session, SessionTerms, TokenError, VerifiedToken, find_session,
-    read_issuers,
+    find_session_end, read_issuers,
 };
 use conclave_proto::v1::AssumeRoleWithWebIdentityRequest;
-use conclave_transport::AnonymousConnection;
+use conclave_transport::{AnonymousConnection, refused_quota_name};
 
 use crate::caller::{CallMeta, named_caller};
 use crate::error::{ErrorKind, RequestError};
@@ -74,30 +75,51 @@ impl AdmittedToken {
     }
 }
 
+/// A genuine and unexpired session.
+#[derive(Clone, Debug)]
+pub(crate) struct VerifiedSession {
+    pub(crate) session: Arc<Session>,
+    /// By possibly stale records, so this decides only whose limits apply.
+    pub(crate) seems_ended: bool,
+}
+
+impl VerifiedSession {
+    /// The name for rate limits and queues. An ended session must not spend those of its subject.
+    pub(crate) fn quota_name(&self) -> String {
+        let name = self.session.quota_name();
+        if self.seems_ended { refused_quota_name(&name) } else { name }
+    }
+}
+
 /// The unexpired session in `token`, if `has_secret` accepts the caller's proof of the secret.
 pub(crate) async fn verify_session(
     service: &impl KeyService,
     token: &str,
     has_secret: impl Fn(&Session, &Secret) -> bool,
-) -> Result<Arc<Session>, RequestError> {
-    let find = || service.look_up(|ctx| find_session(ctx, token)).map_err(hide_reason);
+) -> Result<VerifiedSession, RequestError> {
+    let lookup = |ctx: &mut RequestContext<'_>| {
+        let Some((session, secret)) = find_session(ctx, token)? else { return Ok(None) };
+        let seems_ended = find_session_end(ctx, &session)?.is_some();
+        Ok(Some((VerifiedSession { session: Arc::new(session), seems_ended }, secret)))
+    };
+    let find = || service.look_up(lookup).map_err(hide_reason);
     let mut found = find()?;
     if found.is_none() {
         // The session key may be newer than this node's records.
         service.refresh_records().await.map_err(hide_reason)?;
         found = find()?;
     }
-    let Some((session, _)) = found.filter(|(session, secret)| has_secret(session, secret)) else {
+    let Some((verified, _)) = found.filter(|(it, secret)| has_secret(&it.session, secret)) else {
         return Err(unrecognized(
             "The temporary credentials are incomplete or wrong, belong to another domain, or are \
              older than a recovery or than their issuer; get new credentials",
         ));
     };
-    if session.is_expired(service.now_ms().map_err(hide_reason)?) {
+    if verified.session.is_expired(service.now_ms().map_err(hide_reason)?) {
         let message = "The security token included in the request is expired; get new credentials";
         return Err(RequestError::named(ErrorKind::Unauthenticated, EXPIRED, message));
     }
-    Ok(Arc::new(session))
+    Ok(verified)
 }
 
 pub(crate) fn unrecognized(message: &str) -> RequestError {

@@ -93,7 +93,10 @@ pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;
 pub use engine::context::{Caller, RequestContext};
-pub use engine::decide::{Decision, decide, decide_blocking, find_access_key, is_authorized};
+pub use engine::decide::{
+    Decision, decide, decide_blocking, find_access_key, is_authorized, is_principal_removed,
+    may_refuse_credential,
+};
 pub use engine::plan::{DecideError, Plan};
 pub use engine::reads::{ALIASES_MAX, GRANTS_MAX, migrated_grant_suffix};
 pub use engine::replay::replay;

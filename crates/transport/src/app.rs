@@ -56,10 +56,11 @@ pub trait App: Send + Sync + 'static {
         std::future::pending()
     }
 
-    /// Whether the peer's certificate is revoked. Called after the handshake, and then once a
-    /// second. A revocation closes the connection gracefully. A later connection is served, so that
-    /// the routes can give the reason, but does not count towards the quotas of the peer's name.
-    fn is_revoked(&self, _peer: &Identity) -> bool {
+    /// Whether the peer's certificate fails to prove its name, for example after a revocation. Called
+    /// after the handshake, and then once a second. A new refusal closes the connection gracefully.
+    /// A later connection is served, so that the routes can give the reason, but does not count
+    /// towards the quotas of the peer's name. If the refusal ends, the peer is asked to reconnect.
+    fn is_refused(&self, _peer: &Identity) -> bool {
         false
     }
 

@@ -41,8 +41,8 @@ pub struct Connection {
     pub identity: Arc<Identity>,
     /// The source address.
     pub remote: RemoteAddress,
-    /// Whether the certificate was revoked at the start of the connection.
-    pub(crate) was_revoked: bool,
+    /// Whether the certificate was refused at the start of the connection.
+    pub(crate) was_refused: bool,
     pub(crate) delay_check: DelayCheck,
 }
 
@@ -86,10 +86,14 @@ impl AnonymousConnection {
     }
 }
 
-/// The holder of a revoked certificate must not use up the quotas of the name's rightful owner.
-pub(crate) fn quota_name(peer: &Identity, is_revoked: bool) -> Cow<'_, str> {
-    match is_revoked {
-        true => format!("revoked/{}", peer.name()).into(),
+/// The name whose quotas a refused credential uses, in place of those of `name`'s rightful owner.
+pub fn refused_quota_name(name: &str) -> String {
+    format!("refused/{name}")
+}
+
+pub(crate) fn quota_name(peer: &Identity, is_refused: bool) -> Cow<'_, str> {
+    match is_refused {
+        true => refused_quota_name(peer.name()).into(),
         false => peer.name().into(),
     }
 }
@@ -97,7 +101,7 @@ pub(crate) fn quota_name(peer: &Identity, is_revoked: bool) -> Cow<'_, str> {
 impl Connection {
     /// The name whose quotas and rate limits the requests of this connection use.
     pub fn quota_name(&self) -> Cow<'_, str> {
-        quota_name(&self.identity, self.was_revoked)
+        quota_name(&self.identity, self.was_refused)
     }
 
     /// Whether a request was held back in the network. The handler must refuse such a request: the

@@ -71,6 +71,9 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the peer's certificate is checked again. A TLS reload triggers a check too.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The least age at which a wrongly refused peer is asked to reconnect. Clients do not retry on a
+/// connection that closes before its first response.
+const RECONNECT_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) struct ConnectionTask<A> {
     pub(crate) profile: Profile,
@@ -93,19 +96,19 @@ impl<A: App> ConnectionTask<A> {
         wait_while_isolated().await;
         let Some(stream) = self.handshake(stream).await else { return };
         let (chain, identity) = self.peer_certificate(&stream).unzip();
-        let was_revoked = identity.as_ref().is_some_and(|peer| self.app.is_revoked(peer));
+        let was_refused = identity.as_ref().is_some_and(|peer| self.app.is_refused(peer));
         let is_accepted = match &identity {
             Some(peer) if peer.node().is_some() => {
-                permit.accept(&quota_name(peer, was_revoked), CONNECTIONS_PER_NODE_MAX)
+                permit.accept(&quota_name(peer, was_refused), CONNECTIONS_PER_NODE_MAX)
             }
-            Some(peer) => permit.accept(&quota_name(peer, was_revoked), permits.quota.per_client()),
+            Some(peer) => permit.accept(&quota_name(peer, was_refused), permits.quota.per_client()),
             None => self.profile.is_anonymous && permit.accept("", permits.quota.strangers()),
         };
         self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
         if is_accepted {
             let evicted = permit.evicted();
             tokio::select! {
-                () = self.serve(stream, chain, identity, was_revoked, &mut permit) => {}
+                () = self.serve(stream, chain, identity, was_refused, &mut permit) => {}
                 () = evicted => {
                     self.counters.rejected.fetch_add(1, Ordering::Relaxed);
                 }
@@ -167,7 +170,7 @@ impl<A: App> ConnectionTask<A> {
         mut stream: TlsStream<TcpStream>,
         chain: Option<Vec<CertificateDer<'static>>>,
         identity: Option<Arc<Identity>>,
-        was_revoked: bool,
+        was_refused: bool,
         permit: &mut ConnectionPermit,
     ) {
         let remote = self.remote;
@@ -209,10 +212,18 @@ impl<A: App> ConnectionTask<A> {
         // connection must then close, because a proven connection is never evicted and would keep
         // its permit.
         let app = Arc::clone(&self.app);
-        let unrevoked = identity.clone().filter(|_| !was_revoked);
+        let accepted = identity.clone().filter(|_| !was_refused);
         let is_outdated = || {
             proven.as_ref().is_some_and(|proof| !app.accepts(proof))
-                || unrevoked.as_ref().is_some_and(|peer| app.is_revoked(peer))
+                || accepted.as_ref().is_some_and(|peer| app.is_refused(peer))
+        };
+        // The application may only have lacked the record of a new certificate.
+        let refused = identity.clone().filter(|_| was_refused);
+        let opened = Instant::now();
+        let is_accepted_by_now = || {
+            refused
+                .as_ref()
+                .is_some_and(|peer| opened.elapsed() > RECONNECT_AFTER && !app.is_refused(peer))
         };
         let tracker = DeadlineTracker::new(self.profile.timeouts, is_http_2);
         let stream = IsolatableStream::new(stream, false);
@@ -223,7 +234,7 @@ impl<A: App> ConnectionTask<A> {
         let (authenticated, mut names) = mpsc::channel(1);
         let is_node = identity.as_ref().is_some_and(|peer| peer.node().is_some());
         let builder = self.http_builder(is_http_2, is_node && proven.is_none());
-        let name = identity.as_ref().map_or("".into(), |peer| quota_name(peer, was_revoked));
+        let name = identity.as_ref().map_or("".into(), |peer| quota_name(peer, was_refused));
         let share = watch::Sender::new(self.profile.has_fair_shares.then(|| FairShare::of(&name)));
         let delay_check = DelayCheck { clock, late: Arc::clone(&late) };
         let service = ConnectionService {
@@ -231,7 +242,7 @@ impl<A: App> ConnectionTask<A> {
             is_http_2,
             remote_end: match identity {
                 Some(identity) => {
-                    RemoteEnd::Certified(Connection { identity, remote, was_revoked, delay_check })
+                    RemoteEnd::Certified(Connection { identity, remote, was_refused, delay_check })
                 }
                 None => {
                     RemoteEnd::Anonymous(AnonymousConnection { remote, authenticated, delay_check })
@@ -303,6 +314,9 @@ impl<A: App> ConnectionTask<A> {
                         Some(since) if since.elapsed() > DRAIN_TIMEOUT => return,
                         Some(_) => false,
                         None => {
+                            if is_accepted_by_now() {
+                                go_away.notify_one();
+                            }
                             is_outdated()
                                 || self.is_certificate_outdated(chain.as_deref(), &mut checked)
                         }

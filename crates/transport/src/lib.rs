@@ -27,7 +27,7 @@ mod write_coalescer;
 
 pub use app::App;
 pub use certificates::{ActiveTls, Certificates, NodeTlsError, TlsLoadError};
-pub use connection::{AnonymousConnection, Connection, RemoteAddress};
+pub use connection::{AnonymousConnection, Connection, RemoteAddress, refused_quota_name};
 pub use counters::ListenerCounters;
 pub use descriptors::reserve_descriptors;
 pub use dialer::{CallError, OptionalInterceptor, call, connect_tls, lazy_channel};

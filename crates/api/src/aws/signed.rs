@@ -13,7 +13,6 @@ use axum::{Extension, Router};
 use conclave_aws::sigv4::Signature;
 use conclave_aws::{AwsError, Exchange, sts};
 use conclave_kms::AccessKeyId;
-use conclave_kms::identity::Session;
 use conclave_proto::v1::AwsRequest;
 use conclave_transport::AnonymousConnection;
 
@@ -23,12 +22,12 @@ use crate::caller::{CallMeta, session_caller};
 use crate::recovery_time::{OldGroup, check_recovery_time, with_recovery_time};
 use crate::service::KeyService;
 use crate::signer::VerifiedSigner;
-use crate::web_identity::verify_session;
+use crate::web_identity::{VerifiedSession, verify_session};
 
 /// The credential behind a valid signature.
 enum Credential {
     AccessKey(VerifiedSigner),
-    Session(Arc<Session>),
+    Session(VerifiedSession),
 }
 
 /// The routes of the SigV4 listener.
@@ -69,7 +68,9 @@ async fn handle_request<S: KeyService>(
         Credential::AccessKey(key) => key.principal.clone(),
         Credential::Session(session) => session.quota_name(),
     };
-    connection.mark_authenticated(&quota_name);
+    if !matches!(&signer, Credential::Session(session) if session.seems_ended) {
+        connection.mark_authenticated(&quota_name);
+    }
     let recovery_ms = service.recovery_ms();
     if let Err(error) = check_recovery_time(&head.headers, recovery_ms) {
         return with_recovery_time(respond(&exchange, Err(error)), Some(OldGroup), recovery_ms);
@@ -79,7 +80,7 @@ async fn handle_request<S: KeyService>(
         let meta = CallMeta::of_sdk(&exchange, &request)?;
         let caller = match signer {
             Credential::AccessKey(key) => key.into_caller(connection.remote, &meta),
-            Credential::Session(session) => session_caller(session, connection.remote, &meta),
+            Credential::Session(it) => session_caller(it.session, connection.remote, &meta),
         };
         execute_aws_request(&*service, &caller, &meta, request).await
     };

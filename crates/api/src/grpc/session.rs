@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use conclave_kms::Caller;
-use conclave_kms::identity::{Session, find_session_end};
+use conclave_kms::identity::find_session_end;
+use conclave_kms::{Caller, Refusal};
 use conclave_transport::AnonymousConnection;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -12,12 +12,12 @@ use super::metadata::{client_of, delayed};
 use crate::caller::{CallMeta, caller_of, session_caller};
 use crate::error::{ErrorKind, RequestError};
 use crate::service::KeyService;
-use crate::web_identity::{unrecognized, verify_session};
+use crate::web_identity::{VerifiedSession, unrecognized, verify_session};
 
 /// A call with genuine and unexpired credentials. The listener adds the value to the request.
 #[derive(Clone, Debug)]
 pub struct SessionCall {
-    session: Arc<Session>,
+    verified: VerifiedSession,
     connection: AnonymousConnection,
 }
 
@@ -40,23 +40,37 @@ impl SessionCall {
         if verified.as_ref().is_err_and(|error| error.kind == ErrorKind::Unauthenticated) {
             service.count_unauthenticated();
         }
-        let call = Self { session: verified?, connection };
+        let call = Self { verified: verified?, connection };
         let name = call.quota_name();
-        call.connection.mark_authenticated(&name);
+        if !call.seems_ended() {
+            call.connection.mark_authenticated(&name);
+        }
         service.admit(&name)?;
         Ok(call)
     }
 
-    /// See [`Session::quota_name`].
+    /// The name whose rate limit and queues the call uses.
     pub fn quota_name(&self) -> String {
-        self.session.quota_name()
+        self.verified.quota_name()
     }
 
-    /// Refuses a session that has ended, for a call without a decision and so without guards.
-    pub async fn require_live(&self, service: &impl KeyService) -> Result<(), RequestError> {
+    /// Whether the session had ended at the admission, by possibly stale records.
+    pub fn seems_ended(&self) -> bool {
+        self.verified.seems_ended
+    }
+
+    /// The refusal for a session that has ended, for a call without a decision and so without guards.
+    pub async fn find_end(
+        &self,
+        service: &impl KeyService,
+    ) -> Result<Option<Refusal>, RequestError> {
         service.refresh_records().await?;
-        let ended = service.look_up(|ctx| find_session_end(ctx, &self.session))?;
-        ended.map_or(Ok(()), |refusal| Err(refusal.into()))
+        service.look_up(|ctx| find_session_end(ctx, &self.verified.session))
+    }
+
+    /// Describes the caller for decisions and audit entries.
+    pub fn caller(&self, meta: &CallMeta) -> Caller {
+        session_caller(Arc::clone(&self.verified.session), self.connection.remote, meta)
     }
 }
 
@@ -69,7 +83,7 @@ pub fn client_caller<T>(
     match request.extensions().get::<SessionCall>() {
         None => Ok(caller_of(&client_of(request)?, meta)),
         Some(call) if call.connection.close_if_delayed(request.metadata()) => Err(delayed()),
-        Some(call) => Ok(session_caller(Arc::clone(&call.session), call.connection.remote, meta)),
+        Some(call) => Ok(call.caller(meta)),
     }
 }
 

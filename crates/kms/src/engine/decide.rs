@@ -24,6 +24,8 @@ use super::response::Response;
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
 use crate::model::access_key::AccessKeyId;
 use crate::model::action::Action;
+use crate::model::refusal::Refusal;
+use crate::model::refusal::certificate::CertificateRefusal;
 
 /// The result of [`decide`].
 #[derive(Debug)]
@@ -69,7 +71,38 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
         Err(Abort::NeedsComputation(computation)) => return Ok(Decision::Compute(computation)),
         Err(Abort::NeedsAnswer(question)) => return Ok(Decision::AskLink(question)),
     };
-    txn.finish(request.fingerprint(), reply).map(Decision::Plan)
+    let refuses_credential = match &reply {
+        Ok(_) => false,
+        Err(refusal) => lacks_credential(&txn, request, refusal)?,
+    };
+    let plan = txn.finish(request.fingerprint(), reply)?;
+    Ok(Decision::Plan(Plan { refuses_credential, ..plan }))
+}
+
+/// Predicts [`Plan::refuses_credential`] from the node's own records, without the work of the
+/// request. Only the enrolment itself judges a token.
+///
+/// # Errors
+/// [`DecideError`] if a record cannot be read.
+pub fn may_refuse_credential(
+    ctx: &mut RequestContext<'_>,
+    request: &Request,
+) -> Result<bool, DecideError> {
+    let txn = &mut TxnBuilder::new(ctx);
+    match identify(txn, request) {
+        Err(Abort::Failed(error)) => Err(error),
+        Err(Abort::Refused(refusal)) => lacks_credential(txn, request, &refusal),
+        _ if request.action() == Action::EnrolClient => Ok(true),
+        _ => txn.reads.unguarded_is_removed(&txn.caller.principal),
+    }
+}
+
+/// Whether a principal of this name was removed, by the node's own records. A removal is final.
+///
+/// # Errors
+/// [`DecideError`] if the principal's record cannot be read.
+pub fn is_principal_removed(ctx: &mut RequestContext<'_>, name: &str) -> Result<bool, DecideError> {
+    TxnBuilder::new(ctx).reads.unguarded_is_removed(name)
 }
 
 /// Checks the caller's roles against the node's own records, for example before the server
@@ -99,6 +132,20 @@ pub fn find_access_key(
         return Ok(None);
     };
     Ok(owner.access_key(id).map(|key| (owner.name.clone(), Secret::copy_from(key.secret.expose()))))
+}
+
+/// Whether `refusal` goes to a caller without a valid credential. A token that does not enrol proves
+/// nothing, whatever the cause. The certificate of a name that has never been a principal is valid.
+fn lacks_credential(
+    txn: &TxnBuilder<'_>,
+    request: &Request,
+    refusal: &Refusal,
+) -> Result<bool, DecideError> {
+    let has_token =
+        request.action() == Action::EnrolClient && *refusal != CertificateRefusal::NotToken.into();
+    Ok(has_token
+        || refusal.is_of_credential()
+        || txn.reads.unguarded_is_removed(&txn.caller.principal)?)
 }
 
 fn admit_and_perform(

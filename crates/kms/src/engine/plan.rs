@@ -24,6 +24,10 @@ pub struct Plan {
     /// Send the reply only after the body has committed. If the store reports that an earlier
     /// attempt of the request has committed, send the result of [`replay`](crate::replay) instead.
     pub reply: Result<Response, Refusal>,
+    /// Whether the reply refuses a caller who has no valid credential. Such a caller can repeat the
+    /// request at will, so the server may count the refusal instead of committing the body. The
+    /// guards then prove nothing, and the view must be current.
+    pub refuses_credential: bool,
 }
 
 /// An internal error during a decision. The server logs the details and reports only an internal

@@ -420,7 +420,7 @@ impl<'a> TxnBuilder<'a> {
             ..TxnBody::new(self.now_ms, encrypted)
         });
         body.validate()?;
-        Ok(Plan { body, reply: reply.map(|(response, _)| response) })
+        Ok(Plan { body, reply: reply.map(|(response, _)| response), refuses_credential: false })
     }
 
     fn audit_entry(&mut self, refusal: Option<&Refusal>) -> audit::Entry {

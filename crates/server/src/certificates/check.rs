@@ -2,21 +2,26 @@
 //! the certificate itself, with a guard.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
-use conclave_kms::Refusal;
 use conclave_kms::certificates::{CertificateRefusal, CertificateStatus};
-use conclave_pki::Identity;
+use conclave_kms::{Caller, Refusal, is_principal_removed};
+use conclave_pki::{Identity, IdentityKind};
 use conclave_transport::{Connection, RemoteAddress};
+use tokio::time::timeout;
 
-use crate::execute::commit::read_barrier;
+use crate::execute::decide::look_up;
+use crate::execute::refresh::refresh_records;
 use crate::node::Node;
+use crate::node::refusal_log::RefusedCall;
 
 /// How long a call may wait for the record of a new certificate. Status calls have short timeouts.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Requires a certificate that proves its name. `listener` is for the audit entry of a refusal.
+/// Requires a certificate that proves its name, and whose principal was not removed. `listener` is
+/// for the audit entry of a refusal.
 ///
 /// # Errors
 /// *Unavailable* if this node lacks the record of an issuance, and cannot tell whether the domain
@@ -38,16 +43,18 @@ pub(crate) async fn require_good(
     }
 }
 
-/// Requires only a certificate that is not revoked, for a caller with a stronger proof.
+/// Requires only that neither the certificate is revoked nor its principal removed, for a caller
+/// with a stronger proof, or in the middle of a stream.
 pub(super) fn require_unrevoked(
     node: &Node,
     connection: &Connection,
     listener: &'static str,
 ) -> Result<(), RequestError> {
-    match local_status(node, &connection.identity)? {
-        CertificateStatus::Revoked => judge(node, connection, listener, CertificateStatus::Revoked),
-        _ => Ok(()),
-    }
+    let status = match local_status(node, &connection.identity)? {
+        CertificateStatus::Revoked => CertificateStatus::Revoked,
+        _ => CertificateStatus::Good,
+    };
+    judge(node, connection, listener, status)
 }
 
 /// The status by this node's records. A node without records has recorded no issuance.
@@ -64,12 +71,26 @@ pub(crate) fn local_status(
     }))
 }
 
+/// Whether this node's records refuse the certificate of a client. The answer may be stale.
+pub(crate) fn is_refused_client(node: &Node, certificate: &Identity) -> bool {
+    certificate.principal().is_some()
+        && (local_status(node, certificate).is_ok_and(|status| status != CertificateStatus::Good)
+            || is_of_removed_principal(node, certificate))
+}
+
 /// Whether this node now has all records that were acknowledged before the call.
 pub(super) async fn catch_up(node: &Node) -> bool {
-    let Some(hosted) = node.hosted().filter(|it| it.is_open() && it.replica.has_quorum()) else {
+    node.hosted().is_some_and(|it| it.is_open() && it.replica.has_quorum())
+        && matches!(timeout(CATCH_UP_TIMEOUT, refresh_records(node)).await, Ok(Ok(())))
+}
+
+/// Only an open node can read the principals. A node that cannot must still give its status to the
+/// operators.
+fn is_of_removed_principal(node: &Node, certificate: &Identity) -> bool {
+    let Some(hosted) = node.hosted().filter(|_| certificate.principal().is_some()) else {
         return false;
     };
-    read_barrier(&hosted, Instant::now() + CATCH_UP_TIMEOUT).await.is_ok()
+    look_up(&hosted, |ctx| is_principal_removed(ctx, certificate.name())).unwrap_or(false)
 }
 
 fn judge(
@@ -78,10 +99,15 @@ fn judge(
     listener: &'static str,
     status: CertificateStatus,
 ) -> Result<(), RequestError> {
-    status.require_good(identity).map_err(|reason| {
-        node.certificate_log.note_refusal(identity, reason.clone(), listener, *remote);
-        Refusal::from(reason).into()
-    })
+    let reason = match status.require_good(identity) {
+        Err(reason) => reason,
+        Ok(()) if is_of_removed_principal(node, identity) => {
+            CertificateRefusal::PrincipalRemoved { name: identity.name().to_owned() }
+        }
+        Ok(()) => return Ok(()),
+    };
+    note_refusal(node, Arc::clone(identity), reason.clone(), listener, *remote);
+    Err(Refusal::from(reason).into())
 }
 
 /// Notes a handshake that has failed because `certificate` has expired.
@@ -91,7 +117,30 @@ pub(crate) fn note_expired(
     listener: &'static str,
     remote: RemoteAddress,
 ) {
-    let serial = certificate.serial().to_owned();
-    let reason = CertificateRefusal::Expired { serial };
-    node.certificate_log.note_refusal(&Arc::new(certificate), reason, listener, remote);
+    let reason = CertificateRefusal::Expired { serial: certificate.serial().to_owned() };
+    note_refusal(node, Arc::new(certificate), reason, listener, remote);
+}
+
+fn note_refusal(
+    node: &Node,
+    certificate: Arc<Identity>,
+    reason: CertificateRefusal,
+    listener: &'static str,
+    remote: RemoteAddress,
+) {
+    let mut caller = Caller {
+        certificate_serial: certificate.serial().to_owned(),
+        source_address: remote.to_string(),
+        proxy_address: remote.proxy,
+        ..Caller::node(certificate.name())
+    };
+    if certificate.kind() == IdentityKind::Client {
+        certificate.name().clone_into(&mut caller.principal);
+    }
+    caller.certificate = Some(certificate);
+    // The handshake ends before the signature, so a copy of an expired certificate is enough.
+    let is_key_proved = !matches!(reason, CertificateRefusal::Expired { .. });
+    let call = RefusedCall { caller, reason: reason.into(), listener, is_key_proved };
+    node.certificate_log.refusals.fetch_add(1, Ordering::Relaxed);
+    node.refusal_log.count(call, Instant::now());
 }

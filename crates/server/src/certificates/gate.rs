@@ -1,5 +1,6 @@
-//! Keeps revoked and unrecorded certificates and enrolment tokens from the routes of the API
-//! listener that make no KMS decision, such as status, metrics, health and the operators' services.
+//! Keeps revoked and unrecorded certificates, enrolment tokens and removed principals from the
+//! routes of the API listener that make no KMS decision, such as status, metrics, health and the
+//! operators' services.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub(crate) async fn admit_call(
     Ok(())
 }
 
-/// Ends a gRPC stream with an error once the caller's certificate is revoked.
+/// Ends a gRPC stream with an error once the caller is revoked or removed.
 pub(crate) fn guard_stream(
     node: Arc<Node>,
     connection: Connection,
@@ -64,7 +65,7 @@ struct GuardedBody {
 }
 
 impl GuardedBody {
-    /// The trailers that end the stream, if the certificate is revoked by now.
+    /// The trailers that end the stream, if the caller is revoked or removed by now.
     fn refusal(&mut self) -> Option<Frame<Bytes>> {
         let error = require_unrevoked(&self.node, &self.connection, LISTENER).err()?;
         self.body = Body::empty();

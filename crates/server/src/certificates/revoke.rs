@@ -17,8 +17,9 @@ use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::inventory::flush_uses;
-use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier, wait_applied};
+use crate::execute::commit::wait_applied;
 use crate::execute::decide::would_succeed;
+use crate::execute::refresh::refresh_records;
 use crate::execute::request::execute_request;
 use crate::execute::system_events::{SystemEvent, record_event};
 use crate::hosted::HostedDomain;
@@ -46,7 +47,7 @@ pub(crate) async fn revoke_certificate(
         flush_uses(node).await;
     }
     if message.kind == "node" && hosted.is_open() {
-        read_barrier(&hosted, Instant::now() + COMMIT_TIMEOUT).await?;
+        refresh_records(node).await?;
         if would_succeed(&hosted, caller, &request)? {
             refuse_certificate_in_use(node, &hosted, caller, message).await?;
         }

@@ -44,6 +44,19 @@ pub(super) fn is_authorized(hosted: &HostedDomain, caller: &Caller, request: &Re
     matches!(authorized, Some(Ok(true)))
 }
 
+/// Whether the locally applied records may refuse the caller's credential.
+pub(super) fn may_refuse_credential(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    request: &Request,
+) -> bool {
+    let now_ms = hosted.replica.now_ms().unwrap_or_default();
+    let predicted = with_context(hosted, caller, now_ms, |_, ctx| {
+        conclave_kms::may_refuse_credential(ctx, request)
+    });
+    matches!(predicted, Some(Ok(true)))
+}
+
 /// Builds the request for a scheduled action, from the locally applied records. `passed_ms` is a
 /// time (milliseconds since 1970) that the clocks of a majority of the voters have passed.
 pub(crate) fn scheduled_request(

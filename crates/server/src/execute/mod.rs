@@ -11,5 +11,6 @@ mod outcome;
 pub(crate) mod principal_queues;
 pub(crate) mod rate_limit;
 pub(crate) mod refresh;
+mod refused_credential;
 pub(crate) mod request;
 pub(crate) mod system_events;

@@ -6,6 +6,7 @@
 //! 3. Commit the transaction (`commit.rs`). If a record has changed since the decision, decide
 //!    again.
 //! 4. Respond only after the commit, even for a denial. So each decision has an audit entry.
+//!    The exception is a credential that is refused again and again (`refused_credential.rs`).
 //!
 //! A few requests about multi-region keys need a dry run in a linked domain before step 3, and wait
 //! for that domain before step 4 (`follow_up.rs`).
@@ -28,9 +29,12 @@ use crate::execute::commit::{
     COMMIT_TIMEOUT, Committed, NextStep, Sender, commit_decision, read_barrier,
 };
 use crate::execute::compute_pool::prepare_in_pool;
-use crate::execute::decide::{decide_request, is_authorized, replay_first_response};
+use crate::execute::decide::{
+    decide_request, is_authorized, may_refuse_credential, replay_first_response,
+};
 use crate::execute::follow_up::follow_up;
 use crate::execute::outcome::{CommittedRequest, ReplyScope};
+use crate::execute::refused_credential::refuse_repetition;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::counters::RequestCounters;
@@ -44,6 +48,17 @@ enum Progress {
     Committed(CommittedRequest),
     /// Nothing is committed. The request needs the answer of a linked domain first.
     AskLink(Box<LinkQuestion>),
+    /// Nothing is committed. This node's records refuse the caller's credential.
+    RefusedCredential,
+}
+
+/// What a commit does beyond the ordinary.
+#[derive(Clone, Copy)]
+struct CommitOptions<'a> {
+    /// A successful request also changes Raft's voters to these Raft ids.
+    voters: Option<&'a [u64]>,
+    /// Whether a decision that refuses the credential is committed too.
+    commits_refused_credential: bool,
 }
 
 /// Executes a request of a client. `age` is the time since the client's first attempt.
@@ -68,6 +83,12 @@ async fn admit_and_commit(
 ) -> Result<ExecutedRequest, RequestError> {
     let hosted = node.require_quorum()?;
     let _request_guard = node.gate.enter()?;
+    let mut options = CommitOptions { voters: None, commits_refused_credential: false };
+    // A costly request would take a turn of the name's owner, or a read barrier, before its decision.
+    if request.is_costly() && may_refuse_credential(&hosted, caller, &request) {
+        Box::pin(refuse_repetition(node, &hosted, caller, &request)).await?;
+        options.commits_refused_credential = true;
+    }
     // A new key pair depends on no record, so generate the pair once, before the first decision.
     // The work is expensive, so skip it for a caller whom the decision is going to deny.
     let request = if request.is_slow() && is_authorized(&hosted, caller, &request) {
@@ -79,13 +100,19 @@ async fn admit_and_commit(
     let outcome = loop {
         let question = tokio::select! {
             biased;
-            progress = advance_request(&hosted, counters, caller, age, &request, None) => {
+            progress = advance_request(&hosted, counters, caller, age, &request, options) => {
                 match progress? {
                     Progress::Committed(CommittedRequest {
                         reply: Ok(Response::ManagedKeyCreated), ..
                     }) => continue,
                     Progress::Committed(outcome) => break outcome,
                     Progress::AskLink(question) => question,
+                    Progress::RefusedCredential => {
+                        // Boxed to keep the future of each request small.
+                        Box::pin(refuse_repetition(node, &hosted, caller, &request)).await?;
+                        options.commits_refused_credential = true;
+                        continue;
+                    }
                 }
             }
             () = hosted.replica.quorum_lost(), if hosted.is_open() => {
@@ -117,9 +144,13 @@ pub(crate) async fn commit_request(
     request: &Request,
     voters: Option<&[u64]>,
 ) -> Result<CommittedRequest, RequestError> {
-    match advance_request(hosted, counters, caller, age, request, voters).await? {
+    // The listener has kept refused credentials away.
+    let options = CommitOptions { voters, commits_refused_credential: true };
+    match advance_request(hosted, counters, caller, age, request, options).await? {
         Progress::Committed(outcome) => Ok(outcome),
-        Progress::AskLink(_) => Err(internal("only a client's request can ask a linked domain")),
+        Progress::AskLink(_) | Progress::RefusedCredential => {
+            Err(internal("only a client's request can end without a commit"))
+        }
     }
 }
 
@@ -130,14 +161,14 @@ async fn advance_request(
     caller: &Caller,
     age: Duration,
     request: &Request,
-    voters: Option<&[u64]>,
+    options: CommitOptions<'_>,
 ) -> Result<Progress, RequestError> {
-    let outcome = decide_and_commit(hosted, counters, caller, age, request, voters).await;
+    let outcome = decide_and_commit(hosted, counters, caller, age, request, options).await;
     let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
     match &outcome {
         Ok(Progress::Committed(done)) if done.reply.is_ok() => count(&counters.committed),
         Ok(Progress::Committed(_)) => count(&counters.refused),
-        Ok(Progress::AskLink(_)) => return outcome,
+        Ok(Progress::AskLink(_) | Progress::RefusedCredential) => return outcome,
         Err(_) => count(&counters.unavailable),
     };
     if outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::OutcomeUnknown) {
@@ -152,7 +183,7 @@ async fn decide_and_commit(
     caller: &Caller,
     age: Duration,
     request: &Request,
-    voters: Option<&[u64]>,
+    CommitOptions { voters, commits_refused_credential }: CommitOptions<'_>,
 ) -> Result<Progress, RequestError> {
     let deadline = Instant::now() + voters.map_or(COMMIT_TIMEOUT, |_| VOTER_CHANGE_TIMEOUT);
     let readiness = hosted.replica.readiness();
@@ -169,10 +200,16 @@ async fn decide_and_commit(
         return Err(unavailable("cluster time is not known yet; retry"));
     }
     let sender = Sender { principal: &caller.principal, is_costly: request.is_costly() };
-    let (mut proposed, mut question) = (0_u64, None);
+    let mut proposed = 0_u64;
+    let mut question = None;
+    let mut is_credential_refused = false;
     // `commit_decision` calls the closure again after each conflict and each slow computation.
     let committed = commit_decision(hosted, Some(sender), deadline, |now_ms| {
-        let Plan { body, reply } = match decide_request(hosted, caller, age, request, now_ms)? {
+        let Plan { body, reply, .. } = match decide_request(hosted, caller, age, request, now_ms)? {
+            Decision::Plan(plan) if plan.refuses_credential && !commits_refused_credential => {
+                is_credential_refused = true;
+                return Err(unavailable("the request waits for the newest records"));
+            }
             Decision::Plan(plan) => plan,
             // The error frees the principal's place in the queue for the time of the call.
             Decision::AskLink(asked) => {
@@ -198,6 +235,9 @@ async fn decide_and_commit(
     counters.conflicts.fetch_add(proposed.saturating_sub(1), Ordering::Relaxed);
     if let Some(question) = question {
         return Ok(Progress::AskLink(question));
+    }
+    if is_credential_refused {
+        return Ok(Progress::RefusedCredential);
     }
     let Committed { revision, value, first_response } = committed?;
     let (reply, scope) = match first_response {

@@ -23,6 +23,7 @@ mod last_failure;
 pub(crate) mod link_table;
 mod membership_state;
 pub(crate) mod pending;
+pub(crate) mod refusal_log;
 pub(crate) mod start_error;
 pub(crate) mod throttle;
 
@@ -52,6 +53,7 @@ use self::join_token::JoinTokenFile;
 use self::last_failure::LastFailure;
 use self::link_table::LinkTable;
 use self::membership_state::MembershipState;
+use self::refusal_log::RefusalLog;
 use self::start_error::StartError;
 use self::throttle::Throttle;
 use crate::config::Config;
@@ -107,6 +109,7 @@ pub(crate) struct Node {
     pub(crate) peer_counters: Arc<ListenerCounters>,
     pub(crate) request_counters: RequestCounters,
     pub(crate) certificate_log: CertificateLog,
+    pub(crate) refusal_log: RefusalLog,
     pub(crate) gate: RequestGate,
     pub(crate) findings: Findings,
     pub(crate) tasks: Tasks,
@@ -195,6 +198,7 @@ impl Node {
             peer_counters: Arc::default(),
             request_counters: RequestCounters::default(),
             certificate_log: CertificateLog::default(),
+            refusal_log: RefusalLog::default(),
             gate: RequestGate::default(),
             links: LinkTable::default(),
             throttle: Throttle::new(limits.requests_per_second, limits.burst),

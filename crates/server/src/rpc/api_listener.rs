@@ -38,7 +38,7 @@ use tonic::{Code, Request, Status};
 use tonic_health::server::HealthReporter;
 use tower::{Layer, Service, ServiceExt};
 
-use crate::certificates::check::note_expired;
+use crate::certificates::check::{is_refused_client, note_expired};
 use crate::certificates::gate::{admit_call, guard_stream};
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::rate_limit::check_rate;
@@ -121,8 +121,8 @@ impl App for ApiApp {
         self.node.gate.wait_for_end_of_grace().await;
     }
 
-    fn is_revoked(&self, peer: &Identity) -> bool {
-        self.node.credentials.statuses.is_revoked(peer)
+    fn is_refused(&self, peer: &Identity) -> bool {
+        self.node.credentials.statuses.is_revoked(peer) || is_refused_client(&self.node, peer)
     }
 
     fn on_expired_certificate(&self, peer: Identity, remote: RemoteAddress) {

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use conclave_api::caller::CallMeta;
 use conclave_api::error::{RequestError, unavailable};
+use conclave_api::grpc::SessionCall;
 use conclave_api::{ExecutedRequest, KeyService};
 use conclave_crypto::Secret;
 use conclave_kms::{
@@ -19,6 +21,7 @@ use crate::execute::rate_limit::check_rate;
 use crate::execute::refresh::refresh_records;
 use crate::execute::request::execute_request;
 use crate::node::Node;
+use crate::node::refusal_log::RefusedCall;
 
 /// The messages of open batches. A principal gets as much memory as for its single requests.
 static BATCH_KIB: PrincipalQueues = PrincipalQueues::new("KiB of batches", 65_536, 0);
@@ -33,6 +36,14 @@ pub(crate) struct NodeService {
 impl NodeService {
     pub(crate) fn new(node: &Arc<Node>) -> Arc<Self> {
         Arc::new(Self { node: Arc::clone(node) })
+    }
+
+    /// Refuses a session that has ended, and counts the refusal for the audit log.
+    pub(super) async fn require_live(&self, call: &SessionCall) -> Result<(), RequestError> {
+        let Some(reason) = call.find_end(self).await? else { return Ok(()) };
+        let refused = RefusedCall::by(call.caller(&CallMeta::unknown()), reason.clone());
+        self.node.refusal_log.count(refused, Instant::now());
+        Err(reason.into())
     }
 }
 

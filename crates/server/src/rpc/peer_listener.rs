@@ -100,7 +100,7 @@ impl App for PeerApp {
         Ok(Some(exchanged))
     }
 
-    fn is_revoked(&self, peer: &Identity) -> bool {
+    fn is_refused(&self, peer: &Identity) -> bool {
         self.0.credentials.statuses.is_revoked(peer)
     }
 

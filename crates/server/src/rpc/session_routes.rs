@@ -74,8 +74,14 @@ async fn admit_session(
         let method = head.uri.path().strip_prefix("/conclave.v1.").unwrap_or("this call");
         match method.split_once('/') {
             // The decision checks the session.
-            Some(("Kms", _) | ("Audit", "List" | "Export") | ("Drills", "ListDrills")) => {}
-            Some(("Cluster", "Status") | ("Audit", "Head")) => call.require_live(&*service).await?,
+            Some(("Kms", _)) => {}
+            // These decisions check the session too, but would audit each refusal.
+            Some(("Audit", "List" | "Export") | ("Drills", "ListDrills")) => {
+                if call.seems_ended() {
+                    service.require_live(&call).await?;
+                }
+            }
+            Some(("Cluster", "Status") | ("Audit", "Head")) => service.require_live(&call).await?,
             _ => {
                 let refusal = IdentityRefusal::NeedsPrincipal { action: method.to_owned() };
                 return Err(RequestError::from(Refusal::from(refusal)));

@@ -18,6 +18,12 @@ pub enum CertificateRefusal {
     Unrecorded { serial: String },
     #[error("the certificate {serial} has expired; get a new one with `conclave pki issue`")]
     Expired { serial: String },
+    #[error(
+        "the certificate of '{name}' no longer works, because the principal was removed. The name \
+         stays taken, so get a certificate with a new name. An operator can then run `conclave \
+         principal create NEW-NAME --role ROLE`"
+    )]
+    PrincipalRemoved { name: String },
     #[error("an enrolment token is good only for `conclave certificate enrol`")]
     OnlyToken,
     #[error("a node's TLS key alone authorizes nothing; an open node renews its own certificate")]
@@ -64,11 +70,39 @@ pub enum CertificateRefusal {
 }
 
 impl CertificateRefusal {
+    /// Whether the caller's own certificate is refused, and not a request about certificates.
+    pub(super) fn is_of_credential(&self) -> bool {
+        match self {
+            Self::Revoked { .. }
+            | Self::Unrecorded { .. }
+            | Self::Expired { .. }
+            | Self::PrincipalRemoved { .. }
+            | Self::OnlyToken
+            | Self::NodeKeyAlone
+            | Self::TokenUsed
+            | Self::TokenVoid(_) => true,
+            Self::NoCertificate
+            | Self::NotToken
+            | Self::NameInUse { .. }
+            | Self::Serial { .. }
+            | Self::Kind { .. }
+            | Self::Unseen { .. }
+            | Self::NoCa
+            | Self::NoNodeRenewal
+            | Self::CaNotValid
+            | Self::OtherKey
+            | Self::NotApproved { .. }
+            | Self::FamilyFull { .. }
+            | Self::Issuing(_) => false,
+        }
+    }
+
     pub(super) fn exception(&self) -> Exception {
         match self {
             Self::Revoked { .. }
             | Self::Unrecorded { .. }
             | Self::Expired { .. }
+            | Self::PrincipalRemoved { .. }
             | Self::OnlyToken
             | Self::NodeKeyAlone
             | Self::NoCertificate

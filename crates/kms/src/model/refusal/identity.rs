@@ -51,6 +51,28 @@ pub enum IdentityRefusal {
 }
 
 impl IdentityRefusal {
+    /// Whether the caller's session is refused, and not only its request.
+    pub(super) fn is_of_credential(&self) -> bool {
+        match self {
+            Self::Ended { .. } => true,
+            // The listener limits the tokens that no trust covers, by their issuer.
+            Self::NotTrusted { .. }
+            | Self::Value { .. }
+            | Self::KeySet(_)
+            | Self::UnknownIssuer { .. }
+            | Self::IssuerExists { .. }
+            | Self::TwinIssuer { .. }
+            | Self::IssuerLimit { .. }
+            | Self::UnknownTrust { .. }
+            | Self::TrustExists { .. }
+            | Self::TrustLimit { .. }
+            | Self::NotApproved { .. }
+            | Self::OutdatedApproval { .. }
+            | Self::DurationTooLong { .. }
+            | Self::NeedsPrincipal { .. } => false,
+        }
+    }
+
     pub(super) fn exception(&self) -> Exception {
         match self {
             Self::Value { .. } | Self::KeySet(_) | Self::DurationTooLong { .. } => {

@@ -415,6 +415,15 @@ impl Refusal {
         self.class().grpc_code()
     }
 
+    /// Whether the caller's credential is refused, and not only its request.
+    pub(crate) fn is_of_credential(&self) -> bool {
+        match self {
+            Self::Certificate(refusal) => refusal.is_of_credential(),
+            Self::Identity(refusal) => refusal.is_of_credential(),
+            _ => false,
+        }
+    }
+
     /// The outcome in the audit entry.
     pub(crate) fn outcome(&self) -> audit::Outcome {
         match self.class() {

@@ -10,13 +10,17 @@ fn token_request(name: &str) -> v1::CreateEnrolmentTokenRequest {
     v1::CreateEnrolmentTokenRequest { name: name.to_owned(), roles, lifetime_seconds: 0 }
 }
 
-fn new_token(service: &mut Service, creator: &Arc<Identity>, name: &str) -> Arc<Identity> {
+pub(super) fn new_token(
+    service: &mut Service,
+    creator: &Arc<Identity>,
+    name: &str,
+) -> Arc<Identity> {
     let token: v1::CreateEnrolmentTokenResponse =
         service.call_with(creator, token_request(name)).response();
     identity(&token.chain_pem)
 }
 
-fn enrolment() -> v1::EnrolClientRequest {
+pub(super) fn enrolment() -> v1::EnrolClientRequest {
     v1::EnrolClientRequest { request_pem: new_request() }
 }
 

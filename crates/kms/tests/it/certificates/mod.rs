@@ -4,6 +4,7 @@ mod enrolment;
 mod formats;
 mod inventory;
 mod issuing_ca;
+mod refused;
 mod renewal;
 mod revocation;
 

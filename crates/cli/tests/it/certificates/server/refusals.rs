@@ -6,10 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use conclave_pki::create_request;
 use conclave_pki::issuing::{IssuingCa, IssuingChain, IssuingKey, RenewalRequest, Terms};
 use conclave_proto::v1;
+use conclave_proto::v1::audit_client::AuditClient;
 use conclave_proto::v1::kms_client::KmsClient;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 use tokio::runtime::Runtime;
 use tonic::Code::{PermissionDenied, Unauthenticated, Unavailable};
+use tonic::Status;
+use tonic::transport::Channel;
 
 use super::{
     assert_refused, command, connect, enable_ca, identity, node_certificate, node_info, refusals,
@@ -88,6 +91,69 @@ fn wrong_renewals_and_a_second_enrolment_are_refused_and_audited() {
     wait_audited(&cluster, "EnrolClient", &[identity(&token).serial(), "used already"]);
     wait_audited(&cluster, "RejectCertificate", &[identity(&token).serial()]);
     assert_eq!(refusals(&cluster, "RejectCertificate").len(), 2);
+
+    command(&cluster, "principal create gone --role key-user").unwrap();
+    let removed = ca.issue("spiffe://dev/client/gone");
+    runtime.block_on(status(connect(&removed))).unwrap();
+    command(&cluster, "principal remove gone").unwrap();
+    for (certificate, reason) in
+        [(&first, "is revoked"), (&token, "enrolment token"), (&removed, "principal was removed")]
+    {
+        repetitions_get_the_reason_but_no_entry(&cluster, &runtime, certificate, reason);
+    }
+    wait_audited(&cluster, "RejectCertificate", &["gone", "principal was removed"]);
+    let never_principal = ca.issue("spiffe://dev/client/scraper");
+    runtime.block_on(status(connect(&never_principal))).unwrap();
+    let before = refusals(&cluster, "GenerateRandom").len();
+    for _ in 0..3 {
+        let denied = runtime.block_on(generate_random(connect(&never_principal)));
+        assert_refused(denied, PermissionDenied, "does not exist");
+    }
+    assert_eq!(refusals(&cluster, "GenerateRandom").len(), before + 3);
+}
+
+/// Calls with a refused certificate in each way: cheap, costly, in a batch, and without a decision.
+fn repetitions_get_the_reason_but_no_entry(
+    cluster: &Cluster,
+    runtime: &Runtime,
+    certificate: &Certificate,
+    reason: &str,
+) {
+    let count_entries = || {
+        let actions = ["GenerateRandom", "ListKeys", "Encrypt"];
+        actions.map(|action| refusals(cluster, action).len()).iter().sum::<usize>()
+    };
+    let before = count_entries();
+    runtime.block_on(async {
+        let channel = connect(cluster, "n1", certificate);
+        let mut kms = KmsClient::new(channel.clone());
+        for _ in 0..2 {
+            assert_refused(generate_random(channel.clone()).await, PermissionDenied, reason);
+            let listed = kms.list_keys(v1::ListKeysRequest::default()).await;
+            assert_refused(listed, PermissionDenied, reason);
+        }
+        let key_id = "alias/any".to_owned();
+        let encrypt = v1::EncryptRequest { key_id, plaintext: vec![1], ..Default::default() };
+        let request = Some(v1::batch_item::Request::Encrypt(encrypt));
+        let items = vec![v1::BatchItem { request, ..Default::default() }; 20];
+        let results = kms.batch(v1::BatchRequest { items }).await.unwrap().into_inner().results;
+        let errors = results.into_iter().filter_map(|result| result.error);
+        assert_eq!(errors.filter(|error| error.message.contains(reason)).count(), 20);
+
+        assert_refused(status(channel.clone()).await, PermissionDenied, reason);
+        let head = AuditClient::new(channel).head(v1::AuditHeadRequest::default()).await;
+        assert_refused(head, PermissionDenied, reason);
+        let ca = Ca::of(&cluster.pki());
+        let metrics =
+            get(&cluster.node("n1").api, Some(certificate), &ca, "/metrics").await.unwrap();
+        assert!(metrics.starts_with("HTTP/1.1 403") && metrics.contains(reason), "{metrics}");
+    });
+    assert!(count_entries() <= before + 1, "{reason}");
+}
+
+async fn generate_random(channel: Channel) -> Result<(), Status> {
+    let request = v1::GenerateRandomRequest { number_of_bytes: Some(1), ..Default::default() };
+    KmsClient::new(channel).generate_random(request).await.map(drop)
 }
 
 #[test]

@@ -47,6 +47,7 @@ fn each_removal_stops_running_and_later_requests_for_good() {
             let outcome = service.store.commit(plan.body, service.now_ms);
             assert!(matches!(outcome, Outcome::Conflict { .. }), "{cause}: {outcome:?}");
         }
+        assert!(service.decide(&caller, &request).refuses_credential, "{cause}");
         let denied = service.call_as(&caller, &request);
         assert_eq!(denied.line(), "AccessDeniedException | Encrypt Denied session:refused");
         assert_eq!(denied.entry.principal, "oidc/k8s/pod:a");
