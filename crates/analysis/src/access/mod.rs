@@ -15,6 +15,7 @@ mod reach;
 mod replay;
 mod rights;
 mod step;
+mod transit_notes;
 mod wording;
 
 pub use check::{CheckedPolicy, check_policy, kind_label, try_plan};

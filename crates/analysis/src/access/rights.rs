@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::clause::{Clause, Probe};
 use super::model::{Key, Kinds, Model, to_pairs};
+use super::transit_notes::transit_notes;
 use crate::table::Table;
 use crate::text::utc;
 
@@ -366,5 +367,6 @@ fn notes(model: &Model, key: &Key) -> Vec<String> {
         ),
         (origin == "EXTERNAL", "The material was imported, so a copy may exist outside Conclave."),
     ];
-    notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()).collect()
+    let notes = notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
+    notes.chain(transit_notes(model.feature_level, &key.metadata.aliases)).collect()
 }

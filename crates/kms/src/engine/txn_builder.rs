@@ -35,6 +35,7 @@ use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{AliasName, DomainInfo, KeyId, KeyName, KeyRef};
 use crate::model::key_state::check_usable;
 use crate::model::material::{KeyPair, Material};
+use crate::model::period::Days;
 use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord, StoredKey};
 use crate::model::refusal::Refusal;
 use crate::model::refusal::integration::IntegrationRefusal;
@@ -201,11 +202,31 @@ impl<'a> TxnBuilder<'a> {
         self.check_authorized(key.id)?;
         let arn = self.domain.key_arn(key.id);
         check_usable(key.state, &arn)?;
+        self.check_transit_keys(key)?;
         if key.usage != usage {
             return Err(Refusal::KeyUsage { arn, usage: key.usage.name(), action }.into());
         }
         if let Some(operation) = action.use_number() {
             self.key_uses.push(RecordUse { record: key_record_id(key.id), operation });
+        }
+        Ok(())
+    }
+
+    /// Refuses a version of a transit key whose latest version is unusable or gone.
+    fn check_transit_keys(&mut self, version: &KeyRecord) -> Result<(), Abort> {
+        // An import tests the versions before it creates the name. No transit key is destroyed
+        // sooner than this after the creation of a version.
+        let may_await_name =
+            version.external && self.now_ms < Days::SHORTEST.after(version.created_ms);
+        for transit in self.reads.transit_keys_above(version)? {
+            match transit.latest {
+                Some(latest) => check_usable(latest.state, &self.domain.alias_arn(&transit.name))?,
+                None if may_await_name => {}
+                None => {
+                    let name = transit.name.to_string();
+                    return Err(IntegrationRefusal::TransitKeyMissing { name }.into());
+                }
+            }
         }
         Ok(())
     }

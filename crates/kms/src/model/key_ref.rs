@@ -171,6 +171,13 @@ impl AliasName {
         alias.strip_prefix(ALIAS_RESERVED)
     }
 
+    /// The alias of a transit key, from the alias `NAME/-vN` of one of its versions.
+    pub fn transit_name_in(alias: &str) -> Option<Self> {
+        let (name, number) = alias.rsplit_once("/-v")?;
+        let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
+        Self::parse_syntax(name).filter(|_| is_number)
+    }
+
     fn parse_syntax(text: &str) -> Option<Self> {
         let rest = text.strip_prefix(ALIAS_PREFIX)?;
         let fits = (1..=ALIAS_CHARS_MAX).contains(&rest.len());

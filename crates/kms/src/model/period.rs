@@ -8,12 +8,14 @@ use crate::model::refusal::bounds::check_number;
 pub struct Days(u32);
 
 impl Days {
+    pub(crate) const SHORTEST: Self = Self(7);
+
     /// Parses the period. The default is 30 days.
     ///
     /// # Errors
     /// [`Refusal::Invalid`] if the number is out of bounds.
     pub fn parse(days: Option<i32>) -> Result<Self, Refusal> {
-        Ok(Self(check_number("pendingWindowInDays", days.unwrap_or(30), 7, 30)?))
+        Ok(Self(check_number("pendingWindowInDays", days.unwrap_or(30), Self::SHORTEST.0, 30)?))
     }
 
     pub(crate) fn get(self) -> u32 {

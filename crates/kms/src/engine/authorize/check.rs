@@ -86,11 +86,33 @@ impl Check {
                 }
                 Target::Role(role) => Self::new(name, domain.role_arn(&role)),
             };
+            let further = check.for_transit_keys(txn, subject, action)?;
             checks.push(check);
+            checks.extend(further);
         }
         let own = action.policy_name();
         if checks.first().is_none_or(|first| first.action != own) {
             checks.insert(0, Self::new(own, "*".to_owned()));
+        }
+        Ok(checks)
+    }
+
+    /// The same check on the latest version, if the key is another version of a transit key. The
+    /// loss of a version's alias would end this bond, and so needs the check too.
+    fn for_transit_keys(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        action: Action,
+    ) -> Result<Vec<Self>, DecideError> {
+        let is_bound = action.use_number().is_some()
+            || matches!(action, Action::UpdateAlias | Action::DeleteAlias);
+        let mut checks = Vec::new();
+        let Some((key, _)) = self.key.as_ref().filter(|_| is_bound) else { return Ok(checks) };
+        for transit in txn.reads.transit_keys_above(key)? {
+            let Some(latest) = transit.latest else { continue };
+            let named = Some(txn.domain.alias_arn(&transit.name));
+            checks.push(Self { named, ..Self::of_key(txn, subject, self.action.clone(), latest)? });
         }
         Ok(checks)
     }

@@ -24,6 +24,7 @@ mod links;
 mod migrated_grants;
 mod residency;
 mod services;
+mod transit;
 
 pub use migrated_grants::migrated_grant_suffix;
 
@@ -40,6 +41,7 @@ use prost::Message;
 pub(crate) use self::certificates::ISSUING_CA;
 pub(crate) use self::links::LINKS_MAX;
 pub(crate) use self::services::SERVICES;
+pub use self::transit::TRANSIT_VERSIONS_LEVEL;
 use super::cache::{Cache, CachedRecord};
 use super::plan::DecideError;
 use crate::model::grant::GrantId;

@@ -47,6 +47,11 @@ pub enum IntegrationRefusal {
     TransitTarget,
     #[error("this ciphertext of Vault {0}")]
     TransitCiphertext(&'static str),
+    #[error(
+        "the key is a version of the transit key {name}, which does not exist; create that alias for \
+         the latest version, or delete the key's alias {name}/-vN to use the key by itself"
+    )]
+    TransitKeyMissing { name: String },
 }
 
 impl IntegrationRefusal {
@@ -62,9 +67,9 @@ impl IntegrationRefusal {
             }
             Self::UnknownService { .. } | Self::NoManagedKey { .. } => Exception::NotFound,
             Self::ServiceLimit { .. } => Exception::LimitExceeded,
-            Self::ServiceNeedsKey { .. } | Self::KeyAwaitsDeletion { .. } => {
-                Exception::InvalidState
-            }
+            Self::ServiceNeedsKey { .. }
+            | Self::KeyAwaitsDeletion { .. }
+            | Self::TransitKeyMissing { .. } => Exception::InvalidState,
             Self::TransitCiphertext(_) => Exception::InvalidCiphertext,
         }
     }

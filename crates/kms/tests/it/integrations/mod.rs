@@ -2,6 +2,7 @@
 
 mod managed_keys;
 mod transit;
+mod transit_versions;
 mod xks;
 
 use conclave_store::feature_level;
