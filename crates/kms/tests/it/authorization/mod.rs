@@ -10,6 +10,7 @@ mod guards;
 mod identity;
 mod mfa;
 mod policies;
+mod recipes;
 mod roles;
 
 use conclave_kms::access::Settings;

@@ -1,0 +1,247 @@
+//! The policies in the guides protect what the guides claim, for every kind of key.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use conclave_kms::access::BuiltInRole;
+use conclave_kms::{Action, AwsEnum, KeySpec, KeyUsage};
+use conclave_store::{FEATURE_LEVEL, feature_level};
+
+use super::*;
+use crate::common::created;
+use crate::every_request::every_request;
+
+/// The key that a role's policy names, by its id.
+const EXAMPLE_KEY: &str = "arn:aws:kms:local:000000000000:key/65f306a7-4500-461a-8b08-79658aa36d0c";
+/// The actions that only encrypt, verify, or return a new secret.
+const HARMLESS_USES: [&str; 9] = [
+    "kms:Encrypt",
+    "kms:ReEncryptTo",
+    "kms:GenerateDataKey",
+    "kms:GenerateDataKeyWithoutPlaintext",
+    "kms:GenerateDataKeyPair",
+    "kms:GenerateDataKeyPairWithoutPlaintext",
+    "kms:Verify",
+    "kms:VerifyMac",
+    "kms:Encapsulate",
+];
+/// The actions that give the key, or known material under its name, to somebody else.
+const HANDOVERS: [&str; 2] = ["kms:ReplicateKey", "kms:ImportKeyMaterial"];
+
+type Actions = BTreeSet<String>;
+
+/// Each policy in the guides and the integrations, with the name of its page.
+fn recipes() -> Vec<(String, String)> {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    let pages = ["guides", "integrations"].map(|dir| fs::read_dir(docs.join(dir)).unwrap());
+    let mut found = Vec::new();
+    for path in pages.into_iter().flatten().map(|entry| entry.unwrap().path()) {
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        let page = path.file_stem().unwrap().to_str().unwrap();
+        for (start, _) in text.match_indices(r#"{"Version""#) {
+            let policy =
+                serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>().next();
+            match policy.unwrap() {
+                Ok(policy) => found.push((page.to_owned(), policy.to_string())),
+                Err(error) => assert!(
+                    text[start..].lines().next().unwrap().ends_with("[…]"),
+                    "{page}: {error}"
+                ),
+            }
+        }
+    }
+    found
+}
+
+fn is_key_policy(policy: &str) -> bool {
+    policy.contains(r#""Principal":"#)
+}
+
+/// The actions that use a key: those that only the role `key-user` allows.
+fn uses() -> Actions {
+    let is_use = |action: &&Action| {
+        action.roles() == [BuiltInRole::KeyUser] && **action != Action::GenerateRandom
+    };
+    let names = Action::ALL.iter().filter(is_use).map(|action| action.policy_name());
+    names.chain(["kms:ReEncryptTo".to_owned()]).collect()
+}
+
+/// What the guide promises that a person with all built-in roles cannot do under its key policy,
+/// without approvals, a context or an open schedule.
+fn forbidden_by(page: &str) -> Actions {
+    let mut actions = uses();
+    let further: &[&str] = match page {
+        "access-conditions" => &[],
+        "access-control" | "kms-seal" | "policies-as-files" => {
+            actions.extend(strings(&HANDOVERS));
+            &["kms:CreateGrant"]
+        }
+        "approvals" => {
+            actions.retain(|action| !HARMLESS_USES.contains(&action.as_str()));
+            actions.extend(strings(&HANDOVERS));
+            &["kms:PutKeyPolicy", "kms:UpdateAlias", "kms:DeleteAlias"]
+        }
+        "answers" => {
+            actions.clear();
+            &["kms:Decrypt", "kms:ReEncryptFrom"]
+        }
+        _ => panic!("say what the key policy in {page}.md protects"),
+    };
+    actions.extend(strings(further));
+    actions
+}
+
+/// A key with a request of each kind.
+struct Probe {
+    key: v1::KeyMetadata,
+    requests: Vec<Request>,
+}
+
+impl Probe {
+    fn new(service: &mut Service, spec: KeySpec, usage: KeyUsage, alias: &str) -> Self {
+        let request = v1::CreateKeyRequest {
+            alias: alias.to_owned(),
+            key_spec: spec.name().to_owned(),
+            key_usage: usage.name().to_owned(),
+            ..Default::default()
+        };
+        let key = created(service.call("ada", request));
+        let ciphertext = match spec {
+            KeySpec::SymmetricDefault => service.encrypt(&key.key_id, b"x"),
+            _ => vec![1; 256],
+        };
+        let mut requests = every_request(&key.key_id, alias, &ciphertext);
+        if spec == KeySpec::Rsa2048 {
+            let algorithm = "RSAES_OAEP_SHA_256".to_owned();
+            let decrypt = v1::DecryptRequest {
+                key_id: key.key_id.clone(),
+                ciphertext_blob: ciphertext.clone(),
+                encryption_algorithm: algorithm.clone(),
+                ..Default::default()
+            };
+            let re_encrypt = v1::ReEncryptRequest {
+                source_key_id: key.key_id.clone(),
+                destination_key_id: key.key_id.clone(),
+                ciphertext_blob: ciphertext,
+                source_encryption_algorithm: algorithm,
+                ..Default::default()
+            };
+            requests.extend([decrypt.try_into().unwrap(), re_encrypt.try_into().unwrap()]);
+        }
+        Self { key, requests }
+    }
+
+    /// A key for each usage, and the symmetric key.
+    fn of_each_kind(service: &mut Service) -> Vec<Self> {
+        let mut kinds = vec![(KeySpec::Rsa2048, KeyUsage::EncryptDecrypt)];
+        for usage in KeyUsage::ALL {
+            let is_quick = |spec: &&KeySpec| !spec.name().starts_with("RSA");
+            let spec = KeySpec::ALL.iter().filter(is_quick).find(|it| it.usages().contains(usage));
+            kinds.push((*spec.unwrap(), *usage));
+        }
+        let mut probes = Vec::new();
+        for (number, (spec, usage)) in kinds.into_iter().enumerate() {
+            probes.push(Self::new(service, spec, usage, &format!("alias/kind-{number}")));
+        }
+        probes
+    }
+
+    /// The actions on the key that the policies allow to `principal`. Changes nothing.
+    fn allowed(&self, service: &mut Service, principal: &str) -> Actions {
+        let caller = service.caller(principal);
+        let mut allowed = Actions::new();
+        for request in &self.requests {
+            if !request.action().policy_name().starts_with("kms:") {
+                continue;
+            }
+            let plan = service.decide(&caller, request);
+            let checks = service.keyring.decrypt_entry(&plan.body.audit).unwrap().entry.checks;
+            let passed = checks.into_iter().filter(|it| it.allowed && it.resource == self.key.arn);
+            allowed.extend(passed.map(|check| check.action));
+        }
+        allowed
+    }
+}
+
+/// A domain with the principal `all`, who has every built-in role.
+fn new_service() -> Service {
+    let mut service = Service::new();
+    service.store.write(vec![feature_level::raise_to(FEATURE_LEVEL)]);
+    service.add_principal("all", &BuiltInRole::ALL.map(BuiltInRole::name));
+    service
+}
+
+#[test]
+fn each_key_policy_denies_what_its_guide_promises() {
+    let mut service = new_service();
+    let probes = Probe::of_each_kind(&mut service);
+    let mut tried = Actions::new();
+    // `kms:Get*` matches this action too, which changes nothing.
+    let mut reads = Actions::from(["kms:GetParametersForImport".to_owned()]);
+    for probe in &probes {
+        tried.extend(probe.allowed(&mut service, "all"));
+        reads.extend(probe.allowed(&mut service, "aud"));
+    }
+    let unprotected = service.store.clone();
+    let mut pages = BTreeSet::new();
+    for (page, policy) in recipes().into_iter().filter(|(_, policy)| is_key_policy(policy)) {
+        let forbidden = forbidden_by(&page);
+        assert!(forbidden.is_subset(&tried), "{page}: {:?}", forbidden.difference(&tried));
+        let policy = policy.replace("000000000000", ACCOUNT).replace("123456789012", ACCOUNT);
+        for mode in ["strict", "aws"] {
+            service.store = unprotected.clone();
+            service.must("olga", settings(|it| it.mode = mode.to_owned()));
+            for probe in &probes {
+                let key_id = probe.key.key_id.clone();
+                let put = v1::PutKeyPolicyRequest {
+                    key_id,
+                    policy: policy.clone(),
+                    bypass_policy_lockout_safety_check: true,
+                    ..Default::default()
+                };
+                service.must("ada", put);
+                let place = format!("{page}, {} in the mode {mode}", probe.key.key_spec);
+                let escapes = &probe.allowed(&mut service, "all") & &forbidden;
+                assert!(escapes.is_empty(), "{place}: {escapes:?}");
+                let beyond_reading = &probe.allowed(&mut service, "aud") - &reads;
+                assert!(beyond_reading.is_empty(), "{place}: an auditor has {beyond_reading:?}");
+            }
+        }
+        pages.insert(page);
+    }
+    assert_eq!(pages.len(), 6, "{pages:?}");
+}
+
+#[test]
+fn each_role_reaches_only_its_key_and_cannot_manage_it() {
+    let mut service = new_service();
+    let others = Probe::of_each_kind(&mut service);
+    let own =
+        Probe::new(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt, "alias/own");
+    let mut permitted = uses();
+    permitted.extend(strings(&["kms:DescribeKey", "kms:GetPublicKey"]));
+    let mut working = 0;
+    for (number, (page, policy)) in recipes().into_iter().enumerate() {
+        // That guide leaves the choice of the keys to the key policies.
+        if is_key_policy(&policy) || page == "policies-as-files" {
+            continue;
+        }
+        let mut policy = policy.replace(EXAMPLE_KEY, &own.key.arn);
+        for alias in ["alias/loans", "alias/shop", "alias/aws/s3"] {
+            policy = policy.replace(alias, "alias/own");
+        }
+        let holder = format!("holder-{number}");
+        let document: Value = serde_json::from_str(&policy).unwrap();
+        service.add_holder(&holder, document["Statement"].clone());
+        for other in &others {
+            assert_eq!(other.allowed(&mut service, &holder), Actions::new(), "{page}");
+        }
+        let allowed = own.allowed(&mut service, &holder);
+        assert!(allowed.is_subset(&permitted), "{page}: {allowed:?}");
+        let is_for_key = policy.contains(r#""Allow""#) && policy.contains(r#""kms:"#);
+        assert_eq!(!allowed.is_empty(), is_for_key, "{page}");
+        working += usize::from(is_for_key);
+    }
+    assert!(working >= 10, "{working}");
+}
