@@ -6,6 +6,7 @@ pub mod access;
 pub mod audit;
 mod copies;
 pub mod drill;
+pub mod enrolments;
 pub mod evidence;
 pub mod health;
 pub mod inventory;

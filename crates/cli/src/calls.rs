@@ -16,13 +16,6 @@ pub(crate) async fn retry_throttled<
     calls::retry_throttled(client, call).await.map_err(E::into)
 }
 
-pub(crate) async fn all_pages<T>(
-    client: &Client,
-    page: impl AsyncFn(String) -> Result<(Vec<T>, Option<String>), InspectError>,
-) -> Result<Vec<T>, CliError> {
-    Ok(calls::all_pages(client, |marker| page(marker)).await?)
-}
-
 impl NamedError for CliError {
     fn name(&self) -> &str {
         self.name()

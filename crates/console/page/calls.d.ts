@@ -120,6 +120,7 @@ export interface Certificate {
   state: string;
   not_after_ms: number;
   last_use_ms: number;
+  token: { roles: string[]; creator: string | null } | null;
 }
 
 export interface Replay {
@@ -150,6 +151,7 @@ export interface Approval {
   expires_ms: number;
   approved_by: string[];
   needed: number;
+  consequences: string[];
 }
 
 export interface Entry {

@@ -3,10 +3,11 @@
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
 use conclave_client::Client;
 use conclave_crypto::sha256;
+use conclave_kms::Action;
 use conclave_kms::access::approval_message;
 use conclave_pki::domain::DomainId;
 use conclave_proto::audit::{ApprovalStatement, Pair};
-use conclave_proto::v1::{ApprovalRequestInfo, ListApprovalsRequest, StatusRequest};
+use conclave_proto::v1::{ApprovalRequestInfo, ListApprovalsRequest, NameUse, StatusRequest};
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -18,12 +19,17 @@ pub struct OpenRequest {
     pub info: ApprovalRequestInfo,
     /// The part that a signature covers.
     pub statement: ApprovalStatement,
+    /// For an enrolment token, the grants and key policies that already have its name. `None` if the
+    /// node has not told them: the caller is the requester, or the node is of version 0.3.
+    pub name_uses: Option<Vec<NameUse>>,
 }
 
 /// The request `id`, or with an empty `id` all requests that the caller may see.
 pub async fn fetch(client: &Client, id: &str) -> Result<Vec<OpenRequest>, InspectError> {
     let infos = all_pages(client, |marker| async move {
-        let page = client.list_approvals(ListApprovalsRequest { id: id.into(), marker }).await?;
+        let page = client
+            .list_approvals(ListApprovalsRequest { id: id.into(), marker, with_name_uses: false })
+            .await?;
         Ok((page.value.requests, page.value.next_marker))
     });
     infos.await?.into_iter().map(OpenRequest::decode).collect()
@@ -38,7 +44,7 @@ pub async fn fetch_checked(
 ) -> Result<OpenRequest, InspectError> {
     let requests = fetch(client, id).await?;
     let found = requests.into_iter().find(|request| request.info.id.eq_ignore_ascii_case(id));
-    let request = found.ok_or_else(|| {
+    let mut request = found.ok_or_else(|| {
         InspectError::NotDone(format!(
             "no approval request {id} is open; see `conclave approval list`"
         ))
@@ -53,7 +59,24 @@ pub async fn fetch_checked(
     request.check(domain_id.as_deref()).map_err(|reason| {
         InspectError::Unproven(format!("{reason}; do not approve, and tell an operator"))
     })?;
+    if request.is_for_token() {
+        request.name_uses = fetch_name_uses(client, id).await?;
+    }
     Ok(request)
+}
+
+/// The uses of the name of an enrolment token. `None` unless every page has told them.
+pub async fn fetch_name_uses(
+    client: &Client,
+    id: &str,
+) -> Result<Option<Vec<NameUse>>, InspectError> {
+    let pages = all_pages(client, |marker| async move {
+        let request = ListApprovalsRequest { id: id.into(), marker, with_name_uses: true };
+        let page = client.list_approvals(request).await?.value;
+        Ok((vec![page.name_uses], page.next_marker))
+    });
+    let pages: Option<Vec<_>> = pages.await?.into_iter().collect();
+    Ok(pages.map(|pages| pages.into_iter().flat_map(|page| page.uses).collect()))
 }
 
 impl OpenRequest {
@@ -61,7 +84,7 @@ impl OpenRequest {
         // Encoding again reveals unknown and repeated fields, which the approver would not see.
         match ApprovalStatement::decode(info.statement.as_slice()) {
             Ok(statement) if statement.encode_to_vec() == info.statement => {
-                Ok(Self { info, statement })
+                Ok(Self { info, statement, name_uses: None })
             }
             _ => Err(InspectError::Protocol("an approval statement is not canonical")),
         }
@@ -89,6 +112,42 @@ impl OpenRequest {
         approval_message(&self.info.statement)
     }
 
+    /// Whether the request is for an enrolment token.
+    pub fn is_for_token(&self) -> bool {
+        self.statement.action == Action::CreateEnrolmentToken.name()
+    }
+
+    /// What an approval would allow besides the signed parts, one sentence in each line.
+    pub fn consequences(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.info.needs_second_person {
+            lines.push(
+                "One approval must come from another operator or key administrator.".to_owned(),
+            );
+        }
+        if !self.is_for_token() {
+            return lines;
+        }
+        let requester = &self.statement.requester;
+        lines.push(format!(
+            "{requester} gets the token, and so can act as the new principal. An operator can change its roles later."
+        ));
+        lines.push(
+            match self.name_uses.as_deref() {
+                None => "The grants and key policies that already have this name are not shown.",
+                Some([]) => "No grant and no key policy has this name.",
+                Some(_) => {
+                    "These grants and key policies already have this name, and add to its roles:"
+                }
+            }
+            .to_owned(),
+        );
+        for NameUse { key_arn, place, detail } in self.name_uses.iter().flatten() {
+            lines.push(format!("  {key_arn}, {place}: {detail}"));
+        }
+        lines
+    }
+
     fn progress(&self) -> String {
         format!("{} of {}", self.info.approved_by.len(), self.info.needed)
     }
@@ -107,9 +166,9 @@ impl OpenRequest {
         ]
     }
 
-    /// All signed parts, for a terminal.
+    /// All signed parts and the consequences, for a terminal.
     pub fn to_text(&self) -> String {
-        let Self { info, statement } = self;
+        let Self { info, statement, .. } = self;
         let mut fields =
             vec![("requester", statement.requester.clone()), ("action", statement.action.clone())];
         fields.extend(statement.resources.iter().map(|resource| ("resource", resource.clone())));
@@ -128,6 +187,9 @@ impl OpenRequest {
         for (label, value) in fields {
             text += &format!("{:11}{}\n", format!("{label}:"), escaped(&value).trim_end());
         }
+        for line in self.consequences() {
+            text += &format!("{}\n", escaped(&line));
+        }
         for document in &info.documents {
             let name = escaped(self.parameter_of(document).unwrap_or_default());
             text += &format!("document of {name}:\n{}", indented(&canonical(document)));
@@ -144,7 +206,9 @@ impl OpenRequest {
 
     /// The signed parts and the progress.
     pub fn to_json(&self) -> Value {
-        let Self { info, statement } = self;
+        let Self { info, statement, name_uses } = self;
+        let name_use =
+            |it: &NameUse| json!({ "key_arn": it.key_arn, "place": it.place, "detail": it.detail });
         let pairs = |pairs: &[Pair]| -> Value {
             pairs.iter().map(|pair| json!({ "name": pair.name, "value": pair.value })).collect()
         };
@@ -160,6 +224,8 @@ impl OpenRequest {
             "expires_ms": statement.expires_ms,
             "approved_by": info.approved_by,
             "needed": info.needed,
+            "needs_second_person": info.needs_second_person,
+            "name_uses": name_uses.as_ref().map(|uses| uses.iter().map(name_use).collect::<Value>()),
         })
     }
 }

@@ -5,6 +5,7 @@ pub mod access;
 pub mod approvals;
 pub mod audit;
 pub mod calls;
+pub mod enrolments;
 mod error;
 pub mod health;
 mod inventory;

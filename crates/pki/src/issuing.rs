@@ -4,6 +4,8 @@
 //! certificate is the subject of its CA, and the CA may sign no further CA. So every node knows a
 //! certificate of such a CA by the certificate alone, and can demand a record of the issuance.
 
+use aws_lc_rs::agreement::{ECDH_P256, PrivateKey};
+use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
 use conclave_input::pem_text;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
@@ -66,6 +68,14 @@ impl IssuingKey {
     /// Generates an ECDSA P-256 key.
     pub fn generate() -> Result<Self, IssuingError> {
         Ok(Self(issue::new_key()?))
+    }
+
+    /// The ECDSA P-256 key whose private scalar is `secret`. One in 2³² values is not a scalar.
+    pub fn from_secret(secret: &[u8; 32]) -> Result<Self, IssuingError> {
+        let unusable = || IssuingError::Signing("the derived key is unusable".to_owned());
+        let key = PrivateKey::from_private_key(&ECDH_P256, secret).map_err(|_| unusable())?;
+        let der: Pkcs8V1Der<'_> = key.as_der().map_err(|_| unusable())?;
+        Self::from_pkcs8(der.as_ref())
     }
 
     /// Loads the result of [`Self::to_pkcs8`].

@@ -56,6 +56,8 @@ define_features! {
     /// A node may lack the older audit history. An older version would refuse its own disk after a
     /// downgrade, and would remove a member without counting the complete copies.
     PartialHistory: 7, "a partial audit history";
+    /// The operators choose whether an enrolment token needs a second person.
+    EnrolmentRule: 8, "a rule for enrolment";
 }
 
 impl Feature {

@@ -3,13 +3,14 @@
 use clap::{ArgGroup, Args, Subcommand};
 use conclave_client::Client;
 use conclave_proto::v1::{
-    CreateGrantRequest, GrantConstraints, GrantListEntry, ListGrantsRequest,
+    CreateGrantRequest, CreateGrantResponse, GrantConstraints, GrantListEntry, ListGrantsRequest,
     ListRetirableGrantsRequest, RetireGrantRequest, RevokeGrantRequest,
 };
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
+    commands::principal::warn_of_unknown_names,
     error::CliError,
     key_arg::{KeyArg, OptionalKeyArg},
     output::{lines, or_dash, table, with_meta},
@@ -128,8 +129,10 @@ async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliE
         ..CreateGrantRequest::default()
     };
     let reply = app.wait("granting", client.create_grant(request)).await?;
-    let (id, token) = (&reply.value.grant_id, &reply.value.grant_token);
-    app.show(&with_meta(json!({ "grant_id": id, "grant_token": token }), &reply), |out| {
+    let CreateGrantResponse { grant_id: id, grant_token: token, unknown_names } = &reply.value;
+    warn_of_unknown_names(app, unknown_names);
+    let json = json!({ "grant_id": id, "grant_token": token, "unknown_names": unknown_names });
+    app.show(&with_meta(json, &reply), |out| {
         write!(out, "{}", lines([("grant id", id.clone()), ("token", token.clone())]))
     })
 }

@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
+    commands::certificate::enrolments::Note,
     error::CliError,
-    output::{or_dash, pair_list, table, with_meta},
+    output::{or_dash, pair_list, printable, table, with_meta},
     time::utc,
     values::{Pair, context},
 };
@@ -53,7 +54,7 @@ pub(crate) enum PrincipalCommand {
         #[arg(long, conflicts_with = "tags")]
         none: bool,
     },
-    /// List principals.
+    /// List principals, and the open enrolment tokens.
     List,
     /// Remove a principal. Takes effect on all nodes at once, and the name stays taken.
     Remove {
@@ -94,7 +95,18 @@ async fn set_roles(app: &App, request: SetPrincipalRolesRequest) -> Result<(), C
     let reply = app.wait("setting the roles", app.client()?.set_principal_roles(request)).await?;
     let changed =
         reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
-    app.show(&with_meta(to_json(changed), &reply), |out| writeln!(out, "{}", rows([changed])))
+    let left = reply.value.temporary_roles_left;
+    let mut json = to_json(changed);
+    json["temporary_roles_left"] = json!(left);
+    app.show(&with_meta(json, &reply), |out| writeln!(out, "{}", rows([changed])))?;
+    if left != 0 {
+        let name = printable(&changed.name);
+        app.print_warning(&format!(
+            "warning: {name} still has temporary roles ({left}); see `conclave principal list`, and \
+             run `conclave access end ROLE --principal {name}`"
+        ));
+    }
+    Ok(())
 }
 
 async fn set_tags(app: &App, request: SetPrincipalTagsRequest) -> Result<(), CliError> {
@@ -108,9 +120,19 @@ async fn set_tags(app: &App, request: SetPrincipalTagsRequest) -> Result<(), Cli
 async fn list(app: &App) -> Result<(), CliError> {
     let (principals, read_index) = all_principals(app).await?;
     let listed: Vec<Value> = principals.iter().map(to_json).collect();
-    app.show(&json!({ "principals": listed, "read_index": read_index }), |out| {
-        writeln!(out, "{}", rows(&principals))
-    })
+    let open = Note::open_tokens(app, |_| true).await;
+    let json = json!({ "principals": listed, "read_index": read_index, "open_tokens": open.json });
+    app.show(&json, |out| write!(out, "{}\n{}", rows(&principals), open.text))
+}
+
+/// Warns of names in a grant or a key policy that no principal or role has.
+pub(crate) fn warn_of_unknown_names(app: &App, names: &[String]) {
+    if !names.is_empty() {
+        app.print_warning(&printable(&format!(
+            "warning: these names do not exist yet, and whoever gets one also gets its rights here: {}",
+            names.join(", ")
+        )));
+    }
 }
 
 /// Reads all pages. Also returns the log index of the last page.
@@ -133,11 +155,14 @@ pub(crate) async fn all_principals(app: &App) -> Result<(Vec<PrincipalInfo>, u64
 async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {
     let request = DeletePrincipalRequest { name: name.to_string() };
     let reply = app.wait("removing the principal", app.client()?.delete_principal(request)).await?;
-    app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
+    let enrolled = Note::enrolled_with_consent_of(app, name.as_ref()).await;
+    let json = json!({ "name": name.as_ref(), "enrolled_principals": enrolled.json });
+    app.show(&with_meta(json, &reply), |out| {
         writeln!(
             out,
             "{name} is removed. The name stays taken, so the certificates of {name} never work again"
-        )
+        )?;
+        write!(out, "{}", enrolled.text)
     })
 }
 
@@ -149,6 +174,7 @@ fn to_json(principal: &PrincipalInfo) -> Value {
         "temporary_roles": principal.temporary_roles.iter().map(temporary).collect::<Value>(),
         "tags": principal.tags,
         "has_mfa": principal.has_mfa,
+        "enrolled_by": principal.enrolment.as_ref().and_then(|it| it.creator.as_ref()).map(|it| &it.principal),
         "created_ms": principal.created_ms,
     })
 }

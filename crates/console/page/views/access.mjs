@@ -105,7 +105,11 @@ async function certificates(visit, options, marker) {
       {
         Name: (it) => h("strong", {}, it.name),
         Kind: (it) => it.kind,
-        State: (it) => badge(it.state),
+        State: (it) => [
+          badge(it.state),
+          it.token &&
+            h("p.note", {}, `Token of ${it.token.creator}, with the roles: ${it.token.roles.join(", ") || "none"}`),
+        ],
         Serial: (it) => mono(it.serial),
         "Valid until (UTC)": (it) => h("time", {}, utc(it.not_after_ms)),
         "Last use (UTC)": (it) => h("time", {}, utc(it.last_use_ms) || "never"),

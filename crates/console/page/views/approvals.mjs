@@ -45,12 +45,12 @@ export async function approvals({ session }, options) {
       },
       "No request is waiting.",
     ),
-    notes("An approver sees all requests, and others see their own."),
+    notes("You see your own requests, and those that you may approve."),
   ];
 }
 
 /**
- * Shows only what the signature covers.
+ * Shows what the signature covers, and what follows from it.
  * @param {Approval} request
  */
 function statement(request) {
@@ -68,6 +68,7 @@ function statement(request) {
         Expires: `${utc(request.expires_ms)} UTC`,
       }),
     ),
+    request.consequences.map((line) => h("p.note", {}, line)),
     request.documents.map(({ name, value }) => [h("h3", {}, `Document of ${name}`), h("pre.whole", {}, value)]),
   ];
 }

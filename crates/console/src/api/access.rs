@@ -1,5 +1,6 @@
 //! Lists principals, roles and certificates, a page at a time.
 
+use conclave_analysis::enrolments::Enrolment;
 use conclave_proto::v1::{ListCertificatesRequest, ListPrincipalsRequest, ListRolesRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -60,6 +61,7 @@ pub(super) async fn certificates(call: Call, PageRequest { marker }: PageRequest
             "state": certificate.state,
             "not_after_ms": certificate.not_after_ms,
             "last_use_ms": certificate.last_use_ms,
+            "token": Enrolment::of_token(certificate).map(|token| token.to_json()),
         })
     });
     Ok(json!({ "items": items.collect::<Value>(), "next": page.next_marker }))

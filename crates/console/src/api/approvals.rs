@@ -26,7 +26,11 @@ pub(super) struct RejectRequest {
 }
 
 pub(super) async fn list(call: Call) -> CallResult {
-    Ok(approvals::fetch(call.client(), "").await?.iter().map(to_json).collect())
+    let mut requests = approvals::fetch(call.client(), "").await?;
+    for request in requests.iter_mut().filter(|it| it.is_for_token()) {
+        request.name_uses = approvals::fetch_name_uses(call.client(), &request.info.id).await?;
+    }
+    Ok(requests.iter().map(to_json).collect())
 }
 
 pub(super) async fn approve(call: Call, request: SignRequest) -> CallResult {
@@ -58,6 +62,7 @@ fn to_json(request: &OpenRequest) -> Value {
     });
     let mut json = request.to_json();
     json["documents"] = documents.collect();
+    json["consequences"] = json!(request.consequences());
     json["digest"] = json!(digest(request));
     json
 }

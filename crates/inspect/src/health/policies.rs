@@ -1,10 +1,12 @@
-//! The check for stored statements that match never or always. Unlike the other checks, this check
-//! needs rights, so the result also names the policies that were not read.
+//! The check for stored statements that match never or always, and for an issuing CA without a rule
+//! for enrolment. Unlike the other checks, this check needs rights, so the result also names what was
+//! not read.
 
 use std::time::Duration;
 
 use conclave_analysis::health::Problem;
 use conclave_client::Client;
+use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse};
 
 use crate::access::{Review, review};
 
@@ -15,7 +17,8 @@ const NEXT_STEP: &str = "follow the advice for each statement; `conclave policy 
 /// Returns the problems, and a sentence about the policies that were not checked.
 pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
     let failed = |reason: String| Review { gaps: vec![reason], ..Review::default() };
-    let Review { policies, gaps } = match tokio::time::timeout(TIME_MAX, review(client, true)).await
+    let Review { policies, mut gaps } = match tokio::time::timeout(TIME_MAX, review(client, true))
+        .await
     {
         Ok(Ok(review)) => review,
         Ok(Err(error)) => failed(format!("all policies, because a read ended in {}", error.name())),
@@ -29,6 +32,20 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
             problems.push(Problem::warning("policy-ineffective", &subject, message, NEXT_STEP));
         }
     }
+    match client.get_issuing_ca(GetIssuingCaRequest {}).await {
+        Ok(reply) => problems.extend(check_enrolment_rule(&reply.value)),
+        Err(error) => {
+            gaps.push(format!("the issuing CA, because a read ended in {}", error.name()))
+        }
+    }
     let gap = format!("{}. An auditor can run `conclave policy check --stored`", gaps.join("; "));
     (problems, (!gaps.is_empty()).then_some(gap))
+}
+
+fn check_enrolment_rule(ca: &GetIssuingCaResponse) -> Option<Problem> {
+    let message = "the issuing CA has no rule for enrolment, so it does not keep one operator from enrolling a principal that reads all data";
+    let next_step =
+        "let k operators choose a rule; `conclave certificate ca status` prints the command";
+    let is_open = ca.state == "active" && ca.offers_enrolment_rule && ca.enrolment.is_empty();
+    is_open.then(|| Problem::warning("enrolment-rule-missing", "", message.to_owned(), next_step))
 }

@@ -59,6 +59,10 @@ impl<'a> AuditFields<'a> {
         Self { domain, action, resources, parameters, context, targets }
     }
 
+    pub(crate) fn action(&self) -> Action {
+        self.action
+    }
+
     /// Requires the request's own action on `target`.
     pub(crate) fn require(&mut self, target: Target) {
         self.require_action(self.action.policy_name(), target);

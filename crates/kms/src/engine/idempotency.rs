@@ -46,6 +46,9 @@ pub(crate) struct WriteOutcome {
     pub(crate) created_ms: u64,
     /// The secret of a new access key.
     pub(crate) secret: Zeroizing<Vec<u8>>,
+    /// The data of a warning in the response: a bit for each unknown name in a grant or a key
+    /// policy, or the number of a principal's temporary roles.
+    pub(crate) warning: u64,
 }
 
 impl fmt::Debug for WriteOutcome {
@@ -70,6 +73,7 @@ impl WriteOutcome {
             epoch: 0,
             created_ms: 0,
             secret: Zeroizing::default(),
+            warning: 0,
         }
     }
 
@@ -115,6 +119,9 @@ pub(crate) struct IdempotencyRecord {
     /// The first 16 bytes of the SHA-256 of the whole message, if `message` is truncated.
     #[prost(bytes = "vec", tag = "12")]
     message_digest: Vec<u8>,
+    /// See [`WriteOutcome::warning`].
+    #[prost(uint64, tag = "13")]
+    warning: u64,
 }
 
 impl IdempotencyRecord {
@@ -128,6 +135,7 @@ impl IdempotencyRecord {
             Ok(outcome) => {
                 stored.versions = outcome.epoch;
                 stored.created_ms = outcome.created_ms;
+                stored.warning = outcome.warning;
                 stored.item_id.clone_from(&outcome.item_id);
                 stored.secret.clone_from(&outcome.secret);
                 if let Some(key) = &outcome.key {
@@ -153,6 +161,7 @@ impl IdempotencyRecord {
         let mut outcome = WriteOutcome {
             item_id: self.item_id.clone(),
             created_ms: self.created_ms,
+            warning: self.warning,
             secret: Zeroizing::new(self.secret.clone()),
             ..WriteOutcome::empty(self.now_ms)
         };

@@ -36,6 +36,18 @@ pub(crate) trait Operation: Any + fmt::Debug + Send + Sync {
         None
     }
 
+    /// Whether the request could widen the caller's own reach, and so needs a second person under
+    /// the two-person rule.
+    fn is_for_two_people(&self, _: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
+        Ok(false)
+    }
+
+    /// For a retry of an operation without an idempotency record: the number of approvals that the
+    /// first attempt has used up, and that still count.
+    fn approvals_of_first_attempt(&self, _: &mut TxnBuilder<'_>) -> Result<Option<u32>, Abort> {
+        Ok(None)
+    }
+
     /// The key material for [`Request::prepare`] to generate.
     fn material_to_generate(&self) -> Option<&LazyMaterial> {
         None

@@ -61,6 +61,8 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) authorized_keys: Vec<KeyId>,
     /// The new entry of the caller's certificate in the inventory. Even a refusal writes the entry.
     pub(crate) certificate_use: Option<(RecordId, Box<record::CertificateEntry>)>,
+    /// The approvers whose approvals the request has used.
+    pub(crate) approvers: Vec<record::Consent>,
     is_principal_unknown: bool,
     /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
     /// in the request.
@@ -90,6 +92,7 @@ impl<'a> TxnBuilder<'a> {
             annotations: Annotations::default(),
             authorized_keys: Vec::new(),
             certificate_use: None,
+            approvers: Vec::new(),
             is_principal_unknown: false,
             resources: Vec::new(),
             writes: Vec::new(),
@@ -119,6 +122,15 @@ impl<'a> TxnBuilder<'a> {
     /// Refuses what the oldest possible node of the domain would not understand.
     pub(crate) fn require(&mut self, feature: Feature) -> Result<(), Abort> {
         Ok(feature.require(self.reads.feature_level()?).map_err(Refusal::from)?)
+    }
+
+    /// Runs `read` without adding guards, for an item of a listing.
+    pub(crate) fn unguarded<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> T {
+        let copy = self.reads.unguarded_copy();
+        let guarded = std::mem::replace(&mut self.reads, copy);
+        let result = read(self);
+        self.reads = guarded;
+        result
     }
 
     /// The record of the caller.

@@ -16,6 +16,12 @@ impl BuiltInRole {
     pub const ALL: [Self; 5] =
         [Self::Operator, Self::KeyAdministrator, Self::KeyImporter, Self::KeyUser, Self::Auditor];
 
+    /// Whether one of `roles` makes its holder a second person for the two-person rule.
+    pub fn has_administrator(roles: &[String]) -> bool {
+        let administrators = [Self::Operator, Self::KeyAdministrator].map(Self::name);
+        roles.iter().any(|role| administrators.contains(&role.as_str()))
+    }
+
     /// The name in requests, listings and ARNs.
     pub fn name(self) -> &'static str {
         match self {

@@ -9,6 +9,8 @@ use conclave_pki::lineage::Lineage;
 use conclave_proto::record::{self, FamilyMember};
 use conclave_store::{Kind, RecordId};
 
+/// The backdating of certificates, which is no part of their life.
+pub(crate) const BACKDATED_MS: u64 = 5 * 60_000;
 /// From this size on, a renewal forgets expired members.
 const MEMBERS_KEPT: usize = 32;
 /// The members that one renewal forgets. Each takes a write.
@@ -61,6 +63,15 @@ impl CertificateFamily {
             Some(member) if member.is_token => CertificateStatus::Token,
             Some(_) => CertificateStatus::Good,
         }
+    }
+
+    /// Whether the family began with an enrolment token. Any other family keeps the certificate that
+    /// it began with, which another CA has signed.
+    pub(crate) fn began_with_token(&self) -> bool {
+        let is_origin = |it: &FamilyMember| it.tbs_sha256.is_empty() && it.revoked_ms == 0;
+        let is_live = |it: &FamilyMember| it.revoked_ms == 0;
+        self.members().iter().any(|it| it.is_token)
+            || self.members().iter().any(is_live) && !self.members().iter().any(is_origin)
     }
 
     /// A forgotten certificate counts as revoked if it may descend from a revoked member.

@@ -54,6 +54,13 @@ impl PrincipalRef {
         }
     }
 
+    /// NAME or role/NAME, without an account or a path.
+    pub(crate) fn name(&self) -> String {
+        let resource = split_arn(&self.0).map_or(self.0.as_str(), |(_, resource)| resource);
+        let name = resource.rsplit('/').next().unwrap_or(resource);
+        if resource.starts_with("role/") { format!("role/{name}") } else { name.to_owned() }
+    }
+
     pub(crate) fn has_path(&self) -> bool {
         self.0.matches('/').count() > 1
     }

@@ -1,6 +1,7 @@
 //! The evaluation of a request against the key policy and the identity policies.
 
 pub(crate) mod matcher;
+mod names;
 mod policies;
 pub(crate) mod readings;
 pub(crate) mod truth;

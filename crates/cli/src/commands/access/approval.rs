@@ -1,7 +1,7 @@
 //! `conclave approval`: reviews, signs and rejects approval requests.
 //!
-//! An approver signs a *statement*, which describes one request. The command shows only text that
-//! the signature covers, so a node cannot show one request and get a signature for another.
+//! An approver signs a *statement*, which describes one request. The command shows the request as
+//! the signature covers it, so a node cannot show one request and get a signature for another.
 
 use clap::Subcommand;
 use conclave_client::Client;
@@ -18,7 +18,7 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApprovalCommand {
-    /// List open approval requests. An approver sees all requests, and others see their own.
+    /// List open approval requests. You see your own, and those that you may approve.
     List,
     /// Show an approval request, with the policies that the request contains.
     Show {

@@ -3,17 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use conclave_kms::access::{EnrolmentRule, enable_ca_action};
 use conclave_pki::check_ca_chain;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::v1::{
-    CreateIssuingCaRequest, EnableIssuingCaRequest, GetIssuingCaRequest, RetireIssuingCaRequest,
+    CreateIssuingCaRequest, EnableIssuingCaRequest, GetIssuingCaRequest, GetIssuingCaResponse,
+    RetireIssuingCaRequest,
 };
-use conclave_seal::approval::Action;
 use serde_json::json;
 
+use super::enrolments::Note;
 use crate::app::App;
 use crate::commands::operator::approvals::ApprovalArgs;
-use crate::commands::pki::ca_terms::{LifetimeArgs, describe_lifetimes};
+use crate::commands::pki::ca_terms::{CaTermsArgs, describe_enrolment, describe_lifetimes};
 use crate::error::CliError;
 use crate::files::{self, AtomicFile};
 use crate::output::{lines, or_dash, with_meta};
@@ -29,17 +31,17 @@ pub(crate) enum CaCommand {
         #[arg(long, value_name = "FILE", default_value = "issuing-ca.csr")]
         out: PathBuf,
     },
-    /// Start or replace the CA, or change the lifetimes. Needs the approval of k operators.
+    /// Start or replace the CA, or change its terms. Needs the approval of k operators.
     Enable {
         /// The certificate from `conclave pki sign-ca`, followed by any intermediates.
         #[arg(long = "in", value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        lifetimes: LifetimeArgs,
+        terms: CaTermsArgs,
         #[command(flatten)]
         approvals: ApprovalArgs,
     },
-    /// Show the state, the end and the lifetimes of the CA.
+    /// Show the state, the end and the terms of the CA.
     Status,
     /// Delete the key of the CA. Its certificates stay valid until they expire, but nothing renews them.
     Retire {
@@ -52,8 +54,8 @@ pub(crate) enum CaCommand {
 pub(super) async fn run(app: &App, command: CaCommand) -> Result<(), CliError> {
     match command {
         CaCommand::Request { out } => request(app, &out).await,
-        CaCommand::Enable { file, lifetimes, approvals } => {
-            enable(app, &file, &lifetimes, &approvals).await
+        CaCommand::Enable { file, terms, approvals } => {
+            enable(app, &file, &terms, &approvals).await
         }
         CaCommand::Status => status(app).await,
         CaCommand::Retire { yes } => retire(app, yes).await,
@@ -82,29 +84,58 @@ async fn request(app: &App, path: &Path) -> Result<(), CliError> {
 async fn enable(
     app: &App,
     path: &Path,
-    lifetimes: &LifetimeArgs,
+    args: &CaTermsArgs,
     approvals: &ApprovalArgs,
 ) -> Result<(), CliError> {
-    let (client, (chain, terms)) = (app.client()?, lifetimes.read_terms(path)?);
-    let (chain_pem, ca_file) = (chain.to_pem(), files::read_pem(&app.tls_files()?.ca)?);
+    let client = app.client()?;
+    let (chain, terms) = args.read_terms(path)?;
+    let chain_pem = chain.to_pem();
+    let ca_file = files::read_pem(&app.tls_files()?.ca)?;
     check_ca_chain(&ca_file, &chain_pem, terms.node_lifetime_seconds != 0)
         .map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
     let request = EnableIssuingCaRequest {
         chain_pem,
         client_lifetime_seconds: terms.client_lifetime_seconds,
         node_lifetime_seconds: terms.node_lifetime_seconds,
-        approvals: approvals.collect_for(&[Action::EnableIssuingCa(terms.clone())])?,
+        enrolment: terms.enrolment.clone(),
+        approvals: approvals.collect_for(&[enable_ca_action(terms.clone())])?,
     };
     let reply = app.wait("enabling the CA", client.enable_issuing_ca(request)).await?;
+    let alone = list_lone_enrolments(app, &terms.enrolment).await;
     let json = json!({
+        "enrolment": EnrolmentRule::parse(&terms.enrolment).map(EnrolmentRule::name),
+        "enrolled_by_one_person": alone.json,
         "state": "active",
         "sha256_fingerprint": hex::encode(chain.fingerprint()),
         "client_lifetime_seconds": terms.client_lifetime_seconds,
         "node_lifetime_seconds": terms.node_lifetime_seconds,
     });
     app.show(&with_meta(json, &reply), |out| {
-        writeln!(out, "The issuing CA is active. It renews {}.", describe_lifetimes(&terms))
+        writeln!(out, "The issuing CA is active. It renews {}.", describe_lifetimes(&terms))?;
+        write!(out, "{}\n{}", describe_enrolment(&terms), alone.text)
     })
+}
+
+/// The two-person rule says nothing about the principals that have enrolled before.
+async fn list_lone_enrolments(app: &App, rule: &str) -> Note {
+    match EnrolmentRule::parse(rule) {
+        Some(EnrolmentRule::TwoPerson) => Note::enrolled_by_one_person(app).await,
+        _ => Note::default(),
+    }
+}
+
+/// The command that chooses the rule for enrolment, and keeps the lifetimes.
+fn describe_choice(ca: &GetIssuingCaResponse) -> String {
+    let nodes = match ca.node_lifetime_seconds {
+        0 => String::new(),
+        seconds => format!(" --node-lifetime {seconds}s"),
+    };
+    format!(
+        "To require a second person for each enrolment, let k operators approve:\n  conclave \
+         certificate ca enable --in issuing-ca.pem --client-lifetime {}s{nodes} --enrolment two-person\n\
+         With `--output json`, the field chain_pem of this command has the content of that file.\n",
+        ca.client_lifetime_seconds
+    )
 }
 
 async fn status(app: &App) -> Result<(), CliError> {
@@ -114,7 +145,11 @@ async fn status(app: &App) -> Result<(), CliError> {
     let chain = IssuingChain::parse(&ca.chain_pem).ok();
     let fingerprint = chain.map(|chain| hex::encode(chain.fingerprint()));
     let time = |ms: u64| (ms != 0).then(|| utc(ms));
+    let alone = list_lone_enrolments(app, &ca.enrolment).await;
+    let is_unchosen = ca.state == "active" && ca.enrolment.is_empty();
     let json = json!({
+        "enrolment": Some(&ca.enrolment).filter(|rule| !rule.is_empty()),
+        "enrolled_by_one_person": alone.json,
         "state": ca.state,
         "has_pending_key": ca.has_pending_key,
         "sha256_fingerprint": fingerprint,
@@ -137,9 +172,19 @@ async fn status(app: &App) -> Result<(), CliError> {
         ("sha256", or_dash(&fingerprint.unwrap_or_default())),
         ("clients", lifetime(ca.client_lifetime_seconds)),
         ("nodes", lifetime(ca.node_lifetime_seconds)),
+        (
+            "enrolment",
+            if is_unchosen {
+                "not chosen: one person suffices".to_owned()
+            } else {
+                or_dash(&ca.enrolment)
+            },
+        ),
         ("next key", next_key.to_owned()),
     ]);
-    app.show(&json, |out| write!(out, "{text}"))
+    let choice =
+        if is_unchosen && ca.offers_enrolment_rule { describe_choice(&ca) } else { String::new() };
+    app.show(&json, |out| write!(out, "{text}{choice}{}", alone.text))
 }
 
 async fn retire(app: &App, is_confirmed: bool) -> Result<(), CliError> {

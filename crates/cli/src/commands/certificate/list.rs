@@ -4,12 +4,14 @@ use std::collections::HashMap;
 use std::time::SystemTime;
 
 use clap::Args;
+use conclave_analysis::enrolments::{Enrolment, OpenToken};
+use conclave_inspect::enrolments;
 use conclave_pki::{NodeName, PrincipalName};
-use conclave_proto::v1::{CertificateInfo, ListCertificatesRequest};
+use conclave_proto::v1::CertificateInfo;
 use serde_json::{Value, json};
 
+use super::enrolments::Note;
 use crate::app::App;
-use crate::calls::all_pages;
 use crate::error::CliError;
 use crate::output::table;
 use crate::time::{FutureTime, now_ms, utc};
@@ -49,7 +51,9 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
     let listed: Vec<Value> = certificates.iter().map(to_json).collect();
     app.show(&json!({ "certificates": listed }), |out| {
         let header = ["PRINCIPAL", "SERIAL", "EXPIRES", "LAST USE", "STATE"];
-        writeln!(out, "{}", table(header, certificates.iter().map(to_row)))
+        writeln!(out, "{}", table(header, certificates.iter().map(to_row)))?;
+        let open: Vec<_> = certificates.iter().filter_map(OpenToken::new).collect();
+        write!(out, "{}", Note::of_tokens(&open).text)
     })?;
     if args.expiring.is_none() && total > listed.len() {
         let hidden = total - listed.len();
@@ -61,12 +65,7 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
 /// Reads all pages.
 pub(super) async fn fetch_inventory(app: &App) -> Result<Vec<CertificateInfo>, CliError> {
     let client = app.client_without_request_id()?;
-    let pages = all_pages(&client, async |marker| {
-        let request = ListCertificatesRequest { limit: Some(1000), marker };
-        let page = client.list_certificates(request).await?.value;
-        Ok((page.certificates, page.next_marker))
-    });
-    app.wait("listing", pages).await
+    Ok(app.wait("listing", enrolments::fetch_inventory(&client)).await?)
 }
 
 /// The name of a principal, or `node/NAME`, as in the audit log.
@@ -129,6 +128,8 @@ fn to_json(it: &CertificateInfo) -> Value {
         "first_use_ms": time(it.first_use_ms),
         "last_use_ms": time(it.last_use_ms),
         "revoked_ms": time(it.revoked_ms),
+        "token": Enrolment::of_token(it).map(|token| token.to_json()),
+        "end_cause": it.token.as_ref().and_then(|token| text(&token.end_cause)),
     })
 }
 

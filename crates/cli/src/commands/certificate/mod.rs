@@ -3,6 +3,7 @@
 
 mod ca;
 mod enrol;
+pub(crate) mod enrolments;
 mod list;
 mod renew;
 mod revoke;
@@ -19,11 +20,15 @@ pub(crate) enum CertificateCommand {
     /// Stop a certificate on all nodes, with all certificates that were renewed from it.
     ///
     /// The access keys that these certificates have made are deleted. The principal keeps its name
-    /// and its roles. A revocation cannot be undone.
+    /// and its roles. The principals that it has enrolled are listed, and keep working. A revocation
+    /// cannot be undone.
     Revoke(revoke::RevokeArgs),
     /// Replace your certificate and your key by new ones from the issuing CA.
     Renew(renew::RenewArgs),
     /// Write a token file, with which one new principal gets its first certificate.
+    ///
+    /// If the token needs approvals, the first call opens an approval request. After the approvals,
+    /// run the same command again.
     Token(token::TokenArgs),
     /// Turn a token file into a key and a certificate. Needs no other setting.
     #[command(visible_alias = "enroll")]

@@ -9,6 +9,7 @@ use conclave_pki::{Identity, NodeName, PrincipalName, inspect};
 use conclave_proto::v1::{RevokeCertificateRequest, RevokeCertificateResponse};
 use serde_json::json;
 
+use super::enrolments::Note;
 use super::list::{fetch_inventory, owner};
 use crate::app::App;
 use crate::error::CliError;
@@ -60,6 +61,12 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
     if args.unseen {
         warnings.extend(find_doubt(app, &serial, &owner).await);
     }
+    // A caller who revokes their own certificate can list nothing afterwards.
+    let is_own = kind == "client" && name == own.name();
+    let mut enrolled = Note::default();
+    if is_own {
+        enrolled = Note::enrolled_with_consent_of(app, &name).await;
+    }
     let request = RevokeCertificateRequest {
         kind: kind.clone(),
         name: name.clone(),
@@ -73,7 +80,11 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         let text = "your own certificate is revoked; get a new one with `conclave pki issue`";
         warnings.push(text.to_owned());
     }
+    if kind == "client" && !is_own {
+        enrolled = Note::enrolled_with_consent_of(app, &name).await;
+    }
     let json = json!({
+        "enrolled_principals": enrolled.json,
         "kind": kind,
         "name": name,
         "revoked_serials": revoked.revoked_serials,
@@ -82,7 +93,10 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         "unconfirmed_nodes": revoked.unconfirmed_nodes,
         "warnings": warnings,
     });
-    app.show(&with_meta(json, &reply), |out| write_result(out, &owner, revoked))?;
+    app.show(&with_meta(json, &reply), |out| {
+        write_result(out, &owner, revoked)?;
+        write!(out, "{}", enrolled.text)
+    })?;
     for warning in warnings {
         app.print_warning(&format!("warning: {}", printable(&warning)));
     }

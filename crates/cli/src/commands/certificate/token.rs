@@ -9,6 +9,7 @@ use conclave_proto::v1::CreateEnrolmentTokenRequest;
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::enrolments::Note;
 use crate::app::App;
 use crate::error::CliError;
 use crate::files::{self, AtomicFile};
@@ -31,7 +32,8 @@ pub(crate) struct TokenArgs {
 }
 
 pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
-    let (client, name) = (app.client()?, args.name.to_string());
+    let client = app.client()?;
+    let name = args.name.to_string();
     let domain = app.domain().ok_or_else(|| {
         CliError::Usage(
             "no domain id, so the new client could not tell a node from a thief of its TLS key; \
@@ -44,8 +46,11 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
     files::require_absent(&path)?;
     let mut file = AtomicFile::create(&path, files::SECRET)?;
 
-    let (roles, lifetime_seconds) = (args.roles, args.expires);
-    let request = CreateEnrolmentTokenRequest { name: name.clone(), roles, lifetime_seconds };
+    let request = CreateEnrolmentTokenRequest {
+        name: name.clone(),
+        roles: args.roles,
+        lifetime_seconds: args.expires,
+    };
     let mut reply = app.wait("creating the token", client.create_enrolment_token(request)).await?;
     let key_pem = Zeroizing::new(std::mem::take(&mut reply.value.key_pem));
     let credential_pem = Zeroizing::new([reply.value.chain_pem.as_str(), &key_pem].concat());
@@ -55,8 +60,18 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
     file.write(Zeroizing::new(token.to_text()).as_bytes())?;
     file.commit()?;
 
-    let (serial, end) = (printable(&reply.value.serial), utc(reply.value.not_after_ms));
-    let json = json!({ "token_file": path, "name": name, "serial": serial, "not_after": end });
+    let serial = printable(&reply.value.serial);
+    let end = utc(reply.value.not_after_ms);
+    let others =
+        Note::open_tokens(app, |it| it.enrolment.name == name && it.serial != reply.value.serial)
+            .await;
+    let json = json!({
+        "token_file": path,
+        "name": name,
+        "serial": serial,
+        "not_after": end,
+        "other_open_tokens": others.json,
+    });
     app.show(&with_meta(json, &reply), |out| {
         let path = path.display();
         writeln!(out, "{path} makes its first user the principal {name}, until {end}.")?;
@@ -65,7 +80,16 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
             "Keep the file secret. To withdraw it: conclave certificate revoke {serial}"
         )?;
         writeln!(out, "Next, on the new machine: conclave certificate enrol --in {path} --dir DIR")
-    })
+    })?;
+    if others.json.as_array().is_some_and(|tokens| !tokens.is_empty()) {
+        app.print_warning(&format!(
+            "warning: {name} has further tokens, and the first use of any takes the name."
+        ));
+    }
+    if !others.text.is_empty() {
+        app.print_warning(others.text.trim_end());
+    }
+    Ok(())
 }
 
 /// Only the certificates of the CA file, which may also have a key or private comments.

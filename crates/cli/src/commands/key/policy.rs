@@ -54,7 +54,11 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
                 ..PutKeyPolicyRequest::default()
             };
             let reply = app.wait("replacing", client.put_key_policy(request)).await?;
-            app.show(&with_meta(json!({ "key_id": key_id, "warnings": warnings }), &reply), |out| {
+            let unknown_names = &reply.value.unknown_names;
+            crate::commands::principal::warn_of_unknown_names(app, unknown_names);
+            let json =
+                json!({ "key_id": key_id, "warnings": warnings, "unknown_names": unknown_names });
+            app.show(&with_meta(json, &reply), |out| {
                 writeln!(out, "replaced the policy of {key_id}")
             })
         }

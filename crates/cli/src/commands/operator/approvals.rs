@@ -20,6 +20,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args};
 use conclave_input::{Limit, read_text, split_tokens};
+use conclave_kms::access::BuiltInRole;
 use conclave_kms::identity::IdentityChange;
 use conclave_kms::residency::{CHANGE_TEXT_BYTES_MAX, RuleChange};
 use conclave_pki::{NodeName, RegionName, domain::DomainId};
@@ -34,12 +35,12 @@ use serde_json::json;
 
 use super::shares::parse_share;
 use crate::app::App;
-use crate::commands::pki::ca_terms::LifetimeArgs;
+use crate::commands::pki::ca_terms::CaTermsArgs;
 use crate::error::CliError;
 use crate::files::printed::json_field;
-use crate::output::indented;
+use crate::output::{indented, printable};
 use crate::start_codes::StartCodes;
-use crate::time::{FutureTime, HOUR, count_of};
+use crate::time::{FutureTime, HOUR, count_of, utc};
 use crate::values::ShareScheme;
 
 /// Room for the approvals of all operators for several nodes.
@@ -187,7 +188,7 @@ pub(crate) struct ApproveArgs {
     #[arg(long, value_name = "FILE", group = "action")]
     enable_ca: Option<PathBuf>,
     #[command(flatten)]
-    lifetimes: LifetimeArgs,
+    ca_terms: CaTermsArgs,
     #[command(flatten)]
     start_codes: StartCodes,
     /// The validity period of the approval, 1 to 168 hours.
@@ -209,7 +210,12 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
         ("--id", args.id.is_some(), "--add-link", args.add_link.is_some()),
         ("--regions", !args.regions.is_empty(), "--add-link", args.add_link.is_some()),
         ("--until", args.until.is_some(), "--give-role", args.give_role.is_some()),
-        ("a lifetime", args.lifetimes.is_given(), "--enable-ca", args.enable_ca.is_some()),
+        (
+            "a lifetime or --enrolment",
+            args.ca_terms.is_given(),
+            "--enable-ca",
+            args.enable_ca.is_some(),
+        ),
     ] {
         if is_given && !has_action {
             return Err(CliError::Usage(format!("{option} belongs only to {action}")));
@@ -223,7 +229,15 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
         }
         ApproveArgs {
             give_role: Some(role), principal: Some(name), until: Some(until), ..
-        } => give_role(name, role, until.ms(SystemTime::now())),
+        } => {
+            let until_ms = until.ms(SystemTime::now());
+            app.print_note(&printable(&format!(
+                "You approve that {name} holds the role {role} until {}.{}",
+                utc(until_ms),
+                describe_emergency_power(role)
+            )));
+            give_role(name, role, until_ms)
+        }
         ApproveArgs { set_region: Some(name), region, .. } => {
             Action::SetNodeLocation(region.location_of(name))
         }
@@ -243,7 +257,7 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
             ));
             remove_link(name)
         }
-        ApproveArgs { enable_ca: Some(file), lifetimes, .. } => lifetimes.review(app, file)?,
+        ApproveArgs { enable_ca: Some(file), ca_terms, .. } => ca_terms.review(app, file)?,
         _ => {
             let problem = "give --add-node, --add-link, --remove-link, --residency-change, --identity-change, --deal, --change-seal, --set-region, --allow-regions, --enable-ca or --give-role";
             return Err(CliError::Usage(problem.to_owned()));
@@ -314,6 +328,19 @@ fn sorted_names(regions: &[RegionName]) -> Vec<String> {
 /// The action of giving `principal` a temporary role until the Unix time.
 pub(crate) fn give_role(principal: &str, role: &str, until_ms: u64) -> Action {
     Action::GiveRole(GiveRole { principal: principal.to_owned(), role: role.to_owned(), until_ms })
+}
+
+/// What a role from k operators allows beyond its usual rights.
+fn describe_emergency_power(role: &str) -> &'static str {
+    match BuiltInRole::ALL.into_iter().find(|known| known.name() == role) {
+        Some(BuiltInRole::Operator) => {
+            " The holder can then change the access settings and the approvers without approvals."
+        }
+        Some(BuiltInRole::KeyAdministrator) => {
+            " The holder can then replace any key policy, despite a Deny in it."
+        }
+        Some(BuiltInRole::KeyImporter | BuiltInRole::KeyUser | BuiltInRole::Auditor) | None => "",
+    }
 }
 
 /// The action of changing the residency rules. Shows the change that the operator is about to sign.

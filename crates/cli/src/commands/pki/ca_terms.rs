@@ -1,8 +1,11 @@
-//! The terms that operators approve for an issuing CA: its certificate and the lifetimes.
+//! The terms that operators approve for an issuing CA: its certificate, the lifetimes, and the rule
+//! for enrolment.
 
 use std::path::Path;
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
+use conclave_kms::access::{EnrolmentRule, enable_ca_action};
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::seal::EnableIssuingCa;
 use conclave_seal::approval::Action;
@@ -17,18 +20,22 @@ const DAY_SECONDS: u32 = 86_400;
 const CLIENT_LIFETIME_SECONDS_DEFAULT: u32 = 30 * DAY_SECONDS;
 
 #[derive(Debug, Args)]
-pub(crate) struct LifetimeArgs {
+pub(crate) struct CaTermsArgs {
     /// The lifetime of the client certificates of the issuing CA, 10s to 398d; 30d by default.
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     client_lifetime: Option<u32>,
     /// Let open nodes renew their own certificates, with this lifetime. Off by default.
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     node_lifetime: Option<u32>,
+    /// Who must agree to an enrolment token. Choose two-person: a token then needs the approval of
+    /// another operator or key administrator. By default, the domain keeps its rule.
+    #[arg(long, value_name = "RULE", value_parser = PossibleValuesParser::new(EnrolmentRule::ALL.map(EnrolmentRule::name)))]
+    enrolment: Option<String>,
 }
 
-impl LifetimeArgs {
+impl CaTermsArgs {
     pub(crate) fn is_given(&self) -> bool {
-        self.client_lifetime.is_some() || self.node_lifetime.is_some()
+        self.client_lifetime.is_some() || self.node_lifetime.is_some() || self.enrolment.is_some()
     }
 
     /// The action of enabling the CA in `path`. Shows the terms that the operator is about to sign.
@@ -36,11 +43,12 @@ impl LifetimeArgs {
         let (chain, terms) = self.read_terms(path)?;
         app.print_note(&format!(
             "You approve that the domain issues {}, with the CA whose SHA-256 fingerprint is {}. \
-             Compare the fingerprint with the output of `conclave pki sign-ca`.",
+             Compare the fingerprint with the output of `conclave pki sign-ca`.\n{}",
             describe_lifetimes(&terms),
-            hex::encode(chain.fingerprint())
+            hex::encode(chain.fingerprint()),
+            describe_enrolment(&terms)
         ));
-        Ok(Action::EnableIssuingCa(terms))
+        Ok(enable_ca_action(terms))
     }
 
     /// Reads the chain of an issuing CA, and checks that the chain allows these lifetimes.
@@ -63,6 +71,7 @@ impl LifetimeArgs {
                 .client_lifetime
                 .unwrap_or(CLIENT_LIFETIME_SECONDS_DEFAULT),
             node_lifetime_seconds: self.node_lifetime.unwrap_or(0),
+            enrolment: self.enrolment.clone().unwrap_or_default(),
         };
         Ok((chain, terms))
     }
@@ -76,6 +85,22 @@ pub(crate) fn describe_lifetimes(terms: &EnableIssuingCa) -> String {
         nodes => format!(
             "client certificates for {clients}, and node certificates for {}",
             duration(nodes)
+        ),
+    }
+}
+
+/// What the rule for enrolment in `terms` allows, in whole sentences.
+pub(crate) fn describe_enrolment(terms: &EnableIssuingCa) -> String {
+    let alone = "one operator alone can enrol a new principal with any role, and so read all data, \
+                 unless the access settings name approvers";
+    match EnrolmentRule::parse(&terms.enrolment) {
+        Some(EnrolmentRule::TwoPerson) => "An enrolment token needs the approval of a second operator or key \
+            administrator, and so does a change to the mode aws. A switch to this rule ends all open tokens."
+            .to_owned(),
+        Some(EnrolmentRule::OnePerson) => format!("WARNING: Under the rule one-person, {alone}."),
+        None => format!(
+            "WARNING: These terms have no rule for enrolment. Unless the domain has the rule two-person \
+             already, {alone}. To prevent that, add --enrolment two-person."
         ),
     }
 }

@@ -266,7 +266,7 @@ fn sign_ca(app: &App, args: &SignCaArgs) -> Result<(), CliError> {
     };
     let node_flag = if args.nodes { " --node-lifetime 90d" } else { "" };
     let next = format!(
-        "Next, with k approvals: conclave certificate ca enable --in {}{node_flag}",
+        "Next, with k approvals: conclave certificate ca enable --in {}{node_flag} --enrolment two-person",
         args.out.display()
     );
     write_ca_certificate(app, &args.out, &certificate, &next)

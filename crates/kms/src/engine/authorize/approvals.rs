@@ -7,39 +7,64 @@
 //!    decision verifies the signatures, and the transaction deletes the record.
 //!
 //! The statement contains the versions of all policies and of the settings. After a change, the
-//! record is void, and the next attempt opens a new approval request.
+//! record is void, and the next attempt opens a new approval request. At the use, `consent.rs` checks
+//! each approver again.
+//!
+//! Under the issuing CA's two-person rule, some requests need a *second person*, whatever the
+//! policies say: another operator or key administrator, who need not be an approver of the settings.
 
 use conclave_crypto::sha256;
+use conclave_pki::Identity;
 use conclave_proto::audit::{Approval, ApprovalStatement, Pair};
+use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 use prost::Message;
 
-use super::certificate::is_revoked;
 use super::check::{Check, Evaluation, evaluate_all};
+use super::consent::{Tally, tally};
 use super::subject::Subject;
 use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
-use crate::engine::txn_builder::TxnBuilder;
-use crate::model::access::verify_approval;
+use crate::engine::txn_builder::{Abort, TxnBuilder};
+use crate::model::access::{Settings, verify_approval};
 use crate::model::action::Action;
 use crate::model::records::ApprovalRecord;
 
+/// The beginning of the parameters that have the SHA-256 of a requested role's policies.
+pub(crate) const ROLE_POLICY_PARAMETER: &str = "PolicySha256.";
 /// The maximum number of open approval requests per principal.
 pub(crate) const APPROVALS_MAX: usize = 16;
 /// The statement must fit into a record and into an audit entry, beside all signatures.
 const STATEMENT_BYTES_MAX: usize = 8 << 10;
 
-/// Evaluates the checks with the approvals of the request. If further approvals would allow the
-/// request, also returns the advice for the denial's message.
+/// What a request needs, and what its approvers get to see.
+pub(super) struct Demand<'a> {
+    pub(super) checks: &'a [Check],
+    /// The policies in the request.
+    pub(super) documents: Vec<String>,
+    pub(super) needs_second_person: bool,
+}
+
+/// The checks of a request, evaluated with its approvals.
+pub(super) struct Approved {
+    pub(super) evaluations: Vec<Evaluation>,
+    pub(super) lacks_second_person: bool,
+    /// The advice for the denial's message, if further approvals would allow the request.
+    pub(super) hint: Option<String>,
+}
+
+/// Evaluates the checks with the approvals of the request. Uses the approvals up if they suffice,
+/// and otherwise opens an approval request if that can help.
 pub(super) fn evaluate(
     txn: &mut TxnBuilder<'_>,
     subject: &Subject,
-    checks: &[Check],
     request: &Request,
-    mut documents: Vec<String>,
-) -> Result<(Vec<Evaluation>, Option<String>), DecideError> {
+    demand: Demand<'_>,
+) -> Result<Approved, Abort> {
+    let Demand { checks, mut documents, needs_second_person } = demand;
     let Some(digest) = &request.digest else {
-        return Ok((evaluate_all(txn, subject, checks, 0)?, None));
+        let evaluations = evaluate_all(txn, subject, checks, 0)?;
+        return Ok(Approved { evaluations, lacks_second_person: needs_second_person, hint: None });
     };
     let mut hashes = read_given_roles(txn, &mut documents)?;
     hashes.extend(
@@ -47,36 +72,63 @@ pub(super) fn evaluate(
     );
     let (id, statement) = new_statement(txn, subject, checks, digest, hashes);
     let is_valid = |open: &ApprovalRecord| {
-        !open.is_expired(txn.now_ms) && open.statement.policies_digest == statement.policies_digest
+        !open.is_expired(txn.now_ms)
+            && open.statement.policies_digest == statement.policies_digest
+            && open.needs_second_person == needs_second_person
     };
     let open = txn.reads.approval(id)?.filter(is_valid);
     let is_open = open.is_some();
-    let approval =
-        valid_signatures(txn, subject, open.map(|open| open.approval).unwrap_or_default())?;
-    let count = approval.signatures.len() as u32;
+    let (approval, tally) = match open {
+        Some(open) => count_signatures(txn, open)?,
+        None => Default::default(),
+    };
+    let count = tally.of_approvers;
     let evaluations = evaluate_all(txn, subject, checks, count)?;
-    if evaluations.iter().all(Evaluation::is_allowed) {
+    let is_allowed = evaluations.iter().all(Evaluation::is_allowed);
+    let lacks_second_person = needs_second_person && !tally.has_second_person;
+    let mut approved = Approved { evaluations, lacks_second_person, hint: None };
+    if is_allowed && !lacks_second_person {
         txn.delete(id);
         txn.entry.approval = Some(approval);
-        return Ok((evaluations, None));
+        txn.approvers = tally.consents;
+        return Ok(approved);
     }
-    let Some(needed) = needed_approvals(txn, subject, checks, count + 1)? else {
-        return Ok((evaluations, None));
+    let needed = match is_allowed {
+        true => Some(count),
+        false => needed_approvals(txn, subject, checks, count + 1)?,
     };
-    let approval = Approval { statement: statement.encode_to_vec(), signatures: Vec::new() };
-    let record = ApprovalRecord { statement, approval, documents, needed };
+    let Some(needed) = needed else { return Ok(approved) };
+    let record = ApprovalRecord {
+        approval: Approval { statement: statement.encode_to_vec(), signatures: Vec::new() },
+        statement,
+        documents,
+        needed,
+        consents: Vec::new(),
+        needs_second_person,
+    };
     let opened = if is_open { Ok(()) } else { open_request(txn, id, record)? };
-    let (id, approvers) = (hex::encode(id.id()), subject.settings.info().approvers.join(", "));
+
+    let mut lacks = Vec::new();
+    let mut helpers = Vec::new();
+    if !is_allowed {
+        lacks.push(format!("has {count} of {needed} approvals"));
+        helpers.push(format!("Approvers ({})", subject.settings.info().approvers.join(", ")));
+    }
+    if lacks_second_person {
+        lacks.push("needs a second person".to_owned());
+        let start = if is_allowed { "Another" } else { "another" };
+        helpers.push(format!("{start} operator or key administrator"));
+    }
     let next_step = match opened {
         Ok(()) => format!(
-            "Approvers ({approvers}) can run `conclave approval approve {id}`. Then send the same request again"
+            "{} can run `conclave approval approve {}`. Then send the same request again",
+            helpers.join(" and "),
+            hex::encode(id.id())
         ),
         Err(obstacle) => obstacle.to_owned(),
     };
-    Ok((
-        evaluations,
-        Some(format!("because the request has {count} of {needed} approvals. {next_step}")),
-    ))
+    approved.hint = Some(format!("because the request {}. {next_step}", lacks.join(", and ")));
+    Ok(approved)
 }
 
 /// The fewest approvals, from `min` on, that allow the request. A binary search keeps a denial cheap.
@@ -109,7 +161,7 @@ fn read_given_roles(
     for name in names.map(|pair| pair.value.clone()).unwrap_or_default().split_terminator(',') {
         let role = txn.reads.role(name)?.filter(|_| txn.entry.action == Action::RequestRole.name());
         for (name, text) in role.iter().flat_map(|role| &role.info().policies) {
-            hashes.push(hash_parameter(format!("PolicySha256.{name}"), text.as_bytes()));
+            hashes.push(hash_parameter(format!("{ROLE_POLICY_PARAMETER}{name}"), text.as_bytes()));
             documents.push(text.clone());
         }
     }
@@ -144,32 +196,47 @@ fn new_statement(
     statement.request_mac = id.id().to_vec();
     let roles = format!("{} {}", subject.principal.rights_version, subject.role_names.join(","));
     statement.policies_digest = sha256(&[&txn.reads.policies_digest(), roles.as_bytes()]).to_vec();
-    let lifetime_ms = u64::from(subject.settings.info().approval_lifetime_seconds) * 1000;
-    statement.expires_ms = txn.now_ms + lifetime_ms;
+    statement.expires_ms = txn.now_ms + lifetime_ms(&subject.settings);
     statement.nonce = vec![0; 16];
     txn.entropy.fill(&mut statement.nonce);
     (id, statement)
 }
 
-/// Keeps only the signatures that count now. Since the signing, the approver may have been deleted,
-/// or the certificate revoked.
-fn valid_signatures(
+/// Keeps only the genuine signatures that count now.
+fn count_signatures(
     txn: &mut TxnBuilder<'_>,
-    subject: &Subject,
-    Approval { statement, signatures: all }: Approval,
-) -> Result<Approval, DecideError> {
-    let mut signatures = Vec::new();
-    for signed in all {
-        if subject.settings.is_approver(&signed.approver)
-            && signed.approver != subject.principal.name
-            && txn.reads.principal(&signed.approver)?.is_some()
-            && verify_approval(&statement, &signed)
-            && !is_revoked(txn, &signed.certificate)?
-        {
-            signatures.push(signed);
-        }
+    mut open: ApprovalRecord,
+) -> Result<(Approval, Tally), Abort> {
+    let Approval { statement, signatures } = &mut open.approval;
+    signatures.retain(|signed| verify_approval(statement, signed));
+    let tally = tally_request(txn, &open)?;
+    let counts = |name: &String| tally.consents.iter().any(|it| it.principal == *name);
+    open.approval.signatures.retain(|signed| counts(&signed.approver));
+    Ok((open.approval, tally))
+}
+
+/// Counts the approvers of an open request, without verifying their signatures again.
+pub(crate) fn tally_request(
+    txn: &mut TxnBuilder<'_>,
+    open: &ApprovalRecord,
+) -> Result<Tally, Abort> {
+    let mut consents = Vec::new();
+    for signed in &open.approval.signatures {
+        let certificate = Identity::from_der(&signed.certificate.as_slice().into());
+        let stored = open.consents.iter().find(|it| it.principal == signed.approver);
+        consents.push(record::Consent {
+            principal: signed.approver.clone(),
+            certificate_serial: certificate.map(|it| it.serial().to_owned()).unwrap_or_default(),
+            circumstances: stored.and_then(|it| it.circumstances.clone()),
+        });
     }
-    Ok(Approval { statement, signatures })
+    let settings = txn.reads.settings()?;
+    let opened_ms = open.statement.expires_ms.saturating_sub(lifetime_ms(&settings));
+    tally(txn, &open.statement.requester, consents, opened_ms)
+}
+
+fn lifetime_ms(settings: &Settings) -> u64 {
+    u64::from(settings.info().approval_lifetime_seconds) * 1000
 }
 
 /// Stores a new approval request, and deletes the caller's expired requests. The inner error is a

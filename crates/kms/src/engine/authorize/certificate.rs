@@ -4,7 +4,6 @@
 use conclave_pki::{Identity, IdentityKind};
 use conclave_proto::Feature;
 
-use crate::engine::plan::DecideError;
 use crate::engine::request::Request;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
 use crate::model::action::Action;
@@ -60,14 +59,4 @@ impl CertificateStatus {
             Self::Unrecorded => Err(CertificateRefusal::Unrecorded { serial: serial() }),
         }
     }
-}
-
-/// Whether the certificate with which an approver has signed is revoked by now.
-pub(super) fn is_revoked(txn: &mut TxnBuilder<'_>, der: &[u8]) -> Result<bool, DecideError> {
-    let Ok(certificate) = Identity::from_der(&der.into()) else { return Ok(false) };
-    if !txn.reads.has(Feature::Certificates)? {
-        return Ok(false);
-    }
-    let family = txn.reads.family(certificate.lineage())?;
-    Ok(family.is_some_and(|family| family.status(&certificate) == CertificateStatus::Revoked))
 }

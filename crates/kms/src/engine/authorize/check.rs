@@ -13,7 +13,9 @@ use super::subject::Subject;
 use crate::engine::audit_fields::Target;
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
-use crate::model::access::{DELETION_PROTECTION, Facts, KeyFacts, MEMBER_REGION, deny_meaning};
+use crate::model::access::{
+    BuiltInRole, DELETION_PROTECTION, Facts, KeyFacts, MEMBER_REGION, deny_meaning,
+};
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::grant::{GrantId, GrantOperation};
@@ -140,8 +142,8 @@ impl Check {
         action: String,
         key: Arc<KeyRecord>,
     ) -> Result<Self, DecideError> {
-        let is_repair = subject.is_backed_by_operators
-            && matches!(action.as_str(), "kms:GetKeyPolicy" | "kms:PutKeyPolicy");
+        let is_repair = matches!(action.as_str(), "kms:GetKeyPolicy" | "kms:PutKeyPolicy")
+            && subject.has_from_operators(BuiltInRole::KeyAdministrator, txn.now_ms);
         let stored = txn.reads.key_policy(key.id)?.filter(|_| !is_repair);
         let policy = stored.unwrap_or_else(|| txn.cache.default_key_policy(txn.domain));
         let resource = txn.domain.key_arn(key.id);
@@ -250,7 +252,9 @@ impl Check {
         if keys.is_empty() {
             return Ok(Context::default());
         }
-        if subject.is_backed_by_operators && self.action == "conclave:PutAccessSettings" {
+        if self.action == "conclave:PutAccessSettings"
+            && subject.has_from_operators(BuiltInRole::Operator, txn.now_ms)
+        {
             approvals = subject.settings.info().approval_threshold;
         }
         let is_read = |key: ConditionKey| keys.contains(&key) && key.applies_to(&self.action);

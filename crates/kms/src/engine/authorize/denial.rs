@@ -38,6 +38,21 @@ pub(super) fn unknown_principal(txn: &mut TxnBuilder<'_>, action: Action) -> Ref
     Refusal::Denied { principal, action: needed, resource, hint }
 }
 
+/// Denies a request that the policies allow, but the issuing CA's two-person rule does not.
+pub(super) fn lacks_second_person(
+    txn: &mut TxnBuilder<'_>,
+    check: &Check,
+    approval_hint: Option<String>,
+) -> Refusal {
+    txn.entry.decided_by = vec!["issuing-ca:two-person".to_owned()];
+    Refusal::Denied {
+        principal: txn.caller.principal.clone(),
+        action: check.action.clone(),
+        resource: check.resource.clone(),
+        hint: approval_hint.unwrap_or_else(|| "because it needs a second person".to_owned()),
+    }
+}
+
 /// Denies a request because of `check`. `approval_hint` is set if approvals would allow the request.
 pub(super) fn denied(
     txn: &TxnBuilder<'_>,

@@ -4,8 +4,8 @@
 //!
 //! 1. `subject.rs` reads the caller's principal, the caller's roles and the domain's settings.
 //! 2. `check.rs` turns each resource of the request into a *check*, and evaluates the check.
-//! 3. If a check fails only for lack of approvals, `approvals.rs` counts the approvals of the
-//!    request, or opens an approval request.
+//! 3. If a check fails only for lack of approvals, or the request needs a second person,
+//!    `approvals.rs` counts the approvals of the request, or opens an approval request.
 //!
 //! Each record read is a guard. After a concurrent change of a policy, a role or a grant, the
 //! request's transaction conflicts, and the server decides the request again.
@@ -13,6 +13,7 @@
 mod approvals;
 mod certificate;
 mod check;
+pub(crate) mod consent;
 mod denial;
 mod level_changes;
 mod operators;
@@ -22,9 +23,10 @@ mod subject;
 
 use conclave_proto::audit::AccessCheck;
 
-pub(crate) use self::approvals::APPROVALS_MAX;
+pub(crate) use self::approvals::{APPROVALS_MAX, ROLE_POLICY_PARAMETER, tally_request};
+use self::approvals::{Approved, Demand};
 pub(crate) use self::certificate::check_certificate;
-use self::check::{Check, evaluate_all};
+use self::check::{Check, Evaluation, evaluate_all};
 pub use self::level_changes::find_policy_changes;
 pub(crate) use self::operators::use_operator_approvals;
 pub(crate) use self::planned::{allows_policy_change, allows_use_of_new_key};
@@ -34,7 +36,8 @@ use super::audit_fields::AccessTargets;
 use super::plan::DecideError;
 use super::request::Request;
 use super::txn_builder::{Abort, TxnBuilder};
-use crate::model::access::BuiltInRole;
+use crate::model::access::{BuiltInRole, EnrolmentRule};
+use crate::model::action::Action;
 use crate::model::refusal::Refusal;
 
 /// Authorizes a request, and records the decision in the audit entry.
@@ -55,21 +58,14 @@ pub(crate) fn authorize(
     subject.describe(&mut txn.entry);
     let checks = Check::resolve_all(txn, &subject, request.action(), targets.required)?;
     txn.entry.checks = checks.iter().map(Check::to_audit).collect();
-    let mut evaluations = evaluate_all(txn, &subject, &checks, 0)?;
-    let mut approval_hint = None;
-    if evaluations.iter().any(|it| !it.is_allowed())
-        && evaluations.iter().any(|it| it.reads_approvals())
-    {
-        (evaluations, approval_hint) =
-            approvals::evaluate(txn, &subject, &checks, request, targets.documents)?;
-    }
+    let Approved { evaluations, lacks_second_person, mut hint } =
+        evaluate_with_approvals(txn, &subject, request, &checks, targets.documents)?;
     let mut refusal = None;
     for (position, (check, mut evaluation)) in checks.iter().zip(evaluations).enumerate() {
         let mut explanation = String::new();
         if !evaluation.is_allowed() && refusal.is_none() {
             explanation = check.explain(txn, &subject, &mut evaluation)?;
-            let hint = approval_hint.take();
-            refusal = Some(denial::denied(txn, &subject, check, &evaluation, hint));
+            refusal = Some(denial::denied(txn, &subject, check, &evaluation, hint.take()));
         }
         let (allowed, values) = (evaluation.is_allowed(), evaluation.audit_values());
         let named = std::mem::take(&mut txn.entry.checks[position]);
@@ -80,8 +76,44 @@ pub(crate) fn authorize(
             }
         }
     }
+    if lacks_second_person && refusal.is_none() {
+        refusal = Some(denial::lacks_second_person(txn, &checks[0], hint));
+    }
     txn.authorized_keys = checks.iter().filter_map(Check::key_id).collect();
     refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+fn evaluate_with_approvals(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    request: &Request,
+    checks: &[Check],
+    documents: Vec<String>,
+) -> Result<Approved, Abort> {
+    let earlier = request.operation().approvals_of_first_attempt(txn)?;
+    let evaluations = evaluate_all(txn, subject, checks, earlier.unwrap_or(0))?;
+    let needs_second_person = earlier.is_none() && needs_second_person(txn, subject, request)?;
+    let approvals_matter = match evaluations.iter().all(Evaluation::is_allowed) {
+        true => needs_second_person,
+        false => earlier.is_none() && evaluations.iter().any(Evaluation::reads_approvals),
+    };
+    if !approvals_matter {
+        return Ok(Approved { evaluations, lacks_second_person: false, hint: None });
+    }
+    approvals::evaluate(txn, subject, request, Demand { checks, documents, needs_second_person })
+}
+
+/// An operator whom k operators have appointed changes the settings alone, but enrols nobody alone.
+fn needs_second_person(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
+    request: &Request,
+) -> Result<bool, Abort> {
+    let is_exempt = request.action() == Action::PutAccessSettings
+        && subject.has_from_operators(BuiltInRole::Operator, txn.now_ms);
+    Ok(!is_exempt
+        && request.operation().is_for_two_people(txn)?
+        && txn.reads.issuing_ca()?.enrolment == EnrolmentRule::TwoPerson.name())
 }
 
 /// Whether the caller has valid credentials, is not held, and is the user or holds the role `arn`.

@@ -7,8 +7,9 @@ use conclave_policy::IdentityPolicy;
 use conclave_proto::audit::{Entry, Pair};
 
 use crate::engine::plan::DecideError;
+use crate::engine::reads::Reads;
 use crate::engine::txn_builder::TxnBuilder;
-use crate::model::access::{Role, Settings};
+use crate::model::access::{BuiltInRole, Role, Settings};
 use crate::model::records::PrincipalRecord;
 
 /// How long a TOTP code counts as a second factor. Policies can demand a shorter time.
@@ -22,9 +23,6 @@ pub(super) struct Subject {
     /// The permanent and the temporary roles, without deleted roles.
     roles: Vec<Arc<Role>>,
     pub(super) mfa_age_seconds: Option<u64>,
-    /// Whether the caller has a temporary role from k operators. These operators could rebuild the
-    /// root key, so neither missing approvers nor a key policy can lock them out.
-    pub(super) is_backed_by_operators: bool,
     /// Whether the caller has temporary credentials.
     pub(super) is_session: bool,
 }
@@ -44,26 +42,51 @@ impl Subject {
         else {
             return Ok(None);
         };
+        let mfa_age_seconds = mfa_age_seconds(txn, &principal);
+        let is_session = txn.caller.session.is_some();
+        let subject = Self::with_roles(txn, principal, Reads::role)?;
+        Ok(Some(Self { mfa_age_seconds, is_session, ..subject }))
+    }
+
+    /// Reads a principal other than the caller, without a second factor.
+    pub(super) fn read_other(
+        txn: &mut TxnBuilder<'_>,
+        name: &str,
+    ) -> Result<Option<Self>, DecideError> {
+        let principal = txn.reads.principal(name)?;
+        principal
+            .map(|principal| Self::with_roles(txn, principal, Reads::role_of_other))
+            .transpose()
+    }
+
+    fn with_roles<'a>(
+        txn: &mut TxnBuilder<'a>,
+        principal: Arc<PrincipalRecord>,
+        read_role: impl Fn(&mut Reads<'a>, &str) -> Result<Option<Arc<Role>>, DecideError>,
+    ) -> Result<Self, DecideError> {
         let mut names: Vec<&String> = principal.roles.iter().collect();
         names.extend(principal.temporary_roles(txn.now_ms).map(|held| &held.role));
         names.sort();
         names.dedup();
         let mut roles = Vec::new();
         for name in names {
-            roles.extend(txn.reads.role(name)?);
+            roles.extend(read_role(&mut txn.reads, name)?);
         }
-        let role_names: Vec<_> = roles.iter().map(|role| role.info().name.clone()).collect();
-        let is_backed_by_operators =
-            principal.temporary_roles(txn.now_ms).any(|held| held.by_operators);
-        Ok(Some(Self {
-            mfa_age_seconds: mfa_age_seconds(txn, &principal),
+        Ok(Self {
             settings: txn.reads.settings()?,
             principal,
-            role_names,
+            role_names: roles.iter().map(|role| role.info().name.clone()).collect(),
             roles,
-            is_backed_by_operators,
-            is_session: txn.caller.session.is_some(),
-        }))
+            mfa_age_seconds: None,
+            is_session: false,
+        })
+    }
+
+    /// Whether k operators have given the principal this role. They could rebuild the root key, so
+    /// neither missing approvers nor a key policy can keep the role from its own duties.
+    pub(super) fn has_from_operators(&self, role: BuiltInRole, now_ms: u64) -> bool {
+        let mut held = self.principal.temporary_roles(now_ms);
+        held.any(|held| held.by_operators && held.role == role.name())
     }
 
     /// Adds the caller's roles to the audit entry.

@@ -5,12 +5,13 @@ use std::sync::{Arc, LazyLock};
 use conclave_crypto::sha256;
 use conclave_policy::without_role_path;
 use conclave_proto::Feature;
+use conclave_store::limits::MAX_GUARDS_PER_TXN;
 use conclave_store::{ChildSet, Kind, LastUse, RecordId, feature_level};
 
 use super::{ACCESS_SETTINGS, Reads, grant_record_id, grant_set, key_record_id, misplaced};
 use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
-use crate::model::access::{Role, Settings, built_in_role};
+use crate::model::access::{APPROVERS_MAX, Role, Settings, built_in_role};
 use crate::model::grant::GrantId;
 use crate::model::key_ref::KeyId;
 use crate::model::records::{ApprovalRecord, GrantRecord, KeyPolicyRecord};
@@ -20,6 +21,8 @@ use crate::model::records::{ApprovalRecord, GrantRecord, KeyPolicyRecord};
 const GRANTEE_PREFIX_BYTES: usize = 6;
 /// The page size of a search for grants.
 const GRANTS_PER_PAGE: usize = 16;
+/// The principal and the certificate of each approver, and the records of the operation itself.
+const RESERVED_GUARDS: usize = 2 * (APPROVERS_MAX + 1) + 8;
 
 impl Reads<'_> {
     /// The feature level of the domain. The guard keeps a decision under the old rules from
@@ -38,6 +41,24 @@ impl Reads<'_> {
     pub(crate) fn unguarded_is_removed(&self, name: &str) -> Result<bool, DecideError> {
         let record = self.principal_record_id(name);
         Ok(matches!(self.unguarded(record)?, Some((_, CachedRecord::Deleted))))
+    }
+
+    /// Whether a principal or a role of this name has ever existed. `name` is NAME or role/NAME.
+    pub(crate) fn is_taken(&mut self, name: &str) -> bool {
+        let record = match name.strip_prefix("role/") {
+            Some(role) if built_in_role(role).is_some() => return true,
+            Some(role) => self.role_record_id(role),
+            None => self.principal_record_id(name),
+        };
+        self.guard_if_room(record);
+        self.view.digest(&record).is_some()
+    }
+
+    /// Guards one of many records, as long as the transaction has room to spare.
+    fn guard_if_room(&mut self, record: RecordId) {
+        if self.guards.len() + RESERVED_GUARDS < MAX_GUARDS_PER_TXN {
+            self.guard(record);
+        }
     }
 
     /// The level for a feature that is optional. A level never falls, so no guard is needed.
@@ -80,6 +101,17 @@ impl Reads<'_> {
         }
         let record = self.role_record_id(name);
         self.guard(record);
+        self.unguarded_role(record)
+    }
+
+    /// Like [`Self::role`], for a role of an approver or of a token's creator. Eleven approvers can
+    /// hold more roles than a transaction has guards, so beyond some thirty guards none is added.
+    pub(crate) fn role_of_other(&mut self, name: &str) -> Result<Option<Arc<Role>>, DecideError> {
+        if let Some(role) = built_in_role(name) {
+            return Ok(Some(Arc::clone(role)));
+        }
+        let record = self.role_record_id(name);
+        self.guard_if_room(record);
         self.unguarded_role(record)
     }
 

@@ -91,6 +91,11 @@ impl<'a> Reads<'a> {
         Self { view, keyring, cache, account, guards, child_set_guards, count_limits, use_guards }
     }
 
+    /// A reader of the same view, whose guards belong to no transaction.
+    pub(crate) fn unguarded_copy(&self) -> Self {
+        Self::new(self.view, self.keyring, self.cache, self.account)
+    }
+
     pub(crate) fn key(&mut self, id: KeyId) -> Result<Option<Arc<KeyRecord>>, DecideError> {
         let record = key_record_id(id);
         match self.read_cached(record)? {

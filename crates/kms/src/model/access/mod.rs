@@ -5,6 +5,7 @@
 
 mod approval;
 mod built_in;
+mod enrolment;
 mod facts;
 mod meaning;
 mod role;
@@ -13,6 +14,8 @@ mod settings;
 pub use super::built_in_role::BuiltInRole;
 pub use approval::{approval_message, verify_approval};
 pub use built_in::{built_in_role, default_key_policy};
+pub(crate) use enrolment::enrolment_info;
+pub use enrolment::{EnrolmentRule, enable_ca_action};
 pub use facts::{Facts, KeyFacts, MEMBER_REGION};
 pub use meaning::deny_meaning;
 pub use role::Role;

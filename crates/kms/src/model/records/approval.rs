@@ -14,22 +14,28 @@ pub(crate) struct ApprovalRecord {
     pub(crate) approval: Approval,
     /// The policies that the statement names by SHA-256.
     pub(crate) documents: Vec<String>,
-    /// The number of approvals that the request needed when the record was created.
+    /// The number of approvers that the policies required when the record was created.
     pub(crate) needed: u32,
+    /// The circumstances of the signatures.
+    pub(crate) consents: Vec<record::Consent>,
+    /// Whether another operator or key administrator must approve.
+    pub(crate) needs_second_person: bool,
 }
 
 impl ApprovalRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let record::ApprovalRequest { approval, documents, needed } =
+        let record::ApprovalRequest { approval, documents, needed, consents, needs_second_person } =
             Message::decode(plaintext.expose())?;
         let approval = approval.unwrap_or_default();
         let statement = Message::decode(approval.statement.as_slice())?;
-        Ok(Self { statement, approval, documents, needed })
+        Ok(Self { statement, approval, documents, needed, consents, needs_second_person })
     }
 
     pub(crate) fn encode(self) -> Secret {
-        let Self { approval, documents, needed, .. } = self;
-        let stored = record::ApprovalRequest { approval: Some(approval), documents, needed };
+        let Self { approval, documents, needed, consents, needs_second_person, .. } = self;
+        let approval = Some(approval);
+        let stored =
+            record::ApprovalRequest { approval, documents, needed, consents, needs_second_person };
         Secret::from_vec(stored.encode_to_vec())
     }
 

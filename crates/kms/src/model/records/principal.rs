@@ -5,6 +5,7 @@ use conclave_proto::{record, v1};
 use prost::Message;
 
 use super::encoding::{RecordError, stored_tags, tag_pairs};
+use crate::model::access::enrolment_info;
 use crate::model::access_key::{AccessKey, AccessKeyId};
 use crate::model::principal::{PrincipalName, Roles};
 
@@ -24,6 +25,7 @@ pub(crate) struct PrincipalRecord {
     temporary_roles: Vec<record::TemporaryRole>,
     /// The secret, and the state without the secret.
     pub(crate) totp: Option<(Secret, record::Totp)>,
+    enrolment: Option<record::Enrolment>,
 }
 
 impl PrincipalRecord {
@@ -47,6 +49,7 @@ impl PrincipalRecord {
             access_keys,
             temporary_roles: stored.temporary_roles,
             totp: stored.totp.map(split),
+            enrolment: stored.enrolment,
         }))
     }
 
@@ -71,6 +74,7 @@ impl PrincipalRecord {
             temporary_roles: self.temporary_roles.clone(),
             totp: self.totp.as_ref().map(join),
             deleted: false,
+            enrolment: self.enrolment.clone(),
         }
     }
 
@@ -110,6 +114,7 @@ impl PrincipalRecord {
             tags: self.tags.iter().cloned().collect(),
             temporary_roles: self.temporary_roles(now_ms).map(role_info).collect(),
             has_mfa: self.has_mfa(),
+            enrolment: self.enrolment.as_ref().map(enrolment_info),
         }
     }
 }

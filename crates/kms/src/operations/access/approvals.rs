@@ -3,8 +3,12 @@
 
 use conclave_proto::audit::ApprovalSignature;
 use conclave_store::{Kind, RecordId};
+use prost::Message;
 
-use crate::model::access::verify_approval;
+use super::name_uses::{self, Position};
+use crate::engine::authorize::consent::{Tally, own_consent};
+use crate::engine::authorize::{ROLE_POLICY_PARAMETER, tally_request};
+use crate::model::access::{BuiltInRole, verify_approval};
 use crate::model::records::ApprovalRecord;
 use crate::model::refusal::bounds::check_len;
 use crate::operations::prelude::*;
@@ -20,12 +24,22 @@ const CERTIFICATE_BYTES_MAX: usize = 1536;
 pub(crate) struct ListApprovals {
     id: Option<RecordId>,
     after: Option<RecordId>,
+    /// With it, the pages are those of the uses of a name, and each has the request `id`.
+    name_uses: Option<Position>,
 }
 
 impl ListApprovals {
     pub(crate) fn parse(request: v1::ListApprovalsRequest) -> Result<Self, Refusal> {
         let id = if request.id.is_empty() { None } else { Some(parse_id(&request.id)?) };
-        Ok(Self { id, after: parse_record_marker(Kind::Approval, &request.marker)? })
+        if id.is_some() && request.with_name_uses {
+            return Ok(Self {
+                id,
+                after: None,
+                name_uses: Some(Position::parse(&request.marker)?),
+            });
+        }
+        let after = parse_record_marker(Kind::Approval, &request.marker)?;
+        Ok(Self { id, after, name_uses: None })
     }
 }
 
@@ -47,26 +61,68 @@ impl ReadOperation for ListApprovals {
             Some(id) => (vec![id], false),
             None => txn.reads.unguarded_page(Kind::Approval, self.after.as_ref(), SCANNED_MAX),
         };
-        let is_approver = txn.reads.settings()?.is_approver(&txn.caller.principal);
-        let mut requests = Vec::new();
-        for id in &page {
-            let Some(open) = txn.reads.unguarded_approval(*id)? else { continue };
-            if open.is_expired(txn.now_ms)
-                || !is_approver && open.statement.requester != txn.caller.principal
-            {
+        let next_marker = page.last().filter(|_| truncated).map(record_marker);
+        let mut response = v1::ListApprovalsResponse { next_marker, ..Default::default() };
+        for id in page {
+            let open = txn.reads.unguarded_approval(id)?;
+            let Some(open) = open.filter(|open| !open.is_expired(txn.now_ms)) else { continue };
+            let is_own = open.statement.requester == txn.caller.principal;
+            if !is_own && !may_approve(txn, &open)? {
                 continue;
             }
-            requests.push(v1::ApprovalRequestInfo {
-                id: hex::encode(id.id()),
-                statement: open.approval.statement,
-                documents: open.documents,
-                approved_by: open.approval.signatures.into_iter().map(|it| it.approver).collect(),
-                needed: open.needed,
-            });
+            if let Some(position) = self.name_uses.filter(|_| !is_own)
+                && let Some(name) = name_of_token(&open)
+            {
+                let (uses, next_marker) = name_uses::read_page(txn, name, position)?;
+                response.name_uses = Some(v1::NameUses { uses });
+                response.next_marker = next_marker;
+            }
+            let tally = txn.unguarded(|txn| tally_request(txn, &open))?;
+            response.requests.push(describe(id, open, tally, is_own));
         }
-        let next_marker = page.last().filter(|_| truncated).map(record_marker);
-        Ok(Response::ListApprovals(v1::ListApprovalsResponse { requests, next_marker, truncated }))
+        response.truncated = response.next_marker.is_some();
+        Ok(Response::ListApprovals(response))
     }
+}
+
+fn describe(
+    id: RecordId,
+    mut open: ApprovalRecord,
+    tally: Tally,
+    is_own: bool,
+) -> v1::ApprovalRequestInfo {
+    // The approvers need the policies of a requested role, but the requester may not read roles.
+    if is_own && open.statement.action == Action::RequestRole.name() {
+        open.documents.clear();
+        open.statement.parameters.retain(|pair| !pair.name.starts_with(ROLE_POLICY_PARAMETER));
+        open.approval.statement = open.statement.encode_to_vec();
+    }
+    let lacks_second_person = open.needs_second_person && !tally.has_second_person;
+    let missing = open.needed.saturating_sub(tally.of_approvers).max(lacks_second_person.into());
+    let needed =
+        if missing == 0 { open.needed.max(1) } else { tally.consents.len() as u32 + missing };
+    v1::ApprovalRequestInfo {
+        id: hex::encode(id.id()),
+        statement: open.approval.statement,
+        documents: open.documents,
+        approved_by: tally.consents.into_iter().map(|it| it.principal).collect(),
+        needed,
+        needs_second_person: open.needs_second_person,
+    }
+}
+
+/// The name of the new principal, if the request is for an enrolment token.
+fn name_of_token(open: &ApprovalRecord) -> Option<&str> {
+    let is_token = open.statement.action == Action::CreateEnrolmentToken.name();
+    open.statement.resources.first().filter(|_| is_token)?.rsplit('/').next()
+}
+
+/// Whether the caller is an approver, or can be the second person of the request.
+fn may_approve(txn: &mut TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool, Abort> {
+    let is_administrator =
+        txn.caller.session.is_none() && BuiltInRole::has_administrator(&txn.entry.roles);
+    Ok(open.needs_second_person && is_administrator
+        || txn.reads.settings()?.is_approver(&txn.caller.principal))
 }
 
 #[derive(Debug)]
@@ -96,14 +152,18 @@ impl WriteOperation for Approve {
     /// The certificate comes from the connection, so TLS has verified the issuer and the name.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let approver = txn.caller.principal.clone();
-        if !txn.reads.settings()?.is_approver(&approver) {
-            return Err(Refusal::NotApprover {
-                principal: approver,
-                reason: "the principal is not an approver",
-            }
-            .into());
+        let settings = txn.reads.settings()?;
+        let not_approver = || Refusal::NotApprover {
+            principal: approver.clone(),
+            reason: "the principal is not an approver",
+        };
+        if !settings.is_approver(&approver) && !BuiltInRole::has_administrator(&txn.entry.roles) {
+            return Err(not_approver().into());
         }
         let mut open = find_approval(txn, self.id)?;
+        if !may_approve(txn, &open)? {
+            return Err(not_approver().into());
+        }
         if open.statement.requester == approver {
             return Err(Refusal::NotApprover {
                 principal: approver,
@@ -118,11 +178,16 @@ impl WriteOperation for Approve {
         if !verify_approval(&open.approval.statement, &signed) {
             return Err(Invalid::ApprovalSignature.into());
         }
-        let settings = txn.reads.settings()?;
-        let signatures = &mut open.approval.signatures;
-        signatures
-            .retain(|it| it.approver != signed.approver && settings.is_approver(&it.approver));
-        signatures.push(signed);
+        // One second person is enough, and an audit entry has no room for many.
+        let is_approver = settings.is_approver(&signed.approver);
+        let stays = |name: &str| {
+            name != signed.approver
+                && (settings.is_approver(name) || is_approver && open.needs_second_person)
+        };
+        open.approval.signatures.retain(|it| stays(&it.approver));
+        open.consents.retain(|it| stays(&it.principal));
+        open.approval.signatures.push(signed);
+        open.consents.push(own_consent(txn)?);
         txn.put(self.id, &open.encode());
         Ok(WriteOutcome::empty(txn.now_ms))
     }
@@ -156,8 +221,8 @@ impl Operation for DeleteApproval {
 impl WriteOperation for DeleteApproval {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let principal = txn.caller.principal.clone();
-        let is_requester = find_approval(txn, self.id)?.statement.requester == principal;
-        if !is_requester && !txn.reads.settings()?.is_approver(&principal) {
+        let open = find_approval(txn, self.id)?;
+        if open.statement.requester != principal && !may_approve(txn, &open)? {
             let reason = "the principal is neither an approver nor the requester";
             return Err(Refusal::NotApprover { principal, reason }.into());
         }

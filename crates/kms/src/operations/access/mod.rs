@@ -2,6 +2,8 @@
 
 pub(super) mod approvals;
 pub(super) mod mfa;
-pub(super) mod principals;
+mod name_uses;
+pub(crate) mod principals;
 pub(super) mod roles;
 pub(super) mod settings;
+pub(crate) mod unknown_names;

@@ -1,5 +1,6 @@
 //! GetAccessSettings and PutAccessSettings.
 
+use conclave_policy::Mode;
 use conclave_proto::record;
 
 use super::principals::common::find_principal;
@@ -60,6 +61,11 @@ impl Operation for PutAccessSettings {
             let text = format!("{} {opens} {time_zone}, {minutes} minutes", days.join(","));
             audit.put(&format!("Schedule.{name}"), &text);
         }
+    }
+
+    /// In the mode `aws`, a key policy that names the caller or `*` needs no role.
+    fn is_for_two_people(&self, txn: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
+        Ok(self.settings.mode == Mode::Aws && txn.reads.settings()?.mode == Mode::Strict)
     }
 }
 

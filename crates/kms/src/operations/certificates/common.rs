@@ -24,6 +24,7 @@ pub(super) fn now_seconds(txn: &TxnBuilder<'_>) -> i64 {
 /// The issuing CA, ready to sign.
 pub(super) struct ActiveCa {
     pub(super) signer: IssuingCa,
+    pub(super) token_epoch: u32,
     client_lifetime_seconds: u32,
     node_lifetime_seconds: u32,
 }
@@ -41,6 +42,7 @@ impl ActiveCa {
         }
         Ok(Self {
             signer: IssuingCa { key: IssuingKey::from_pkcs8(&stored.key)?, chain },
+            token_epoch: stored.token_epoch,
             client_lifetime_seconds: stored.client_lifetime_seconds,
             node_lifetime_seconds: stored.node_lifetime_seconds,
         })
@@ -86,7 +88,7 @@ pub(super) fn require_unexpired(txn: &TxnBuilder<'_>, certificate: &Identity) ->
     Ok(())
 }
 
-pub(super) fn next_serial(txn: &mut TxnBuilder<'_>, parent: &Lineage) -> Result<[u8; 20], Abort> {
+fn next_serial(txn: &mut TxnBuilder<'_>, parent: &Lineage) -> Result<[u8; 20], Abort> {
     let mut random = [0; 6];
     txn.entropy.fill(&mut random);
     Ok(parent.next_serial(random).ok_or(CertificateRefusal::FamilyFull { max: MEMBERS_MAX })?)

@@ -3,19 +3,29 @@
 //! The token is a client certificate that nodes accept only for EnrolClient. So a new client needs
 //! no listener without mutual TLS. The domain generates the key of the token, because approvers
 //! approve the exact request, which the caller must be able to send again.
+//!
+//! A token does not fit into an idempotency record. Instead, its key and its serial derive from the
+//! CA's key, the request and the creator's certificate, so a retry makes the same token again.
 
-use conclave_crypto::sha256;
+use conclave_crypto::{Key, hkdf, sha256};
 use conclave_pki::issuing::{IssuingKey, Terms};
 use conclave_pki::lineage::Lineage;
 use conclave_proto::record;
 
-use super::common::{ActiveCa, next_serial, now_seconds, own_certificate, record_issuance};
-use crate::model::certificate_family::{CertificateFamily, end_ms};
+use super::common::{ActiveCa, own_certificate, read_family, record_issuance};
+use super::token_terms::{check_standing, describe_creation};
+use crate::engine::authorize::consent::own_consent;
+use crate::model::certificate_family::{CertificateFamily, CertificateStatus, end_ms};
 use crate::model::principal::{PrincipalName, Roles};
+use crate::model::records::entry_record_id;
 use crate::model::refusal::bounds::check_number;
 use crate::operations::access::principals::common::check_roles_exist;
 use crate::operations::prelude::*;
 
+const SEED_LABEL: &[u8] = b"conclave/enrolment-token/v1";
+/// For this long, a retry gets the token again. Afterwards, a stolen certificate of the creator and
+/// a request id from the audit log reveal no token.
+const RETRY_MS: u64 = 15 * 60_000;
 const LIFETIME_SECONDS_DEFAULT: u32 = 3_600;
 const LIFETIME_SECONDS_MAX: u32 = 7 * 86_400;
 
@@ -47,42 +57,67 @@ impl Operation for CreateEnrolmentToken {
         Action::CreateEnrolmentToken
     }
 
-    /// The token creates a principal, so the rules for that action apply too.
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        let name = self.name.as_str();
-        audit.add_principal(name);
-        let principal = Target::Principal(name.to_owned());
-        audit.require_action(Action::CreatePrincipal.policy_name(), principal);
-        audit.put("Roles", &self.roles.names().join(","));
+        describe_creation(audit, self.name.as_str(), self.roles.names());
         audit.put("LifetimeSeconds", &self.lifetime_seconds.to_string());
+    }
+
+    fn is_for_two_people(&self, _: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
+        Ok(true)
+    }
+
+    fn approvals_of_first_attempt(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<u32>, Abort> {
+        let seed = self.derive_seed(txn)?;
+        Ok(match find_attempt(txn, &seed)? {
+            Attempt::Retry { approvals, .. } => Some(approvals),
+            Attempt::First | Attempt::Late => None,
+        })
     }
 }
 
 impl ReadOperation for CreateEnrolmentToken {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let (name, creator) = (self.name.as_str(), own_certificate(txn)?);
-        let ca = ActiveCa::read(txn)?.signer;
+        let name = self.name.as_str();
+        let creator = own_certificate(txn)?;
+        let ca = ActiveCa::read(txn)?;
         require_new_name(txn, name)?;
         check_roles_exist(txn, &self.roles)?;
 
-        let mut seed = [0; 16];
-        txn.entropy.fill(&mut seed);
-        let founder = Lineage::new(&format!("client/{name}"), &hex::encode(seed));
-        let serial = &next_serial(txn, &founder)?;
-        let key = IssuingKey::generate()?;
-        let terms = Terms { serial, now: now_seconds(txn), lifetime: self.lifetime_seconds };
-        let issued = ca.issue_token(creator.cluster(), name, &key, terms)?;
+        let mut seed = self.derive_seed(txn)?;
+        let attempt = find_attempt(txn, &seed)?;
+        let mut created_ms = txn.now_ms;
+        match attempt {
+            Attempt::First => {}
+            Attempt::Retry { first_ms, .. } => created_ms = first_ms,
+            Attempt::Late => seed = TokenSeed::new(name, Key::generate(txn.entropy)),
+        }
+        let key = IssuingKey::from_secret(hkdf::derive(&seed.secret, &[b"key"]).expose())?;
+        let now = i64::try_from(created_ms / 1000).unwrap_or(i64::MAX);
+        let terms = Terms { serial: &seed.serial, now, lifetime: self.lifetime_seconds };
+        let issued = ca.signer.issue_token(creator.cluster(), name, &key, terms)?;
 
-        let mut family = CertificateFamily::default();
-        family.add(&issued.identity, None);
-        let token = record::EnrolmentTerms {
-            roles: self.roles.names().to_vec(),
-            creator: creator.name().to_owned(),
-            creator_serial: creator.serial().to_owned(),
-            ca_key_sha256: sha256(&[ca.chain.public_key()]).to_vec(),
-            enrolled_key_sha256: Vec::new(),
-        };
-        record_issuance(txn, &family, &issued.identity, Some(token));
+        if let Attempt::Retry { .. } = attempt {
+            // The CA may have got another certificate since the first attempt.
+            if read_family(txn, &seed.lineage)?.status(&issued.identity) != CertificateStatus::Token
+            {
+                return Err(Refusal::Conflict.into());
+            }
+            txn.add_parameter("RepeatedSerial", issued.identity.serial().to_owned());
+        } else {
+            let mut family = CertificateFamily::default();
+            family.add(&issued.identity, None);
+            let token = record::EnrolmentTerms {
+                roles: self.roles.names().to_vec(),
+                creator: creator.name().to_owned(),
+                creator_serial: creator.serial().to_owned(),
+                ca_key_sha256: sha256(&[ca.signer.chain.public_key()]).to_vec(),
+                enrolled_key_sha256: Vec::new(),
+                circumstances: own_consent(txn)?.circumstances,
+                approvers: std::mem::take(&mut txn.approvers),
+                token_epoch: ca.token_epoch,
+            };
+            record_issuance(txn, &family, &issued.identity, Some(token));
+        }
         Ok(Response::CreateEnrolmentToken(v1::CreateEnrolmentTokenResponse {
             key_pem: key.to_pem().expose().to_owned(),
             serial: issued.identity.serial().to_owned(),
@@ -90,6 +125,74 @@ impl ReadOperation for CreateEnrolmentToken {
             chain_pem: issued.chain_pem,
         }))
     }
+}
+
+impl CreateEnrolmentToken {
+    fn derive_seed(&self, txn: &mut TxnBuilder<'_>) -> Result<TokenSeed, Abort> {
+        let name = self.name.as_str();
+        let of_ca = hkdf::extract(SEED_LABEL, &txn.reads.issuing_ca()?.key);
+        let request = format!(
+            "{} {name} {} {}",
+            txn.caller.certificate_serial,
+            self.lifetime_seconds,
+            self.roles.names().join(",")
+        );
+        Ok(TokenSeed::new(
+            name,
+            hkdf::derive(&of_ca, &[&txn.idempotency_key(), request.as_bytes()]),
+        ))
+    }
+}
+
+/// The source of a token's key, with the serial that follows from it.
+struct TokenSeed {
+    secret: Key,
+    serial: [u8; 20],
+    lineage: Lineage,
+}
+
+impl TokenSeed {
+    fn new(name: &str, secret: Key) -> Self {
+        let public = *hkdf::derive(&secret, &[b"serial"]).expose();
+        let [a, b, c, d, e, f, family @ ..] = public;
+        let founder = Lineage::new(&format!("client/{name}"), &hex::encode(family));
+        let serial = founder.next_serial([a, b, c, d, e, f]).expect("a founder has generation 0");
+        Self { secret, serial, lineage: founder.of_relative(&hex::encode(serial)) }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Attempt {
+    First,
+    /// The token of the first attempt is young and open.
+    Retry {
+        first_ms: u64,
+        approvals: u32,
+    },
+    /// The token of the first attempt is old, used or ended. The request counts as a new one.
+    Late,
+}
+
+fn find_attempt(txn: &mut TxnBuilder<'_>, seed: &TokenSeed) -> Result<Attempt, Abort> {
+    if !txn.reads.has(Feature::Certificates)? {
+        return Ok(Attempt::First);
+    }
+    let family = read_family(txn, &seed.lineage)?;
+    if family.members().is_empty() {
+        return Ok(Attempt::First);
+    }
+    let entry = txn.reads.unguarded_certificate_entry(entry_record_id(&seed.lineage))?;
+    let entry = entry.unwrap_or_default();
+    let Some(terms) = entry.token.as_ref().filter(|it| it.enrolled_key_sha256.is_empty()) else {
+        return Ok(Attempt::Late);
+    };
+    let first_ms = terms.circumstances.as_ref().map_or(0, |it| it.time_ms);
+    let is_over = entry.not_after_ms.min(first_ms + RETRY_MS) < txn.now_ms;
+    if is_over || family.is_revoked(&seed.lineage, &entry.serial) {
+        return Ok(Attempt::Late);
+    }
+    let standing = check_standing(txn, &entry, terms)?;
+    Ok(standing.map_or(Attempt::Late, |approvals| Attempt::Retry { first_ms, approvals }))
 }
 
 /// Refuses every name that has a meaning already. The settings can name an approver before the

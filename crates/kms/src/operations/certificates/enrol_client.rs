@@ -1,15 +1,15 @@
 //! EnrolClient: creates the principal of an enrolment token, and issues its first certificate.
 //!
-//! The token authorizes the request, and no policy is evaluated. The token is used up for every key
-//! but the first, so a client that has lost the response can ask again.
+//! The token authorizes the request, as long as its creator could still make it. It is used up for
+//! every key but the first, so a client that has lost the response can ask again.
 
 use conclave_crypto::sha256;
 use conclave_pki::issuing::RenewalRequest;
-use conclave_pki::lineage::Lineage;
 use conclave_proto::record;
 
 use super::common::{ActiveCa, own_certificate, read_family, require_unexpired};
 use super::create_enrolment_token::require_new_name;
+use super::token_terms::{check_standing, enrolment_of};
 use crate::model::certificate_family::{CertificateStatus, end_ms};
 use crate::model::records::entry_record_id;
 use crate::operations::prelude::*;
@@ -40,8 +40,8 @@ impl ReadOperation for EnrolClient {
         let (name, record) = (token.name(), entry_record_id(token.lineage()));
         txn.add_resource(format!("principal/{name}"));
         let family = read_family(txn, token.lineage())?;
-        let entry = txn.reads.unguarded_certificate_entry(record)?;
-        let mut entry = entry.as_deref().cloned().unwrap_or_default();
+        let stored = txn.reads.unguarded_certificate_entry(record)?.unwrap_or_default();
+        let mut entry = (*stored).clone();
         let (CertificateStatus::Token, Some(terms)) = (family.status(token), &mut entry.token)
         else {
             return Err(CertificateRefusal::NotToken.into());
@@ -58,8 +58,12 @@ impl ReadOperation for EnrolClient {
             return Err(CertificateRefusal::TokenUsed.into());
         }
         let ca = ActiveCa::read(txn)?;
-        require_standing_terms(txn, terms, &ca)?;
+        check_standing(txn, &stored, terms)?.map_err(CertificateRefusal::TokenVoid)?;
         txn.add_parameter("TokenCreator", terms.creator.clone());
+        if !terms.approvers.is_empty() {
+            let names: Vec<_> = terms.approvers.iter().map(|it| it.principal.as_str()).collect();
+            txn.add_parameter("TokenApprovers", names.join(","));
+        }
         if !is_repetition {
             require_new_name(txn, name)?;
             txn.add_parameter("Roles", terms.roles.join(","));
@@ -67,6 +71,7 @@ impl ReadOperation for EnrolClient {
                 name: name.to_owned(),
                 roles: terms.roles.clone(),
                 created_ms: txn.now_ms,
+                enrolment: Some(enrolment_of(terms)),
                 ..Default::default()
             });
             terms.enrolled_key_sha256 = key.to_vec();
@@ -80,24 +85,4 @@ impl ReadOperation for EnrolClient {
             chain_pem: issued.chain_pem,
         }))
     }
-}
-
-/// A token is no better than its creator. A token also ends with its CA, because the node that has
-/// generated the token's key may have been stolen.
-fn require_standing_terms(
-    txn: &mut TxnBuilder<'_>,
-    terms: &record::EnrolmentTerms,
-    ca: &ActiveCa,
-) -> Result<(), Abort> {
-    let creator = Lineage::new(&format!("client/{}", terms.creator), &terms.creator_serial);
-    let cause = if terms.ca_key_sha256 != sha256(&[ca.signer.chain.public_key()]) {
-        "the issuing CA was replaced"
-    } else if txn.reads.principal(&terms.creator)?.is_none() {
-        "its creator was removed"
-    } else if read_family(txn, &creator)?.is_revoked(&creator, &terms.creator_serial) {
-        "the certificate of its creator is revoked"
-    } else {
-        return Ok(());
-    };
-    Err(CertificateRefusal::TokenVoid(cause).into())
 }

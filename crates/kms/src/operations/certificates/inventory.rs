@@ -10,7 +10,7 @@ use prost::Message;
 
 use crate::engine::context::RequestContext;
 use crate::engine::request::{Request, RequestKind};
-use crate::model::certificate_family::{CertificateFamily, CertificateStatus};
+use crate::model::certificate_family::{BACKDATED_MS, CertificateFamily, CertificateStatus};
 use crate::model::records::{entry_after_use, entry_lineage, entry_record_id};
 use crate::operations::prelude::*;
 
@@ -21,8 +21,6 @@ const KEPT_MS: u64 = 30 * DAY_MS;
 const IN_USE_MS: u64 = 35 * DAY_MS;
 /// The warning begins this long before the end, or in the last quarter of a shorter life.
 const WARNING_MS: u64 = 30 * DAY_MS;
-/// The backdating of certificates, which is no part of their life.
-const BACKDATED_MS: u64 = 5 * 60_000;
 /// Each update for calls without an audit entry needs an audit entry, so such updates are rare.
 const SIGHTING_PRECISION_MS: u64 = DAY_MS / 4;
 /// The certificates of one transaction. Each takes a guard and a write.

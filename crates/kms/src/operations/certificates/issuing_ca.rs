@@ -13,8 +13,9 @@ use crate::engine::authorize::use_operator_approvals;
 use crate::engine::context::RequestContext;
 use crate::engine::reads::ISSUING_CA;
 use crate::engine::request::{Request, RequestKind};
+use crate::model::access::{EnrolmentRule, enable_ca_action};
 use crate::model::certificate_family::unix_ms;
-use crate::model::refusal::bounds::{check_len, check_number};
+use crate::model::refusal::bounds::{check_len, check_number, truncated};
 use crate::operations::prelude::*;
 
 const LIFETIME_SECONDS_MIN: u32 = 10;
@@ -75,7 +76,13 @@ impl EnableIssuingCa {
                 return Err(IssuingError::Unfit(fault).into());
             }
         }
+        if !request.enrolment.is_empty() && EnrolmentRule::parse(&request.enrolment).is_none() {
+            let all = EnrolmentRule::ALL.map(EnrolmentRule::name).join(", ");
+            let value = truncated(&request.enrolment);
+            return Err(Invalid::UnknownEnumValue { field: "enrolment", value, all }.into());
+        }
         let terms = seal::EnableIssuingCa {
+            enrolment: request.enrolment,
             certificate_sha256: chain.fingerprint().to_vec(),
             client_lifetime_seconds: request.client_lifetime_seconds,
             node_lifetime_seconds: request.node_lifetime_seconds,
@@ -93,6 +100,9 @@ impl Operation for EnableIssuingCa {
         audit.put("CertificateSha256", &hex::encode(&self.terms.certificate_sha256));
         audit.put("ClientLifetimeSeconds", &self.terms.client_lifetime_seconds.to_string());
         audit.put("NodeLifetimeSeconds", &self.terms.node_lifetime_seconds.to_string());
+        if let Some(rule) = EnrolmentRule::parse(&self.terms.enrolment) {
+            audit.put("TwoPersonEnrolment", &(rule == EnrolmentRule::TwoPerson).to_string());
+        }
     }
 }
 
@@ -100,6 +110,14 @@ impl WriteOperation for EnableIssuingCa {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         txn.require(Feature::Certificates)?;
         let mut stored = txn.reads.issuing_ca()?;
+        // Terms without a rule keep the rule, so an older command line cannot weaken it.
+        if let Some(rule) = EnrolmentRule::parse(&self.terms.enrolment) {
+            txn.require(Feature::EnrolmentRule)?;
+            if rule == EnrolmentRule::TwoPerson && stored.enrolment != rule.name() {
+                stored.token_epoch += 1;
+            }
+            rule.name().clone_into(&mut stored.enrolment);
+        }
         let is_certified = |key: &[u8]| {
             IssuingKey::from_pkcs8(key).is_ok_and(|key| key.public_key() == self.chain.public_key())
         };
@@ -111,7 +129,7 @@ impl WriteOperation for EnableIssuingCa {
         if !self.chain.validity().contains(&now_seconds(txn)) {
             return Err(CertificateRefusal::CaNotValid.into());
         }
-        let action = approval::Action::EnableIssuingCa(self.terms.clone());
+        let action = enable_ca_action(self.terms.clone());
         use_operator_approvals(
             txn,
             &mut stored.changed_ms,
@@ -209,7 +227,7 @@ impl Operation for GetIssuingCa {
 
 impl ReadOperation for GetIssuingCa {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        Ok(Response::GetIssuingCa(describe_ca(txn.reads.issuing_ca()?)))
+        Ok(Response::GetIssuingCa(describe_ca(txn)?))
     }
 }
 
@@ -220,21 +238,22 @@ impl ReadOperation for GetIssuingCa {
 pub fn read_issuing_ca(
     ctx: &mut RequestContext<'_>,
 ) -> Result<v1::GetIssuingCaResponse, DecideError> {
-    TxnBuilder::new(ctx).reads.issuing_ca().map(describe_ca)
+    describe_ca(&mut TxnBuilder::new(ctx))
 }
 
 fn has_key(stored: &record::IssuingCa) -> bool {
     !stored.key.is_empty() || !stored.pending_key.is_empty()
 }
 
-fn describe_ca(stored: record::IssuingCa) -> v1::GetIssuingCaResponse {
+fn describe_ca(txn: &mut TxnBuilder<'_>) -> Result<v1::GetIssuingCaResponse, DecideError> {
+    let stored = txn.reads.issuing_ca()?;
     let state = match (stored.key.is_empty(), stored.chain_pem.is_empty()) {
         (false, _) => "active",
         (true, false) => "retired",
         (true, true) => "none",
     };
     let chain = IssuingChain::parse(&stored.chain_pem);
-    v1::GetIssuingCaResponse {
+    Ok(v1::GetIssuingCaResponse {
         state: state.to_owned(),
         has_pending_key: !stored.pending_key.is_empty(),
         not_after_ms: chain.map_or(0, |chain| unix_ms(*chain.validity().end())),
@@ -242,5 +261,7 @@ fn describe_ca(stored: record::IssuingCa) -> v1::GetIssuingCaResponse {
         client_lifetime_seconds: stored.client_lifetime_seconds,
         node_lifetime_seconds: stored.node_lifetime_seconds,
         changed_ms: stored.changed_ms,
-    }
+        enrolment: stored.enrolment,
+        offers_enrolment_rule: txn.reads.has(Feature::EnrolmentRule)?,
+    })
 }

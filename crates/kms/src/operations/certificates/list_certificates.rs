@@ -1,9 +1,13 @@
 //! ListCertificates: returns a page of the inventory, after a ReadIndex.
 
 use conclave_pki::IdentityKind;
+use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 
+use super::create_enrolment_token::require_new_name;
+use super::token_terms::{check_standing, enrolment_of};
 use crate::engine::context::RequestContext;
+use crate::model::access::enrolment_info;
 use crate::model::certificate_family::CertificateFamily;
 use crate::model::records::{entry_kind, entry_lineage};
 use crate::operations::prelude::*;
@@ -54,11 +58,11 @@ pub fn read_certificates(
     ctx: &mut RequestContext<'_>,
     after: Option<&RecordId>,
 ) -> Result<(Vec<v1::CertificateInfo>, Option<RecordId>), DecideError> {
-    read_page(&TxnBuilder::new(ctx), after, 500)
+    read_page(&mut TxnBuilder::new(ctx), after, 500)
 }
 
 fn read_page(
-    txn: &TxnBuilder<'_>,
+    txn: &mut TxnBuilder<'_>,
     after: Option<&RecordId>,
     limit: usize,
 ) -> Result<(Vec<v1::CertificateInfo>, Option<RecordId>), DecideError> {
@@ -68,23 +72,35 @@ fn read_page(
 }
 
 fn describe_entry(
-    txn: &TxnBuilder<'_>,
+    txn: &mut TxnBuilder<'_>,
     record: RecordId,
 ) -> Result<v1::CertificateInfo, DecideError> {
     let entry = txn.reads.unguarded_listed_entry(record)?;
     let family =
         txn.reads.unguarded_family(CertificateFamily::record_id(&entry_lineage(&entry)))?;
-    let member = family.and_then(|it| it.member(&entry.serial).cloned()).unwrap_or_default();
+    let family = family.unwrap_or_default();
+    let member = family.member(&entry.serial).cloned().unwrap_or_default();
+    let mut end_cause = None;
     let is_client = entry_kind(&entry) == IdentityKind::Client;
     let state = match &entry.token {
         _ if member.revoked_ms != 0 => "revoked",
         Some(token) if !token.enrolled_key_sha256.is_empty() => "used-token",
         _ if entry.not_after_ms < txn.now_ms => "expired",
-        Some(_) => "token",
+        Some(terms) => {
+            end_cause = txn.unguarded(|txn| find_token_end(txn, &entry, terms))?;
+            if end_cause.is_some() { "ended-token" } else { "token" }
+        }
         None if is_client && txn.reads.unguarded_is_removed(&entry.name)? => "principal-removed",
         None => "valid",
     };
+    let token = entry.token.as_ref().map(|terms| v1::TokenInfo {
+        roles: terms.roles.clone(),
+        enrolment: Some(enrolment_info(&enrolment_of(terms))),
+        end_cause: end_cause.unwrap_or_default().to_owned(),
+    });
     Ok(v1::CertificateInfo {
+        descends_from_token: token.is_none() && family.began_with_token(),
+        token,
         kind: entry_kind(&entry).to_string(),
         name: entry.name,
         serial: entry.serial,
@@ -98,4 +114,19 @@ fn describe_entry(
         last_use_ms: entry.last_use_ms,
         revoked_ms: member.revoked_ms,
     })
+}
+
+/// Why an unused token would not enrol now.
+fn find_token_end(
+    txn: &mut TxnBuilder<'_>,
+    entry: &record::CertificateEntry,
+    terms: &record::EnrolmentTerms,
+) -> Result<Option<&'static str>, DecideError> {
+    let checked =
+        require_new_name(txn, &entry.name).and_then(|()| check_standing(txn, entry, terms));
+    match checked {
+        Ok(standing) => Ok(standing.err()),
+        Err(Abort::Failed(error)) => Err(error),
+        Err(_) => Ok(Some("its name is taken")),
+    }
 }

@@ -9,6 +9,7 @@ mod issuing_ca;
 mod list_certificates;
 mod renew_certificate;
 mod revoke_certificate;
+mod token_terms;
 
 pub(crate) use create_enrolment_token::CreateEnrolmentToken;
 pub(crate) use enrol_client::EnrolClient;

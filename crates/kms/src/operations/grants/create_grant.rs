@@ -8,6 +8,7 @@ use crate::model::grant::{GrantOperation, GrantOperations};
 use crate::model::identity::session::grant_issuer;
 use crate::model::key_state::check_usable;
 use crate::model::records::GrantRecord;
+use crate::operations::access::unknown_names::Names;
 use crate::operations::prelude::*;
 use crate::params::{GrantConstraints, GrantName, GrantToken, PrincipalRef};
 
@@ -127,7 +128,8 @@ impl WriteOperation for CreateGrant {
             txn.now_ms,
             KeySummary { id: key.id, state: key.state, versions },
         );
-        Ok(WriteOutcome { item_id: grant.public_id().bytes().to_vec(), ..outcome })
+        let warning = self.names().find_unknown(txn);
+        Ok(WriteOutcome { item_id: grant.public_id().bytes().to_vec(), warning, ..outcome })
     }
 
     fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
@@ -136,11 +138,19 @@ impl WriteOperation for CreateGrant {
         };
         let grant = GrantId::new(grant);
         let grant_token = GrantToken { key: key.id, grant }.to_string();
-        Response::CreateGrant(v1::CreateGrantResponse { grant_token, grant_id: grant.to_string() })
+        Response::CreateGrant(v1::CreateGrantResponse {
+            grant_token,
+            grant_id: grant.to_string(),
+            unknown_names: self.names().unknown(outcome),
+        })
     }
 }
 
 impl CreateGrant {
+    fn names(&self) -> Names {
+        Names::in_grant(&self.grantee, self.retiring.as_ref())
+    }
+
     /// Builds the record with a placeholder id.
     fn grant(&self, txn: &TxnBuilder<'_>, key: KeyId) -> Result<GrantRecord, Refusal> {
         let retiring = self.retiring.as_ref().map(|retiring| retiring.arn(txn.domain));

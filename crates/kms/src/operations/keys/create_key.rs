@@ -6,6 +6,7 @@ use crate::model::key_ref::AliasName;
 use crate::model::material::LazyMaterial;
 use crate::model::records::{StoredKey, new_version, stored_tags};
 use crate::model::spec::Origin;
+use crate::operations::access::unknown_names::Names;
 use crate::operations::aliases::create_alias;
 use crate::operations::metadata::{KeyProperties, api_tags};
 use crate::operations::policies::{annotate_default_policy, describe_policy, put_policy};
@@ -158,7 +159,7 @@ impl WriteOperation for CreateKey {
         key.set_state(state);
         txn.put_new_key(id, &key);
         let outcome = WriteOutcome::for_key(txn.now_ms, KeySummary { id, state, versions });
-        Ok(WriteOutcome { item_id, ..outcome })
+        Ok(WriteOutcome { item_id, warning: self.names().find_unknown(txn), ..outcome })
     }
 
     fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
@@ -173,6 +174,13 @@ impl WriteOperation for CreateKey {
                 ..self.properties.metadata(domain, key.id, key.state, material)
             }
         });
-        Response::CreateKey(v1::CreateKeyResponse { key_metadata: key })
+        let unknown_names = self.names().unknown(outcome);
+        Response::CreateKey(v1::CreateKeyResponse { key_metadata: key, unknown_names })
+    }
+}
+
+impl CreateKey {
+    fn names(&self) -> Names {
+        Names::in_policy(self.policy.as_ref().map(PolicyDocument::policy))
     }
 }

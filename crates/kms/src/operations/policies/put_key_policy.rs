@@ -3,6 +3,7 @@
 use crate::engine::authorize::allows_policy_change;
 use crate::engine::reads::{key_policy_record_id, key_record_id};
 use crate::model::records::KeyPolicyRecord;
+use crate::operations::access::unknown_names::Names;
 use crate::operations::level::check_condition_keys;
 use crate::operations::prelude::*;
 use crate::params::{PolicyDocument, PolicyName};
@@ -44,11 +45,13 @@ impl WriteOperation for PutKeyPolicy {
         let key = txn.find_key(&self.key)?;
         annotate_replaced_policy(txn, key.id)?;
         put_policy(txn, key.id, &self.policy, self.bypass_lockout_check)?;
-        Ok(WriteOutcome::empty(txn.now_ms))
+        let warning = Names::in_policy(Some(self.policy.policy())).find_unknown(txn);
+        Ok(WriteOutcome { warning, ..WriteOutcome::empty(txn.now_ms) })
     }
 
-    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
-        Response::PutKeyPolicy(v1::PutKeyPolicyResponse {})
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        let unknown_names = Names::in_policy(Some(self.policy.policy())).unknown(outcome);
+        Response::PutKeyPolicy(v1::PutKeyPolicyResponse { unknown_names })
     }
 }
 

@@ -1,15 +1,14 @@
 //! An approval is for one exact request, works once, expires, and is void after a change.
 
 use conclave_crypto::sha256;
-use conclave_kms::access::{approval_message, verify_approval};
-use conclave_kms::{AdminAction, AdminStep};
+use conclave_kms::access::{BuiltInRole, verify_approval};
+use conclave_kms::{AdminAction, AdminStep, Caller};
 use conclave_proto::audit::ApprovalStatement;
 use conclave_store::Outcome;
 use prost::Message;
-use rcgen::{KeyPair, SigningKey};
 
 use super::*;
-use crate::common::certificates::{ROOT, identity, start};
+use crate::common::approvals::{Signer, approval_id};
 use crate::common::{CallResult, decrypt, encrypt};
 
 /// A domain with three approvers and a key whose Decrypt needs two approvals, and a ciphertext.
@@ -41,19 +40,12 @@ fn needs_approvals(key: &str) -> v1::PutKeyPolicyRequest {
 
 impl Service {
     fn approval(&mut self, denial: CallResult) -> v1::ApprovalRequestInfo {
-        let message = denial.reply.unwrap_err().message();
-        let id = message.split_once("approval approve ").expect(&message).1[..32].to_owned();
-        let listed = self.call("amy", v1::ListApprovalsRequest { id, marker: String::new() });
-        v1::ListApprovalsResponse::try_from(listed.reply.unwrap()).unwrap().requests.remove(0)
+        self.show_approval("amy", &approval_id(denial)).unwrap()
     }
 
     fn approve(&mut self, approver: &str, open: &v1::ApprovalRequestInfo) -> Result<(), Refusal> {
-        let issued = ROOT.issue_client(&approver.parse().unwrap(), 1, start()).unwrap();
-        let key = KeyPair::from_pem(issued.key_pem.expose()).unwrap();
-        let signature = key.sign(&approval_message(&open.statement)).unwrap();
-        let caller = self.holder(&identity(&issued.certificate_pem));
-        let request = v1::ApproveRequest { id: open.id.clone(), signature };
-        self.call_as(&caller, &request.try_into().unwrap()).reply.map(drop)
+        let signer = Signer::new(approver);
+        self.call_with(&signer.certificate, signer.sign(open)).reply.map(drop)
     }
 
     /// Sends a request that lacks approvals, and lets amy and bob approve.
@@ -74,13 +66,15 @@ impl Service {
 fn a_signature_ends_with_its_certificate() {
     let (mut service, _, request) = with_approvers();
     service.store.write(vec![conclave_store::feature_level::raise_to(5)]);
-    service.get_approved("uma", request.clone());
+    let id = service.get_approved("uma", request.clone()).id;
     let listed = service.call("aud", v1::ListCertificatesRequest::default()).reply.unwrap();
     let v1::CertificateInfo { name, serial, .. } =
         v1::ListCertificatesResponse::try_from(listed).unwrap().certificates.remove(0);
     service.must("olga", v1::RevokeCertificateRequest { name, serial, ..Default::default() });
     let message = service.call("uma", request).reply.unwrap_err().message();
     assert!(message.contains("has 1 of 2 approvals"), "{message}");
+    let shown = service.show_approval("uma", &id).unwrap();
+    assert!(shown.approved_by.len() == 1 && shown.needed == 2, "{shown:?}");
 }
 
 #[test]
@@ -122,8 +116,19 @@ fn two_other_approvers_allow_the_exact_request_once() {
 
 #[test]
 fn an_approval_is_void_after_a_change_and_expires() {
-    let changes: [fn(&mut Service, &str); 7] = [
+    let changes: [fn(&mut Service, &str); 9] = [
         |it, _| it.now_ms += DAY_MS,
+        |it, _| it.mark_recovery(),
+        |it, _| {
+            it.add_holder(
+                "mute",
+                json!({ "Effect": "Deny", "Action": "conclave:Approve", "Resource": "*" }),
+            );
+            it.must(
+                "olga",
+                v1::SetPrincipalRolesRequest { name: "bob".to_owned(), roles: strings(&["mute"]) },
+            );
+        },
         |it, _| {
             for roles in [strings(&[]), strings(&["key-user"])] {
                 it.must("olga", v1::SetPrincipalRolesRequest { name: "uma".to_owned(), roles });
@@ -224,17 +229,90 @@ fn operators_repair_missing_approvers_and_a_locked_key() {
     assert_eq!(service.outcome("ada", needs_approvals(&key)), DENIED);
     assert_eq!(service.outcome("olga", approvers(1, &[], 0)), DENIED);
 
-    let (role, reason) = ("key-administrator".to_owned(), "repair".to_owned());
-    let until_ms = service.now_ms + 60_000;
-    let signed =
-        Request::role_from_operators(role.clone(), reason, until_ms, "1".to_owned()).unwrap();
     let caller = service.caller("olga");
+    let signed = from_operators(&service, "key-administrator");
     service.call_as(&caller, &signed).reply.unwrap();
-    service.must("olga", approvers(1, &[], 0));
     service.must("olga", needs_approvals(&key));
+    let role = "key-administrator".to_owned();
     service.must("olga", v1::EndRoleRequest { principal: String::new(), role });
     assert_eq!(service.call_as(&caller, &signed).reply.unwrap_err().name(), DENIED);
     assert_eq!(service.outcome("olga", needs_approvals(&key)), DENIED);
+
+    service.call_as(&caller, &from_operators(&service, "operator")).reply.unwrap();
+    service.must("olga", approvers(1, &[], 0));
+}
+
+fn from_operators(service: &Service, role: &str) -> Request {
+    let until_ms = service.now_ms + 60_000;
+    Request::role_from_operators(role.to_owned(), "repair".to_owned(), until_ms, "1".to_owned())
+        .unwrap()
+}
+
+#[test]
+fn a_role_from_operators_lifts_only_the_rules_about_its_own_duty() {
+    for role in BuiltInRole::ALL {
+        let (mut service, key, _) = with_approvers();
+        let condition = json!({ "NumericLessThan": { "conclave:Approvals": 2 } });
+        service.must("ada", key_policy(&key, "Deny", "kms:PutKeyPolicy", condition));
+        service.add_principal("both", &["operator", "key-administrator"]);
+        let caller = service.caller("both");
+        service.call_as(&caller, &from_operators(&service, role.name())).reply.unwrap();
+        let replaces_policy = service.outcome("both", needs_approvals(&key)) == "ok";
+        let removes_approvers = service.outcome("both", approvers(1, &[], 0)) == "ok";
+        assert_eq!(replaces_policy, role == BuiltInRole::KeyAdministrator, "{role:?}");
+        assert_eq!(removes_approvers, role == BuiltInRole::Operator, "{role:?}");
+    }
+}
+
+#[test]
+fn a_removed_role_also_ends_as_a_temporary_role() {
+    let (mut service, key, _) = with_approvers();
+    for role in ["key-user", "auditor"] {
+        let caller = service.caller("uma");
+        service.call_as(&caller, &from_operators(&service, role)).reply.unwrap();
+    }
+    let removal = v1::SetPrincipalRolesRequest { name: "uma".to_owned(), roles: Vec::new() };
+    let removed = service.call("olga", removal).reply.unwrap();
+    assert_eq!(v1::SetPrincipalRolesResponse::try_from(removed).unwrap().temporary_roles_left, 1);
+    assert_eq!(service.outcome("uma", encrypt(&key, b"x")), DENIED);
+    service.must("uma", v1::ListPrincipalsRequest::default());
+}
+
+#[test]
+fn the_requester_of_a_role_learns_nothing_about_its_policies() {
+    let (mut service, ..) = with_approvers();
+    service.add_holder(
+        "hidden",
+        json!({ "Effect": "Allow", "Action": "kms:ListKeys", "Resource": "*" }),
+    );
+    let role = "hidden".to_owned();
+    let request = v1::RequestRoleRequest { role, duration_seconds: 60, reason: "why".to_owned() };
+    // uma is an approver too.
+    let id = approval_id(service.call("uma", request));
+    for (viewer, count) in [("amy", 1), ("uma", 0)] {
+        let shown = service.show_approval(viewer, &id).unwrap();
+        let parameters = ApprovalStatement::decode(shown.statement.as_slice()).unwrap().parameters;
+        assert_eq!(parameters.iter().filter(|it| it.name.contains("Policy")).count(), count);
+        assert_eq!(shown.documents.len(), count);
+    }
+}
+
+/// The use of an approval is a request of somebody else, from another address.
+#[test]
+fn an_approval_is_checked_again_with_the_address_of_its_approver() {
+    let (mut service, _, request) = with_approvers();
+    let elsewhere = json!({ "NotIpAddress": { "aws:SourceIp": "192.0.2.1" } });
+    service.add_holder(
+        "office",
+        json!({ "Effect": "Deny", "Action": "*", "Resource": "*", "Condition": elsewhere }),
+    );
+    service.must(
+        "olga",
+        v1::SetPrincipalRolesRequest { name: "bob".to_owned(), roles: strings(&["office"]) },
+    );
+    service.get_approved("uma", request.clone());
+    let caller = Caller { source_address: "198.51.100.7:1".to_owned(), ..service.caller("uma") };
+    service.call_as(&caller, &request.try_into().unwrap()).reply.unwrap();
 }
 
 /// The receiver could rewrite a stored role after the operators have signed its name.

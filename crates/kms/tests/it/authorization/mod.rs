@@ -7,11 +7,12 @@ mod client_hold;
 mod feature_level;
 mod grants;
 mod guards;
-mod identity;
+pub(crate) mod identity;
 mod mfa;
 mod policies;
 mod recipes;
 mod roles;
+mod unknown_names;
 
 use conclave_kms::access::Settings;
 use conclave_kms::{Refusal, Request};
@@ -54,11 +55,15 @@ impl Service {
         self.call(principal, request).reply.map_or_else(|refusal| refusal.name(), |_| "ok")
     }
 
-    fn must(&mut self, principal: &str, request: impl TryInto<Request, Error = Refusal>) {
+    pub(crate) fn must(
+        &mut self,
+        principal: &str,
+        request: impl TryInto<Request, Error = Refusal>,
+    ) {
         self.call(principal, request).reply.unwrap();
     }
 
-    fn add_principal(&mut self, name: &str, roles: &[&str]) {
+    pub(crate) fn add_principal(&mut self, name: &str, roles: &[&str]) {
         let (name, roles) = (name.to_owned(), strings(roles));
         self.must("olga", v1::CreatePrincipalRequest { name, roles, tags: [].into() });
     }

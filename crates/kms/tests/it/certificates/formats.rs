@@ -32,6 +32,7 @@ fn golden_certificate_records() {
         creator_serial: "0a".into(),
         ca_key_sha256: vec![4],
         enrolled_key_sha256: vec![5],
+        ..Default::default()
     };
     let entry = record::CertificateEntry {
         is_node: true,
@@ -52,6 +53,7 @@ fn golden_certificate_records() {
         node_lifetime_seconds: 4,
         pending_key: vec![5],
         changed_ms: 6,
+        ..Default::default()
     };
     check(&ca, "0a0101120163180320042a01053006");
     check(&record::AccessKey { certificate_serial: "0a".into(), ..Default::default() }, "22023061");
@@ -59,7 +61,54 @@ fn golden_certificate_records() {
         certificate_sha256: vec![1],
         client_lifetime_seconds: 2,
         node_lifetime_seconds: 3,
+        enrolment: String::new(),
     };
-    let action = Some(approval::Action::EnableIssuingCa(terms));
+    let action = Some(enable_ca_action(terms));
     check(&seal::Approval { action, ..Default::default() }, "9208070a010110021803");
+}
+
+#[test]
+fn golden_records_of_the_rule_for_enrolment() {
+    let circumstances = record::Circumstances {
+        time_ms: 1,
+        source_address: "s".into(),
+        node_region: "r".into(),
+        mfa_age_seconds: Some(0),
+        theft_ms: 5,
+    };
+    check(&circumstances, "08011201731a017220002805");
+    let circumstances = Some(record::Circumstances::default());
+    let consent =
+        record::Consent { principal: "p".into(), certificate_serial: "0a".into(), circumstances };
+    check(&consent, "0a0170120230611a00");
+    let one = || vec![record::Consent::default()];
+    let circumstances = consent.circumstances;
+    check(
+        &record::EnrolmentTerms {
+            circumstances,
+            approvers: one(),
+            token_epoch: 8,
+            ..Default::default()
+        },
+        "32003a004008",
+    );
+    let enrolment = Some(record::Enrolment { creator: one().pop(), approvers: one() });
+    check(&record::Principal { enrolment, ..Default::default() }, "5a040a001200");
+    check(
+        &record::ApprovalRequest {
+            consents: one(),
+            needs_second_person: true,
+            ..Default::default()
+        },
+        "22002801",
+    );
+    check(
+        &record::IssuingCa { enrolment: "e".into(), token_epoch: 8, ..Default::default() },
+        "3a01654008",
+    );
+    let action = Some(enable_ca_action(seal::EnableIssuingCa {
+        enrolment: "e".into(),
+        ..Default::default()
+    }));
+    check(&seal::Approval { action, ..Default::default() }, "9a0803220165");
 }

@@ -7,9 +7,12 @@ mod issuing_ca;
 mod refused;
 mod renewal;
 mod revocation;
+mod token_lapse;
+mod two_people;
 
 use std::sync::Arc;
 
+use conclave_kms::access::{Settings, enable_ca_action};
 use conclave_kms::{Caller, Refusal, Request};
 use conclave_pki::Identity;
 use conclave_pki::issuing::IssuingChain;
@@ -26,7 +29,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 
 fn new_service() -> Service {
     let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::Certificates.level())]);
+    service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
     service
 }
 
@@ -37,7 +40,7 @@ fn with_ca() -> Service {
     service
 }
 
-fn revoke(certificate: &Identity) -> v1::RevokeCertificateRequest {
+pub(crate) fn revoke(certificate: &Identity) -> v1::RevokeCertificateRequest {
     v1::RevokeCertificateRequest {
         kind: certificate.kind().to_string(),
         name: certificate.name().to_owned(),
@@ -47,8 +50,37 @@ fn revoke(certificate: &Identity) -> v1::RevokeCertificateRequest {
     }
 }
 
-fn renewal() -> v1::RenewCertificateRequest {
+pub(crate) fn renewal() -> v1::RenewCertificateRequest {
     v1::RenewCertificateRequest { request_pem: new_request() }
+}
+
+pub(crate) fn token_request(name: &str) -> v1::CreateEnrolmentTokenRequest {
+    let roles = vec!["key-user".to_owned()];
+    v1::CreateEnrolmentTokenRequest { name: name.to_owned(), roles, lifetime_seconds: 0 }
+}
+
+#[track_caller]
+fn new_token(service: &mut Service, creator: &Arc<Identity>, name: &str) -> Arc<Identity> {
+    let token: v1::CreateEnrolmentTokenResponse =
+        service.call_with(creator, token_request(name)).response();
+    identity(&token.chain_pem)
+}
+
+pub(crate) fn enrolment() -> v1::EnrolClientRequest {
+    v1::EnrolClientRequest { request_pem: new_request() }
+}
+
+pub(crate) fn set_roles(name: &str, roles: &[&str]) -> v1::SetPrincipalRolesRequest {
+    let roles = roles.iter().map(|role| (*role).to_owned()).collect();
+    v1::SetPrincipalRolesRequest { name: name.to_owned(), roles }
+}
+
+/// The first change of the settings.
+fn set_approvers(names: &[&str], threshold: u32) -> v1::PutAccessSettingsRequest {
+    let mut settings = Settings::default().info().clone();
+    settings.approvers = names.iter().map(|name| (*name).to_owned()).collect();
+    settings.approval_threshold = threshold;
+    v1::PutAccessSettingsRequest { settings: Some(settings) }
 }
 
 fn parameter<'a>(entry: &'a audit::Entry, name: &str) -> &'a str {
@@ -75,7 +107,7 @@ fn assert_refused(result: CallResult, text: &str) {
 
 impl CallResult {
     #[track_caller]
-    fn response<R: TryFrom<conclave_kms::Response, Error: std::fmt::Debug>>(self) -> R {
+    pub(crate) fn response<R: TryFrom<conclave_kms::Response, Error: std::fmt::Debug>>(self) -> R {
         self.reply.unwrap().try_into().unwrap()
     }
 }
@@ -87,28 +119,53 @@ impl Service {
         sign_ca(&created.request_pem, for_nodes)
     }
 
-    fn operator_approvals(&self, action: &approval::Action) -> Vec<seal::SignedApproval> {
+    pub(crate) fn operator_approvals(
+        &self,
+        action: &approval::Action,
+    ) -> Vec<seal::SignedApproval> {
         let shares = self.operator_shares[..2].iter();
         let shares = shares.map(|text| OperatorShare::from_text(text.expose()).unwrap());
         let sign = |share| approval::sign(action, &share, self.now_ms, approval::VALID_MS_DEFAULT);
         shares.map(sign).collect()
     }
 
-    fn enabling(&self, chain_pem: &str, node_lifetime_seconds: u32) -> v1::EnableIssuingCaRequest {
+    pub(crate) fn enabling(
+        &self,
+        chain_pem: &str,
+        node_lifetime_seconds: u32,
+    ) -> v1::EnableIssuingCaRequest {
+        self.enabling_with_rule(chain_pem, node_lifetime_seconds, "")
+    }
+
+    /// Enables the present CA again, with this rule for enrolment.
+    pub(crate) fn choose_enrolment(&mut self, rule: &str) -> CallResult {
+        self.now_ms += 1_000;
+        let ca: v1::GetIssuingCaResponse = self.call("aud", v1::GetIssuingCaRequest {}).response();
+        self.call("olga", self.enabling_with_rule(&ca.chain_pem, 3_600, rule))
+    }
+
+    fn enabling_with_rule(
+        &self,
+        chain_pem: &str,
+        node_lifetime_seconds: u32,
+        enrolment: &str,
+    ) -> v1::EnableIssuingCaRequest {
         let terms = seal::EnableIssuingCa {
             certificate_sha256: IssuingChain::parse(chain_pem).unwrap().fingerprint().to_vec(),
             client_lifetime_seconds: 3_600,
             node_lifetime_seconds,
+            enrolment: enrolment.to_owned(),
         };
         v1::EnableIssuingCaRequest {
             chain_pem: chain_pem.to_owned(),
             client_lifetime_seconds: 3_600,
             node_lifetime_seconds,
-            approvals: self.operator_approvals(&approval::Action::EnableIssuingCa(terms)),
+            enrolment: enrolment.to_owned(),
+            approvals: self.operator_approvals(&enable_ca_action(terms)),
         }
     }
 
-    fn enable_new_ca(&mut self) {
+    pub(crate) fn enable_new_ca(&mut self) {
         self.now_ms += 1_000;
         let chain = self.new_ca_certificate(true);
         self.call("olga", self.enabling(&chain, 3_600)).reply.unwrap();

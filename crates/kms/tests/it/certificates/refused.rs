@@ -3,7 +3,6 @@
 
 use conclave_kms::{Action, may_refuse_credential};
 
-use super::enrolment::{enrolment, new_token};
 use super::*;
 use crate::every_request::every_request;
 

@@ -1,6 +1,7 @@
 //! An in-memory service: an initialized domain, an open node and a store. Tests send requests with
 //! [`Service::call`] and inspect the reply and the audit entry.
 
+pub(crate) mod approvals;
 pub(crate) mod certificates;
 
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ mod enrolment;
 mod long_commands;
 mod renewal;
 mod revocation;
+mod two_people;
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,8 +1,7 @@
 //! CreateAccessKey: gives the caller an access key.
 //!
 //! Nobody can create an access key for another principal. Otherwise a single operator could act in
-//! every principal's name, without the CA. The AWS API lacks the operation, so a stolen access key
-//! cannot create its own successor.
+//! every principal's name, without the CA. Nor can a stolen access key create its own successor.
 
 use zeroize::Zeroizing;
 
@@ -37,6 +36,9 @@ impl Operation for CreateAccessKey {
 
 impl WriteOperation for CreateAccessKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        if txn.caller.access_key_id.is_some() {
+            return Err(CertificateRefusal::NoCertificate.into());
+        }
         let principal = txn.own_principal()?;
         txn.add_resource(format!("principal/{}", principal.name));
         if principal.access_keys.len() >= ACCESS_KEYS_MAX {

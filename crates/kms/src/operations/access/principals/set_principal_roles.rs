@@ -1,5 +1,6 @@
 //! SetPrincipalRoles: replaces the roles of an existing principal. The change is a single
-//! transaction, so a role in both the old and the new set is never interrupted.
+//! transaction, so a role in both the old and the new set is never interrupted. A removed role
+//! also ends as a temporary role.
 
 use conclave_proto::record;
 
@@ -44,16 +45,24 @@ impl WriteOperation for SetPrincipalRoles {
         let principal = find_other_principal(txn, &self.name, "its own roles")?;
         check_roles_exist(txn, &self.roles)?;
         txn.add_parameter("PreviousRoles", principal.roles.join(","));
+        let mut stored = principal.to_stored();
+        for held in &mut stored.temporary_roles {
+            held.ended |=
+                principal.roles.contains(&held.role) && !self.roles.names().contains(&held.role);
+        }
+        let left = stored.temporary_roles.iter().filter(|it| !it.ended && txn.now_ms < it.until_ms);
+        let warning = left.count() as u64;
         // Skip a write without changes. Every request reads its caller's record, so a write would
         // force the principal's concurrent requests to run again.
         if principal.roles != self.roles.names() {
             txn.put_principal(&record::Principal {
                 roles: self.roles.names().to_vec(),
                 rights_version: principal.rights_version + 1,
-                ..principal.to_stored()
+                ..stored
             });
         }
-        Ok(WriteOutcome { created_ms: principal.created_ms, ..WriteOutcome::empty(txn.now_ms) })
+        let created_ms = principal.created_ms;
+        Ok(WriteOutcome { created_ms, warning, ..WriteOutcome::empty(txn.now_ms) })
     }
 
     fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
@@ -63,6 +72,9 @@ impl WriteOperation for SetPrincipalRoles {
             created_ms: outcome.created_ms,
             ..Default::default()
         };
-        Response::SetPrincipalRoles(v1::SetPrincipalRolesResponse { principal: Some(principal) })
+        Response::SetPrincipalRoles(v1::SetPrincipalRolesResponse {
+            principal: Some(principal),
+            temporary_roles_left: outcome.warning as u32,
+        })
     }
 }

@@ -53,7 +53,7 @@ fn claims(changes: Value) -> String {
         .to_string()
 }
 
-fn token(key: u64, changes: Value) -> String {
+pub(crate) fn token(key: u64, changes: Value) -> String {
     sign(key, &json!({ "alg": "EdDSA", "kid": format!("k{key}") }), &claims(changes))
 }
 
@@ -61,7 +61,7 @@ fn terms(name: &str) -> IssuerTerms {
     IssuerTerms::parse(name.into(), URL.into(), "conclave".into()).unwrap()
 }
 
-fn trust(subject: &str) -> v1::TrustInfo {
+pub(crate) fn trust(subject: &str) -> v1::TrustInfo {
     v1::TrustInfo {
         issuer: "k8s".into(),
         subject: subject.into(),
@@ -70,7 +70,7 @@ fn trust(subject: &str) -> v1::TrustInfo {
     }
 }
 
-fn distrust(subject: &str) -> v1::RemoveTrustRequest {
+pub(crate) fn distrust(subject: &str) -> v1::RemoveTrustRequest {
     v1::RemoveTrustRequest {
         role: "app".into(),
         issuer: "k8s".into(),
@@ -79,7 +79,7 @@ fn distrust(subject: &str) -> v1::RemoveTrustRequest {
     }
 }
 
-fn remove_issuer() -> v1::RemoveIssuerRequest {
+pub(crate) fn remove_issuer() -> v1::RemoveIssuerRequest {
     v1::RemoveIssuerRequest { name: "k8s".into() }
 }
 
@@ -105,7 +105,7 @@ fn assert_fails(result: CallResult, text: &str) {
 }
 
 impl Service {
-    fn approve_identity(&mut self, change: &IdentityChange) -> Vec<SignedApproval> {
+    pub(crate) fn approve_identity(&mut self, change: &IdentityChange) -> Vec<SignedApproval> {
         self.now_ms += 10;
         let shares = self.operator_shares[..2]
             .iter()
@@ -115,7 +115,7 @@ impl Service {
             .collect()
     }
 
-    fn issuer_request(&mut self, name: &str, keys: &[u64]) -> v1::PutIssuerRequest {
+    pub(crate) fn issuer_request(&mut self, name: &str, keys: &[u64]) -> v1::PutIssuerRequest {
         let jwks = json!({ "keys": keys.iter().copied().map(jwk).collect::<Value>() }).to_string();
         let keys = KeySet::parse(&jwks).unwrap().keys;
         let approvals =
@@ -129,7 +129,7 @@ impl Service {
         }
     }
 
-    fn put_issuer(&mut self, name: &str, keys: &[u64]) {
+    pub(crate) fn put_issuer(&mut self, name: &str, keys: &[u64]) {
         let request = self.issuer_request(name, keys);
         self.must("olga", request);
     }
@@ -140,7 +140,11 @@ impl Service {
         roles.into_iter().find(|role| role.name == name).unwrap()
     }
 
-    fn trust_request(&mut self, role: &str, trust: v1::TrustInfo) -> v1::AddTrustRequest {
+    pub(crate) fn trust_request(
+        &mut self,
+        role: &str,
+        trust: v1::TrustInfo,
+    ) -> v1::AddTrustRequest {
         let change = IdentityChange::add_trust(terms(&trust.issuer), &trust, &self.role_info(role));
         v1::AddTrustRequest {
             role: role.into(),
@@ -149,17 +153,17 @@ impl Service {
         }
     }
 
-    fn add_trust(&mut self, role: &str, trust: v1::TrustInfo) {
+    pub(crate) fn add_trust(&mut self, role: &str, trust: v1::TrustInfo) {
         let request = self.trust_request(role, trust);
         self.must("olga", request);
     }
 
-    fn verify_token(&mut self, token: &str) -> Result<VerifiedToken, TokenError> {
+    pub(crate) fn verify_token(&mut self, token: &str) -> Result<VerifiedToken, TokenError> {
         let issuers = read_issuers(&mut self.ctx(&self.store.clone(), &Caller::node("n"))).unwrap();
         VerifiedToken::verify(token, &issuers, self.now_ms)
     }
 
-    fn assume_request(&mut self, role: &str, token: &str) -> (Caller, Request) {
+    pub(crate) fn assume_request(&mut self, role: &str, token: &str) -> (Caller, Request) {
         let request = v1::AssumeRoleWithWebIdentityRequest {
             role_arn: role.into(),
             role_session_name: "test".into(),
@@ -176,13 +180,13 @@ impl Service {
     }
 
     /// Returns the session token.
-    fn log_in(&mut self, role: &str, subject: &str) -> String {
+    pub(crate) fn log_in(&mut self, role: &str, subject: &str) -> String {
         let reply = self.assume(role, &token(1, json!({ "sub": subject }))).reply.unwrap();
         v1::AssumeRoleWithWebIdentityResponse::try_from(reply).unwrap().session_token
     }
 
     /// Acts like a listener.
-    fn session_caller(&mut self, token: &str) -> Option<Caller> {
+    pub(crate) fn session_caller(&mut self, token: &str) -> Option<Caller> {
         let (session, _) =
             find_session(&mut self.ctx(&self.store.clone(), &Caller::node("n")), token).unwrap()?;
         let caller = self.caller(&session.principal());
@@ -201,14 +205,5 @@ impl Service {
     fn session_works(&mut self, token: &str) -> bool {
         self.session_caller(token).is_some()
             && self.call_in_session(token, encrypt(KEY, b"x")).reply.is_ok()
-    }
-
-    /// The write of a recovery, and of the removal of a stolen node.
-    fn mark_recovery(&mut self) {
-        self.now_ms += 10;
-        let id = RecordId::singleton(Kind::Members);
-        let members = record::Members::decode(&*self.store.blob(&id).unwrap().unwrap()).unwrap();
-        let members = record::Members { theft_ms: self.now_ms, ..members };
-        self.store.write(vec![Write::put(id, members.encode_to_vec())]);
     }
 }

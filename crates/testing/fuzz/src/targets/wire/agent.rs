@@ -151,9 +151,11 @@ impl Cluster for FixedCluster {
     ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
         let response = match operation {
             "DescribeKey" => return ready(describe(&request)).boxed(),
-            "CreateKey" => {
-                v1::CreateKeyResponse { key_metadata: Some(Default::default()) }.encode_to_vec()
+            "CreateKey" => v1::CreateKeyResponse {
+                key_metadata: Some(Default::default()),
+                ..Default::default()
             }
+            .encode_to_vec(),
             // The responses of each arm have the field under the same number.
             "Verify" | "VerifyMac" => {
                 v1::VerifyResponse { signature_valid: true, ..Default::default() }.encode_to_vec()

@@ -1,0 +1,140 @@
+//! A *consent* is the part of a principal in something that takes effect later: an approval, or the
+//! creation of an enrolment token.
+//!
+//! The later use asks whether the principal could still give the consent. The principal, its roles
+//! and the settings are those of now. The time, the address and the second factor are those of the
+//! original request, so a token from working hours still works at night.
+
+use conclave_pki::lineage::Lineage;
+use conclave_proto::{Feature, audit, record};
+
+use super::check::{Check, Evaluation, evaluate_all};
+use super::subject::Subject;
+use crate::engine::audit_fields::AuditFields;
+use crate::engine::txn_builder::{Abort, TxnBuilder};
+use crate::model::access::{APPROVERS_MAX, BuiltInRole};
+use crate::model::action::Action;
+
+/// Why a consent no longer counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lapse {
+    PrincipalRemoved,
+    CertificateRevoked,
+    /// A recovery may have undone the use of the consent, or its withdrawal.
+    Recovered,
+    Denied,
+}
+
+/// The request that a principal has made.
+pub(crate) struct Act<'a> {
+    pub(crate) fields: AuditFields<'a>,
+    /// The approvals of the request that still count.
+    pub(crate) approvals: u32,
+    /// A Unix time no later than the request, for a consent without circumstances.
+    pub(crate) not_before_ms: u64,
+}
+
+/// The approvals of a request that count now.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    pub(crate) consents: Vec<record::Consent>,
+    /// How many come from the approvers in the access settings. Policies see this number.
+    pub(crate) of_approvers: u32,
+    /// Whether one comes from an operator or a key administrator.
+    pub(crate) has_second_person: bool,
+}
+
+/// The consent that the caller gives with the present request.
+pub(crate) fn own_consent(txn: &mut TxnBuilder<'_>) -> Result<record::Consent, Abort> {
+    let circumstances = record::Circumstances {
+        time_ms: txn.now_ms,
+        source_address: txn.caller.source_address.clone(),
+        node_region: txn.entry.region.clone(),
+        mfa_age_seconds: Subject::read(txn)?.and_then(|subject| subject.mfa_age_seconds),
+        theft_ms: txn.reads.theft_ms()?,
+    };
+    Ok(record::Consent {
+        principal: txn.caller.principal.clone(),
+        certificate_serial: txn.caller.certificate_serial.clone(),
+        circumstances: Some(circumstances),
+    })
+}
+
+/// Checks a consent again. Returns the principal's present roles if the consent still counts.
+pub(crate) fn recheck(
+    txn: &mut TxnBuilder<'_>,
+    consent: &record::Consent,
+    act: Act<'_>,
+) -> Result<Result<Vec<String>, Lapse>, Abort> {
+    let Some(mut subject) = Subject::read_other(txn, &consent.principal)? else {
+        return Ok(Err(Lapse::PrincipalRemoved));
+    };
+    if is_revoked(txn, consent)? {
+        return Ok(Err(Lapse::CertificateRevoked));
+    }
+    let theft_ms = txn.reads.theft_ms()?;
+    let circumstances = match &consent.circumstances {
+        Some(known) if known.theft_ms == theft_ms => known.clone(),
+        // Version 0.3 has stored no circumstances. Its check of the second factor stands.
+        None if theft_ms <= act.not_before_ms => record::Circumstances {
+            time_ms: act.not_before_ms,
+            source_address: txn.caller.source_address.clone(),
+            node_region: txn.entry.region.clone(),
+            mfa_age_seconds: Some(0),
+            theft_ms,
+        },
+        _ => return Ok(Err(Lapse::Recovered)),
+    };
+    subject.mfa_age_seconds = circumstances.mfa_age_seconds;
+    let action = act.fields.action();
+    let original = audit::Entry {
+        time_ms: circumstances.time_ms,
+        principal: consent.principal.clone(),
+        source_address: circumstances.source_address,
+        region: circumstances.node_region,
+        action: action.name().to_owned(),
+        parameters: act.fields.parameters,
+        ..Default::default()
+    };
+    let checks = Check::resolve_all(txn, &subject, action, act.fields.targets.required)?;
+    // Policies read the facts of a request from its audit entry.
+    let present = std::mem::replace(&mut txn.entry, original);
+    let evaluations = evaluate_all(txn, &subject, &checks, act.approvals);
+    txn.entry = present;
+    let is_allowed = evaluations?.iter().all(Evaluation::is_allowed);
+    Ok(if is_allowed { Ok(subject.role_names) } else { Err(Lapse::Denied) })
+}
+
+/// Counts the approvals of a request of `requester`. For `not_before_ms`, see [`Act`].
+pub(crate) fn tally(
+    txn: &mut TxnBuilder<'_>,
+    requester: &str,
+    consents: Vec<record::Consent>,
+    not_before_ms: u64,
+) -> Result<Tally, Abort> {
+    let settings = txn.reads.settings()?;
+    let mut tally = Tally::default();
+    for consent in consents.into_iter().filter(|it| it.principal != requester) {
+        let fields = AuditFields::new(Action::Approve, txn.domain);
+        // If the approval itself has needed approvals, its request has used them up.
+        let act = Act { fields, approvals: APPROVERS_MAX as u32, not_before_ms };
+        let Ok(roles) = recheck(txn, &consent, act)? else { continue };
+        let is_approver = settings.is_approver(&consent.principal);
+        let is_administrator = BuiltInRole::has_administrator(&roles);
+        if is_approver || is_administrator {
+            tally.of_approvers += u32::from(is_approver);
+            tally.has_second_person |= is_administrator;
+            tally.consents.push(consent);
+        }
+    }
+    Ok(tally)
+}
+
+fn is_revoked(txn: &mut TxnBuilder<'_>, consent: &record::Consent) -> Result<bool, Abort> {
+    if !txn.reads.has(Feature::Certificates)? {
+        return Ok(false);
+    }
+    let serial = &consent.certificate_serial;
+    let lineage = Lineage::new(&format!("client/{}", consent.principal), serial);
+    Ok(txn.reads.family(&lineage)?.is_some_and(|family| family.is_revoked(&lineage, serial)))
+}

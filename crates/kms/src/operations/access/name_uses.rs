@@ -1,0 +1,97 @@
+//! The grants and key policies that give a name a meaning before a principal has it. The approver of
+//! an enrolment token sees them, because the token brings these rights besides its roles.
+//!
+//! No index leads from a name to these records, so the pages go through all key policies, and then
+//! through all grants.
+
+use conclave_policy::{Statement, StatementEffect};
+use conclave_store::{Kind, RecordId};
+
+use crate::operations::prelude::*;
+use crate::params::{parse_record_marker, record_marker};
+
+/// The records that a page examines. A page holds up the applying of entries.
+const POLICIES_PER_PAGE: usize = 100;
+const GRANTS_PER_PAGE: usize = 1_000;
+/// Begins the markers of the second part.
+const GRANTS_MARKER: &str = "grants:";
+
+/// The place where a page begins: after this record, or at the first record of its kind.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Position {
+    KeyPolicies(Option<RecordId>),
+    Grants(Option<RecordId>),
+}
+
+impl Position {
+    pub(super) fn parse(marker: &str) -> Result<Self, Refusal> {
+        match marker.strip_prefix(GRANTS_MARKER) {
+            Some(marker) => parse_record_marker(Kind::Grant, marker).map(Self::Grants),
+            None => parse_record_marker(Kind::KeyPolicy, marker).map(Self::KeyPolicies),
+        }
+    }
+}
+
+/// A page of the uses of the principal's name `name`, and the marker of the next page.
+pub(super) fn read_page(
+    txn: &TxnBuilder<'_>,
+    name: &str,
+    position: Position,
+) -> Result<(Vec<v1::NameUse>, Option<String>), DecideError> {
+    let mut uses = Vec::new();
+    let after = match position {
+        Position::Grants(after) => after,
+        Position::KeyPolicies(after) => {
+            let (page, has_more) =
+                txn.reads.unguarded_page(Kind::KeyPolicy, after.as_ref(), POLICIES_PER_PAGE);
+            for record in &page {
+                let stored = txn.reads.unguarded_key_policy(*record)?;
+                for (label, statement) in stored.policy.statements_about(&txn.domain.account, name)
+                {
+                    uses.push(v1::NameUse {
+                        key_arn: txn.domain.key_arn(KeyId::new(*record.id())),
+                        place: format!("key policy, statement {label}"),
+                        detail: summarize(statement),
+                    });
+                }
+            }
+            if has_more {
+                return Ok((uses, page.last().map(record_marker)));
+            }
+            None
+        }
+    };
+    let arn = txn.domain.principal_arn(name);
+    let (page, has_more) = txn.reads.unguarded_page(Kind::Grant, after.as_ref(), GRANTS_PER_PAGE);
+    for record in &page {
+        let Some(grant) = txn.reads.unguarded_grant(*record)? else { continue };
+        let detail = if grant.grantee == arn {
+            grant.operations.names().join(", ")
+        } else if grant.retiring.as_ref() == Some(&arn) {
+            Action::RetireGrant.name().to_owned()
+        } else {
+            continue;
+        };
+        let place = format!("grant {}", grant.public_id());
+        uses.push(v1::NameUse { key_arn: txn.domain.key_arn(grant.key), place, detail });
+    }
+    let last = page.last().filter(|_| has_more);
+    Ok((uses, last.map(|record| format!("{GRANTS_MARKER}{}", record_marker(record)))))
+}
+
+/// The effect and the first actions. The name may also be an exemption from a Deny.
+fn summarize(statement: &Statement) -> String {
+    const ACTIONS_MAX: usize = 8;
+    let effect = match statement.effect {
+        StatementEffect::Allow => "Allow",
+        StatementEffect::Deny => "Deny, or exemption from the Deny, of",
+    };
+    let all = &statement.actions.values;
+    let mut actions: Vec<_> =
+        all.iter().take(ACTIONS_MAX).map(|it| it.as_str().to_owned()).collect();
+    if all.len() > ACTIONS_MAX {
+        actions.push(format!("and {} more", all.len() - ACTIONS_MAX));
+    }
+    let except = if statement.actions.negated { "all actions but " } else { "" };
+    format!("{effect} {except}{}", actions.join(", "))
+}

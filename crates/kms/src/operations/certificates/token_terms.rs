@@ -1,0 +1,80 @@
+//! Whether an enrolment token still stands. A token is no better than its creator and its approvers
+//! are at the time of its use.
+
+use conclave_crypto::sha256;
+use conclave_pki::issuing::IssuingChain;
+use conclave_proto::record;
+
+use crate::engine::authorize::consent::{Act, Lapse, recheck, tally};
+use crate::model::access::{APPROVERS_MAX, EnrolmentRule};
+use crate::model::certificate_family::BACKDATED_MS;
+use crate::operations::prelude::*;
+
+/// Describes the creation of a token. The token creates a principal, so the rules for that action
+/// apply too.
+pub(super) fn describe_creation(audit: &mut AuditFields<'_>, name: &str, roles: &[String]) {
+    audit.add_principal(name);
+    audit.require_action(Action::CreatePrincipal.policy_name(), Target::Principal(name.to_owned()));
+    audit.put("Roles", &roles.join(","));
+}
+
+/// The number of approvals that count for the token of `entry`, or the cause of its end.
+pub(super) fn check_standing(
+    txn: &mut TxnBuilder<'_>,
+    entry: &record::CertificateEntry,
+    terms: &record::EnrolmentTerms,
+) -> Result<Result<u32, &'static str>, Abort> {
+    let ca = txn.reads.issuing_ca()?;
+    if let Some(cause) = find_end_by_ca(&ca, terms) {
+        return Ok(Err(cause));
+    }
+    let not_before_ms = entry.not_before_ms + BACKDATED_MS;
+    let approved = tally(txn, &terms.creator, terms.approvers.clone(), not_before_ms)?;
+    // Version 0.3 has stored no approvers, and has checked their number itself.
+    let is_recorded = terms.circumstances.is_some();
+    let approvals = if is_recorded { approved.of_approvers } else { APPROVERS_MAX as u32 };
+    let mut fields = AuditFields::new(Action::CreateEnrolmentToken, txn.domain);
+    describe_creation(&mut fields, &entry.name, &terms.roles);
+    let needs_second_person = ca.enrolment == EnrolmentRule::TwoPerson.name();
+    Ok(match recheck(txn, &creator(terms), Act { fields, approvals, not_before_ms })? {
+        Err(Lapse::PrincipalRemoved) => Err("its creator was removed"),
+        Err(Lapse::CertificateRevoked) => Err("the certificate of its creator is revoked"),
+        Err(Lapse::Recovered) => Err("the domain was recovered, or a stolen node was removed"),
+        Err(Lapse::Denied) => Err("the rights of its creator, or its approvals, no longer suffice"),
+        Ok(_) if needs_second_person && !approved.has_second_person => {
+            Err("the approval of its second person no longer counts")
+        }
+        Ok(_) => Ok(approvals),
+    })
+}
+
+/// The principals behind a token, for the record of the new principal and for listings.
+pub(super) fn enrolment_of(terms: &record::EnrolmentTerms) -> record::Enrolment {
+    let plain = |consent| record::Consent { circumstances: None, ..consent };
+    record::Enrolment {
+        creator: Some(plain(creator(terms))),
+        approvers: terms.approvers.iter().cloned().map(plain).collect(),
+    }
+}
+
+/// A token ends with its CA, because the node that has made the token's key may have been stolen.
+fn find_end_by_ca(ca: &record::IssuingCa, terms: &record::EnrolmentTerms) -> Option<&'static str> {
+    let chain = IssuingChain::parse(&ca.chain_pem);
+    if ca.key.is_empty() {
+        Some("the issuing CA was retired")
+    } else if !chain.is_ok_and(|chain| terms.ca_key_sha256 == sha256(&[chain.public_key()])) {
+        Some("the issuing CA was replaced")
+    } else if terms.token_epoch != ca.token_epoch {
+        Some("enrolment now needs two people")
+    } else {
+        None
+    }
+}
+
+fn creator(terms: &record::EnrolmentTerms) -> record::Consent {
+    record::Consent {
+        principal: terms.creator.clone(),
+        certificate_serial: terms.creator_serial.clone(),
+        circumstances: terms.circumstances.clone(),
+    }
+}
