@@ -172,3 +172,37 @@ const ACTIONS_WITHOUT_KEY: &[&str] = &[
 pub(crate) fn is_action_on_key(action: &str) -> bool {
     action.starts_with("kms:") && !ACTIONS_WITHOUT_KEY.contains(&action)
 }
+
+/// Whether an action that a request has checked on `*` can also be checked on an ARN. For example,
+/// the tags of a new key need `kms:TagResource` on `*`.
+pub(crate) fn has_resources(action: &str) -> bool {
+    is_action_on_key(action) || action == "conclave:DeleteAccessKey"
+}
+
+/// Whether the action can give somebody a use of a key that the policies deny before the call.
+/// A test in `conclave-analysis` ties the list to the table of operations.
+pub fn can_lead_to_use(action: &str) -> bool {
+    matches!(
+        action,
+        "kms:CreateAlias"
+            | "kms:CreateGrant"
+            | "kms:DeleteAlias"
+            | "kms:ImportKeyMaterial"
+            | "kms:PutKeyPolicy"
+            | "kms:ReEncryptFrom"
+            | "kms:ReplicateKey"
+            | "kms:TagResource"
+            | "kms:UntagResource"
+            | "kms:UpdateAlias"
+            | "kms:UpdatePrimaryRegion"
+            | "conclave:CreateEnrolmentToken"
+            | "conclave:CreatePrincipal"
+            | "conclave:DeleteRole"
+            | "conclave:EndRole"
+            | "conclave:PutAccessSettings"
+            | "conclave:RequestRole"
+            | "conclave:SetPrincipalRoles"
+            | "conclave:SetPrincipalTags"
+            | "conclave:UpdateRole"
+    )
+}

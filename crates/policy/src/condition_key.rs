@@ -230,6 +230,31 @@ impl ConditionKey {
         }
     }
 
+    /// Whether all requests of a principal for a key have the same value. A key that is missing here
+    /// only makes an analysis more cautious.
+    pub fn is_fixed(&self) -> bool {
+        matches!(
+            self,
+            Self::SecureTransport
+                | Self::RequestedRegion
+                | Self::PrincipalArn
+                | Self::PrincipalAccount
+                | Self::PrincipalType
+                | Self::PrincipalTag(_)
+                | Self::Username
+                | Self::CallerAccount
+                | Self::ResourceAccount
+                | Self::ResourceAliases
+                | Self::ResourceTag(_)
+                | Self::KeySpec
+                | Self::KeyUsage
+                | Self::KeyOrigin
+                | Self::MultiRegion
+                | Self::MultiRegionKeyType
+                | Self::GrantIsForAwsResource
+        )
+    }
+
     /// Whether the text has the form that the key's values have in a request.
     pub fn accepts(&self, value: &str) -> bool {
         match self.definition().value_type {

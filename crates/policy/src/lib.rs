@@ -21,12 +21,12 @@ mod schedule;
 mod syntax;
 mod warnings;
 
-pub use action::{CONCLAVE_ACTIONS, KMS_ACTIONS};
+pub use action::{CONCLAVE_ACTIONS, KMS_ACTIONS, can_lead_to_use};
 pub use condition_key::{ActionScope, ConditionKey, KeyDefinition, ValueType};
 pub use context::{AccessRequest, Context, DenyMeaning};
 pub use decision::{IdentityPolicy, Layer, Mode, Outcome, Policies, Verdict};
 pub use error::{ElementError, PolicyError};
-pub use explanation::{Explanation, Obstacle, Remedy, StatementLocation};
+pub use explanation::{Excess, Explanation, Obstacle, Remedy, StatementLocation};
 pub use grant::Grant;
 pub use limits::{MATCH_STEPS_MAX, POLICY_BYTES_MAX, STATEMENTS_MAX, VALUES_MAX};
 pub use schedule::{Schedule, ScheduleError, time_zone_data_version};

@@ -1,6 +1,7 @@
 //! Finds every Deny that applies, and the nearest Allow of each layer.
 
-use super::remedy::{Remedy, key_name, quote, user_arn};
+use super::excess::{Excess, can_name_resource, can_vary};
+use super::remedy::{Remedy, Restriction, key_name, quote, user_arn};
 use super::report::{Explanation, Obstacle, StatementLocation};
 use super::request_change::find_request_change;
 use crate::context::{AccessRequest, Context, Reading};
@@ -10,9 +11,6 @@ use crate::decision::truth::Truth;
 use crate::decision::{Layer, Located, Outcome, Policies};
 use crate::syntax::condition::Condition;
 use crate::syntax::document::{Statement, StatementEffect};
-use crate::syntax::element::Selector;
-use crate::syntax::pattern::Pattern;
-use crate::syntax::principal::Principal;
 
 /// With more mismatches, a new statement is a smaller change than edits.
 const EDITS_MAX: usize = 2;
@@ -33,12 +31,9 @@ impl Policies<'_> {
         if self.key_policy.is_some() {
             let nearest = nearest_allow(&key, request);
             let obstacle = missing_allow(Layer::KeyPolicy, nearest, request, context);
-            let names_only_account = nearest.is_some_and(|allow| {
-                allow.is_editable()
-                    && allow.has_narrow_edits(request)
-                    && !allow.mismatches.contains(&Mismatch::Principal)
-                    && !allow.statement.names_caller(request)
-            });
+            // Every remedy names the caller.
+            let names_only_account = obstacle.is_none()
+                && nearest.is_some_and(|allow| !allow.statement.names_caller(request));
             needs_identity = names_only_account || !self.key_policy_can_suffice(request);
             obstacles.extend(obstacle);
         }
@@ -175,26 +170,17 @@ fn missing_allow(
     request: &AccessRequest<'_>,
     context: &Context,
 ) -> Option<Obstacle> {
-    let remedies = vec![Remedy::new_statement(layer, request, &[])];
-    let mut obstacle =
-        Obstacle { layer, is_explicit: false, statement: None, details: Vec::new(), remedies };
-    let Some(nearest) = nearest else { return Some(obstacle) };
-    if nearest.mismatches.is_empty() {
-        return None;
-    }
-    obstacle.statement = Some(nearest.location.clone());
-    let (details, edits): (_, Vec<_>) =
-        nearest.mismatches.iter().map(|m| nearest.diagnose(m, request, context)).unzip();
-    obstacle.details = details;
-    if nearest.is_editable() && nearest.has_narrow_edits(request) {
-        obstacle.remedies = edits.into_iter().flatten().collect();
-    } else if nearest.is_editable() {
-        // The new statement keeps the restrictions that the request meets.
-        let mut kept: Vec<_> = nearest.statement.conditions.iter().collect();
-        kept.retain(|condition| !nearest.mismatches.contains(&Mismatch::Condition(condition)));
-        obstacle.remedies = vec![Remedy::new_statement(layer, request, &kept)];
-    }
-    Some(obstacle)
+    let Some(nearest) = nearest else {
+        return Some(Obstacle {
+            layer,
+            is_explicit: false,
+            statement: None,
+            details: Vec::new(),
+            remedies: vec![Remedy::new_statement(layer, request, &[])],
+            excess: Excess::of_allow(request, &[]),
+        });
+    };
+    (!nearest.mismatches.is_empty()).then(|| nearest.as_nearest_allow(request, context))
 }
 
 impl Candidate<'_> {
@@ -202,32 +188,61 @@ impl Candidate<'_> {
         self.statement.effect == StatementEffect::Allow
     }
 
-    /// Removing an entry from `NotAction` or `NotResource` may allow far more than the request.
-    fn is_editable(&self) -> bool {
-        let has_edit = |mismatch: &Mismatch<'_>| match mismatch {
-            Mismatch::Principal | Mismatch::Condition(_) => true,
-            Mismatch::Action => !self.statement.actions.negated,
-            Mismatch::Resource => !self.statement.resources.negated,
-            Mismatch::Cost => false,
-        };
-        self.mismatches.len() <= EDITS_MAX && self.mismatches.iter().all(has_edit)
+    /// Proposes edits if they are exact, and otherwise a new statement with the same restrictions.
+    fn as_nearest_allow(&self, request: &AccessRequest<'_>, context: &Context) -> Obstacle {
+        let (details, edits): (_, Vec<_>) =
+            self.mismatches.iter().map(|m| self.diagnose(m, request, context)).unzip();
+        let is_edited = self.has_exact_edits(request);
+        let is_too_expensive = self.mismatches.contains(&Mismatch::Cost);
+        let mut restrictions = Vec::new();
+        let mut dropped = Vec::new();
+        for condition in &self.statement.conditions {
+            if is_too_expensive {
+                dropped.push(condition);
+            } else if !self.mismatches.contains(&Mismatch::Condition(condition)) {
+                let can_matter = condition.key.applies_to(request.action);
+                restrictions.extend(can_matter.then(|| Restriction::keep(condition)));
+            } else if can_vary(condition, request) {
+                match Restriction::adapt(condition, context) {
+                    Some(restriction) => restrictions.push(restriction),
+                    None => dropped.push(condition),
+                }
+            }
+        }
+        Obstacle {
+            layer: self.layer,
+            is_explicit: false,
+            statement: Some(self.location.clone()),
+            details,
+            remedies: match is_edited {
+                true => edits.into_iter().flatten().collect(),
+                false => vec![Remedy::new_statement(self.layer, request, &restrictions)],
+            },
+            excess: Excess::of_allow(request, &dropped),
+        }
     }
 
-    /// Whether the edits give no further action, on no further resource, to no further principal.
-    /// For example, a place in the statement for administrators would give a user every action.
-    fn has_narrow_edits(&self, request: &AccessRequest<'_>) -> bool {
-        let Statement { principals, actions, resources, .. } = self.statement;
-        let is_only = |named: &Selector<Pattern>, text: &str| {
-            !named.negated && named.values.iter().all(|it| it.as_str().eq_ignore_ascii_case(text))
-        };
-        self.mismatches.iter().all(|mismatch| match (mismatch, principals) {
-            (Mismatch::Principal | Mismatch::Resource, _) => is_only(actions, request.action),
-            (Mismatch::Action, Some(named)) => {
-                matches!(named.values[..], [Principal::User(_) | Principal::Role { .. }])
+    /// Whether a few edits allow the request, and no other principal, action or resource. A new entry
+    /// combines with all entries of the other elements: a place in the statement for administrators
+    /// would give a user every action.
+    fn has_exact_edits(&self, request: &AccessRequest<'_>) -> bool {
+        let statement = self.statement;
+        let only_caller = statement.has_only_caller(request);
+        let only_action = statement.has_only_action(request);
+        let only_resource = statement.has_only_resource(request);
+        let is_exact = |mismatch: &Mismatch<'_>| match mismatch {
+            Mismatch::Principal => only_action && only_resource,
+            Mismatch::Action => !statement.actions.negated && only_caller && only_resource,
+            Mismatch::Resource => {
+                !statement.resources.negated
+                    && can_name_resource(request)
+                    && only_caller
+                    && only_action
             }
-            (Mismatch::Action, None) => is_only(resources, request.resource),
-            (Mismatch::Condition(_) | Mismatch::Cost, _) => true,
-        })
+            Mismatch::Condition(_) => only_caller && only_action && only_resource,
+            Mismatch::Cost => false,
+        };
+        self.mismatches.len() <= EDITS_MAX && self.mismatches.iter().all(is_exact)
     }
 
     /// The description of a mismatch of an Allow, and the edit that removes the mismatch.
@@ -277,8 +292,16 @@ impl Candidate<'_> {
             details = vec![TOO_EXPENSIVE.to_owned()];
             remedies = vec![Remedy::RemoveStatement];
         }
-        let statement = Some(self.location.clone());
-        Obstacle { layer: self.layer, is_explicit: true, statement, details, remedies }
+        let excess =
+            remedies.iter().flat_map(|it| Excess::of_exemption(self.statement, it, request));
+        Obstacle {
+            layer: self.layer,
+            is_explicit: true,
+            statement: Some(self.location.clone()),
+            details,
+            excess: excess.collect(),
+            remedies,
+        }
     }
 }
 

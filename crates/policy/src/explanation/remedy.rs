@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde_json::json;
 
+use crate::action::has_resources;
 use crate::condition_key::{ConditionKey, ValueType};
 use crate::context::{AccessRequest, Context};
 use crate::decision::Layer;
@@ -28,33 +29,57 @@ pub enum Remedy {
     RemoveStatement,
 }
 
+/// A condition of a new statement: the operator and the key of `condition`, with these values.
+pub(super) struct Restriction<'a> {
+    condition: &'a Condition,
+    values: &'a [String],
+}
+
+impl<'a> Restriction<'a> {
+    /// A copy of a condition that the request meets.
+    pub(super) fn keep(condition: &'a Condition) -> Self {
+        Self { condition, values: &condition.written }
+    }
+
+    /// A failed condition with the request's values in place of its own, if it can list them.
+    pub(super) fn adapt(condition: &'a Condition, context: &'a Context) -> Option<Self> {
+        let values = context.get(&condition.key);
+        let is_possible =
+            !condition.operator.comparison.is_negated() && can_list(condition, values);
+        is_possible.then_some(Self { condition, values })
+    }
+}
+
 impl Remedy {
-    /// A statement that allows only this action on this resource, under the conditions.
+    /// A statement that allows only this action on this resource for the caller, under the conditions.
     pub(super) fn new_statement(
         layer: Layer,
         request: &AccessRequest<'_>,
-        conditions: &[&Condition],
+        conditions: &[Restriction<'_>],
     ) -> Self {
-        let (principal, resource) = match layer {
-            // In a key policy, `*` means this key.
-            Layer::KeyPolicy => {
-                (format!(r#""Principal":{},"#, json!({"AWS": user_arn(request)})), "*")
-            }
-            Layer::Identity => (String::new(), request.resource),
-        };
-        let (action, resource) = (json!(request.action), json!(resource));
         let mut element = json!({});
-        for Condition { operator, key, written, .. } in conditions {
-            element[operator.to_string()][key.to_string()] = json!(written);
+        for Restriction { condition, values } in conditions {
+            element[condition.operator.to_string()][condition.key.to_string()] = json!(values);
         }
-        let condition = if conditions.is_empty() {
-            String::new()
-        } else {
-            format!(r#","Condition":{element}"#)
-        };
-        Self::AddStatement(format!(
-            r#"{{"Effect":"Allow",{principal}"Action":{action},"Resource":{resource}{condition}}}"#
-        ))
+        let caller = user_arn(request);
+        let mut members = vec![r#""Effect":"Allow""#.to_owned()];
+        match layer {
+            Layer::KeyPolicy => members.push(format!(r#""Principal":{}"#, json!({"AWS": caller}))),
+            // A role can have further holders.
+            Layer::Identity => element["ArnEquals"]["aws:PrincipalArn"] = json!(caller),
+        }
+        members.push(format!(r#""Action":{}"#, json!(request.action)));
+        members.push(match (layer, request.resource) {
+            // In a key policy, `*` means this key.
+            (Layer::KeyPolicy, _) => r#""Resource":"*""#.to_owned(),
+            // Matches `*` itself, and no existing key.
+            (_, "*") if has_resources(request.action) => r#""NotResource":"arn:*""#.to_owned(),
+            (_, resource) => format!(r#""Resource":{}"#, json!(resource)),
+        });
+        if element != json!({}) {
+            members.push(format!(r#""Condition":{element}"#));
+        }
+        Self::AddStatement(format!("{{{}}}", members.join(",")))
     }
 
     /// Makes a failed condition of an Allow hold.
@@ -100,20 +125,26 @@ impl Remedy {
     /// Adds the request's values to a condition. Returns `None` unless the new entries would match
     /// exactly these values.
     fn list_values(condition: &Condition, context: &Context) -> Option<Self> {
-        use Comparison::*;
         let Condition { operator, key, written, .. } = condition;
         let mut values = context.get(key).to_vec();
         values.retain(|value| !written.contains(value));
-        let is_exact = |value: &String| match operator.comparison.value_type() {
-            ValueType::Text => !value.contains(['*', '?', '$']),
-            ValueType::Arn => !value.contains(['*', '?', '$']) && value.split(':').count() >= 6,
-            ValueType::Network => true,
-            ValueType::Number => matches!(operator.comparison, NumericEquals | NumericNotEquals),
-            ValueType::Date | ValueType::Bool => false,
-        };
-        let is_possible = !values.is_empty() && values.iter().all(is_exact);
+        let is_possible = can_list(condition, &values);
         is_possible.then(|| Self::AddValues { operator: *operator, key: key.clone(), values })
     }
+}
+
+/// Whether the values, as entries of the condition, would match exactly themselves.
+fn can_list(condition: &Condition, values: &[String]) -> bool {
+    use Comparison::*;
+    let comparison = condition.operator.comparison;
+    let is_exact = |value: &String| match comparison.value_type() {
+        ValueType::Text => !value.contains(['*', '?', '$']),
+        ValueType::Arn => !value.contains(['*', '?', '$']) && value.split(':').count() >= 6,
+        ValueType::Network => true,
+        ValueType::Number => matches!(comparison, NumericEquals | NumericNotEquals),
+        ValueType::Date | ValueType::Bool => false,
+    };
+    !values.is_empty() && values.iter().all(is_exact)
 }
 
 impl fmt::Display for Remedy {
@@ -132,12 +163,15 @@ impl fmt::Display for Remedy {
     }
 }
 
-/// The ARN under which a policy names the caller. Only the subject of a token has a slash.
+/// Whether the caller is the subject of a token. Only such a name has a slash.
+pub(super) fn is_session(request: &AccessRequest<'_>) -> bool {
+    request.principal.contains('/')
+}
+
+/// The ARN under which a policy names the caller.
 pub(super) fn user_arn(request: &AccessRequest<'_>) -> String {
     match request.roles {
-        [role] if request.principal.contains('/') => {
-            format!("arn:aws:iam::{}:role/{role}", request.account)
-        }
+        [role] if is_session(request) => format!("arn:aws:iam::{}:role/{role}", request.account),
         _ => format!("arn:aws:iam::{}:user/{}", request.account, request.principal),
     }
 }

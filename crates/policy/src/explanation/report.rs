@@ -2,12 +2,14 @@
 
 use std::fmt;
 
+use super::excess::Excess;
 use super::remedy::{Remedy, key_name, quote};
 use crate::condition_key::ConditionKey;
 use crate::decision::Layer;
 
 const TEXT_BYTES_MAX: usize = 2000;
-const LINE_BYTES_MAX: usize = 500;
+/// Enough for a new statement with several conditions.
+const LINE_BYTES_MAX: usize = 800;
 const OMISSION: &str = "\nFurther lines are omitted.";
 
 /// The reasons for a denial. The text has at most 2,000 bytes, and no control characters except line
@@ -35,6 +37,8 @@ pub struct Obstacle {
     pub details: Vec<String>,
     /// The edits that together remove the obstacle. Empty for a built-in Deny.
     pub remedies: Vec<Remedy>,
+    /// What the remedies allow beyond the request. The text never shows a remedy without these.
+    pub excess: Vec<Excess>,
 }
 
 /// Identifies a statement within a layer.
@@ -55,31 +59,34 @@ impl Explanation {
         self
     }
 
-    fn lines(&self) -> Vec<String> {
+    /// Groups of printable lines. The limit on the text never splits a group.
+    fn paragraphs(&self) -> Vec<String> {
         if self.obstacles.is_empty() {
             return vec!["The policies allow the request.".to_owned()];
         }
-        let mut lines: Vec<_> = self.obstacles.iter().flat_map(Obstacle::lines).collect();
+        let mut paragraphs = Vec::new();
+        for obstacle in &self.obstacles {
+            paragraphs.extend(obstacle.causes().iter().map(|line| printable(line)));
+            let advice: Vec<_> = obstacle.advice().iter().map(|line| printable(line)).collect();
+            paragraphs.extend((!advice.is_empty()).then(|| advice.join("\n")));
+        }
         if let Some((key, values)) = &self.request_change {
             let change = match values.as_slice() {
                 [] => format!("without {}", key_name(key)),
                 _ => format!("with {} = {}", key_name(key), quote(values)),
             };
-            lines.push(format!("Or keep the policies, and send the request {change}."));
+            paragraphs
+                .push(printable(&format!("Or keep the policies, and send the request {change}.")));
         }
-        lines
+        paragraphs
     }
 }
 
 impl Obstacle {
-    fn lines(&self) -> Vec<String> {
-        let (denies, lacks, policy) = match self.layer {
-            Layer::KeyPolicy => {
-                ("The key policy", "The key policy does not allow", "the key policy")
-            }
-            Layer::Identity => {
-                ("An identity policy", "No identity policy allows", "a role of the caller")
-            }
+    fn causes(&self) -> Vec<String> {
+        let (denies, lacks) = match self.layer {
+            Layer::KeyPolicy => ("The key policy", "The key policy does not allow"),
+            Layer::Identity => ("An identity policy", "No identity policy allows"),
         };
         let mut lines = vec![match &self.statement {
             Some(StatementLocation { name, .. }) if self.is_explicit => {
@@ -91,6 +98,15 @@ impl Obstacle {
             None => format!("{lacks} the request."),
         }];
         lines.extend(self.details.iter().map(|detail| format!("  {detail}.")));
+        lines
+    }
+
+    fn advice(&self) -> Vec<String> {
+        let policy = match self.layer {
+            Layer::KeyPolicy => "the key policy",
+            Layer::Identity => "a role of the caller",
+        };
+        let mut lines = Vec::new();
         for remedy in &self.remedies {
             let place = match (&self.statement, remedy) {
                 (None, _) | (_, Remedy::AddStatement(_)) => policy,
@@ -98,6 +114,7 @@ impl Obstacle {
             };
             lines.push(format!("  To allow the request: in {place}, {remedy}."));
         }
+        lines.extend(self.excess.iter().map(|excess| format!("  Warning: {excess}.")));
         lines
     }
 }
@@ -105,14 +122,13 @@ impl Obstacle {
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = 0;
-        for line in self.lines() {
+        for paragraph in self.paragraphs() {
             let separator = if bytes == 0 { "" } else { "\n" };
-            let line = printable(&line);
-            bytes += separator.len() + line.len();
+            bytes += separator.len() + paragraph.len();
             if bytes + OMISSION.len() > TEXT_BYTES_MAX {
                 return f.write_str(OMISSION);
             }
-            write!(f, "{separator}{line}")?;
+            write!(f, "{separator}{paragraph}")?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Each denial has an explanation, and the proposed changes allow the request.
 
-use conclave_policy::{ConditionKey, Explanation, Layer, Mode, Obstacle, Remedy};
+use conclave_policy::{ConditionKey, Excess, Explanation, Layer, Mode, Obstacle, Remedy};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn a_missing_allow_names_the_nearest_statement_and_the_smallest_change() {
         r#"in the key policy, add the statement {{"Effect":"Allow","Principal":{{"AWS":"{UMA}"}},"Action":"kms:Decrypt","Resource":"*"}}"#
     );
     let new_for_role = format!(
-        r#"in a role of the caller, add the statement {{"Effect":"Allow","Action":"kms:Decrypt","Resource":"{KEY}"}}"#
+        r#"in a role of the caller, add the statement {{"Effect":"Allow","Action":"kms:Decrypt","Resource":"{KEY}","Condition":{{"ArnEquals":{{"aws:PrincipalArn":"{UMA}"}}}}}}"#
     );
     let far = allow(json!({"Sid": "Far", "Action": "kms:Sign", "Resource": "arn:aws:kms:us:*"}));
     let role = |elements: Value| Case::new(&[enable()], &[far.clone(), named(allow(elements))]);
@@ -35,13 +35,16 @@ fn a_missing_allow_names_the_nearest_statement_and_the_smallest_change() {
     let case = with_key_policy(&[allow(json!({"Principal": "*", "NotAction": "kms:De*"}))]);
     check(&case, &["key-policy#S"], &["NotAction excludes kms:Decrypt", &new_for_key]);
     check(&Case::new(&[enable()], &[]), &[""], &["No identity policy allows", &new_for_role]);
-    check(
-        &role(json!({"Action": "kms:Encrypt", "Resource": KEY})),
-        &["role:app/p0#S"],
-        &["add kms:Decrypt to Action"],
-    );
-    let case = role(json!({"Action": "kms:Decrypt", "Resource": "arn:aws:kms:*:*:key/9"}));
-    check(&case, &["role:app/p0#S"], &[&format!("add {KEY} to Resource")]);
+    let other_key = "arn:aws:kms:*:*:key/9";
+    for (action, resource, edit) in [
+        ("kms:Encrypt", KEY, "add kms:Decrypt to Action".to_owned()),
+        ("kms:Decrypt", other_key, format!("add {KEY} to Resource")),
+    ] {
+        let mut elements = json!({"Action": action, "Resource": resource});
+        check(&role(elements.clone()), &["role:app/p0#S"], &[&new_for_role]);
+        elements["Condition"] = json!({"ArnEquals": {"aws:PrincipalArn": UMA}});
+        check(&role(elements), &["role:app/p0#S"], &[&edit]);
+    }
     check(
         &role(json!({"NotResource": KEY})),
         &["role:app/p0#S"],
@@ -60,8 +63,64 @@ fn no_proposed_edit_gives_more_than_the_request_needs() {
     let all_keys =
         allow(json!({"Action": "kms:Encrypt", "Condition": {"StringEquals": {TENANT: "a"}}}));
     let case = Case::new(&[enable()], &[all_keys]).with(TENANT, &["a"]);
-    let condition = format!(r#""Condition":{{"StringEquals":{{"{TENANT}":["a"]}}}}"#);
-    check(&case, &["role:app/p0#1"], &[only_decrypt, KEY, &condition]);
+    let tenant = |name| format!(r#""StringEquals":{{"{TENANT}":["{name}"]}}"#);
+    check(&case, &["role:app/p0#1"], &[only_decrypt, KEY, UMA, &tenant("a")]);
+
+    // A further value in the condition would open every action on every key for this tenant.
+    let one_tenant = allow(json!({"Condition": {"StringEquals": {TENANT: "a"}}}));
+    let case = Case::new(&[enable()], &[one_tenant]).with(TENANT, &["b"]);
+    let text = check(&case, &["role:app/p0#1"], &[only_decrypt, KEY, UMA, &tenant("b")]);
+    assert!(!text.contains("Warning"), "{text}");
+}
+
+#[test]
+fn the_right_to_tag_a_new_key_opens_no_existing_key() {
+    let condition = json!({"StringEquals": {"aws:RequestTag/team": "pay"}});
+    let create = allow(json!({"Action": "kms:CreateKey", "Condition": condition}));
+    let existing = Case { action: "kms:TagResource", ..Case::new(&[enable()], &[create]) };
+    let existing = existing.with("aws:RequestTag/team", &["pay"]);
+    let new = Case { resource: "*", key_policy: None, ..existing.clone() };
+    let text = check(&new, &["role:app/p0#1"], &[r#""NotResource":"arn:*""#, r#"["pay"]"#]);
+    assert!(!text.contains("Warning"), "{text}");
+
+    let identity = follow(&new, &explain(&new)).identity;
+    assert!(!Case { identity, ..existing.clone() }.is_allowed());
+    assert_eq!(explain(&existing).obstacles[0].excess, [Excess::FurtherUse]);
+}
+
+#[test]
+fn an_exemption_from_a_deny_says_what_else_it_lifts() {
+    let excess =
+        |case: Case| explain(&case.with("aws:SourceIp", &["::1"])).obstacles.remove(0).excess;
+    let of_key = |elements: Value| excess(with_key_policy(&[enable(), deny(elements)]));
+    let of_role = |elements: Value| excess(Case::new(&[enable()], &[deny(elements)]));
+    let everything = || "'*'".to_owned();
+    let outside = json!({"NotIpAddress": {"aws:SourceIp": "10.0.0.0/8"}});
+    let without_factor = json!({"Null": {"aws:MultiFactorAuthAge": true}});
+
+    assert_eq!(of_key(json!({"Principal": "*", "Action": "kms:Decrypt"})), []);
+    assert_eq!(of_key(json!({"Principal": {"AWS": UMA}})), [Excess::Actions(everything())]);
+    assert_eq!(of_key(json!({"Principal": "*", "NotAction": "kms:Sign"})), [Excess::Principals]);
+    assert_eq!(
+        of_key(json!({"Principal": "*", "Action": "kms:Decrypt", "Condition": without_factor})),
+        [Excess::Values(vec!["aws:MultiFactorAuthAge".to_owned()])]
+    );
+    assert_eq!(of_role(json!({"Action": "kms:Decrypt", "Resource": KEY})), []);
+    assert_eq!(
+        of_role(json!({"Condition": outside})),
+        [Excess::Principals, Excess::Actions(everything()), Excess::Resources(everything())]
+    );
+}
+
+#[test]
+fn the_limit_on_the_text_never_parts_a_remedy_from_its_warnings() {
+    for length in 0..64 {
+        let statement = deny(json!({"Sid": "s".repeat(length)}));
+        let text = explain(&Case::new(&[enable()], &vec![statement; 20])).to_string();
+        assert!(text.len() <= 2000 && text.ends_with("omitted."), "{text}");
+        let count = |phrase| text.matches(phrase).count();
+        assert!(count("To allow") > 0 && count("To allow") == count("other keys"), "{text}");
+    }
 }
 
 #[test]
@@ -136,7 +195,10 @@ fn a_failed_condition_shows_the_actual_value_and_the_smallest_change() {
             None,
         ),
     ] {
-        let statement = allow(json!({"Principal": "*", "Condition": {operator: {key: listed}}}));
+        let condition = json!({operator: {key: listed}});
+        let statement = allow(
+            json!({"Principal": {"AWS": UMA}, "Action": "kms:Decrypt", "Condition": condition}),
+        );
         let case = with_key_policy(&[statement]).with(key, actual);
         let value =
             actual.first().map_or("lacks the key".to_owned(), |value| format!("has '{value}'"));
@@ -147,6 +209,7 @@ fn a_failed_condition_shows_the_actual_value_and_the_smallest_change() {
             &["key-policy#S"],
             &[&failure, &format!("{change} the condition {operator} {key}.")],
         );
+        assert_eq!(text.contains("Warning"), change == "remove", "{text}");
         let proposed =
             text.split_once("send the request ").map(|(_, rest)| rest.trim_end_matches('.'));
         assert_eq!(proposed, request_change);
@@ -201,7 +264,7 @@ fn every_obstacle_is_reported() {
         ],
     );
     let names = ["key-policy#1", "role:app/p0#1", "key-policy#2", "role:app/p0#2"];
-    let changes = ["to NotPrincipal", "to NotAction", "to Principal", "to Action"];
+    let changes = ["to NotPrincipal", "to NotAction", "to Principal", "add the statement"];
     check(&case, &names, &changes);
     check(&Case { mode: Mode::Aws, ..case }, &names[..3], &changes[..3]);
 }
@@ -259,7 +322,8 @@ fn check(case: &Case, names: &[&str], phrases: &[&str]) -> String {
     text
 }
 
-fn assert_changes_work(case: &Case, explanation: &Explanation) {
+/// The case after all remedies.
+fn follow(case: &Case, explanation: &Explanation) -> Case {
     let mut edited = case.clone();
     for obstacle in &explanation.obstacles {
         obstacle.remedies.iter().for_each(|remedy| apply(&mut edited, obstacle, remedy));
@@ -267,6 +331,11 @@ fn assert_changes_work(case: &Case, explanation: &Explanation) {
     for list in edited.key_policy.iter_mut().chain(&mut edited.identity) {
         list.retain(|statement| !statement.is_null());
     }
+    edited
+}
+
+fn assert_changes_work(case: &Case, explanation: &Explanation) {
+    let edited = follow(case, explanation);
     assert!(edited.is_allowed(), "{explanation}\n{edited:?}");
     if let Some((key, values)) = explanation.request_change.clone() {
         let mut changed = case.clone();

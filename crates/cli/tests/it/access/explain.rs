@@ -61,7 +61,7 @@ fn denials() -> Vec<Denial> {
     let app = iam("role/app");
     let statement = |effect, principal| key_rule("Cause", effect, &[principal], &["kms:Encrypt"]);
     let allow_if = |operator, key, value, change: &str| {
-        by_key_policy(when(statement("Allow", "role/app"), operator, key, value), change)
+        by_key_policy(when(statement("Allow", "user/ann"), operator, key, value), change)
     };
     let deny_if = |operator, key, value, change: &str| {
         by_key_policy(when(statement("Deny", "root"), operator, key, value), change)
@@ -162,8 +162,8 @@ fn denials() -> Vec<Denial> {
             simulation: "--action conclave:SetPrincipalTags --resource arn:aws:iam::000000000000:user/ann",
             ..by_role(
                 "dan",
-                "role:helpdesk/helpdesk#Guests",
-                &format!("add {} to Resource", iam("user/ann")),
+                "a role of the caller",
+                &format!(r#""Resource":"{}""#, iam("user/ann")),
             )
         },
         deny_if("ArnEquals", "aws:PrincipalArn", &app, &exempt("user/ann")),

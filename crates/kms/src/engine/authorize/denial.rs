@@ -73,6 +73,8 @@ pub(super) fn denied(
     // A built-in role has no policy that an operator could extend.
     let has_built_in_roles =
         !roles.is_empty() && roles.iter().all(|role| built_in_role(role).is_some());
+    // A role that allows this action on `*` would let the caller tag every key.
+    let tags_new_key = check.resource == "*" && check.action == Action::TagResource.policy_name();
     let statement = evaluation.verdict.decided_by.first().map_or("", String::as_str);
     let hint = approval_hint.unwrap_or_else(|| match evaluation.verdict.outcome {
         _ if statement == DELETION_PROTECTION => format!(
@@ -97,7 +99,7 @@ pub(super) fn denied(
         Outcome::ImplicitDeny(Layer::KeyPolicy) => {
             explain("because the key policy does not allow the action")
         }
-        _ if has_built_in_roles => {
+        _ if has_built_in_roles && !tags_new_key => {
             // Operators cannot change their own roles.
             let is_operator = roles.iter().any(|role| role == BuiltInRole::Operator.name());
             let operator = if is_operator { "another operator" } else { "an operator" };
