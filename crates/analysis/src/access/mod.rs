@@ -5,7 +5,6 @@
 //! a key, and `history` the past policies.
 
 mod check;
-mod clause;
 mod edit;
 mod history;
 mod manifest;

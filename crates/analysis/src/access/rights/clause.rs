@@ -46,8 +46,9 @@ impl Clause {
             statements: vec![statement],
         };
         // Also finds the keys in policy variables.
-        let is_open =
-            |part| keys_of(&alone(part)).iter().any(|key| key.applies_to(action) && !is_fixed(key));
+        let is_open = |part| {
+            keys_of(&alone(part)).iter().any(|key| key.applies_to(action) && !key.is_fixed())
+        };
         let mut clauses = Vec::new();
         for (number, statement) in (1..).zip(&policy.statements) {
             let mut fixed = Statement { conditions: Vec::new(), ..statement.clone() };
@@ -102,32 +103,6 @@ impl Probe<'_> {
         let context = self.facts.context(&policies.condition_keys(&self.request));
         policies.evaluate(&self.request, &context, None).outcome
     }
-}
-
-/// Whether all requests of a principal for a key have the same value. A key that is missing here
-/// only makes an answer more cautious.
-fn is_fixed(key: &ConditionKey) -> bool {
-    use ConditionKey as K;
-    matches!(
-        key,
-        K::SecureTransport
-            | K::RequestedRegion
-            | K::PrincipalArn
-            | K::PrincipalAccount
-            | K::PrincipalType
-            | K::PrincipalTag(_)
-            | K::Username
-            | K::CallerAccount
-            | K::ResourceAccount
-            | K::ResourceAliases
-            | K::ResourceTag(_)
-            | K::KeySpec
-            | K::KeyUsage
-            | K::KeyOrigin
-            | K::MultiRegion
-            | K::MultiRegionKeyType
-            | K::GrantIsForAwsResource
-    )
 }
 
 fn keys_of(policy: &Policy) -> BTreeSet<&ConditionKey> {
