@@ -10,7 +10,7 @@ export interface Results {
   "keys/show": Key;
   "keys/versions": { period_days: number | null; next_ms: number | null; versions: Version[] };
   "keys/use": { rows: UsageRow[]; entries: number; cut_at_ms: number | null; notes: string[] };
-  "keys/rights": { rights: Right[]; notes: string[] };
+  "keys/rights": { rights: Right[]; after_one_call: ReachableRight[]; notes: string[] };
   "keys/create": Key;
   "keys/change": null;
   principals: Page<Principal>;
@@ -94,6 +94,13 @@ export type Right = {
   through: string[];
   conditions: string[];
   until_ms: number | null;
+};
+export type ReachableRight = {
+  principals: string[];
+  call: { action: string; object: string; through: string[]; conditions: string[] };
+  actions: string[];
+  through: string[];
+  conditions: string[];
 };
 export type Role = {
   name: string;

@@ -93,6 +93,7 @@ pub fn try_plan(
         roles: BTreeMap::new(),
         principals: BTreeMap::new(),
         keys: BTreeMap::new(),
+        open_tokens: None,
     };
     Plan::new(&empty, &manifest, false).map(drop)
 }

@@ -20,11 +20,11 @@ mod wording;
 pub use check::{CheckedPolicy, check_policy, kind_label, try_plan};
 pub use history::{KEY_POLICY_NAME, PolicyHistory, PolicyVersion};
 pub use manifest::{DeclaredRule, InvalidPlan, KeyTable, Manifest, PrincipalTable, StoredRules};
-pub use model::{Check, Decision, Key, Kinds, Model};
+pub use model::{Check, Decision, Key, Kinds, Model, OpenToken};
 pub use plan::{Plan, residency::PlannedRules};
 pub use replay::{Replay, ReplayReport};
 pub(crate) use rights::is_trusted;
-pub use rights::{Right, Rights, who_can};
+pub use rights::{OwnCall, ReachableRight, Right, Rights, who_can};
 pub use step::{Call, Step};
 pub use wording::{
     check_json, check_text, decided_by_text, decision_json, decision_text, settings_text,

@@ -47,6 +47,17 @@ pub struct Model {
     pub principals: BTreeMap<String, PrincipalInfo>,
     /// By ARN.
     pub keys: BTreeMap<String, Key>,
+    /// `None` unless the command has read the tokens.
+    pub open_tokens: Option<Vec<OpenToken>>,
+}
+
+/// An unused enrolment token, whose holder can become a principal.
+#[derive(Clone)]
+pub struct OpenToken {
+    pub name: String,
+    pub serial: String,
+    /// `None` if the node does not list the roles.
+    pub roles: Option<Vec<String>>,
 }
 
 /// A selection among the parts of a [`Model`].
@@ -78,6 +89,16 @@ impl Key {
         self.metadata.tags.iter().map(|tag| (tag.tag_key.clone(), tag.tag_value.clone())).collect()
     }
 
+    /// Whether this is the primary copy of a multi-region key.
+    pub(super) fn is_primary(&self) -> bool {
+        self.metadata.multi_region && !self.is_replica()
+    }
+
+    fn is_replica(&self) -> bool {
+        let copies = self.metadata.multi_region_configuration.as_ref();
+        copies.is_some_and(|it| it.multi_region_key_type == "REPLICA")
+    }
+
     pub(super) fn facts<'a>(
         &'a self,
         tags: &'a [(String, String)],
@@ -90,8 +111,7 @@ impl Key {
             usage: &metadata.key_usage,
             origin: &metadata.origin,
             multi_region: metadata.multi_region,
-            is_replica: (metadata.multi_region_configuration.as_ref())
-                .is_some_and(|it| it.multi_region_key_type == "REPLICA"),
+            is_replica: self.is_replica(),
             tags,
             aliases: &metadata.aliases,
             age_days: time_ms.saturating_sub(metadata.creation_date_ms) / DAY_MS,

@@ -168,6 +168,7 @@ pub(crate) fn read_model(domain: &TestDomain) -> Model {
         trusts: trusted.map(|it| (it.name.clone(), it.trusts.clone())).collect(),
         principals: listed.principals.into_iter().map(|it| (it.name.clone(), it)).collect(),
         keys: [].into(),
+        open_tokens: Some(Vec::new()),
     }
 }
 

@@ -174,10 +174,21 @@ function isOnlyAdministration(right) {
  */
 async function rights(key, options) {
   const found = await call("keys/rights", { key: key.id }, options);
+  const reachable = found.after_one_call.flatMap(({ principals, call: first, actions, through, conditions }) =>
+    principals.map((principal) => ({
+      principal,
+      actions,
+      access: `after calling ${first.action} ${first.object}`.trimEnd(),
+      conditions: [...first.conditions.map((condition) => `${first.action}: ${condition}`), ...conditions],
+      until_ms: null,
+      through: [...first.through.map((source) => `${first.action}: ${source}`), ...through],
+    })),
+  );
+  const all = [...found.rights, ...reachable];
   return [
     foldedTable(
       // Those who use the key come before those who can only change its rights.
-      found.rights.toSorted((a, b) => Number(isOnlyAdministration(a)) - Number(isOnlyAdministration(b))),
+      all.toSorted((a, b) => Number(isOnlyAdministration(a)) - Number(isOnlyAdministration(b))),
       {
         Principal: (right) => link(right.principal, "audit", { principal: right.principal, resource: key.id }),
         Actions: (right) => chips(right.actions),
@@ -190,7 +201,7 @@ async function rights(key, options) {
       "Nobody can use this key.",
     ),
     notes(...found.notes),
-    csvButton("rights", found.rights, ["principal", "actions", "access", "conditions", "until_ms", "through"]),
+    csvButton("rights", all, ["principal", "actions", "access", "conditions", "until_ms", "through"]),
   ];
 }
 

@@ -1,8 +1,8 @@
 //! Shows, creates and changes one key.
 
-use conclave_analysis::access::{Kinds, Manifest, who_can};
+use conclave_analysis::access::who_can;
 use conclave_inspect::InspectError;
-use conclave_inspect::access::{load, load_key};
+use conclave_inspect::access::{load_key, load_rights};
 use conclave_inspect::calls::describe_key;
 use conclave_kms::KeyId;
 use conclave_proto::v1;
@@ -81,7 +81,7 @@ pub(super) async fn versions(call: Call, request: KeyRequest) -> CallResult {
 }
 
 pub(super) async fn rights(call: Call, request: KeyRequest) -> CallResult {
-    let model = load(call.client(), Kinds::ALL, &Manifest::default()).await?;
+    let model = load_rights(call.client()).await?;
     let key = load_key(call.client(), &request.key).await?;
     Ok(json!(who_can(&model, &key)))
 }

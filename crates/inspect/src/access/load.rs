@@ -5,12 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use conclave_analysis::access::{DeclaredRule, Key, Kinds, Manifest, Model, StoredRules};
+use conclave_analysis::access::{
+    DeclaredRule, Key, Kinds, Manifest, Model, OpenToken, StoredRules,
+};
 use conclave_client::Client;
 use conclave_kms::{
     DomainInfo,
     access::{Role, Settings},
-    residency::{Regions, ResidencyRefusal, Rule, Rules},
+    residency::{Regions, Rule, Rules},
 };
 use conclave_policy::{Policy, PolicyKind};
 use conclave_proto::Feature;
@@ -18,6 +20,7 @@ use conclave_proto::v1;
 
 use crate::{
     calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, now_ms, retry_throttled},
+    enrolments::fetch_inventory,
     error::InspectError,
 };
 
@@ -43,6 +46,7 @@ pub async fn load(
         trusts: [].into(),
         principals: [(caller.name.clone(), caller)].into(),
         keys: BTreeMap::new(),
+        open_tokens: None,
     };
     if let Some(roles) = read(&model, required.roles, "ListRoles", all_roles(client)).await? {
         let trusted = roles.iter().filter(|info| !info.trusts.is_empty());
@@ -81,6 +85,26 @@ pub async fn load(
             model.keys.insert(key.metadata.arn.clone(), key);
         }
     }
+    Ok(model)
+}
+
+/// Reads everything that decides who can use a key, except the keys. Reads the open enrolment tokens
+/// if the caller's roles allow.
+pub async fn load_rights(client: &Client) -> Result<Model, InspectError> {
+    let mut model = load(client, Kinds::ALL, &Manifest::default()).await?;
+    let call = async {
+        let open = fetch_inventory(client).await?.into_iter().filter(|it| it.state == "token");
+        let token = |it: v1::CertificateInfo| OpenToken {
+            name: it.name,
+            serial: it.serial,
+            roles: it.token.map(|token| token.roles),
+        };
+        Ok::<_, InspectError>(open.map(token).collect())
+    };
+    model.open_tokens = match Feature::Certificates.is_in(model.feature_level) {
+        false => Some(Vec::new()),
+        true => read(&model, false, "ListCertificates", call).await?,
+    };
     Ok(model)
 }
 

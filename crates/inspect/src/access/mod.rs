@@ -4,6 +4,8 @@ mod load;
 mod replay;
 mod review;
 
-pub use load::{all_roles, list_violations, load, load_key, load_links, load_rules, load_settings};
+pub use load::{
+    all_roles, list_violations, load, load_key, load_links, load_rights, load_rules, load_settings,
+};
 pub use replay::{load_keys_of, replay};
 pub use review::{Review, ReviewedPolicy, read_environment, review};

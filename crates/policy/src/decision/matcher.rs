@@ -34,7 +34,8 @@ impl Statement {
         named.matches(|principal| principal.matches(request, ignores_paths))
     }
 
-    pub(crate) fn matches_action(&self, lowercase_action: &str) -> bool {
+    /// Whether `Action` or `NotAction` selects an action, given in lower case with its prefix.
+    pub fn matches_action(&self, lowercase_action: &str) -> bool {
         self.actions.matches(|pattern| pattern.matches_lowercase_action(lowercase_action))
     }
 }

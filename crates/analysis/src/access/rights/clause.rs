@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use conclave_kms::access::Facts;
 use conclave_policy::{
-    AccessRequest, Condition, ConditionKey, DenyMeaning, IdentityPolicy, Mode, Outcome, Pattern,
-    Policies, Policy, PolicyKind, Statement, StatementEffect, Values,
+    AccessRequest, Comparison, Condition, ConditionKey, DenyMeaning, IdentityPolicy, Mode, Outcome,
+    Pattern, Policies, Policy, PolicyKind, Statement, StatementEffect, Values,
 };
 
 use crate::text::utc_secs;
@@ -32,12 +32,21 @@ pub(super) struct Clause {
 pub(super) struct Probe<'a> {
     pub(super) request: AccessRequest<'a>,
     pub(super) facts: Facts<'a>,
+    pub(super) mode: Mode,
     pub(super) meaning: DenyMeaning,
 }
 
-impl Clause {
-    /// The statements of `policy`, which is at `place`.
-    pub(super) fn split_all(place: &str, policy: &Policy, action: &str) -> Vec<Self> {
+/// Determines which parts of a statement are open.
+pub(super) struct Split<'a> {
+    pub(super) action: &'a str,
+    /// Selects the keys that are open although the principal and the key decide them.
+    pub(super) is_open: fn(&ConditionKey) -> bool,
+    pub(super) knows_resource: bool,
+}
+
+impl Split<'_> {
+    /// The statements about the action in `policy`, which is at `place`.
+    pub(super) fn clauses(&self, place: &str, policy: &Policy) -> Vec<Clause> {
         let any = &ALLOW_ALL.statements[0];
         let alone = |statement| Policy {
             kind: policy.kind,
@@ -45,15 +54,22 @@ impl Clause {
             id: None,
             statements: vec![statement],
         };
-        // Also finds the keys in policy variables.
-        let is_open = |part| {
-            keys_of(&alone(part)).iter().any(|key| key.applies_to(action) && !key.is_fixed())
+        let is_open_key = |key: &&ConditionKey| {
+            key.applies_to(self.action) && (!key.is_fixed() || (self.is_open)(key))
         };
+        // Also finds the keys in policy variables.
+        let is_open = |part| keys_of(&alone(part)).iter().any(is_open_key);
+        let action = self.action.to_ascii_lowercase();
         let mut clauses = Vec::new();
         for (number, statement) in (1..).zip(&policy.statements) {
+            if !statement.matches_action(&action) || statement.conditions.iter().any(never_holds) {
+                continue;
+            }
             let mut fixed = Statement { conditions: Vec::new(), ..statement.clone() };
             let mut open = Vec::new();
-            if is_open(Statement { resources: fixed.resources.clone(), ..any.clone() }) {
+            if !self.knows_resource && fixed.resources != any.resources
+                || is_open(Statement { resources: fixed.resources.clone(), ..any.clone() })
+            {
                 let element = if fixed.resources.negated { "NotResource" } else { "Resource" };
                 open.push(format!("{element} {}", quote(&fixed.resources.values).join(", ")));
                 fixed.resources = any.resources.clone();
@@ -66,11 +82,13 @@ impl Clause {
             }
             let sid = statement.sid.clone().filter(|sid| !sid.is_empty());
             let name = format!("{place}#{}", sid.unwrap_or_else(|| format!("{number}")));
-            clauses.push(Self { name, effect: statement.effect, open, fixed: alone(fixed) });
+            clauses.push(Clause { name, effect: statement.effect, open, fixed: alone(fixed) });
         }
         clauses
     }
+}
 
+impl Clause {
     /// Whether the fixed part holds.
     pub(super) fn can_apply(&self, probe: &Probe<'_>) -> bool {
         let outcome = match self.fixed.kind {
@@ -95,7 +113,7 @@ impl Probe<'_> {
             is_built_in: false,
         });
         let policies = Policies {
-            mode: self.facts.settings.mode,
+            mode: self.mode,
             meaning: self.meaning,
             key_policy,
             identity: identity.as_slice(),
@@ -103,6 +121,13 @@ impl Probe<'_> {
         let context = self.facts.context(&policies.condition_keys(&self.request));
         policies.evaluate(&self.request, &context, None).outcome
     }
+}
+
+/// The access settings have such a condition while they require no approvals.
+fn never_holds(condition: &Condition) -> bool {
+    condition.key == ConditionKey::Approvals
+        && condition.operator.comparison == Comparison::NumericLessThan
+        && condition.values == Values::Number(vec![0.0])
 }
 
 fn keys_of(policy: &Policy) -> BTreeSet<&ConditionKey> {

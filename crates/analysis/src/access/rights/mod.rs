@@ -2,9 +2,12 @@
 //!
 //! A *route* is one sufficient reason: a statement of each layer, or a grant. A request is allowed
 //! exactly if all conditions of one of its principal's routes hold. Whether any request can meet the
-//! conditions is left to the reader, so the answer never leaves out a principal.
+//! conditions is left to the reader, so the answer never leaves out a principal. `one_call` adds
+//! the routes that principals can open for themselves.
 
+mod access_change;
 mod clause;
+mod one_call;
 mod question;
 
 use std::collections::BTreeMap;
@@ -13,8 +16,10 @@ use conclave_audit::subject::{split_subject_name, subject_name};
 use conclave_proto::v1::{KeyMetadata, PrincipalInfo};
 use serde::Serialize;
 
+use self::one_call::find_one_call_away;
+pub use self::one_call::{OwnCall, ReachableRight};
 pub(crate) use self::question::is_trusted;
-use self::question::{Question, Route};
+use self::question::{Candidate, Route, Scene};
 use super::model::{Key, Kinds, Model};
 use super::transit_notes::transit_notes;
 use crate::table::Table;
@@ -23,7 +28,7 @@ use crate::text::utc;
 /// The actions with which a principal lets others use a key.
 const DELEGATIONS: [&str; 2] = ["CreateGrant", "PutKeyPolicy"];
 
-/// Everybody who can use a key now, or can let others use the key.
+/// Everybody who can use a key now or after one call of their own, or can let others use the key.
 #[derive(Debug, Serialize)]
 pub struct Rights {
     /// The ARN.
@@ -32,6 +37,10 @@ pub struct Rights {
     pub uses: Vec<&'static str>,
     /// By principal.
     pub rights: Vec<Right>,
+    /// The further routes that principals can open for themselves.
+    pub after_one_call: Vec<ReachableRight>,
+    /// The principals who can change the roles or tags of others, or add principals.
+    pub administrators: Vec<String>,
     /// Whether the caller could read all inputs.
     pub complete: bool,
     /// The limits of the answer.
@@ -61,8 +70,8 @@ pub fn who_can(model: &Model, key: &Key) -> Rights {
     let candidates = candidates(model);
     let mut found: BTreeMap<_, Vec<&'static str>> = BTreeMap::new();
     for operation in uses.iter().copied().chain(DELEGATIONS) {
-        let question = Question::new(model, key, operation);
-        for (principal, entrance) in &candidates {
+        let question = Scene::of_key(model, key).ask(&format!("kms:{operation}"));
+        for Candidate { principal, entrance } in &candidates {
             let mut ends: Vec<u64> =
                 principal.temporary_roles.iter().map(|it| it.until_ms).collect();
             ends.sort_unstable();
@@ -86,13 +95,16 @@ pub fn who_can(model: &Model, key: &Key) -> Rights {
         conditions: route.conditions,
         until_ms,
     });
-    let complete = model.known == Kinds::ALL && key.knows_grants;
+    let reachable = find_one_call_away(model, key, &uses, &candidates);
+    let administrators = Vec::from_iter(reachable.administrators);
     Rights {
         key: key.metadata.arn.clone(),
         uses,
         rights: rights.collect(),
-        complete,
-        notes: notes(model, key),
+        after_one_call: reachable.rights,
+        complete: model.known == Kinds::ALL && key.knows_grants && model.open_tokens.is_some(),
+        notes: notes(model, key, &administrators),
+        administrators,
     }
 }
 
@@ -110,8 +122,16 @@ impl Rights {
                 when,
             ]
         });
-        Table::new("Who can use the key", ["PRINCIPAL", "ACTIONS", "THROUGH", "WHEN"], rows)
-            .with_notes(&self.notes)
+        let reachable = self.after_one_call.iter().map(|right| {
+            [
+                right.principals.join(", "),
+                self.describe(&right.actions),
+                right.through.join(" + "),
+                [vec![describe_call(&right.call)], right.conditions.clone()].concat().join("; "),
+            ]
+        });
+        let columns = ["PRINCIPAL", "ACTIONS", "THROUGH", "WHEN"];
+        Table::new("Who can use the key", columns, rows.chain(reachable)).with_notes(&self.notes)
     }
 
     /// Names the missing uses, if that is shorter.
@@ -128,14 +148,21 @@ impl Rights {
     }
 }
 
-/// The principals, and a stand-in for each trust, with the start of all their routes.
-fn candidates(model: &Model) -> Vec<(PrincipalInfo, Route)> {
+fn describe_call(call: &OwnCall) -> String {
+    let name = format!("{} {}", call.action, call.object);
+    let route = [vec![call.through.join(" + ")], call.conditions.clone()].concat();
+    format!("after calling {} ({})", name.trim_end(), route.join("; "))
+}
+
+/// The principals, and a stand-in for each trust.
+fn candidates(model: &Model) -> Vec<Candidate> {
     // Without the roles or the mode, any route would be a guess.
     if !model.known.roles || !model.known.settings {
         return Vec::new();
     }
     let stored = model.principals.values().filter(|it| split_subject_name(&it.name).is_none());
-    let mut all: Vec<_> = stored.map(|principal| (principal.clone(), Route::default())).collect();
+    let mut all: Vec<_> =
+        stored.map(|it| Candidate { principal: it.clone(), entrance: Route::default() }).collect();
     for (role, trusts) in &model.trusts {
         for trust in trusts {
             let name = subject_name(&trust.issuer, &trust.subject);
@@ -143,12 +170,10 @@ fn candidates(model: &Model) -> Vec<(PrincipalInfo, Route)> {
                 .claims
                 .iter()
                 .map(|(name, value)| format!("if the token has {name}={value:?}"));
-            let route =
+            let entrance =
                 Route { through: vec![format!("trust:{role}")], conditions: claims.collect() };
-            all.push((
-                PrincipalInfo { name, roles: vec![role.clone()], ..Default::default() },
-                route,
-            ));
+            let principal = PrincipalInfo { name, roles: vec![role.clone()], ..Default::default() };
+            all.push(Candidate { principal, entrance });
         }
     }
     all
@@ -182,15 +207,25 @@ fn uses_of(key: &KeyMetadata) -> Vec<&'static str> {
         .collect()
 }
 
-fn notes(model: &Model, key: &Key) -> Vec<String> {
+fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
     let KeyMetadata { key_state, enabled, multi_region, origin, .. } = &key.metadata;
     let state = format!("The key is {key_state}, so every use fails at present.");
+    let administration = format!(
+        "These principals can change roles or add principals, and so may let others use the key: {}.",
+        administrators.join(", ")
+    );
+    let has_public_key =
+        key.metadata.key_spec != "SYMMETRIC_DEFAULT" && key.metadata.mac_algorithms.is_empty();
     let notes = [
         (
             model.known != Kinds::ALL,
             "INCOMPLETE: the answer needs conclave:ListPrincipals, conclave:ListRoles and conclave:GetAccessSettings.",
         ),
         (!key.knows_grants, "INCOMPLETE: the grants were not read, for lack of kms:ListGrants."),
+        (
+            model.open_tokens.is_none(),
+            "INCOMPLETE: the enrolment tokens were not read, for lack of conclave:ListCertificates.",
+        ),
         (!enabled && key_state != "Updating", &state),
         (
             *multi_region,
@@ -201,6 +236,15 @@ fn notes(model: &Model, key: &Key) -> Vec<String> {
             "While a temporary role from k operators lasts, the holder's roles alone decide PutKeyPolicy.",
         ),
         (origin == "EXTERNAL", "The material was imported, so a copy may exist outside Conclave."),
+        (
+            has_public_key,
+            "Whoever has the public key can do the public operations without Conclave.",
+        ),
+        (!administrators.is_empty(), &administration),
+        (
+            true,
+            "Not listed: routes that need several calls, another principal's call, or k operator shares.",
+        ),
     ];
     let notes = notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
     notes.chain(transit_notes(model.feature_level, &key.metadata.aliases)).collect()

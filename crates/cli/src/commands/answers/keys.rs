@@ -1,10 +1,10 @@
 //! `conclave key who-can` and `conclave key inventory`.
 
 use clap::Args;
-use conclave_analysis::access::{self, Kinds, Manifest, Model};
+use conclave_analysis::access::{self, Model};
 use conclave_analysis::inventory::Inventory;
 use conclave_client::Client;
-use conclave_inspect::access::{load, load_key};
+use conclave_inspect::access::{load_key, load_rights};
 use conclave_inspect::read_inventory;
 use conclave_proto::v1::StatusResponse;
 use serde_json::json;
@@ -42,9 +42,9 @@ pub(crate) async fn inventory(app: &App, format: &CsvArg) -> Result<(), CliError
     format.show(app, json, &inventory.to_table())
 }
 
-/// Reads the settings, the roles and the principals.
+/// Reads the settings, the roles, the principals and the open enrolment tokens.
 pub(crate) async fn read_model(app: &App, client: &Client) -> Result<Model, CliError> {
-    Ok(app.wait("reading the cluster", load(client, Kinds::ALL, &Manifest::default())).await?)
+    Ok(app.wait("reading the cluster", load_rights(client)).await?)
 }
 
 /// Reads the inventory, and shows the progress.

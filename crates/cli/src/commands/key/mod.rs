@@ -40,7 +40,7 @@ pub(crate) enum KeyCommand {
     List(list::ListArgs),
     /// List keys with their age, rotation, last use and residency.
     Inventory(answers::CsvArg),
-    /// List who can use a key: by which statement, role, grant or trust, and under which conditions.
+    /// List who can use a key, now or after one call: by which statement, role, grant or trust, and under which conditions.
     WhoCan(answers::keys::WhoCanArgs),
     /// Show the details of a key.
     Describe(KeyArg),

@@ -1,0 +1,201 @@
+//! How each action can change who uses a key. The match is exhaustive, so a new action needs an answer.
+
+use conclave_kms::Action;
+
+/// The effect of a successful call on the use of an existing key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AccessChange {
+    SetsTags,
+    RemovesTags,
+    SetsAlias,
+    RemovesAlias,
+    MovesPrimary,
+    ReplacesPolicy,
+    ChangesMode,
+    AddsOwnRole,
+    EndsOwnRole,
+    /// Turns the holder of an enrolment token into a principal.
+    Enrols,
+    /// Moves a plaintext under another key.
+    ReEncrypts,
+    /// Makes a copy of the key, with a policy of the caller's choice.
+    Replicates,
+    /// Gives the key material that the caller knows.
+    Imports,
+    /// Changes the rights of other principals, but never those of the caller.
+    Administers,
+    /// A grant allows nothing for its issuer, and the answer lists who can create grants.
+    Grants,
+    /// Changes only a fact that the answer prints, or ignores: the values of a request, the state of
+    /// the key, or the credentials of a listed principal or subject.
+    AlreadyCovered,
+    /// Concerns the root key or the domain's trust, which the holders of k shares control.
+    NeedsShares,
+    /// Gives nobody a further use.
+    Nothing,
+}
+
+pub(super) fn classify(action: Action) -> AccessChange {
+    use Action as A;
+    match action {
+        A::TagResource => AccessChange::SetsTags,
+        A::UntagResource => AccessChange::RemovesTags,
+        A::CreateAlias | A::UpdateAlias => AccessChange::SetsAlias,
+        A::DeleteAlias => AccessChange::RemovesAlias,
+        A::UpdatePrimaryRegion => AccessChange::MovesPrimary,
+        A::PutKeyPolicy => AccessChange::ReplacesPolicy,
+        A::PutAccessSettings => AccessChange::ChangesMode,
+        A::RequestRole => AccessChange::AddsOwnRole,
+        A::EndRole => AccessChange::EndsOwnRole,
+        A::EnrolClient => AccessChange::Enrols,
+        A::ReEncrypt => AccessChange::ReEncrypts,
+        A::ReplicateKey => AccessChange::Replicates,
+        A::ImportKeyMaterial | A::ImportTransitKey => AccessChange::Imports,
+        A::CreateGrant => AccessChange::Grants,
+
+        A::CreatePrincipal
+        | A::SetPrincipalRoles
+        | A::SetPrincipalTags
+        | A::UpdateRole
+        | A::DeleteRole
+        | A::CreateEnrolmentToken => AccessChange::Administers,
+
+        A::EnrollMfa
+        | A::VerifyMfa
+        | A::ResetMfa
+        | A::Approve
+        | A::EnableKey
+        | A::CancelKeyDeletion
+        | A::CreateAccessKey
+        | A::RenewCertificate
+        | A::AssumeRoleWithWebIdentity
+        | A::GetPublicKey
+        | A::Encrypt
+        | A::Decrypt
+        | A::GenerateDataKey
+        | A::GenerateDataKeyWithoutPlaintext
+        | A::GenerateDataKeyPair
+        | A::GenerateDataKeyPairWithoutPlaintext
+        | A::Sign
+        | A::Verify
+        | A::GenerateMac
+        | A::VerifyMac
+        | A::DeriveSharedSecret
+        | A::Encapsulate
+        | A::Decapsulate => AccessChange::AlreadyCovered,
+
+        A::AddNodes
+        | A::ChangeSeal
+        | A::RotateRoot
+        | A::DealOperatorShares
+        | A::CreateBackup
+        | A::PutIssuer
+        | A::AddTrust
+        | A::AddLink
+        | A::PutResidencyRules
+        | A::EnableIssuingCa => AccessChange::NeedsShares,
+
+        // The cluster.
+        A::RemoveNode
+        | A::SealNode
+        | A::DrainNode
+        | A::UndrainNode
+        | A::ExcludeNode
+        | A::ProveShare
+        | A::RunDrill
+        | A::ArchiveAudit
+        | A::RaiseFeatureLevel
+        | A::RotateDomainKey
+        // Removals. None of these records can hold a Deny.
+        | A::DeletePrincipal
+        | A::DeleteAccessKey
+        | A::DeleteApproval
+        | A::RemoveIssuer
+        | A::RemoveTrust
+        | A::SuspendLink
+        | A::RemoveLink
+        | A::RemoveService
+        | A::RevokeCertificate
+        | A::RetireIssuingCa
+        | A::RetireGrant
+        | A::RevokeGrant
+        // New objects, which have no rights on an existing key.
+        | A::CreateRole
+        | A::CreateKey
+        | A::CreateIssuingCa
+        | A::RegisterService
+        // The life cycle of keys.
+        | A::DisableKey
+        | A::ScheduleKeyDeletion
+        | A::RotateKeyOnDemand
+        | A::EnableKeyRotation
+        | A::DisableKeyRotation
+        | A::GetParametersForImport
+        | A::DeleteImportedKeyMaterial
+        | A::UpdateKeyDescription
+        // Actions of the nodes themselves.
+        | A::UpdateLink
+        | A::RecordCertificateUses
+        | A::PruneCertificates
+        | A::RotateKey
+        | A::DeleteExpiredKeyMaterial
+        | A::DestroyKey
+        | A::DeleteGrantsOfDestroyedKey
+        | A::SynchronizeMultiRegionKey
+        // Reads.
+        | A::GetCallerIdentity
+        | A::GetAccessSettings
+        | A::GetResidencyRules
+        | A::GetIssuingCa
+        | A::GetKeyLastUsage
+        | A::GetKeyRotationStatus
+        | A::GetKeyTombstone
+        | A::GetKeyPolicy
+        | A::DescribeKey
+        | A::GenerateRandom
+        | A::ExportAudit
+        | A::ListAudit
+        | A::ListPrincipals
+        | A::ListRoles
+        | A::ListApprovals
+        | A::ListIssuers
+        | A::ListResidencyViolations
+        | A::ListLinks
+        | A::ListCertificates
+        | A::ListServices
+        | A::ListKeys
+        | A::ListKeyRotations
+        | A::ListKeyPolicies
+        | A::ListGrants
+        | A::ListRetirableGrants
+        | A::ListAliases
+        | A::ListResourceTags
+        // Not supported.
+        | A::CreateCustomKeyStore
+        | A::DescribeCustomKeyStores
+        | A::ConnectCustomKeyStore
+        | A::DisconnectCustomKeyStore
+        | A::UpdateCustomKeyStore
+        | A::DeleteCustomKeyStore => AccessChange::Nothing,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn explanations_warn_of_every_action_that_a_policy_can_turn_into_further_use() {
+        for action in Action::ALL {
+            let is_harmless = matches!(
+                classify(*action),
+                AccessChange::Enrols
+                    | AccessChange::AlreadyCovered
+                    | AccessChange::NeedsShares
+                    | AccessChange::Nothing
+            );
+            let name = action.policy_name();
+            assert_eq!(conclave_policy::can_lead_to_use(&name), !is_harmless, "{name}");
+        }
+    }
+}
