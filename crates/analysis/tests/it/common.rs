@@ -1,5 +1,6 @@
 //! Seeded choices, scripted entries, and shortcuts for a domain in memory.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
@@ -43,6 +44,11 @@ impl Dice {
     pub(crate) fn pick<T: Clone>(&mut self, items: &[T]) -> T {
         items[self.below(items.len() as u64) as usize].clone()
     }
+}
+
+/// The number of generated setups. `ACCESS_SETUPS=1000` runs the full size.
+pub(crate) fn setups(short_size: u64) -> u64 {
+    std::env::var("ACCESS_SETUPS").map_or(short_size, |text| text.parse().unwrap())
 }
 
 pub(crate) fn key_arn(id: &str) -> String {
@@ -119,6 +125,17 @@ pub(crate) fn grant(arn: &str, grantee: &str, operations: &[&str]) -> v1::Create
         operations,
         ..Default::default()
     }
+}
+
+pub(crate) fn context(tenant: Option<&str>) -> BTreeMap<String, String> {
+    tenant.map(|name| ("tenant".to_owned(), name.to_owned())).into_iter().collect()
+}
+
+pub(crate) fn give_role(domain: &TestDomain, principal: &str, role: &str) -> u64 {
+    let until_ms = domain.now_ms().unwrap() + 3_600_000;
+    let request = Request::role_from_operators(role.into(), "test".into(), until_ms, "1,2".into());
+    domain.run(principal, &request.unwrap()).unwrap();
+    until_ms
 }
 
 pub(crate) fn create_role(domain: &TestDomain, name: &str, policy: String) {

@@ -2,8 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod advice;
 mod common;
 mod history;
 mod month;
+mod one_call;
 mod rights;
+mod teams;
 mod usage;

@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 
 use conclave_analysis::access::{Key, Right, who_can};
-use conclave_api::KeyService;
+use conclave_kms::Caller;
 use conclave_kms::access::default_key_policy;
-use conclave_kms::{Caller, Request};
 use conclave_proto::v1;
 use conclave_test_domain::TestDomain;
 use serde_json::{Value, json};
@@ -125,17 +124,6 @@ fn statement(dice: &mut Dice, is_of_key: bool) -> Value {
         statement["Condition"][operator][key] = json!(value);
     }
     statement
-}
-
-fn context(tenant: Option<&str>) -> BTreeMap<String, String> {
-    tenant.map(|name| ("tenant".to_owned(), name.to_owned())).into_iter().collect()
-}
-
-fn give_role(domain: &TestDomain, principal: &str, role: &str) -> u64 {
-    let until_ms = domain.now_ms().unwrap() + 3_600_000;
-    let request = Request::role_from_operators(role.into(), "test".into(), until_ms, "1,2".into());
-    domain.run(principal, &request.unwrap()).unwrap();
-    until_ms
 }
 
 struct Setup {
@@ -303,10 +291,9 @@ impl Setup {
     }
 }
 
-/// `WHO_CAN_SETUPS=1000` runs the full size.
 #[test]
 fn the_answer_predicts_real_requests_of_every_principal() {
-    let setups = std::env::var("WHO_CAN_SETUPS").map_or(20, |text| text.parse().unwrap());
+    let setups = setups(20);
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..setups {
         let dice = &mut Dice::new(seed);

@@ -102,6 +102,22 @@ impl TestDomain {
         self.lock().entries.clone()
     }
 
+    /// The newest entry of the audit log.
+    pub fn last_entry(&self) -> Option<audit::Entry> {
+        self.lock().entries.last().cloned()
+    }
+
+    /// Runs `experiment`, and then undoes its changes of the records and of the audit log.
+    pub fn with_rollback<T>(&self, experiment: impl FnOnce() -> T) -> T {
+        let store = self.lock().store.clone();
+        let entries = self.lock().entries.len();
+        let result = experiment();
+        let mut state = self.lock();
+        state.store = store;
+        state.entries.truncate(entries);
+        result
+    }
+
     /// Fails every request with this error, until the next call.
     pub fn set_outage(&self, error: Option<fn() -> RequestError>) {
         self.lock().outage = error;
