@@ -98,7 +98,7 @@ pub use engine::decide::{
     may_refuse_credential,
 };
 pub use engine::plan::{DecideError, Plan};
-pub use engine::reads::{ALIASES_MAX, GRANTS_MAX, TRANSIT_VERSIONS_LEVEL, migrated_grant_suffix};
+pub use engine::reads::{ALIASES_MAX, GRANTS_MAX, migrated_grant_suffix};
 pub use engine::replay::replay;
 pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};

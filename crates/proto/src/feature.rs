@@ -58,6 +58,8 @@ define_features! {
     PartialHistory: 7, "a partial audit history";
     /// The operators choose whether an enrolment token needs a second person.
     EnrolmentRule: 8, "a rule for enrolment";
+    /// The older versions of a transit key obey the key that has its name.
+    TransitVersions: 8, "the binding of transit versions to their name";
 }
 
 impl Feature {

@@ -41,7 +41,6 @@ use prost::Message;
 pub(crate) use self::certificates::ISSUING_CA;
 pub(crate) use self::links::LINKS_MAX;
 pub(crate) use self::services::SERVICES;
-pub use self::transit::TRANSIT_VERSIONS_LEVEL;
 use super::cache::{Cache, CachedRecord};
 use super::plan::DecideError;
 use crate::model::grant::GrantId;

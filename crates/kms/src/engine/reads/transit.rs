@@ -4,6 +4,7 @@
 //! alias `NAME/-vN`. The alias `NAME` points at the latest version. People restrict a transit key by
 //! that name, so a use of another version also needs the permission and the state of the latest.
 
+use conclave_proto::Feature;
 use std::sync::Arc;
 
 use super::Reads;
@@ -11,9 +12,6 @@ use crate::engine::plan::DecideError;
 use crate::model::key_ref::AliasName;
 use crate::model::records::KeyRecord;
 use crate::model::spec::KeySpec;
-
-/// The feature level from which the versions of a transit key obey its latest version.
-pub const TRANSIT_VERSIONS_LEVEL: u32 = 8;
 
 /// A transit key that has a given key as a version, but not as its latest.
 pub(crate) struct TransitKey {
@@ -29,9 +27,7 @@ impl Reads<'_> {
         version: &KeyRecord,
     ) -> Result<Vec<TransitKey>, DecideError> {
         let mut found = Vec::new();
-        if version.spec == KeySpec::SymmetricDefault
-            || self.feature_level()? < TRANSIT_VERSIONS_LEVEL
-        {
+        if version.spec == KeySpec::SymmetricDefault || !self.has(Feature::TransitVersions)? {
             return Ok(found);
         }
         for alias in self.aliases_of(version.id)? {
