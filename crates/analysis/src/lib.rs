@@ -4,6 +4,7 @@
 
 pub mod access;
 pub mod audit;
+pub mod change_list;
 mod copies;
 pub mod drill;
 pub mod enrolments;

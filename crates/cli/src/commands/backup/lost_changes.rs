@@ -8,6 +8,7 @@ use std::{
     path::PathBuf,
 };
 
+use conclave_analysis::change_list::{ChangeList, is_change};
 use conclave_audit::{
     Expectation, Hash, Verifier,
     export::{DecryptedEntry, Line},
@@ -17,7 +18,6 @@ use conclave_proto::audit::Entry;
 use conclave_seal::Keyring;
 use serde_json::{Value, json};
 
-use super::change_list::{ChangeList, is_change};
 use crate::{commands::audit::history::HistoryReader, error::CliError, time::utc};
 
 /// The successful changes after a backup.

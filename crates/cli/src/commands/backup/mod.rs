@@ -1,6 +1,5 @@
 //! `conclave backup`: creates, lists, verifies and restores backups. Only `create` needs a cluster.
 
-pub(crate) mod change_list;
 mod create;
 mod list;
 mod lost_changes;

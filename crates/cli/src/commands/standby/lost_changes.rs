@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use conclave_analysis::change_list::ChangeList;
 use conclave_proto::record::RecoveryPoint;
 use conclave_proto::v1::StatusRequest;
 use conclave_server::recovery::{Coverage, OldDisk};
 use serde_json::json;
 
 use crate::app::App;
-use crate::commands::backup::change_list::ChangeList;
 use crate::commands::operator::shares::read_shares;
 use crate::error::CliError;
 use crate::time::utc;

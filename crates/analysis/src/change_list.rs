@@ -7,15 +7,14 @@ use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::audit::{Entry, Outcome};
 use serde_json::{Value, json};
 
-use crate::output::{or_dash, printable};
-use crate::time::utc;
+use crate::text::{or_dash, printable, utc};
 
 /// The maximum number of changes per action in the text. The JSON has all changes.
 const SHOWN_PER_ACTION: usize = 20;
 
 /// Successful changes, by action.
 #[derive(Default)]
-pub(crate) struct ChangeList {
+pub struct ChangeList {
     by_action: BTreeMap<String, Vec<LostChange>>,
 }
 
@@ -30,7 +29,7 @@ struct LostChange {
 
 impl ChangeList {
     /// Adds the entry, if the entry is a change.
-    pub(crate) fn add(&mut self, entry: &Entry) {
+    pub fn add(&mut self, entry: &Entry) {
         if !is_change(entry) {
             return;
         }
@@ -48,7 +47,7 @@ impl ChangeList {
     }
 
     /// A paragraph for each action. Empty without changes.
-    pub(crate) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let mut text = String::new();
         for (action, changes) in &self.by_action {
             text += &format!(
@@ -73,7 +72,8 @@ impl ChangeList {
         text
     }
 
-    pub(crate) fn to_json(&self) -> Vec<Value> {
+    /// All changes, for scripts.
+    pub fn to_json(&self) -> Vec<Value> {
         let mut changes = Vec::new();
         for (action, of_action) in &self.by_action {
             for LostChange { time_ms, principal, details, command } in of_action {
@@ -90,7 +90,7 @@ impl ChangeList {
 
 /// Whether the entry changed a key, an access right or the cluster. An unknown action counts as a
 /// change.
-pub(super) fn is_change(entry: &Entry) -> bool {
+pub fn is_change(entry: &Entry) -> bool {
     const READS_AND_USES: [&str; 17] = [
         "Get",
         "List",
