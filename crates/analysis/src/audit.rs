@@ -34,10 +34,6 @@ pub fn is_key_use(action: &str) -> bool {
         )
 }
 
-pub(crate) fn parameter<'a>(entry: &'a Entry, name: &str) -> Option<&'a str> {
-    entry.parameters.iter().find(|pair| pair.name == name).map(|pair| pair.value.as_str())
-}
-
 /// An entry of a listing, for scripts.
 pub fn entry_json(item: &ListAuditResponse) -> Value {
     let entry = item.entry.clone().unwrap_or_default();

@@ -11,6 +11,7 @@
 //! From the bottom up:
 //!
 //! - [`entry`]: the encoding of an audit entry, and the commitment.
+//! - [`action`] and [`parameters`]: the vocabulary of entries, for writers and readers.
 //! - [`packed`]: the short form in which nodes store an entry.
 //! - [`annotation`]: results and the texts of policies in an entry.
 //! - [`chain`] and [`tree`]: the hash chain, and the Merkle tree over the chain's hashes.
@@ -21,7 +22,6 @@
 //! - [`receipt`]: the proof that one entry is in the log.
 //! - [`event`]: the format for a SIEM.
 //! - [`residency`]: where keys could have been, according to the entries.
-//! - [`action`]: the spellings of an action in a search.
 //! - [`subject`]: the callers with a token or with temporary credentials.
 //! - [`index`]: the conditions of a search, and the index that finds the matching entries.
 
@@ -35,6 +35,7 @@ pub mod export;
 pub mod index;
 pub mod note;
 pub mod packed;
+pub mod parameters;
 pub mod receipt;
 pub mod residency;
 pub mod segment;

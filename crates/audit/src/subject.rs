@@ -2,8 +2,6 @@
 
 use conclave_proto::audit::Entry;
 
-/// The action that exchanges a token for temporary credentials.
-pub const ASSUME_ROLE: &str = "AssumeRoleWithWebIdentity";
 /// The parameter with the caller's own label for its credentials.
 pub const SESSION_NAME: &str = "RoleSessionName";
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use conclave_audit::action::AuditAction;
 use conclave_audit::annotation::{find_policy_text, policy_digest};
+use conclave_audit::parameters::parameter;
 use conclave_kms::{DomainInfo, access::default_key_policy};
 use conclave_proto::audit::{Entry, Outcome};
 use serde::Serialize;
 
-use crate::audit::parameter;
 use crate::table::Table;
 use crate::text::{canonical, diff, utc};
 
@@ -48,20 +49,21 @@ pub struct PolicyVersion {
 
 impl PolicyHistory {
     /// The actions that can change a key policy. The policy in ReplicateKey is for another domain.
-    pub const KEY_ACTIONS: &[&str] = &[
-        "CreateKey",
-        "PutKeyPolicy",
-        "DestroyKey",
-        "MigrateKey",
-        "MigrateKeyPolicy",
-        "SynchronizeMultiRegionKey",
+    pub const KEY_ACTIONS: &[AuditAction] = &[
+        AuditAction::CreateKey,
+        AuditAction::PutKeyPolicy,
+        AuditAction::DestroyKey,
+        AuditAction::MigrateKey,
+        AuditAction::MigrateKeyPolicy,
+        AuditAction::SynchronizeMultiRegionKey,
     ];
     /// The actions that can change the policies of a role.
-    pub const ROLE_ACTIONS: &[&str] = &["CreateRole", "UpdateRole", "DeleteRole"];
+    pub const ROLE_ACTIONS: &[AuditAction] =
+        &[AuditAction::CreateRole, AuditAction::UpdateRole, AuditAction::DeleteRole];
 
     /// Takes any entry.
     pub fn add(&mut self, entry: &Entry) {
-        let action = entry.action.as_str();
+        let Some(action) = AuditAction::of(entry) else { return };
         let mark = match entry.outcome() {
             Outcome::Success if Self::KEY_ACTIONS.contains(&action) => ":key/",
             Outcome::Success if Self::ROLE_ACTIONS.contains(&action) => "role/",
@@ -71,21 +73,23 @@ impl PolicyHistory {
             return;
         };
         // A migration names the policy of the old domain, which never held here.
-        if action != "MigrateKeyPolicy" {
+        if action != AuditAction::MigrateKeyPolicy {
             for (name, digest) in self.read_digests(entry, "Result.ReplacedPolicySha256") {
                 self.confirm(resource, &name, digest);
             }
         }
         let mut set = self.read_digests(entry, "PolicySha256");
         set.extend(self.read_digests(entry, "Result.PolicySha256"));
-        if set.is_empty() && matches!(action, "CreateKey" | "MigrateKey") {
+        if set.is_empty() && matches!(action, AuditAction::CreateKey | AuditAction::MigrateKey) {
             let account = resource.split(':').nth(4).unwrap_or_default().to_owned();
             let text = default_key_policy(&DomainInfo { name: String::new(), account });
             set.insert(KEY_POLICY_NAME.to_owned(), self.keep_text(&text));
         }
         let policies = self.versions.entry(resource.clone()).or_default();
         let removed: Vec<&str> = match action {
-            "DestroyKey" | "DeleteRole" => policies.keys().map(String::as_str).collect(),
+            AuditAction::DestroyKey | AuditAction::DeleteRole => {
+                policies.keys().map(String::as_str).collect()
+            }
             _ => parameter(entry, "Detach").unwrap_or_default().split_terminator(',').collect(),
         };
         let mut changes: BTreeMap<_, _> =

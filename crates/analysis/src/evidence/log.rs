@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::{
+    APPROVED_BY, MADE_WITH_SHARES, OPERATORS, SHARES, Step, parameter,
+};
 use conclave_proto::audit::{Entry, Outcome};
 
 use crate::access::PolicyHistory;
-use crate::audit::{outcome, parameter};
+use crate::audit::outcome;
 use crate::drill::format_ms;
 use crate::text::utc;
 use crate::usage::{Coverage, Usage, baseline_start_ms};
@@ -44,7 +48,7 @@ const RIGHTS: [&str; 14] = [
     "PutAccessSettings",
 ];
 /// The parameters with the numbers of operator shares.
-const SHARE_PARAMETERS: [&str; 4] = ["Operators", "approvedBy", "shares", "madeWithShares"];
+const SHARE_PARAMETERS: [&str; 4] = [OPERATORS, APPROVED_BY, SHARES, MADE_WITH_SHARES];
 
 /// A fold over the whole log, for the period from `since_ms` on.
 #[derive(Default)]
@@ -89,14 +93,14 @@ impl LogEvidence {
         let Entry { time_ms, principal, action, .. } = entry;
         let text = |name| parameter(entry, name).unwrap_or_default().to_owned();
         let duration = |name| format_ms(text(name).parse().ok());
-        match (action.as_str(), entry.outcome(), parameter(entry, "step")) {
-            ("CreateBackup", Outcome::Success, Some("verified")) => {
+        match (AuditAction::of(entry), entry.outcome(), Step::of(entry)) {
+            (Some(AuditAction::CreateBackup), Outcome::Success, Some(Step::Verified)) => {
                 self.backups.entry(text("location")).or_default().push(*time_ms)
             }
-            ("CreateBackup", Outcome::Refused, _) => {
+            (Some(AuditAction::CreateBackup), Outcome::Refused, _) => {
                 self.failed_backups.push([utc(*time_ms), principal.clone(), entry.reason.clone()])
             }
-            ("RunDrill", Outcome::Success, Some("start" | "finish")) => {
+            (Some(AuditAction::RunDrill), Outcome::Success, Some(Step::Start | Step::Finish)) => {
                 let verdict = parameter(entry, "verdict").unwrap_or("no result").to_owned();
                 let rpo = parameter(entry, "lostWrites")
                     .map_or_else(|| duration("backupAgeMs"), |lost| format!("{lost} writes lost"));
@@ -111,7 +115,7 @@ impl LogEvidence {
                 ];
                 self.drills.insert(text("drill"), row);
             }
-            (name, Outcome::Success, _) if LIFE_CYCLE.contains(&name) => {
+            (_, Outcome::Success, _) if LIFE_CYCLE.contains(&action.as_str()) => {
                 let key = entry.resources.iter().find(|arn| arn.contains(":key/")).cloned();
                 self.life_cycle.push([
                     utc(*time_ms),
@@ -121,7 +125,7 @@ impl LogEvidence {
                     index.to_string(),
                 ]);
             }
-            (name, Outcome::Success, _) if RIGHTS.contains(&name) => {
+            (_, Outcome::Success, _) if RIGHTS.contains(&action.as_str()) => {
                 let details = entry.parameters.iter().filter(|pair| pair.name != "UserAgent");
                 let details = details.map(|pair| format!("{}={}", pair.name, pair.value));
                 self.rights.push([

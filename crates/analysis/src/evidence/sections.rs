@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_audit::action::AuditAction;
 use conclave_proto::v1::StatusResponse;
 
 use super::html::{Chapter, ROWS_MAX, WARNING};
@@ -226,7 +227,8 @@ impl Evidence<'_> {
     fn policies(&self) -> Chapter {
         let changes = self.log.policies.versions(|it| {
             it.time_ms.is_some_and(|ms| ms >= self.log.since_ms)
-                && (it.action == "PutKeyPolicy" || it.resource.starts_with("role/"))
+                && (it.action == AuditAction::PutKeyPolicy.name()
+                    || it.resource.starts_with("role/"))
         });
         let rows = changes.iter().rev().map(|it| {
             [

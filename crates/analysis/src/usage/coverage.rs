@@ -1,8 +1,9 @@
 //! The parts of a period about which the audit log is silent.
 
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::Step;
 use conclave_proto::audit::{Entry, Outcome};
 
-use crate::audit::parameter;
 use crate::text::utc;
 
 /// The start and the gaps of a log.
@@ -36,12 +37,12 @@ impl Coverage {
 
     /// Notes a migration or a recovery that a search has found.
     pub fn add_event(&mut self, entry: &Entry) {
-        let cause = match entry.action.as_str() {
+        let cause = match AuditAction::of(entry) {
             _ if entry.outcome() != Outcome::Success => return,
-            "MigrateDomain" => {
+            Some(AuditAction::MigrateDomain) => {
                 "only the export of the old log has the requests before the migration"
             }
-            "RecoverDomain" if parameter(entry, "step") == Some("commit") => {
+            Some(AuditAction::RecoverDomain) if Step::of(entry) == Some(Step::Commit) => {
                 "the log may lack requests before the recovery"
             }
             _ => return,

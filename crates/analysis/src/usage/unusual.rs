@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
 
+use conclave_audit::action::AuditAction;
 use serde::Serialize;
 
 use super::summary::{Activity, Usage, network_text};
@@ -160,8 +161,10 @@ type Visits<'a> = BTreeSet<(IpAddr, u64, &'a str)>;
 type FirstUses<'a> = BTreeMap<(&'a str, u64), Vec<&'a str>>;
 
 fn find_first_uses(usage: &Usage) -> FirstUses<'_> {
-    let creations =
-        usage.tallies.keys().filter(|it| &*it.action == "CreateKey" && it.outcome == "success");
+    let creations = usage
+        .tallies
+        .keys()
+        .filter(|it| &*it.action == AuditAction::CreateKey.name() && it.outcome == "success");
     let created: BTreeMap<&str, u64> = creations.map(|it| (&*it.key, it.day)).collect();
     let mut first_uses = FirstUses::new();
     let mut previous = None;

@@ -6,8 +6,9 @@ use conclave_proto::audit::{Entry, Outcome, Pair};
 use serde_json::{Map, Value, json};
 use time::UtcDateTime;
 
+use crate::action::AuditAction;
 use crate::annotation::{RESULT_PREFIX, USER_AGENT, find_policy_text, is_annotation};
-use crate::subject::ASSUME_ROLE;
+use crate::parameters::parameter;
 use crate::utc::Utc;
 
 const READING_VERBS: [&str; 3] = ["Describe", "Get", "List"];
@@ -31,8 +32,14 @@ const OTHER_READS: [&str; 16] = [
     "VerifyMac",
 ];
 /// The actions whose key is no `keyId` of the request, unless the entry has that parameter.
-const WITHOUT_KEY_ID: [&str; 6] =
-    ["CreateAlias", "CreateKey", "Decrypt", "DeleteAlias", "ReEncrypt", "UpdateAlias"];
+const WITHOUT_KEY_ID: [AuditAction; 6] = [
+    AuditAction::CreateAlias,
+    AuditAction::CreateKey,
+    AuditAction::Decrypt,
+    AuditAction::DeleteAlias,
+    AuditAction::ReEncrypt,
+    AuditAction::UpdateAlias,
+];
 /// The digest of the key policy in the request. A role's policy adds a dot and its name.
 const POLICY_DIGEST: &str = "PolicySha256";
 
@@ -47,12 +54,14 @@ pub(super) fn event_time(time_ms: u64) -> String {
 
 /// As in AWS, a new replica is a CreateKey in the replica's region.
 pub(super) fn event_name(entry: &Entry) -> &str {
-    match entry.action.as_str() {
-        "DestroyKey" => "DeleteKey",
-        "SynchronizeMultiRegionKey" if is_success(entry) && find(entry, "Created").is_some() => {
+    match AuditAction::of(entry) {
+        Some(AuditAction::DestroyKey) => "DeleteKey",
+        Some(AuditAction::SynchronizeMultiRegionKey)
+            if is_success(entry) && parameter(entry, "Created").is_some() =>
+        {
             "CreateKey"
         }
-        action => action,
+        _ => &entry.action,
     }
 }
 
@@ -60,13 +69,13 @@ pub(super) fn is_read_only(entry: &Entry) -> bool {
     let action = entry.action.as_str();
     READING_VERBS.iter().any(|verb| action.starts_with(verb))
         || OTHER_READS.contains(&action)
-        || action == ASSUME_ROLE
+        || action == AuditAction::AssumeRoleWithWebIdentity.name()
 }
 
 /// Never empty, because a rule that groups by the member drops the events without a value.
 pub(super) fn user_agent(entry: &Entry) -> &str {
     let fallback = if is_by_node(entry) { &entry.principal } else { "unknown" };
-    find(entry, USER_AGENT).unwrap_or(fallback)
+    parameter(entry, USER_AGENT).unwrap_or(fallback)
 }
 
 /// The reason without the name of the exception.
@@ -83,26 +92,31 @@ pub(super) fn request_parameters(entry: &Entry) -> Value {
     for pair in entry.parameters.iter().filter(|pair| !is_annotation(pair)) {
         add_parameter(&mut members, entry, pair);
     }
-    let action = entry.action.as_str();
-    let context =
-        if action == "ReEncrypt" { "sourceEncryptionContext" } else { "encryptionContext" };
+    let action = AuditAction::of(entry);
+    let context = if action == Some(AuditAction::ReEncrypt) {
+        "sourceEncryptionContext"
+    } else {
+        "encryptionContext"
+    };
     for Pair { name, value } in &entry.encryption_context {
         insert_at(&mut members, &[context, name], json!(value));
     }
     if let Some(arn) = key_arn(entry)
         && !is_by_node(entry)
-        && !WITHOUT_KEY_ID.contains(&action)
+        && !action.is_some_and(|it| WITHOUT_KEY_ID.contains(&it))
     {
         members.entry("keyId").or_insert(json!(arn));
     }
-    if matches!(action, "PutKeyPolicy" | "GetKeyPolicy") {
+    if matches!(action, Some(AuditAction::PutKeyPolicy | AuditAction::GetKeyPolicy)) {
         // The only name that a request may have.
         members.insert("policyName".to_owned(), json!("default"));
     }
-    if find(entry, POLICY_DIGEST).is_some() && !is_by_node(entry) {
+    if parameter(entry, POLICY_DIGEST).is_some() && !is_by_node(entry) {
         members.entry("bypassPolicyLockoutSafetyCheck").or_insert(json!(false));
     }
-    if let Some(spec) = find(entry, "KeySpec").filter(|_| action == "CreateKey") {
+    if let Some(spec) =
+        parameter(entry, "KeySpec").filter(|_| action == Some(AuditAction::CreateKey))
+    {
         members.insert("customerMasterKeySpec".to_owned(), json!(spec));
     }
     null_if_empty(members)
@@ -110,7 +124,7 @@ pub(super) fn request_parameters(entry: &Entry) -> Value {
 
 /// Null except after a change, as in CloudTrail.
 pub(super) fn response_elements(entry: &Entry, account: &str) -> Value {
-    if entry.action == ASSUME_ROLE && is_success(entry) {
+    if AuditAction::of(entry) == Some(AuditAction::AssumeRoleWithWebIdentity) && is_success(entry) {
         return json!({ "credentials": { "accessKeyId": entry.access_key_id } });
     }
     let Some(arn) = key_arn(entry).filter(|_| is_success(entry) && !is_read_only(entry)) else {
@@ -124,9 +138,9 @@ pub(super) fn response_elements(entry: &Entry, account: &str) -> Value {
     }
     let mut members = Map::from_iter([("keyId".to_owned(), json!(arn))]);
     for name in ["DeletionDate", "GrantId", "KeyState"] {
-        copy(&mut members, name, find(entry, &format!("{RESULT_PREFIX}{name}")));
+        copy(&mut members, name, parameter(entry, &format!("{RESULT_PREFIX}{name}")));
     }
-    copy(&mut members, "PendingWindowInDays", find(entry, "PendingWindowInDays"));
+    copy(&mut members, "PendingWindowInDays", parameter(entry, "PendingWindowInDays"));
     Value::Object(members)
 }
 
@@ -138,7 +152,7 @@ pub(super) fn service_event_details(entry: &Entry) -> Option<Value> {
 fn add_parameter(members: &mut Map<String, Value>, entry: &Entry, Pair { name, value }: &Pair) {
     let policy_text = || find_policy_text(entry, value).map(Value::from);
     match name.split_once('.') {
-        Some(("Tag", key)) if entry.action == "UntagResource" => {
+        Some(("Tag", key)) if entry.action == AuditAction::UntagResource.name() => {
             push_to(members, "tagKeys", json!(key));
         }
         Some(("Tag", key)) => push_to(members, "tags", json!({ "tagKey": key, "tagValue": value })),
@@ -166,11 +180,11 @@ fn add_parameter(members: &mut Map<String, Value>, entry: &Entry, Pair { name, v
 fn key_metadata(entry: &Entry, arn: &str, account: &str) -> Value {
     let mut members = Map::new();
     for name in ["Description", "KeySpec", "KeyUsage", "Origin"] {
-        copy(&mut members, name, find(entry, name));
+        copy(&mut members, name, parameter(entry, name));
     }
-    copy(&mut members, "CustomerMasterKeySpec", find(entry, "KeySpec"));
+    copy(&mut members, "CustomerMasterKeySpec", parameter(entry, "KeySpec"));
     let mut metadata = Value::Object(members);
-    if let Some(origin) = find(entry, "Origin") {
+    if let Some(origin) = parameter(entry, "Origin") {
         let is_enabled = origin != "EXTERNAL";
         metadata["enabled"] = json!(is_enabled);
         metadata["keyState"] = json!(if is_enabled { "Enabled" } else { "PendingImport" });
@@ -242,10 +256,6 @@ fn lower_first(name: &str) -> String {
         first.make_ascii_lowercase();
     }
     name
-}
-
-pub(super) fn find<'a>(entry: &'a Entry, name: &str) -> Option<&'a str> {
-    entry.parameters.iter().find(|pair| pair.name == name).map(|pair| pair.value.as_str())
 }
 
 /// The first key among the resources.

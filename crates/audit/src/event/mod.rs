@@ -19,9 +19,9 @@ use serde_json::{Value, json};
 pub use self::shape::Shape;
 use self::shorten::{Limits, compact_policies};
 use crate::Hash;
+use crate::action::AuditAction;
 use crate::annotation::is_annotation;
 use crate::export::DecryptedEntry;
-use crate::subject::ASSUME_ROLE;
 use crate::utc::Utc;
 
 mod cloudtrail;
@@ -201,7 +201,7 @@ impl EventSource {
                 true => json!({ "type": "AWSService", "invokedBy": entry.principal }),
                 false => self.user_identity(entry),
             },
-            event_source: if entry.action == ASSUME_ROLE {
+            event_source: if entry.action == AuditAction::AssumeRoleWithWebIdentity.name() {
                 "sts.amazonaws.com"
             } else {
                 "kms.amazonaws.com"

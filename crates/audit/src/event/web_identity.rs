@@ -3,7 +3,7 @@
 use conclave_proto::audit::Entry;
 use serde_json::{Value, json};
 
-use super::cloudtrail::find;
+use crate::parameters::parameter;
 use crate::subject::{SESSION_NAME, assumed_role_arn, session_role, split_subject_name};
 
 /// `None` for other callers. Unlike in AWS, `principalId` has the subject in every event.
@@ -20,7 +20,7 @@ pub(super) fn user_identity(entry: &Entry, account: &str) -> Option<Value> {
     Some(json!({
         "type": "AssumedRole",
         "principalId": entry.principal,
-        "arn": assumed_role_arn(account, role, find(entry, SESSION_NAME).unwrap_or("unknown")),
+        "arn": assumed_role_arn(account, role, parameter(entry, SESSION_NAME).unwrap_or("unknown")),
         "accountId": account,
         "accessKeyId": entry.access_key_id,
         "sessionContext": {

@@ -5,13 +5,13 @@ use std::ops::RangeInclusive;
 use conclave_proto::audit::{Entry, Outcome};
 
 use super::terms::Term;
-use crate::action::ActionName;
+use crate::action::{ActionName, AuditAction};
 
 /// The limit for `more_resources` in a request: above the number of a key's aliases.
 pub const MORE_RESOURCES_MAX: usize = 64;
 
 /// The action that asks for a temporary role.
-const REQUEST_ROLE: &str = "RequestRole";
+const REQUEST_ROLE: &str = AuditAction::RequestRole.name();
 
 /// The conditions of a search. An entry must meet all conditions; the default matches every entry.
 #[derive(Clone, Debug)]

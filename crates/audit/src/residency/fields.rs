@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use conclave_proto::audit::Entry;
 use serde::Serialize;
 
+use crate::parameters::parameter;
+
 /// A place in the log. The index orders events, because several entries can have the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Moment {
@@ -12,10 +14,6 @@ pub struct Moment {
     pub index: u64,
     /// Cluster time, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-}
-
-pub(super) fn parameter<'a>(entry: &'a Entry, name: &str) -> Option<&'a str> {
-    entry.parameters.iter().find(|pair| pair.name == name).map(|pair| pair.value.as_str())
 }
 
 pub(super) fn number(entry: &Entry, name: &str) -> Option<u64> {

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use conclave_proto::audit::Entry;
 
-use super::fields::{Moment, items, parameter};
+use super::fields::{Moment, items};
 use super::links::Replication;
+use crate::action::AuditAction;
+use crate::parameters::{ALIAS, ALIAS_NAME, TARGET_KEY_ID, parameter};
 
 /// The key that a caller has named is not in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -84,7 +86,7 @@ impl Keys {
         let (prefix, id) = key_arn(entry)?;
         self.arn_prefix.get_or_insert_with(|| prefix.to_owned());
         self.by_id.entry(id.to_owned()).or_default().created.get_or_insert(at);
-        self.aliases.extend(parameter(entry, "Alias").map(|it| (it.to_owned(), id.to_owned())));
+        self.aliases.extend(parameter(entry, ALIAS).map(|it| (it.to_owned(), id.to_owned())));
         self.change_tags(entry, at)
     }
 
@@ -94,8 +96,8 @@ impl Keys {
         let key = self.by_id.entry(id.to_owned()).or_default();
         for pair in &entry.parameters {
             let Some(name) = pair.name.strip_prefix("Tag.") else { continue };
-            match entry.action.as_str() {
-                "UntagResource" => key.tags.remove(name),
+            match AuditAction::of(entry) {
+                Some(AuditAction::UntagResource) => key.tags.remove(name),
                 _ => key.tags.insert(name.to_owned(), pair.value.clone()),
             };
         }
@@ -160,7 +162,7 @@ impl Keys {
             key.tags.clear();
         }
         // Only the creation of a replica has the tags of this copy.
-        if entry.action != "ReplicateKey" {
+        if AuditAction::of(entry) != Some(AuditAction::ReplicateKey) {
             return self.change_tags(entry, at);
         }
         key.update_pins(id, &self.rules, at);
@@ -173,13 +175,13 @@ impl Keys {
     }
 
     pub(super) fn set_alias(&mut self, entry: &Entry) -> Option<()> {
-        let (_, id) = parameter(entry, "TargetKeyId")?.split_once(":key/")?;
-        self.aliases.insert(parameter(entry, "AliasName")?.to_owned(), id.to_owned());
+        let (_, id) = parameter(entry, TARGET_KEY_ID)?.split_once(":key/")?;
+        self.aliases.insert(parameter(entry, ALIAS_NAME)?.to_owned(), id.to_owned());
         Some(())
     }
 
     pub(super) fn delete_alias(&mut self, entry: &Entry) -> Option<()> {
-        self.aliases.remove(parameter(entry, "AliasName")?);
+        self.aliases.remove(parameter(entry, ALIAS_NAME)?);
         Some(())
     }
 

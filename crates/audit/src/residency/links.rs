@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use conclave_proto::audit::Entry;
 
-use super::fields::{Moment, items, parameter};
+use super::fields::{Moment, items};
+use crate::parameters::{MATERIAL_SENT, parameter};
 
 /// A copy of a key in another domain, as this log knows the copy.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ impl Replication {
             copy.domain_id = Some(id.to_owned());
             copy.link_removed = None;
         }
-        if parameter(entry, "MaterialSent").is_some() {
+        if parameter(entry, MATERIAL_SENT).is_some() {
             copy.last_sent = at;
         }
     }

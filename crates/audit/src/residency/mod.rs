@@ -25,7 +25,7 @@ mod report;
 pub use copies::CopyHolder;
 use copies::{LogFacts, find_copies};
 pub use fields::Moment;
-use fields::{items, members, number, parameter};
+use fields::{items, members, number};
 pub use gap::{Gap, GapKind};
 use holdings::Holdings;
 pub use holdings::{Cause, Holding};
@@ -37,7 +37,8 @@ pub use report::{
 };
 use report::{find_violations, judge_pin, sum_backups};
 
-const SYNCHRONIZE: &str = "SynchronizeMultiRegionKey";
+use crate::action::AuditAction;
+use crate::parameters::{COMPROMISED, REPLICA_REGION, Step, parameter};
 
 /// The verified log of one of several linked domains.
 #[derive(Debug)]
@@ -115,12 +116,14 @@ impl DomainHistory {
         self.skip_to(at.index);
         self.size = at.index.saturating_add(1);
         let is_success = entry.outcome() == Outcome::Success;
-        if is_success && entry.action == "Init" {
+        let action = AuditAction::of(entry);
+        if is_success && action == Some(AuditAction::Init) {
             self.add_founders(entry, at);
         }
         // Only an open node can write an entry, whatever the outcome.
         self.holdings.observe(&entry.node, &entry.region, at);
-        let is_message = entry.action == SYNCHRONIZE && parameter(entry, "Step") == Some("receive");
+        let is_message = action == Some(AuditAction::SynchronizeMultiRegionKey)
+            && parameter(entry, "Step") == Some("receive");
         let is_whole_log = self.missing.is_empty();
         if (is_message && self.keys.receive(entry, at, is_whole_log).is_none())
             || (is_success && self.apply(entry, at).is_none())
@@ -179,63 +182,70 @@ impl DomainHistory {
 
     /// Takes a successful entry. Returns `None` if the entry cannot be interpreted.
     fn apply(&mut self, entry: &Entry, at: Moment) -> Option<()> {
-        let (step, region) = (parameter(entry, "step"), parameter(entry, "region"));
+        use AuditAction as A;
+        let region = parameter(entry, "region");
         let node = entry.resources.first();
-        match (entry.action.as_str(), step.unwrap_or_default()) {
-            ("Init", _) => self.allow(items(entry, "regions"), at),
-            ("SetPlacement", "commit") => {
+        match (AuditAction::of(entry), Step::of(entry)) {
+            (Some(A::Init), _) => self.allow(items(entry, "regions"), at),
+            (Some(A::SetPlacement), Some(Step::Commit)) => {
                 members(entry)
                     .for_each(|(node, region)| self.holdings.set_record(node, region, at));
                 self.allow(Some(items(entry, "regions")).filter(|it| !it.is_empty())?, at);
             }
-            ("Open", _) => {
+            (Some(A::Open), _) => {
                 let record = parameter(entry, "memberRegion").unwrap_or(&entry.region);
                 self.holdings.reopen(&entry.node, &entry.region, record, at);
             }
-            ("SetNodeLocation", "commit") => {
+            (Some(A::SetNodeLocation), Some(Step::Commit)) => {
                 if let Some(region) = region {
                     self.holdings.set_record(node?, region, at);
                 }
             }
-            ("AddNodes", "admit") => self.holdings.admit(node?, region, at),
-            ("AddNodes", "resume") => self.holdings.resume_admission(node?, region, at),
-            (_, "forget admission") => self.holdings.remove(node?, at),
-            (_, "begin") if parameter(entry, "compromised") == Some("true") => {
+            (Some(A::AddNodes), Some(Step::Admit)) => self.holdings.admit(node?, region, at),
+            (Some(A::AddNodes), Some(Step::Resume)) => {
+                self.holdings.resume_admission(node?, region, at)
+            }
+            (_, Some(Step::ForgetAdmission)) => self.holdings.remove(node?, at),
+            (_, Some(Step::Begin)) if parameter(entry, COMPROMISED) == Some("true") => {
                 self.holdings.add_theft(node?, at);
             }
-            ("RecoverDomain", "deal") => self.holdings.lose_entries(at, at),
-            ("RecoverDomain", "commit") => self.recover(entry, at),
+            (Some(A::RecoverDomain), Some(Step::Deal)) => self.holdings.lose_entries(at, at),
+            (Some(A::RecoverDomain), Some(Step::Commit)) => self.recover(entry, at),
             // Every procedure that deals a root key commits with these parameters.
-            (_, "commit") if number(entry, "epoch").and(number(entry, "threshold")).is_some() => {
+            (_, Some(Step::Commit))
+                if number(entry, "epoch").and(number(entry, "threshold")).is_some() =>
+            {
                 self.holdings.deal(&entry.node, &entry.region, &entry.resources, at);
             }
-            ("RotateDomainKey", _) => self.holdings.rotate_domain_key(at),
-            ("RunDrill", _) if parameter(entry, "kind") == Some("restore") => {
+            (Some(A::RotateDomainKey), _) => self.holdings.rotate_domain_key(at),
+            (Some(A::RunDrill), _) if parameter(entry, "kind") == Some("restore") => {
                 self.holdings.add_drill(parameter(entry, "drill")?, &entry.principal, region, at);
             }
-            ("CreateBackup", "begin") => self.backup_starts.push(at.index),
-            ("CreateBackup", "verified") => {
+            (Some(A::CreateBackup), Some(Step::Begin)) => self.backup_starts.push(at.index),
+            (Some(A::CreateBackup), Some(Step::Verified)) => {
                 self.backups.entry(parameter(entry, "location")?.to_owned()).or_default().push(at);
             }
-            ("ImportKeyMaterial" | "ImportTransitKey", _) => self.imports.push(Import {
+            (Some(A::ImportKeyMaterial | A::ImportTransitKey), _) => self.imports.push(Import {
                 key_id: key_id(entry)?.to_owned(),
                 principal: entry.principal.clone(),
                 source_address: entry.source_address.clone(),
                 at,
             }),
-            ("CreateKey" | "MigrateKey", _) => self.keys.create(entry, at)?,
-            ("TagResource" | "UntagResource", _) => self.keys.change_tags(entry, at)?,
-            ("DestroyKey", _) => self.keys.destroy(entry, at)?,
-            ("CreateAlias" | "UpdateAlias" | "MigrateAlias", _) => self.keys.set_alias(entry)?,
-            ("DeleteAlias", _) => self.keys.delete_alias(entry)?,
-            ("PutResidencyRules", _) => self.keys.put_rules(entry, at)?,
-            ("AddLink", _) => self.keys.add_link(entry)?,
-            ("RemoveLink", _) => self.keys.remove_link(entry, at)?,
-            ("ReplicateKey", _) => {
-                self.keys.synchronize(Some(parameter(entry, "ReplicaRegion")?), entry, at)?;
+            (Some(A::CreateKey | A::MigrateKey), _) => self.keys.create(entry, at)?,
+            (Some(A::TagResource | A::UntagResource), _) => self.keys.change_tags(entry, at)?,
+            (Some(A::DestroyKey), _) => self.keys.destroy(entry, at)?,
+            (Some(A::CreateAlias | A::UpdateAlias | A::MigrateAlias), _) => {
+                self.keys.set_alias(entry)?
             }
-            ("UpdatePrimaryRegion", _) => self.keys.synchronize(None, entry, at)?,
-            (SYNCHRONIZE, _) => match parameter(entry, "Step")? {
+            (Some(A::DeleteAlias), _) => self.keys.delete_alias(entry)?,
+            (Some(A::PutResidencyRules), _) => self.keys.put_rules(entry, at)?,
+            (Some(A::AddLink), _) => self.keys.add_link(entry)?,
+            (Some(A::RemoveLink), _) => self.keys.remove_link(entry, at)?,
+            (Some(A::ReplicateKey), _) => {
+                self.keys.synchronize(Some(parameter(entry, REPLICA_REGION)?), entry, at)?;
+            }
+            (Some(A::UpdatePrimaryRegion), _) => self.keys.synchronize(None, entry, at)?,
+            (Some(A::SynchronizeMultiRegionKey), _) => match parameter(entry, "Step")? {
                 "check" | "pass" => {}
                 "receive" | "settle" => self.keys.synchronize(None, entry, at)?,
                 "send" | "answer" => {

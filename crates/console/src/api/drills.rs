@@ -1,6 +1,8 @@
 //! Drills, and the history of backups.
 
 use conclave_analysis::{audit::entry_json, drill::Summary};
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::Step;
 use conclave_inspect::audit::Search;
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_proto::v1::{AbortDrillRequest, ListAuditRequest, ListDrillsRequest};
@@ -50,7 +52,7 @@ pub(super) async fn abort(call: Call) -> CallResult {
 /// The newest verified and failed backups. The audit log has both, and needs no access to a bucket.
 pub(super) async fn backups(call: Call) -> CallResult {
     let request = ListAuditRequest {
-        action: "CreateBackup".to_owned(),
+        action: AuditAction::CreateBackup.name().to_owned(),
         newest_first: true,
         limit: BACKUP_ENTRIES_MAX,
         ..Default::default()
@@ -66,6 +68,5 @@ pub(super) async fn backups(call: Call) -> CallResult {
 }
 
 fn ends_backup(entry: &Entry) -> bool {
-    entry.outcome() == Outcome::Refused
-        || entry.parameters.iter().any(|pair| pair.name == "step" && pair.value == "verified")
+    entry.outcome() == Outcome::Refused || Step::of(entry) == Some(Step::Verified)
 }

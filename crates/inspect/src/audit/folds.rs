@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_analysis::access::{KEY_POLICY_NAME, PolicyHistory};
 use conclave_analysis::usage::{Coverage, Usage};
+use conclave_audit::action::AuditAction;
 use conclave_client::Client;
 use conclave_proto::audit::Entry;
 use conclave_proto::v1::{GetKeyPolicyRequest, ListAuditRequest};
@@ -22,7 +23,10 @@ pub async fn read_coverage(client: &Client) -> Result<Coverage, InspectError> {
     {
         coverage.add(index, &entry);
     }
-    let request = ListAuditRequest { action: "RecoverDomain".to_owned(), ..Default::default() };
+    let request = ListAuditRequest {
+        action: AuditAction::RecoverDomain.name().to_owned(),
+        ..Default::default()
+    };
     collect(client, request).await?.values().for_each(|entry| coverage.add_event(entry));
     Ok(coverage)
 }
@@ -78,13 +82,13 @@ pub async fn role_history(
 async fn read_history(
     client: &Client,
     resource: &str,
-    actions: &[&str],
+    actions: &[AuditAction],
 ) -> Result<PolicyHistory, InspectError> {
     let mut entries = BTreeMap::new();
     for action in actions {
         let request = ListAuditRequest {
             resource: resource.to_owned(),
-            action: (*action).to_owned(),
+            action: action.name().to_owned(),
             outcome: "success".to_owned(),
             ..Default::default()
         };

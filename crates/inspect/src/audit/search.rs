@@ -1,6 +1,7 @@
 //! A search of the audit log, as a stream of entries.
 
 use conclave_analysis::text::utc;
+use conclave_audit::action::AuditAction;
 use conclave_audit::index::{MORE_RESOURCES_MAX, ResourceName};
 use conclave_client::{Client, ItemStream};
 use conclave_proto::v1::{
@@ -96,7 +97,7 @@ pub async fn warn_of_migration(
     let second = Search::start(client, request).await?.next().await?;
     let is_migration = |item: &ListAuditResponse| {
         item.time_ms > since_ms
-            && item.entry.as_ref().is_some_and(|it| it.action == "MigrateDomain")
+            && item.entry.as_ref().and_then(AuditAction::of) == Some(AuditAction::MigrateDomain)
     };
     Ok(second.filter(is_migration).map(|item| {
         format!(

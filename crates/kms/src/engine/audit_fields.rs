@@ -9,6 +9,7 @@
 //! condition keys. So an operation describes itself once, for both the policies and the auditors.
 
 use conclave_audit::annotation::policy_digest;
+use conclave_audit::parameters::ALIAS_NAME;
 use conclave_proto::audit::Pair;
 
 use crate::ciphertext::Envelope;
@@ -117,7 +118,7 @@ impl<'a> AuditFields<'a> {
     /// Adds an alias as a resource and as the parameter `AliasName`.
     pub(crate) fn add_alias(&mut self, alias: &AliasName) {
         self.resources.push(self.domain.alias_arn(alias));
-        self.put("AliasName", alias.as_str());
+        self.put(ALIAS_NAME, alias.as_str());
         self.require(Target::Alias(alias.clone()));
     }
 

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use conclave_audit::parameters::PROXY_ADDRESS;
 use conclave_crypto::Entropy;
 use conclave_pki::Identity;
 use conclave_proto::audit;
@@ -91,7 +92,7 @@ impl Caller {
     /// The audit parameter `ProxyAddress`. A parameter needs no feature level, unlike a new field.
     pub fn proxy_parameter(&self) -> Option<audit::Pair> {
         let value = self.proxy_address?.to_string();
-        Some(audit::Pair { name: "ProxyAddress".to_owned(), value })
+        Some(audit::Pair { name: PROXY_ADDRESS.to_owned(), value })
     }
 
     /// Starts an audit entry for `action`, without resources and outcome. `now_ms` is Unix time.

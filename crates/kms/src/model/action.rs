@@ -1,5 +1,6 @@
 //! The names and properties of all operations, made from the rows of `operations/table.rs`.
 
+use conclave_audit::action::AuditAction;
 use conclave_proto::Feature;
 
 use super::built_in_role::BuiltInRole;
@@ -30,9 +31,9 @@ macro_rules! define_actions {
 
         /// The row of each action, in the order of the variants.
         static ROWS: &[Row] = &[
-            $(Row::new("conclave", stringify!($step), &[$(BuiltInRole::$step_role),*])$(.since(Feature::$since))?,)*
+            $(Row::new("conclave", AuditAction::$step, &[$(BuiltInRole::$step_role),*])$(.since(Feature::$since))?,)*
             $(
-                Row::new(stringify!($prefix), stringify!($name), &[$(BuiltInRole::$role),*])
+                Row::new(stringify!($prefix), AuditAction::$name, &[$(BuiltInRole::$role),*])
                     $(.$flag($($value)? $(Feature::$feature)?))*,
             )*
         ];
@@ -59,7 +60,7 @@ crate::operation_table!(define_actions);
 impl Action {
     /// The name in audit entries.
     pub fn name(self) -> &'static str {
-        self.row().name
+        self.row().audited.name()
     }
 
     /// The name in policies. ReEncrypt also needs [`RE_ENCRYPT_TO`] for its destination key.
@@ -106,7 +107,8 @@ impl Action {
 /// The properties of an action. Each flag of the table is a method.
 struct Row {
     prefix: &'static str,
-    name: &'static str,
+    /// The row with the class. An operation without such a row does not compile.
+    audited: AuditAction,
     roles: &'static [BuiltInRole],
     is_costly: bool,
     use_number: Option<u32>,
@@ -114,8 +116,12 @@ struct Row {
 }
 
 impl Row {
-    const fn new(prefix: &'static str, name: &'static str, roles: &'static [BuiltInRole]) -> Self {
-        Self { prefix, name, roles, is_costly: false, use_number: None, feature_level: 1 }
+    const fn new(
+        prefix: &'static str,
+        audited: AuditAction,
+        roles: &'static [BuiltInRole],
+    ) -> Self {
+        Self { prefix, audited, roles, is_costly: false, use_number: None, feature_level: 1 }
     }
 
     const fn costly(self) -> Self {

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use conclave_audit::VerifierKey;
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::SHARES;
 use conclave_crypto::{HpkePrivateKey, SystemEntropy};
 use conclave_kms::KeyId;
 use conclave_proto::record::{Domain, Member, PublicKeys};
@@ -77,7 +79,7 @@ impl NewDomain {
             ..Member::default()
         };
         let (name, value) = members_parameter(std::slice::from_ref(&member));
-        let init_event = Event::new("Init", node.clone()).with(name, value);
+        let init_event = Event::new(AuditAction::Init.name(), node.clone()).with(name, value);
         // The old names replace the placeholders below. Init would refuse some old names.
         let input = DomainInitInput {
             domain_name: "placeholder".to_owned(),
@@ -124,7 +126,7 @@ impl NewDomain {
 fn describe_source(old: &UnlockedDisk) -> Event {
     let source = old.summary();
     let shares: Vec<String> = old.keyring.shares.iter().map(ToString::to_string).collect();
-    Event::new("MigrateDomain", source.node.clone())
+    Event::new(AuditAction::MigrateDomain.name(), source.node.clone())
         .with("previousDomainId", hex::encode(&source.domain.id))
         .with("previousAuditKey", old.audit_key())
         .with("previousAuditSize", source.audit_head.size)
@@ -133,5 +135,5 @@ fn describe_source(old: &UnlockedDisk) -> Event {
         .with("sourceTerm", source.last.term)
         .with("sourceCommittedIndex", source.committed_index)
         .with("sourceTimeMs", source.time_ms)
-        .with("shares", shares.join(","))
+        .with(SHARES, shares.join(","))
 }

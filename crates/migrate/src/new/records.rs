@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::{ALIAS_NAME, TARGET_KEY_ID};
 use conclave_crypto::{Secret, sha256};
 use conclave_kms::{DomainInfo, KeyId, check_record, migrated_grant_suffix};
 use conclave_policy::{Policy, PolicyKind};
@@ -115,7 +117,10 @@ impl Copier<'_> {
             Kind::Grant => self.copy_grant(record::Grant::decode(bytes)?),
             Kind::ScheduledAction => {
                 let key = key_id(&record::ScheduledAction::decode(bytes)?.key_id)?;
-                let event = Event::new("MigrateScheduledAction", self.domain.key_arn(key));
+                let event = Event::new(
+                    AuditAction::MigrateScheduledAction.name(),
+                    self.domain.key_arn(key),
+                );
                 let due_ms = id.due_at().map_or(0, |at| at.0);
                 self.commit(event.with("DueMs", due_ms), (id, None), plaintext)
             }
@@ -124,7 +129,7 @@ impl Copier<'_> {
                 let tombstone =
                     record::Tombstone { domain_key: 0, ..record::Tombstone::decode(bytes)? };
                 let arn = self.domain.key_arn(key_id(&tombstone.key_id)?);
-                let event = Event::new("MigrateTombstone", arn);
+                let event = Event::new(AuditAction::MigrateTombstone.name(), arn);
                 let event = event.with("DestroyedMs", tombstone.destroyed_ms);
                 self.review.tombstones += 1;
                 self.commit(event, (id, None), &encode(&tombstone))
@@ -155,7 +160,7 @@ impl Copier<'_> {
         self.review.key_versions += key.backing_keys.len();
         self.review.multi_region_keys.extend(key.multi_region.then(|| id.to_string()));
         self.usages.insert(id, key.usage());
-        let mut event = Event::new("MigrateKey", self.domain.key_arn(id))
+        let mut event = Event::new(AuditAction::MigrateKey.name(), self.domain.key_arn(id))
             .with("Versions", key.backing_keys.len())
             .with("CreatedMs", key.created_ms);
         event
@@ -168,8 +173,8 @@ impl Copier<'_> {
         let alias = record::Alias::decode(plaintext.expose())?;
         let (key, id) = (key_id(&alias.key_id)?, self.name_id(Kind::Alias, &alias.name));
         let arn = self.domain.key_arn(key);
-        let event = Event::new("MigrateAlias", arn.clone());
-        let event = event.with("AliasName", &alias.name).with("TargetKeyId", arn);
+        let event = Event::new(AuditAction::MigrateAlias.name(), arn.clone());
+        let event = event.with(ALIAS_NAME, &alias.name).with(TARGET_KEY_ID, arn);
         self.review.aliases.entry(key.to_string()).or_default().push(alias.name);
         self.commit(event, (id, Some(key_record(key))), plaintext)
     }
@@ -190,7 +195,10 @@ impl Copier<'_> {
         roles.sort();
         let (name, created_ms) = (old.name, old.created_ms);
         let principal = record::Principal { name, roles, created_ms, ..Default::default() };
-        let event = Event::new("MigratePrincipal", self.domain.principal_arn(&principal.name));
+        let event = Event::new(
+            AuditAction::MigratePrincipal.name(),
+            self.domain.principal_arn(&principal.name),
+        );
         let event = event.with("Roles", principal.roles.join(","));
         let id = self.name_id(Kind::Principal, &principal.name);
         self.commit(event, (id, None), &encode(&principal))?;
@@ -201,7 +209,7 @@ impl Copier<'_> {
 
     fn copy_policy(&mut self, id: RecordId, stored: String) -> Result<(), CopyError> {
         let key = KeyId::new(*id.id());
-        let mut event = Event::new("MigrateKeyPolicy", self.domain.key_arn(key));
+        let mut event = Event::new(AuditAction::MigrateKeyPolicy.name(), self.domain.key_arn(key));
         let replacement = self.new_policies.remove(&key);
         let is_replaced = replacement.is_some();
         if is_replaced {
@@ -240,7 +248,7 @@ impl Copier<'_> {
             grantee: old.grantee.clone(),
             operations: old.operations.clone(),
         };
-        let event = Event::new("MigrateGrant", self.domain.key_arn(key))
+        let event = Event::new(AuditAction::MigrateGrant.name(), self.domain.key_arn(key))
             .with("GrantId", &grant.id)
             .with("GranteePrincipal", &grant.grantee)
             .with("Operations", grant.operations.join(","));

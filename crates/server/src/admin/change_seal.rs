@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_api::error::{RequestError, precondition, unavailable};
+use conclave_audit::parameters::{APPROVED_BY, EFFECT, Step};
 use conclave_proto::seal::ChangeSeal;
 use conclave_proto::v1::ChangeSealRequest;
 use conclave_seal::approval::Action;
@@ -43,7 +44,7 @@ pub(crate) async fn approve_seal(
     let approved_by = procedure.check_approvals_since_start(&action, approvals)?;
     check_usable(procedure).await?;
     let parameters =
-        [("step", "approve".to_owned()), ("seal", seal.clone()), ("approvedBy", approved_by)];
+        [Step::Approve.to_parameter(), ("seal", seal.clone()), (APPROVED_BY, approved_by)];
     procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[name]).await?;
     node.is_seal_approved.store(true, Ordering::Relaxed);
     audit_unless_changed(procedure);
@@ -66,7 +67,7 @@ async fn check_usable(
 fn audit_unless_changed(procedure: &AdminProcedure<'_>) {
     let (hosted, wanted) =
         (Arc::downgrade(procedure.hosted), procedure.node.config.seal.id.clone());
-    let parameters = vec![("step", "end".to_owned()), ("effect", "partial".to_owned())];
+    let parameters = vec![Step::End.to_parameter(), (EFFECT, "partial".to_owned())];
     let refused = format!(
         "the share is not under the seal {wanted} yet; the node keeps trying, and its log has the reason"
     );

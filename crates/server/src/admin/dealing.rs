@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, outcome_unknown, precondition, unavailable};
+use conclave_audit::parameters::Step;
 use conclave_crypto::SystemEntropy;
 use conclave_proto::record::{Admissions, ShareCounter};
 use conclave_seal::Roster;
@@ -210,7 +211,7 @@ impl AdminProcedure<'_> {
             .map_err(|error| unavailable(error.to_string()))?;
         let missing = names.len() - acknowledged.len();
         let parameters = [
-            ("step", "commit".to_owned()),
+            Step::Commit.to_parameter(),
             ("epoch", number.to_string()),
             ("threshold", dealt.epoch.threshold.to_string()),
             ("missing", missing.to_string()),
@@ -242,7 +243,7 @@ impl AdminProcedure<'_> {
             .map_err(|error| unavailable(error.to_string()))?;
         let mut guards = guards.clone();
         guards.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
-        let parameters = [("step", "deal".to_owned()), ("epoch", number.to_string())];
+        let parameters = [Step::Deal.to_parameter(), ("epoch", number.to_string())];
         let revision = self.commit_step(guards, vec![reserve], &parameters, names).await?;
         // Guard the counter: a later dealing must abort this dealing, because nodes keep only the
         // last uncommitted root key.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{ErrorKind, RequestError, unavailable};
+use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use tracing::info;
@@ -67,7 +68,7 @@ pub(crate) async fn rotate_domain_key(hosted: &Arc<HostedDomain>) -> Result<(), 
         Some(Err(error)) => return Err(RequestError::new(ErrorKind::Aborted, error.to_string())),
     };
     let event = SystemEvent {
-        action: "RotateDomainKey",
+        action: AuditAction::RotateDomainKey.name(),
         resources: vec![domain_key_resource(change.epochs.current)],
         ..SystemEvent::default()
     };

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use conclave_api::error::{ErrorKind, RequestError};
+use conclave_audit::parameters::{EFFECT, Step};
 use conclave_kms::Caller;
 
 use crate::execute::system_events::{SystemEvent, shares_parameter};
@@ -49,14 +50,14 @@ impl Progress {
         if matches!(phase, Phase::Unauthorized | Phase::Ended) {
             return None;
         }
-        let mut event = self.event(caller, vec![("step", "end".to_owned())]);
+        let mut event = self.event(caller, vec![Step::End.to_parameter()]);
         let Some(error) = error else { return Some(event) };
         event.refused = error.audit_reason();
         // An entry has no outcome "unknown", because older nodes would refuse such an entry.
         if error.kind == ErrorKind::OutcomeUnknown {
-            event.parameters.push(("effect", "unknown".to_owned()));
+            event.parameters.push((EFFECT, "unknown".to_owned()));
         } else if phase == Phase::Changed {
-            event.parameters.push(("effect", "partial".to_owned()));
+            event.parameters.push((EFFECT, "partial".to_owned()));
         }
         Some(event)
     }

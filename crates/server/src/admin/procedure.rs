@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, invalid, outcome_unknown, precondition, unavailable};
+use conclave_audit::parameters::Step;
 use conclave_kms::{AdminAction, AdminStep, Caller, Refusal, Request, Response};
 use conclave_proto::record::Member;
 use conclave_proto::seal::SignedApproval;
@@ -270,7 +271,7 @@ impl<'a> AdminProcedure<'a> {
     /// the first attempt began, so a late retry can leave newer changes alone.
     pub(crate) async fn begin(&self, resources: &[&str]) -> Result<FirstAttempt, RequestError> {
         self.set_resources(resources);
-        let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
+        let step = self.step(Guards::new(), Vec::new(), &[Step::Begin.to_parameter()], resources);
         let newest = self.newest_epoch().0;
         let request = if self.is_approved {
             Request::approved(step)

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use conclave_api::error::{RequestError, internal, invalid, precondition, unavailable};
 use conclave_audit::entry::MAX_TEXT;
+use conclave_audit::parameters::Step;
 use conclave_audit::{Checkpoint, Head, VerifierKey};
 use conclave_proto::audit::{AuditCursor, TargetSettings};
 use conclave_proto::record::{Backups, PublicKeys};
@@ -79,7 +80,7 @@ pub(crate) async fn archive_audit(
     };
     removable.limit_to(request.end, String::new());
     let Some(&(segment, end)) = removable.starts.iter().take(SEGMENTS_PER_CALL).next_back() else {
-        let parameters = [("step", "check".to_owned())];
+        let parameters = [Step::Check.to_parameter()];
         procedure.commit_result(Guards::new(), Vec::new(), &parameters, &[RESOURCE]).await?;
         return Ok(response);
     };

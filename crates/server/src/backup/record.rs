@@ -2,6 +2,7 @@
 //! backup.
 
 use conclave_api::error::{RequestError, invalid, unavailable};
+use conclave_audit::parameters::Step;
 use conclave_backup::backup_id;
 use conclave_proto::record::{Backups, VerifiedBackup};
 use conclave_store::{Kind, RecordId, View, Write};
@@ -45,7 +46,7 @@ pub(crate) fn add_backup(
     backup.id = backup_id(backup.time_ms, backup.log_index);
     backup.verified_ms = state.time().0;
     let parameters = vec![
-        ("step", "verified".to_owned()),
+        Step::Verified.to_parameter(),
         ("backup", backup.id.clone()),
         ("location", backup.location.clone()),
         ("auditSize", backup.audit_size.to_string()),

@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_api::error::RequestError;
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::Step;
 use conclave_backup::{
     BackupError, BackupSource, Location, Manifest, Pruned, Repository, Segment, VerifiedSegments,
 };
@@ -53,7 +55,7 @@ pub(crate) async fn run_backup_job((node, hosted): (Arc<Node>, Arc<HostedDomain>
         node.findings.raise(FindingKind::BackupFailing, "", "the last run has failed");
         let refused =
             "the scheduled backup or its retention has failed; see the node's log".to_owned();
-        let end = event(vec![("step", "end".to_owned())]);
+        let end = event(vec![Step::End.to_parameter()]);
         record_or_defer_event(&job.hosted, SystemEvent { refused, ..end }).await;
         tokio::time::sleep(RETRY_AFTER.min(schedule.every).saturating_sub(POLL_INTERVAL)).await;
     }
@@ -135,7 +137,7 @@ impl BackupSource for BackupJob<'_> {
     type Error = JobError;
 
     async fn create(&self) -> Result<BoxStream<'_, Result<Chunk, JobError>>, JobError> {
-        let begin = event(vec![("step", "begin".to_owned())]);
+        let begin = event(vec![Step::Begin.to_parameter()]);
         let revision = record_event(&self.hosted, &begin).await?;
         Ok(stream_backup(Arc::clone(&self.hosted), revision.log_index.0)
             .map(|chunk| Ok(chunk?))
@@ -148,7 +150,7 @@ impl BackupSource for BackupJob<'_> {
 }
 
 fn event(parameters: Vec<(&'static str, String)>) -> SystemEvent {
-    SystemEvent { action: "CreateBackup", parameters, ..SystemEvent::default() }
+    SystemEvent { action: AuditAction::CreateBackup.name(), parameters, ..SystemEvent::default() }
 }
 
 /// A failure of the node or of the repository.

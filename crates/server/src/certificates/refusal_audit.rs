@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use conclave_audit::action::AuditAction;
 use conclave_kms::Refusal;
 use conclave_kms::certificates::{CertificateRefusal, CertificateStatus};
 use conclave_pki::Identity;
@@ -15,7 +16,7 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::refusal_log::{REFUSAL_INTERVAL, Refusals, RefusedCall};
 
-const ACTION: &str = "RejectCertificate";
+const ACTION: &str = AuditAction::RejectCertificate.name();
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Refusals wait in memory until the node is open and has a quorum.

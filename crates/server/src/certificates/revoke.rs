@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use conclave_api::ExecutedRequest;
 use conclave_api::error::{RequestError, internal, precondition, unavailable};
+use conclave_audit::action::AuditAction;
 use conclave_kms::{Caller, Request, Response};
 use conclave_proto::peer::NodeStatusRequest;
 use conclave_proto::record::Member;
@@ -93,7 +94,11 @@ async fn refuse_certificate_in_use(
     let event = SystemEvent {
         parameters: vec![("Serial", message.serial.clone())],
         refused: error.audit_reason(),
-        ..SystemEvent::by(caller, "RevokeCertificate", vec![format!("node/{name}")])
+        ..SystemEvent::by(
+            caller,
+            AuditAction::RevokeCertificate.name(),
+            vec![format!("node/{name}")],
+        )
     };
     record_event(hosted, &event).await?;
     Err(error)

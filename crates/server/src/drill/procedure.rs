@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use conclave_api::error::{RequestError, precondition, unavailable};
+use conclave_audit::parameters::Step;
 use conclave_kms::{AdminStep, ReadAudit, Request};
 use conclave_proto::record::{Drill, DrillResult, DrillTarget, Drills, Member};
 use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, StatusResponse};
@@ -100,15 +101,15 @@ pub(crate) async fn start_drill(
     parameters.extend(blocked.clone().map(|reasons| ("blocked", reasons)));
     match blocked {
         _ if plan.check_only => {
-            parameters.push(("step", "check".to_owned()));
+            parameters.push(Step::Check.to_parameter());
             procedure.commit_result(guards, Vec::new(), &parameters, &names).await?;
         }
         Some(reasons) => {
-            parameters.push(("step", "blocked".to_owned()));
+            parameters.push(Step::Blocked.to_parameter());
             procedure.end(Some(&precondition(reasons)), parameters).await;
         }
         None => {
-            parameters.push(("step", "start".to_owned()));
+            parameters.push(Step::Start.to_parameter());
             parameters.extend(expired.map(|id| ("interrupted", id)));
             let writes = write_drills(&Drills { running: Some(drill.clone()), ..drills });
             procedure.commit_result(guards, writes, &parameters, &names).await?;
@@ -132,7 +133,7 @@ pub(crate) async fn abort_drill(
         writes = write_drills(&drills);
     }
     let aborted = aborted.unwrap_or_default();
-    let parameters = [("step", "abort".to_owned()), ("drill", aborted.clone())];
+    let parameters = [Step::Abort.to_parameter(), ("drill", aborted.clone())];
     procedure.commit_result(guards, writes, &parameters, &[]).await?;
     Ok(aborted)
 }
@@ -146,7 +147,7 @@ pub(crate) async fn finish_drill(
     procedure.refresh().await?;
     let (mut drills, guards) = read_drills(procedure.hosted);
     let mut parameters = vec![
-        ("step", "finish".to_owned()),
+        Step::Finish.to_parameter(),
         ("drill", result.id.clone()),
         ("kind", result.kind.clone()),
         ("verdict", result.verdict.clone()),
@@ -174,12 +175,16 @@ pub(crate) async fn list_drills(
 ) -> Result<(ListDrillsResponse, Revision), RequestError> {
     let AdminProcedure { hosted, caller, action, .. } = *procedure;
     read_barrier(hosted, Instant::now() + COMMIT_TIMEOUT).await?;
-    let parameters = vec![("step".to_owned(), "list".to_owned())];
+    let owned = |step: Step| {
+        let (name, value) = step.to_parameter();
+        vec![(name.to_owned(), value)]
+    };
+    let parameters = owned(Step::List);
     let (resources, guards, writes) = (Vec::new(), Guards::new(), Vec::new());
     let mut request = Request::from(AdminStep { action, resources, parameters, guards, writes });
     if !would_succeed(hosted, caller, &request)? {
         // The audit log has the same results, so its readers need no right to cause faults.
-        let parameters = vec![("step".to_owned(), "list drills".to_owned())];
+        let parameters = owned(Step::ListDrills);
         request = Request::from(ReadAudit { export: false, parameters });
     }
     let (running, results) = (hosted.running_drill(), hosted.drills().results);

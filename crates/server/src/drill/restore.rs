@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use conclave_api::error::{RequestError, invalid, precondition};
+use conclave_audit::parameters::Step;
 use conclave_pki::RegionName;
 use conclave_proto::v1::StartRestoreDrillRequest;
 use conclave_seal::membership::Placement;
@@ -62,7 +63,7 @@ pub(crate) async fn start_restore_drill(
     }
     procedure.add_shares(shares);
     let parameters = [
-        ("step", "open".to_owned()),
+        Step::Open.to_parameter(),
         ("drill", id),
         ("kind", "restore".to_owned()),
         ("region", region.to_string()),

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_audit::entry::truncate_strings;
+use conclave_audit::parameters::SHARES;
 use conclave_crypto::SystemEntropy;
 use conclave_kms::Caller;
 use conclave_proto::audit::{EncryptedEntry, Entry, Outcome, Pair};
@@ -45,7 +46,7 @@ pub(crate) struct SystemEvent {
 /// The parameter `shares`: the numbers of the operator shares that a caller has used, if any.
 pub(crate) fn shares_parameter(shares: &BTreeSet<u8>) -> Option<(&'static str, String)> {
     let numbers: Vec<String> = shares.iter().map(ToString::to_string).collect();
-    (!numbers.is_empty()).then(|| ("shares", numbers.join(",")))
+    (!numbers.is_empty()).then(|| (SHARES, numbers.join(",")))
 }
 
 impl SystemEvent {

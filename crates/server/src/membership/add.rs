@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
+use conclave_audit::parameters::Step;
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::{AdmitRequest, JoinRequest};
@@ -117,7 +118,7 @@ pub(crate) async fn add_nodes(
         let raft_id = match verdict {
             Verdict::Resume { raft_id, .. } => {
                 let parameters =
-                    [("step", "resume".to_owned()), ("region", description.region.clone())];
+                    [Step::Resume.to_parameter(), ("region", description.region.clone())];
                 procedure.commit_step(guards, Vec::new(), &parameters, &[&new.name]).await?;
                 raft_id
             }

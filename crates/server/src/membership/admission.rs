@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use conclave_api::error::{RequestError, precondition};
+use conclave_audit::parameters::{APPROVED_BY, Step};
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_proto::peer::GetNodeInfoRequest;
 use conclave_proto::record::{Admission, Admissions, Member};
@@ -131,9 +132,9 @@ impl AdminProcedure<'_> {
         });
         writes.push(Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec()));
         let parameters = [
-            ("step", "admit".to_owned()),
+            Step::Admit.to_parameter(),
             ("enrolmentKey", fingerprint),
-            ("approvedBy", approved_by),
+            (APPROVED_BY, approved_by),
             ("region", region),
         ];
         let revision = self.commit_step(guards, writes, &parameters, &[&name]).await?;

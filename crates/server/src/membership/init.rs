@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use conclave_api::error::{
     ErrorKind, RequestError, invalid, outcome_unknown, precondition, unavailable,
 };
+use conclave_audit::action::AuditAction;
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_kms::Caller;
 use conclave_proto::Feature;
@@ -236,7 +237,10 @@ pub(crate) async fn commit_init(
     let initial_members =
         pending.initial_members.iter().map(|member| member.name.clone()).collect();
     let parameters = pending.parameters.clone();
-    let event = SystemEvent { parameters, ..SystemEvent::by(caller, "Init", initial_members) };
+    let event = SystemEvent {
+        parameters,
+        ..SystemEvent::by(caller, AuditAction::Init.name(), initial_members)
+    };
     let mut records = Some((pending.domain_init.guards(), pending.domain_init.writes.clone()));
     let txn = |now_ms| {
         let first = || precondition("another init came first");

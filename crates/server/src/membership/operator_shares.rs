@@ -16,6 +16,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable, unfinished};
+use conclave_audit::parameters::{APPROVED_BY, Step};
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_proto::seal::DealOperatorShares;
 use conclave_proto::v1::{DealtOperatorShares, NewOperatorShares, OperatorSharesPlan};
@@ -58,7 +59,7 @@ pub(crate) async fn prepare_operator_shares(
         NewOperators::generate_next(&present, hosted.domain_id(), split, &mut SystemEntropy)
             .map_err(|error| unavailable(error.to_string()))?;
     let parameters =
-        [("step", "prepare".to_owned()), ("split", split.to_string()), ("approvedBy", approved_by)];
+        [Step::Prepare.to_parameter(), ("split", split.to_string()), (APPROVED_BY, approved_by)];
     procedure.commit_result(BTreeMap::new(), Vec::new(), &parameters, &[]).await?;
     let mut id = [0; 16];
     SystemEntropy.fill(&mut id);
@@ -84,7 +85,7 @@ fn wipe_unless_committed(
     commit_began: oneshot::Receiver<()>,
 ) {
     let refused = "the prepared operator shares were never committed, and are void".to_owned();
-    let event = SystemEvent { refused, ..procedure.event(vec![("step", "end".to_owned())]) };
+    let event = SystemEvent { refused, ..procedure.event(vec![Step::End.to_parameter()]) };
     let node = Arc::downgrade(procedure.node);
     tokio::spawn(async move {
         if let Ok(Ok(())) = tokio::time::timeout(PREPARED_LIFETIME, commit_began).await {

@@ -7,6 +7,7 @@
 use std::time::Instant;
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable, unfinished};
+use conclave_audit::parameters::{APPROVED_BY, Step};
 use conclave_kms::residency::check_new_regions;
 use conclave_proto::Feature;
 use conclave_proto::record::{self, Member};
@@ -68,7 +69,7 @@ pub(crate) async fn set_placement(
     })?;
     guards.extend([rules_guard]);
     let mut parameters = placement.audit_parameters(roster.voters());
-    parameters.push(("step", "commit".to_owned()));
+    parameters.push(Step::Commit.to_parameter());
     // A member's region can lift a Deny, so its change needs approvals too.
     let moving = pairs().find(|(new, old)| new.region != old.region);
     if regions != before.regions || moving.is_some() {
@@ -85,7 +86,7 @@ pub(crate) async fn set_placement(
         let approved_by = procedure
             .check_approvals(&action, &request.approvals, before.changed_ms)
             .map_err(|error| precondition(format!("{what}: {}", error.message)))?;
-        parameters.push(("approvedBy", approved_by));
+        parameters.push((APPROVED_BY, approved_by));
         let changed_ms = procedure.change_time_ms().max(before.changed_ms);
         placement = parse(record::Placement { changed_ms, ..placement.to_record() })?;
     }

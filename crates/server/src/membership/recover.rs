@@ -18,6 +18,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::{MADE_WITH_SHARES, Step};
 use conclave_crypto::SystemEntropy;
 use conclave_kms::residency::check_new_regions;
 use conclave_proto::Feature;
@@ -63,7 +65,7 @@ pub(crate) async fn recover_with_shares(
     procedure.reach(Phase::Audited);
     check_region(hosted)?;
     let (operator, shares) = combine_operator_shares(hosted, submitted)?;
-    record_or_defer_event(hosted, procedure.event(vec![("step", "begin".to_owned())])).await;
+    record_or_defer_event(hosted, procedure.event(vec![Step::Begin.to_parameter()])).await;
     let record = hosted.seal().operator_record().cloned();
     let roots = record.map(|record| operator.unwrap_roots(hosted.domain_id(), &record));
     let Some((number, _)) = roots.as_ref().and_then(|roots| roots.last()) else {
@@ -191,7 +193,7 @@ async fn become_sole_member(
         .map_err(|error| unavailable(error.to_string()))?;
     let mut reserving = guards.clone();
     reserving.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
-    let parameters = vec![("step", "deal".to_owned()), ("epoch", number.to_string())];
+    let parameters = vec![Step::Deal.to_parameter(), ("epoch", number.to_string())];
     let event = recovery_event(procedure, parameters);
     commit_event_without_retry(hosted, &event, &[reserve], reserving).await?;
 
@@ -310,7 +312,7 @@ fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedA
 
 /// Describes the source of the recovery for the audit log.
 fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'static str, String)> {
-    let mut parameters = vec![("step", "commit".to_owned()), ("epoch", number.to_string())];
+    let mut parameters = vec![Step::Commit.to_parameter(), ("epoch", number.to_string())];
     parameters.push(("members", format!("{}={}", hosted.name, hosted.region)));
     if let Some(from) = &hosted.dir.recovered {
         let shares: Vec<String> = from.shares.iter().map(ToString::to_string).collect();
@@ -323,7 +325,7 @@ fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'stati
             ("sourceAuditSize", from.audit_size.to_string()),
             ("sourceAuditHead", hex::encode(&from.audit_head)),
             ("madeMs", from.created_ms.to_string()),
-            ("madeWithShares", shares.join(",")),
+            (MADE_WITH_SHARES, shares.join(",")),
         ]);
     }
     parameters
@@ -333,5 +335,5 @@ fn recovery_event(
     procedure: &AdminProcedure<'_>,
     parameters: Vec<(&'static str, String)>,
 ) -> SystemEvent {
-    SystemEvent { action: "RecoverDomain", ..procedure.event(parameters) }
+    SystemEvent { action: AuditAction::RecoverDomain.name(), ..procedure.event(parameters) }
 }

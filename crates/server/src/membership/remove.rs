@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, outcome_unknown, precondition, unavailable};
+use conclave_audit::parameters::Step;
 use conclave_kms::AdminAction;
 use conclave_proto::peer::TransferLeadershipRequest;
 use conclave_proto::record::{Admission, Member};
@@ -144,7 +145,7 @@ impl AdminProcedure<'_> {
             )));
         }
         let parameters =
-            [("step", "accept audit loss".to_owned()), ("auditCopies", survey.to_string())];
+            [Step::AcceptAuditLoss.to_parameter(), ("auditCopies", survey.to_string())];
         self.commit_step(Guards::new(), Vec::new(), &parameters, &[name]).await?;
         Ok(())
     }
@@ -163,7 +164,7 @@ impl AdminProcedure<'_> {
         let (mut members, guard) = self.roster_with_guard()?;
         members.end_approvals(name, self.change_time_ms());
         let (guards, write) = (BTreeMap::from([(id, guard)]), members.to_write());
-        let parameters = [("step", "end approvals".to_owned())];
+        let parameters = [Step::EndApprovals.to_parameter()];
         let revision = self.commit_step(guards, vec![write], &parameters, &[name]).await?;
         wait_applied(self.hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await
     }
@@ -208,7 +209,7 @@ impl AdminProcedure<'_> {
             members.to_write(),
             Write::put(epochs_id, epochs.encode()),
         ];
-        let parameters = [("step", "forget admission".to_owned())];
+        let parameters = [Step::ForgetAdmission.to_parameter()];
         let written = self.commit_step(guards, writes, &parameters, &[name]).await?.log_index.0;
         wait_applied(self.hosted, written, Instant::now() + STEP_TIMEOUT).await?;
         Ok(true)

@@ -7,6 +7,7 @@
 use std::time::Instant;
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable, unfinished};
+use conclave_audit::parameters::{APPROVED_BY, Step};
 use conclave_pki::RegionName;
 use conclave_proto::seal::NodeLocation;
 use conclave_proto::v1::{SetNodeLocationRequest, SetNodeLocationResponse};
@@ -56,10 +57,10 @@ pub(crate) async fn set_region(
         procedure.check_goal(&before, members.voters().iter().cloned())?;
     }
     let parameters = [
-        ("step", "commit".to_owned()),
+        Step::Commit.to_parameter(),
         ("region", region),
         ("previousRegion", previous),
-        ("approvedBy", approved_by),
+        (APPROVED_BY, approved_by),
     ];
     let writes = vec![members.to_write()];
     let guards = Guards::from([(Roster::RECORD, guard), (Placement::RECORD, placement_guard)]);

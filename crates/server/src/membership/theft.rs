@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{ErrorKind, RequestError, precondition, unavailable, unfinished};
+use conclave_audit::parameters::{COMPROMISED, Step};
 use conclave_kms::{KeyId, Request};
 use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
@@ -109,7 +110,7 @@ impl AdminProcedure<'_> {
         members.set_theft_ms(hosted.replica.own_clock_ms());
         let id = RecordId::singleton(Kind::Members);
         let (guards, writes) = (BTreeMap::from([(id, members_guard)]), vec![members.to_write()]);
-        let parameters = [("step", "begin".to_owned()), ("compromised", true.to_string())];
+        let parameters = [Step::Begin.to_parameter(), (COMPROMISED, true.to_string())];
         let begun = self.commit_step(guards, writes, &parameters, &[&name]).await?.log_index.0;
         let applied = hosted.replica.wait_applied(begun, Instant::now() + STEP_TIMEOUT).await;
         applied.map_err(|error| unavailable(error.to_string()))?;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::unavailable;
+use conclave_audit::action::AuditAction;
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::SecretKey;
 use conclave_seal::membership::Placement;
@@ -201,7 +202,7 @@ async fn add_audit_key(hosted: &HostedDomain) {
     let planted = RecordId::numbered(Kind::AuditKey, number + 1);
     let writes = [Write::put(id, encrypted), Write::delete(planted)];
     let event = SystemEvent {
-        action: "AddAuditKey",
+        action: AuditAction::AddAuditKey.name(),
         parameters: vec![("number", number.to_string())],
         ..SystemEvent::default()
     };

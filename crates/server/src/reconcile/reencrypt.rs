@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, internal, unavailable};
+use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_seal::keyring::reencryption::{NoStaleRecords, RecordScan, ScanPage, StaleRecord};
 use conclave_seal::keyring::rotation::{DomainKeyEpochs, DomainKeyError};
@@ -190,7 +191,7 @@ async fn reencrypt_records(
     let (writes, keys_guard, epoch) = encrypted;
     let guards = stale.iter().map(|record| (record.id, record.guard)).chain([keys_guard]).collect();
     let event = SystemEvent {
-        action: "ReEncryptRecords",
+        action: AuditAction::ReEncryptRecords.name(),
         resources: vec![domain_key_resource(epoch)],
         parameters: vec![("count", stale.len().to_string())],
         ..SystemEvent::default()
@@ -217,7 +218,7 @@ async fn retire_older_keys(
     };
     let gone = |epoch: &&u32| !change.epochs.older.contains(epoch);
     let event = SystemEvent {
-        action: "RetireDomainKey",
+        action: AuditAction::RetireDomainKey.name(),
         resources: epochs
             .older
             .iter()

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::RequestError;
+use conclave_audit::action::AuditAction;
 use conclave_proto::record::{NodeShareCheck, ShareCheckResult, ShareProofs};
 use conclave_seal::{EpochNumber, SealId, SealKind};
 use conclave_store::Kind;
@@ -122,7 +123,7 @@ async fn record_check(
         proofs.nodes.sort_by_key(|check| check.raft_id);
     });
     let event = SystemEvent {
-        action: "CheckShare",
+        action: AuditAction::CheckShare.name(),
         resources: vec![hosted.name.clone()],
         refused: reason,
         ..SystemEvent::default()

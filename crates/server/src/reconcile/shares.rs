@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::error::{RequestError, unavailable};
+use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_proto::record::Member;
 use conclave_seal::members::recipients;
@@ -123,7 +124,7 @@ async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestErro
             continue;
         };
         let event = SystemEvent {
-            action: "AcknowledgeShare",
+            action: AuditAction::AcknowledgeShare.name(),
             resources: vec![hosted.name.clone()],
             parameters: vec![("epoch", number.to_string()), ("seal", kind.as_str().to_owned())],
             ..SystemEvent::default()
@@ -189,7 +190,7 @@ async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError
     let number = inputs.epochs.newest().number;
     let Some(writes) = dealing::complete_pending(inputs) else { return Ok(()) };
     let event = SystemEvent {
-        action: "CompleteShareEpoch",
+        action: AuditAction::CompleteShareEpoch.name(),
         resources: vec![hosted.name.clone()],
         parameters: vec![("epoch", number.to_string())],
         ..SystemEvent::default()

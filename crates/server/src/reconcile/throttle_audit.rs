@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use conclave_audit::action::AuditAction;
 use conclave_kms::Caller;
 use tracing::warn;
 
@@ -37,7 +38,7 @@ async fn audit_signatures(node: &Node, audited: u64) -> u64 {
     };
     let event = SystemEvent {
         caller: None,
-        action: "RejectSignature",
+        action: AuditAction::RejectSignature.name(),
         resources: vec![hosted.name.clone()],
         parameters: vec![("count", count.to_string())],
         refused: format!("UnrecognizedClientException: {count} rejected since the last such entry"),
@@ -56,7 +57,7 @@ async fn audit_principal(
     let Some(hosted) = node.hosted().filter(|hosted| hosted.is_initialized()) else { return };
     let event = SystemEvent {
         caller: Some(Caller { principal: principal.clone(), ..Caller::node(&hosted.name) }),
-        action: "Throttle",
+        action: AuditAction::Throttle.name(),
         resources: vec![hosted.name.clone()],
         parameters: vec![("count", count.to_string()), ("of", limit.to_owned())],
         refused: format!("ThrottlingException: {count} rejected since the last such entry"),

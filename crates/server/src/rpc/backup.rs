@@ -6,6 +6,7 @@ use std::time::Instant;
 use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_api::grpc::metadata::client_of;
+use conclave_audit::parameters::Step;
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::v1::backup_server::Backup;
 use conclave_proto::v1::{
@@ -69,7 +70,7 @@ impl Backup for BackupApi {
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Self::CreateStream>, Status> {
         let BackupRead { hosted, log_index, turn } =
-            self.authorize_read(caller(&request)?, &[("step", "begin".to_owned())]).await?;
+            self.authorize_read(caller(&request)?, &[Step::Begin.to_parameter()]).await?;
         let responses = stream_backup(hosted, log_index).map(move |chunk| {
             let _held = &turn;
             Ok(CreateBackupResponse { chunk: Some(chunk?) })
@@ -82,7 +83,7 @@ impl Backup for BackupApi {
         request: Request<ReadSegmentRequest>,
     ) -> Result<Response<Self::ReadSegmentStream>, Status> {
         let ReadSegmentRequest { number, end } = *request.get_ref();
-        let parameters = [("step", "read".to_owned()), ("segment", number.to_string())];
+        let parameters = [Step::Read.to_parameter(), ("segment", number.to_string())];
         let BackupRead { hosted, turn, .. } =
             self.authorize_read(caller(&request)?, &parameters).await?;
         let file = segment_file(&hosted, number, end).await?;

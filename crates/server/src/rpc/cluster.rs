@@ -7,6 +7,7 @@ use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::codec::{from_message, into_message};
 use conclave_api::error::{ErrorKind, RequestError, internal, invalid, precondition};
 use conclave_api::grpc::metadata::{client_of, put_revision};
+use conclave_audit::action::AuditAction;
 use conclave_crypto::{Secret, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::v1::cluster_server::Cluster;
@@ -100,7 +101,7 @@ impl ClusterApi {
                     // The shares authorize the call, so no role is checked for this action.
                     let procedure =
                         AdminProcedure::new(&node, &hosted, &caller, AdminAction::RotateRoot)
-                            .audited_as("Recover");
+                            .audited_as(AuditAction::Recover.name());
                     procedure.run(recover_with_shares(&procedure, &shares)).await?.encode_to_vec()
                 } else {
                     unseal_node(&node, &hosted, &caller, &shares).await?.encode_to_vec()
@@ -218,7 +219,7 @@ impl Cluster for ClusterApi {
         let request = request.into_inner();
         let changed = async move {
             let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes)
-                .audited_as("SetNodeLocation");
+                .audited_as(AuditAction::SetNodeLocation.name());
             procedure.run(set_region(&procedure, request)).await
         };
         Ok(Response::new(run_to_completion(changed).await?))
@@ -233,7 +234,7 @@ impl Cluster for ClusterApi {
         let request = request.into_inner();
         let changed = async move {
             let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes)
-                .audited_as("SetPlacement");
+                .audited_as(AuditAction::SetPlacement.name());
             procedure.run(set_placement(&procedure, request)).await
         };
         Ok(Response::new(run_to_completion(changed).await?))
@@ -364,7 +365,7 @@ impl Cluster for ClusterApi {
     ) -> Result<Response<AdmitClientsResponse>, Status> {
         let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::UndrainNode)
-            .audited_as("AdmitClients");
+            .audited_as(AuditAction::AdmitClients.name());
         Ok(Response::new(procedure.run(admit_clients(&procedure)).await?))
     }
 

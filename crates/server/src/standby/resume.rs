@@ -6,6 +6,8 @@
 use std::sync::Arc;
 
 use conclave_api::error::{RequestError, invalid, precondition};
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::SHARES;
 use conclave_kms::Caller;
 use conclave_proto::seal::SignedApproval;
 use conclave_proto::v1::{ListFencesResponse, NodeFence};
@@ -16,7 +18,7 @@ use tracing::warn;
 use crate::execute::system_events::{SystemEvent, defer_event, has_spare_room};
 use crate::hosted::HostedDomain;
 
-const ACTION: &str = "ResumeStandby";
+const ACTION: &str = AuditAction::ResumeStandby.name();
 
 /// The challenges that an operator must sign.
 pub(crate) async fn list_fences(hosted: &HostedDomain) -> Result<ListFencesResponse, RequestError> {
@@ -102,5 +104,5 @@ fn lift(hosted: &HostedDomain, statement: &ResumeStatement, event: &mut SystemEv
 }
 
 fn parameters(statement: &ResumeStatement) -> Vec<(&'static str, String)> {
-    vec![("principal", statement.principal.clone()), ("shares", statement.share.to_string())]
+    vec![("principal", statement.principal.clone()), (SHARES, statement.share.to_string())]
 }

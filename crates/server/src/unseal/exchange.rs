@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::error::{RequestError, permission_denied, precondition, unavailable};
+use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_crypto::sharing::Share;
 use conclave_proto::peer::{
@@ -197,7 +198,7 @@ pub(crate) async fn release_own_share(
         check_rate(node, &node.unseal_throttle, &format!("node/{caller}"))?;
     }
     let event = SystemEvent {
-        action: "ReleaseShare",
+        action: AuditAction::ReleaseShare.name(),
         resources: vec![hosted.name.clone(), caller.to_owned()],
         parameters: vec![
             ("epoch", request.epoch.to_string()),

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_audit::action::AuditAction;
 use tracing::{error, info};
 
 use crate::execute::system_events::{SystemEvent, record_event_with};
@@ -54,7 +55,7 @@ async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
     let member_region = hosted.other_region(&hosted.replica.view());
     parameters.extend(member_region.map(|region| ("memberRegion", region.to_string())));
     let event = SystemEvent {
-        action: "Open",
+        action: AuditAction::Open.name(),
         resources: vec![hosted.name.clone()],
         parameters,
         ..SystemEvent::default()

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_api::error::{ErrorKind, RequestError, precondition};
+use conclave_audit::action::AuditAction;
 use conclave_crypto::Secret;
 use conclave_kms::{AdminAction, AdminStep, Caller, Request};
 use conclave_proto::v1::UnsealProgress;
@@ -126,7 +127,7 @@ pub(crate) async fn unseal_node(
         let event = SystemEvent {
             parameters,
             refused: entered.as_ref().err().map(RequestError::audit_reason).unwrap_or_default(),
-            ..SystemEvent::by(caller, "Unseal", vec![hosted.name.clone()])
+            ..SystemEvent::by(caller, AuditAction::Unseal.name(), vec![hosted.name.clone()])
         };
         // A holder who repeats a share must not displace the entries of the other holders.
         if entered.is_err() || (state, held) != before || has_spare_room(hosted) {
@@ -200,8 +201,11 @@ pub(crate) async fn seal_node(
             commit_request(hosted, &node.request_counters, caller, age, &request, None).await?;
         outcome.into_response(&hosted.domain_name())?;
     }
-    record_or_defer_event(hosted, SystemEvent::by(caller, "SealNode", vec![hosted.name.clone()]))
-        .await;
+    record_or_defer_event(
+        hosted,
+        SystemEvent::by(caller, AuditAction::SealNode.name(), vec![hosted.name.clone()]),
+    )
+    .await;
     node.wipe_by_operator(hosted);
     // The audit entry names the caller. The node's log has more readers, so the log names only the
     // certificate.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, precondition, unavailable};
+use conclave_audit::action::AuditAction;
 use conclave_crypto::SystemEntropy;
 use conclave_crypto::sharing::Share;
 use conclave_remote_kms::RemoteKms;
@@ -206,7 +207,7 @@ pub(crate) async fn rewrap_own_share(
     let Some(plan) = hosted.with_keyring(plan) else { return Ok(()) };
     let wrapped = wrap_share(hosted, &seal, epoch, &share, &operators).await?;
     let event = SystemEvent {
-        action: "ChangeSeal",
+        action: AuditAction::ChangeSeal.name(),
         resources: vec![hosted.name.clone()],
         parameters: vec![("epoch", epoch.to_string()), ("seal", seal.to_string())],
         ..SystemEvent::default()

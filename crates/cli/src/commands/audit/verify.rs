@@ -8,7 +8,10 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use conclave_audit::{Expectation, Finding, Head, Report, Verifier, export::Line};
+use conclave_audit::{
+    Expectation, Finding, Head, Report, Verifier, action::AuditAction, export::Line,
+    parameters::parameter,
+};
 use conclave_proto::{
     audit::{Entry, Outcome},
     v1::StatusRequest,
@@ -65,8 +68,10 @@ async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), Cli
         let wanted = before.filter(|head| sizes.contains(&head.size));
         hashes.extend(wanted.map(|head| (head.size, head.hash)));
         if let Line::Entry(exported) = line {
-            archived = removed_end(&exported.entry, "ArchiveAudit", "end").unwrap_or(archived);
-            lost = removed_end(&exported.entry, "RecoverDomain", "lostAuditEnd").unwrap_or(lost);
+            archived =
+                removed_end(&exported.entry, AuditAction::ArchiveAudit, "end").unwrap_or(archived);
+            lost = removed_end(&exported.entry, AuditAction::RecoverDomain, "lostAuditEnd")
+                .unwrap_or(lost);
         }
     };
     app.wait("verifying", history.read_cluster(&client, visit)).await?;
@@ -99,12 +104,12 @@ async fn verify_cluster(app: &App, mut history: HistoryReader) -> Result<(), Cli
     comparison.into_result()
 }
 
-/// The index before which an entry of `action` has removed the log, from its `parameter`.
-fn removed_end(entry: &Entry, action: &str, parameter: &str) -> Option<u64> {
-    if entry.action != action || entry.outcome() != Outcome::Success {
+/// The index before which an entry of `action` has removed the log, from its parameter `name`.
+fn removed_end(entry: &Entry, action: AuditAction, name: &str) -> Option<u64> {
+    if entry.action != action.name() || entry.outcome() != Outcome::Success {
         return None;
     }
-    entry.parameters.iter().find(|pair| pair.name == parameter)?.value.parse().ok()
+    parameter(entry, name)?.parse().ok()
 }
 
 fn show(

@@ -1,5 +1,6 @@
 //! The approvals of k operators, for a change that must not be repeated with the same approvals.
 
+use conclave_audit::parameters::OPERATORS;
 use conclave_proto::seal::{Approval, SignedApproval};
 use conclave_seal::approval::{self, ApprovalError};
 use prost::Message;
@@ -23,7 +24,7 @@ pub(crate) fn use_operator_approvals(
     let operators =
         approval::check(action, approvals, domain, &operator_key, period).map_err(refuse)?;
     let operators: Vec<_> = operators.iter().map(u8::to_string).collect();
-    txn.add_parameter("Operators", operators.join(","));
+    txn.add_parameter(OPERATORS, operators.join(","));
 
     *changed_ms = txn.now_ms.max(*changed_ms);
     for signed in approvals {

@@ -6,6 +6,7 @@
 
 mod policy;
 
+use conclave_audit::parameters::ALIAS;
 use conclave_proto::record;
 
 use self::policy::managed_key_policy;
@@ -101,7 +102,7 @@ pub(super) fn create_managed_key(
     audit.put("KeySpec", SPEC.name());
     audit.put("KeyUsage", USAGE.name());
     audit.put("Origin", "AWS_KMS");
-    audit.put("Alias", alias.as_str());
+    audit.put(ALIAS, alias.as_str());
     audit.put("Description", &description_of(&service));
     audit.put("RotationPeriodInDays", &ROTATION_DAYS.to_string());
     audit.put_document("PolicySha256", &policy);

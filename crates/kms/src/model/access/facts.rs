@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::net::SocketAddr;
 
+use conclave_audit::parameters::REPLICA_REGION;
 use conclave_audit::subject::session_role;
 use conclave_policy::{ConditionKey, Context, without_role_path};
 use conclave_proto::audit::{Entry, Pair};
@@ -207,7 +208,7 @@ impl<'a> Facts<'a> {
             K::ValidTo => (self.parameter("ValidTo")?.parse::<u64>().ok()? / 1000).to_string(),
             K::WrappingAlgorithm => parameter("WrappingAlgorithm")?,
             K::WrappingKeySpec => parameter("WrappingKeySpec")?,
-            K::ReplicaRegion => parameter("ReplicaRegion")?,
+            K::ReplicaRegion => parameter(REPLICA_REGION)?,
             K::PrimaryRegion => parameter("PrimaryRegion")?,
             K::XksPrincipalArn => parameter("XksPrincipalArn")?,
             K::XksViaService => parameter("XksViaService")?,

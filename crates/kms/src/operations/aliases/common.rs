@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_audit::parameters::TARGET_KEY_ID;
 use conclave_store::RecordId;
 
 use crate::engine::reads::ALIASES_MAX;
@@ -29,7 +30,7 @@ impl AliasParams {
     pub(super) fn describe(&self, audit: &mut AuditFields<'_>) {
         audit.add_alias(&self.alias);
         audit.add_key(&self.key);
-        audit.put_key_arn("TargetKeyId", &self.key);
+        audit.put_key_arn(TARGET_KEY_ID, &self.key);
     }
 }
 

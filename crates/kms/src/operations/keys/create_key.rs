@@ -1,5 +1,6 @@
 //! CreateKey: creates a key, optionally with an alias and a key policy.
 
+use conclave_audit::parameters::ALIAS;
 use conclave_proto::record;
 
 use crate::model::key_ref::AliasName;
@@ -87,7 +88,7 @@ impl Operation for CreateKey {
         audit.put("KeySpec", self.properties.spec.name());
         audit.put("KeyUsage", self.properties.usage.name());
         audit.put("Origin", if self.properties.external { "EXTERNAL" } else { "AWS_KMS" });
-        audit.put_non_empty("Alias", self.alias.as_ref().map_or("", AliasName::as_str));
+        audit.put_non_empty(ALIAS, self.alias.as_ref().map_or("", AliasName::as_str));
         audit.put_non_empty("Description", self.description.as_str());
         audit.put_all("Tag.", self.tags.pairs());
         if self.properties.multi_region {

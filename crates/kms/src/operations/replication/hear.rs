@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_audit::parameters::{MATERIAL_SENT, MATERIAL_STORED};
 use conclave_proto::link::SharedKey;
 
 use super::pins::{find_binding_rules, may_cross};
@@ -76,7 +77,7 @@ impl OwnCopy {
         self.stored.set_shared_state(merged, &offer.material);
         let gained = self.stored.materials().len().saturating_sub(held);
         if gained > 0 {
-            txn.add_parameter("MaterialStored", gained.to_string());
+            txn.add_parameter(MATERIAL_STORED, gained.to_string());
         }
         let peer = &offer.state;
         // Nobody else would tell these copies that the winner does not list them.
@@ -145,7 +146,7 @@ impl OwnCopy {
             txn.add_parameter("MaterialWithheld", "true".to_owned());
         }
         if !leaving.is_empty() {
-            txn.add_parameter("MaterialSent", leaving.len().to_string());
+            txn.add_parameter(MATERIAL_SENT, leaving.len().to_string());
         }
         Ok(Offer::encode(&own, |id| leaving.get(id).copied()))
     }

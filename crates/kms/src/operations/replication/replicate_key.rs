@@ -3,6 +3,7 @@
 //! A failure of the local checks or of the dry run changes nothing. The list of copies is in the
 //! key's record, so a concurrent TagResource conflicts, and one of the two requests sees the other.
 
+use conclave_audit::parameters::REPLICA_REGION;
 use conclave_proto::link::{CheckKeyRequest, Creation};
 use conclave_proto::record;
 use prost::Message;
@@ -84,7 +85,7 @@ impl Operation for ReplicateKey {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         audit.add_key(&self.key);
-        audit.put("ReplicaRegion", self.region.as_str());
+        audit.put(REPLICA_REGION, self.region.as_str());
         audit.put_non_empty("Description", self.description.as_str());
         audit.put_all("Tag.", self.tags.pairs());
         if !self.tags.pairs().is_empty() {

@@ -3,6 +3,7 @@
 //! The decision itself verifies the operators' approvals. So guards cover the operator key, and
 //! approvals with replaced shares cannot commit.
 
+use conclave_audit::parameters::OPERATORS;
 use conclave_proto::record;
 use conclave_proto::seal::SignedApproval;
 use conclave_seal::approval;
@@ -51,7 +52,7 @@ impl PutResidencyRules {
                 source,
             })
         })?;
-        txn.add_parameter("Operators", join(operators));
+        txn.add_parameter(OPERATORS, join(operators));
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use conclave_api::error::{RequestError, internal, unavailable};
+use conclave_audit::action::AuditAction;
 use conclave_audit::event::{EventSource, Shape};
 use conclave_audit::export::DecryptedEntry;
 use conclave_audit::{Hash, Origin};
@@ -14,7 +15,7 @@ use crate::audit::reader::PAGE_ENTRIES;
 use crate::hosted::HostedDomain;
 
 /// The action in the audit entry of a cursor's move.
-pub(super) const SHIP_AUDIT: &str = "ShipAudit";
+pub(super) const SHIP_AUDIT: &str = AuditAction::ShipAudit.name();
 /// The size of the largest batch.
 pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
 

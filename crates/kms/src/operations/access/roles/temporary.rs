@@ -3,6 +3,7 @@
 //! The domain's settings deny RequestRole without approvals. If no approver can be reached, k
 //! operators sign instead. The audit entry of each request names the caller's temporary roles.
 
+use conclave_audit::parameters::OPERATORS;
 use conclave_proto::record;
 
 use crate::engine::request::{Request, RequestKind};
@@ -144,7 +145,7 @@ impl Operation for RoleFromOperators {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         describe_role(audit, &self.given.role, &self.given.reason);
-        audit.put("Operators", &self.operators);
+        audit.put(OPERATORS, &self.operators);
     }
 }
 

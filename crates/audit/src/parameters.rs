@@ -1,0 +1,91 @@
+//! The parameters of entries that one crate writes and another crate reads.
+
+use conclave_proto::audit::Entry;
+
+/// The first alias of a new key.
+pub const ALIAS: &str = "Alias";
+/// The alias that an operation creates, moves or deletes.
+pub const ALIAS_NAME: &str = "AliasName";
+/// The ARN of the key that gets an alias.
+pub const TARGET_KEY_ID: &str = "TargetKeyId";
+/// The `host:port` of the load balancer that has passed the request on.
+pub const PROXY_ADDRESS: &str = "ProxyAddress";
+/// The domain that gets a replica.
+pub const REPLICA_REGION: &str = "ReplicaRegion";
+/// The number of versions of a key that leave for a linked domain.
+pub const MATERIAL_SENT: &str = "MaterialSent";
+/// The number of versions of a key that have arrived from a linked domain.
+pub const MATERIAL_STORED: &str = "MaterialStored";
+/// `true` in the removal of a stolen node.
+pub const COMPROMISED: &str = "compromised";
+/// `partial` or `unknown`, after a failed procedure that may have changed something.
+pub const EFFECT: &str = "effect";
+/// The numbers of the operator shares that have approved an operation.
+pub const OPERATORS: &str = "Operators";
+/// The numbers of the operator shares that have approved a procedure.
+pub const APPROVED_BY: &str = "approvedBy";
+/// The numbers of the genuine operator shares in a request.
+pub const SHARES: &str = "shares";
+/// The numbers of the operator shares that have opened a disk or a backup offline.
+pub const MADE_WITH_SHARES: &str = "madeWithShares";
+
+/// The parameter with the [`Step`].
+const STEP: &str = "step";
+
+/// The value of the parameter `name`.
+pub fn parameter<'a>(entry: &'a Entry, name: &str) -> Option<&'a str> {
+    entry.parameters.iter().find(|pair| pair.name == name).map(|pair| pair.value.as_str())
+}
+
+macro_rules! define_steps {
+    ($($variant:ident: $name:literal;)*) => {
+        /// A step of a procedure.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[expect(missing_docs, reason = "docs/reference/audit-entries.md explains the steps")]
+        pub enum Step {
+            $($variant,)*
+        }
+
+        impl Step {
+            /// The step of `entry`. `None` outside a procedure, and for a step of a newer version.
+            pub fn of(entry: &Entry) -> Option<Self> {
+                match parameter(entry, STEP)? {
+                    $($name => Some(Self::$variant),)*
+                    _ => None,
+                }
+            }
+
+            /// The name and the value of the parameter.
+            pub fn to_parameter(self) -> (&'static str, String) {
+                let value = match self {
+                    $(Self::$variant => $name,)*
+                };
+                (STEP, value.to_owned())
+            }
+        }
+    };
+}
+
+define_steps! {
+    Begin: "begin";
+    Deal: "deal";
+    Admit: "admit";
+    Resume: "resume";
+    ForgetAdmission: "forget admission";
+    EndApprovals: "end approvals";
+    AcceptAuditLoss: "accept audit loss";
+    Commit: "commit";
+    Prepare: "prepare";
+    Approve: "approve";
+    Start: "start";
+    Check: "check";
+    List: "list";
+    ListDrills: "list drills";
+    Read: "read";
+    Verified: "verified";
+    Open: "open";
+    Blocked: "blocked";
+    Abort: "abort";
+    Finish: "finish";
+    End: "end";
+}
