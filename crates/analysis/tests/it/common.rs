@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use conclave_analysis::access::{Key, Kinds, Model};
 use conclave_analysis::text::DAY_MS;
+use conclave_analysis::usage::Usage;
 use conclave_api::{KeyService, error::RequestError};
 use conclave_crypto::{Entropy, SeededEntropy, ed25519::SigningKey};
 use conclave_kms::access::{Role, Settings};
@@ -75,6 +76,12 @@ pub(crate) fn decryption(day: u64, principal: &str, key: &str, address: &str) ->
         outcome: Outcome::Success.into(),
         ..Entry::default()
     }
+}
+
+pub(crate) fn fold<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Usage {
+    let mut usage = Usage::default();
+    entries.into_iter().for_each(|entry| usage.add(entry));
+    usage
 }
 
 pub(crate) fn denied(entry: Entry) -> Entry {

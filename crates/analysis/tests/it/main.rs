@@ -2,11 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod actions;
 mod advice;
 mod common;
 mod history;
 mod month;
 mod one_call;
+mod report;
 mod rights;
 mod teams;
 mod usage;

@@ -3,7 +3,7 @@
 use conclave_analysis::inventory::{Inventory, InventoryKey};
 use conclave_analysis::text::DAY_MS;
 use conclave_analysis::unused::find_unused;
-use conclave_analysis::usage::{Coverage, Usage, UsageFilter, unusual_use, unusual_use_metrics};
+use conclave_analysis::usage::{Coverage, UsageFilter, unusual_use, unusual_use_metrics};
 use conclave_proto::{
     audit::{Entry, Pair},
     v1,
@@ -12,12 +12,6 @@ use conclave_test_domain::TestDomain;
 use serde_json::json;
 
 use crate::common::*;
-
-fn fold<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Usage {
-    let mut usage = Usage::default();
-    entries.into_iter().for_each(|entry| usage.add(entry));
-    usage
-}
 
 #[test]
 fn neither_the_order_nor_a_split_changes_a_summary() {

@@ -1,5 +1,6 @@
 //! Events in the shape `cloudtrail`, and the annotations behind them.
 
+use conclave_audit::action::AuditAction;
 use conclave_audit::annotation::{Annotations, attach_user_agent, find_policy_text, policy_digest};
 use conclave_audit::event::gaps::GapFinder;
 use conclave_audit::event::{EventSource, Shape};
@@ -211,4 +212,17 @@ fn a_subject_is_a_web_identity_and_then_an_assumed_role() {
     assert_eq!(user["principalId"], "oidc/ci/repo:a/b");
     assert_eq!(user["arn"], "arn:aws:sts::111122223333:assumed-role/app/job");
     assert_eq!(user["sessionContext"]["sessionIssuer"]["userName"], "app");
+}
+
+#[test]
+fn only_reads_uses_and_logins_are_read_only() {
+    let others = "AssumeRoleWithWebIdentity Decapsulate Decrypt DeriveSharedSecret Encapsulate \
+        Encrypt ExportAudit GenerateMac GenerateRandom ReEncrypt Sign Verify VerifyMac";
+    for name in AuditAction::ALL.iter().map(|action| action.name()) {
+        let starts = ["Describe", "Get", "List", "GenerateDataKey"];
+        let is_read = starts.iter().any(|start| name.starts_with(start))
+            || others.split(' ').any(|other| other == name);
+        let event = parse(&encode(Shape::CloudTrail, call(name, &[]), 1 << 20));
+        assert_eq!(event["readOnly"], is_read, "{name}");
+    }
 }

@@ -1,0 +1,44 @@
+//! The answers about every action, so that a new row or another class shows its consequences.
+
+use conclave_analysis::access::Model;
+use conclave_analysis::change_list::is_change;
+use conclave_analysis::usage::{UnusualKind, unusual_use};
+use conclave_audit::action::AuditAction;
+use conclave_proto::audit::Entry;
+use conclave_test_domain::TestDomain;
+
+use crate::common::*;
+use crate::report::Inputs;
+
+/// The counts and lists that take a success of `action`, and the chapters that name its caller.
+fn answers(model: &Model, action: &str) -> String {
+    let entry = Entry { action: action.to_owned(), ..decryption(7, "marked", "k", "10.0.0.1") };
+    let by_node = Entry { principal: "node/n1".into(), resources: Vec::new(), ..entry.clone() };
+    let week = (0..7).map(|day| decryption(day, "marked", "k", "10.0.0.1"));
+    let busy = fold(&week.chain(vec![entry.clone(); 200]).collect::<Vec<_>>());
+    let findings = unusual_use(&busy, START_MS, entry.time_ms).findings;
+    let mut answers = vec![
+        ("use", fold([&entry]).last_use(&key_arn("k")).is_some()),
+        ("decryption", findings.iter().any(|it| it.kind == UnusualKind::DecryptionJump)),
+        ("undone", is_change(&entry)),
+        ("undone without a key or a person", is_change(&by_node)),
+    ];
+    for chapter in Inputs::new(model, &[entry]).evidence().chapters() {
+        let mut cells = chapter.tables.iter().flat_map(|table| table.rows.iter().flatten());
+        answers.push((chapter.title, cells.any(|cell| cell == "marked")));
+    }
+    let names: Vec<_> = answers.into_iter().filter(|(_, is_so)| *is_so).map(|it| it.0).collect();
+    format!("{action}: {}", names.join(", ")).trim_end().to_owned()
+}
+
+#[test]
+fn each_action_has_its_recorded_answers() {
+    let model = read_model(&TestDomain::default());
+    let known = AuditAction::ALL.iter().map(|action| action.name());
+    let recorded: Vec<_> = include_str!("../golden/actions.txt").lines().collect();
+    let found: Vec<_> =
+        known.chain(["GetFromNewerVersion"]).map(|it| answers(&model, it)).collect();
+    let news: Vec<_> = found.iter().filter(|line| !recorded.contains(&line.as_str())).collect();
+    assert!(news.is_empty(), "golden/actions.txt lacks these answers: {news:#?}");
+    assert_eq!(found.len(), recorded.len());
+}
