@@ -16,24 +16,6 @@ pub fn outcome(entry: &Entry) -> &'static str {
     }
 }
 
-/// Whether the action of an entry computes with the material of a key.
-pub fn is_key_use(action: &str) -> bool {
-    action.starts_with("GenerateDataKey")
-        || matches!(
-            action,
-            "Encrypt"
-                | "Decrypt"
-                | "ReEncrypt"
-                | "Sign"
-                | "Verify"
-                | "GenerateMac"
-                | "VerifyMac"
-                | "DeriveSharedSecret"
-                | "Encapsulate"
-                | "Decapsulate"
-        )
-}
-
 /// An entry of a listing, for scripts.
 pub fn entry_json(item: &ListAuditResponse) -> Value {
     let entry = item.entry.clone().unwrap_or_default();

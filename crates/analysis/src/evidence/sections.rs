@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use conclave_audit::action::AuditAction;
+use conclave_audit::action::{AuditAction, Class};
 use conclave_proto::v1::StatusResponse;
 
 use super::html::{Chapter, ROWS_MAX, WARNING};
 use super::log::LogEvidence;
 use crate::access::{Model, who_can};
-use crate::audit::is_key_use;
 use crate::health::restart_readiness;
 use crate::inventory::Inventory;
 use crate::table::Table;
@@ -170,7 +169,7 @@ impl Evidence<'_> {
         let mut by_key: BTreeMap<_, [u64; 3]> = BTreeMap::new();
         let mut by_day: BTreeMap<_, [u64; 3]> = BTreeMap::new();
         let mut total = [0; 3];
-        for row in rows.into_iter().filter(|row| is_key_use(&row.action)) {
+        for row in rows.into_iter().filter(|row| Class::of(&row.action).is_key_use()) {
             let column = match row.outcome {
                 "success" => 0,
                 "denied" => 1,

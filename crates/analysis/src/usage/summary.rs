@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use conclave_audit::action::Class;
 use conclave_audit::subject::session_role;
 use conclave_proto::audit::{Entry, Outcome};
 use serde::Serialize;
 
-use crate::audit::{is_key_use, outcome};
+use crate::audit::outcome;
 use crate::table::Table;
 use crate::text::{DAY_MS, date, key_id};
 
@@ -100,10 +101,7 @@ impl Usage {
                 .merge(Tally { count: 1, last_ms: entry.time_ms });
         }
         let activity = self.days.entry((principal.clone(), day)).or_default();
-        let decrypts = matches!(
-            entry.action.as_str(),
-            "Decrypt" | "ReEncrypt" | "Decapsulate" | "DeriveSharedSecret"
-        );
+        let decrypts = Class::of(&entry.action) == Class::Decrypts;
         activity.decryptions += u64::from(decrypts && entry.outcome() == Outcome::Success);
         activity.denials += u64::from(entry.outcome() == Outcome::Denied);
         // Without a check, the caller may only have claimed the name.
@@ -222,7 +220,7 @@ impl UsageRow {
 
 impl Group {
     pub(super) fn is_use(&self) -> bool {
-        self.outcome == "success" && is_key_use(&self.action)
+        self.outcome == "success" && Class::of(&self.action).is_key_use()
     }
 }
 

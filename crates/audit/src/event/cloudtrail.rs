@@ -6,31 +6,11 @@ use conclave_proto::audit::{Entry, Outcome, Pair};
 use serde_json::{Map, Value, json};
 use time::UtcDateTime;
 
-use crate::action::AuditAction;
+use crate::action::{AuditAction, Class};
 use crate::annotation::{RESULT_PREFIX, USER_AGENT, find_policy_text, is_annotation};
 use crate::parameters::parameter;
 use crate::utc::Utc;
 
-const READING_VERBS: [&str; 3] = ["Describe", "Get", "List"];
-/// CloudTrail counts the use of a key as a read.
-const OTHER_READS: [&str; 16] = [
-    "Decapsulate",
-    "Decrypt",
-    "DeriveSharedSecret",
-    "Encapsulate",
-    "Encrypt",
-    "ExportAudit",
-    "GenerateDataKey",
-    "GenerateDataKeyPair",
-    "GenerateDataKeyPairWithoutPlaintext",
-    "GenerateDataKeyWithoutPlaintext",
-    "GenerateMac",
-    "GenerateRandom",
-    "ReEncrypt",
-    "Sign",
-    "Verify",
-    "VerifyMac",
-];
 /// The actions whose key is no `keyId` of the request, unless the entry has that parameter.
 const WITHOUT_KEY_ID: [AuditAction; 6] = [
     AuditAction::CreateAlias,
@@ -65,11 +45,13 @@ pub(super) fn event_name(entry: &Entry) -> &str {
     }
 }
 
+/// CloudTrail counts the use of a key as a read, and so does STS with a login.
 pub(super) fn is_read_only(entry: &Entry) -> bool {
-    let action = entry.action.as_str();
-    READING_VERBS.iter().any(|verb| action.starts_with(verb))
-        || OTHER_READS.contains(&action)
-        || action == AuditAction::AssumeRoleWithWebIdentity.name()
+    AuditAction::of(entry).is_some_and(|action| {
+        action.class() == Class::Reads
+            || action.class().is_key_use()
+            || action == AuditAction::AssumeRoleWithWebIdentity
+    })
 }
 
 /// Never empty, because a rule that groups by the member drops the events without a value.
