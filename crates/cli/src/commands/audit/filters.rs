@@ -9,38 +9,16 @@ use std::{
 };
 
 use clap::Args;
-use conclave_audit::{Utc, action::ActionName};
+use conclave_audit::{
+    Utc,
+    action::{ActionName, AuditAction},
+};
 use conclave_input::time::{Direction, Precision, Time, TimeError, Timestamp, parse_time};
-use conclave_kms::{AccessKeyId, Action};
+use conclave_kms::AccessKeyId;
 
 use crate::{error::CliError, key_arg::is_alias, time::PastTime};
 
 const DAY_MS: u64 = 86_400_000;
-
-/// The actions in the log that are no [`Action`] of a policy.
-const NODE_ACTIONS: &[&str] = &[
-    "AcknowledgeShare",
-    "AddAuditKey",
-    "AdmitClients",
-    "CheckShare",
-    "CompleteShareEpoch",
-    "Init",
-    "MigrateDomain",
-    "Open",
-    "ReEncryptRecords",
-    "Recover",
-    "RecoverDomain",
-    "RejectCertificate",
-    "RejectSignature",
-    "ReleaseShare",
-    "ResumeStandby",
-    "RetireDomainKey",
-    "SetNodeLocation",
-    "SetPlacement",
-    "ShipAudit",
-    "Throttle",
-    "Unseal",
-];
 
 #[derive(Debug, Default, Args)]
 pub(super) struct TextFilters {
@@ -91,7 +69,7 @@ impl TextFilters {
 }
 
 fn is_known_action(text: &str) -> bool {
-    let mut names = Action::ALL.iter().map(|it| it.name()).chain(NODE_ACTIONS.iter().copied());
+    let mut names = AuditAction::ALL.iter().map(|it| it.name());
     ActionName::parse(text).is_some_and(|wanted| names.any(|name| wanted.matches(name)))
 }
 
@@ -262,6 +240,7 @@ mod tests {
         for (filters, found_nothing, cause) in [
             (action("kms:decrypt"), true, None),
             (action("unseal"), true, None),
+            (action("MigrateGrant"), true, None),
             (action("conclave:AddLink"), true, None),
             (action("update-link"), true, None),
             (action("kms:SynchronizeMultiRegionKey"), true, None),
