@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::is_annotation;
+use conclave_audit::parameters::{MATERIAL_STORED, Step, parameter};
 use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::audit::{Entry, Outcome};
 use serde_json::{Value, json};
@@ -91,55 +93,40 @@ impl ChangeList {
 /// Whether the entry changed a key, an access right or the cluster. An unknown action counts as a
 /// change.
 pub fn is_change(entry: &Entry) -> bool {
-    const READS_AND_USES: [&str; 17] = [
-        "Get",
-        "List",
-        "Describe",
-        "Export",
-        "Generate",
-        "Encrypt",
-        "Decrypt",
-        "ReEncrypt",
-        "Sign",
-        "Verify",
-        "Derive",
-        "Encapsulate",
-        "Decapsulate",
-        "CreateBackup",
-        "ProveShare",
-        "RunDrill",
-        "Unseal",
-    ];
-    let is_success = entry.outcome() == Outcome::Success;
-    match entry.action.as_str() {
-        "SynchronizeMultiRegionKey" | "UpdateLink" => {
-            return is_success && is_change_by_a_link(entry);
+    let changes_records = match AuditAction::of(entry) {
+        Some(AuditAction::SynchronizeMultiRegionKey | AuditAction::UpdateLink) => {
+            is_change_by_a_link(entry)
         }
-        "RecordCertificateUses" | "PruneCertificates" | "AssumeRoleWithWebIdentity" => {
-            return false;
-        }
-        // Nodes take these actions too.
-        "RenewCertificate" | "RevokeCertificate" | "RetireIssuingCa" => return is_success,
-        _ => {}
-    }
-    let is_about_a_key = entry.resources.iter().any(|resource| resource.contains(":key/"));
-    let is_routine_of_a_node = entry.principal.starts_with("node/") && !is_about_a_key;
+        // Nodes refuse a certificate that their records lack.
+        Some(AuditAction::RenewCertificate) => true,
+        _ => match Class::of(&entry.action) {
+            Class::Reads
+            | Class::UsesKey
+            | Class::Decrypts
+            | Class::Authenticates
+            | Class::CopiesKeys
+            | Class::Routine => false,
+            // A node only completes what a person's entry has begun.
+            Class::ChangesCustody | Class::Operates => !entry.principal.starts_with("node/"),
+            Class::ChangesRights
+            | Class::ChangesKey
+            | Class::MovesKey
+            | Class::ReplacesState
+            | Class::Unknown => true,
+        },
+    };
     // Only the steps between the first entry and the closing entry of a procedure change records.
-    let mut steps = entry.parameters.iter().filter(|it| it.name == "step");
-    let is_frame = steps.any(|step| step.value == "begin" || step.value == "end");
-    is_success
-        && !is_routine_of_a_node
-        && !is_frame
-        && !READS_AND_USES.iter().any(|start| entry.action.starts_with(start))
+    let is_frame = matches!(Step::of(entry), Some(Step::Begin | Step::Check | Step::End));
+    changes_records && entry.outcome() == Outcome::Success && !is_frame
 }
 
 /// The command that repeats the revocation in `entry`. People paste the command into a shell, so
 /// only a checked name and a checked serial go into it.
 fn revoke_command(entry: &Entry) -> Option<String> {
-    if entry.action != "RevokeCertificate" {
+    if AuditAction::of(entry) != Some(AuditAction::RevokeCertificate) {
         return None;
     }
-    let serial = parse_serial(&entry.parameters.iter().find(|it| it.name == "Serial")?.value)?;
+    let serial = parse_serial(parameter(entry, "Serial")?)?;
     let mut owners = entry.resources.iter().filter_map(|resource| resource.split_once('/'));
     let (flag, name) = owners.find(|(kind, _)| ["principal", "node"].contains(kind))?;
     let name: PrincipalName = name.parse().ok()?;
@@ -152,7 +139,7 @@ fn is_change_by_a_link(entry: &Entry) -> bool {
         "Suspended",
         "Created",
         "Relisted",
-        "MaterialStored",
+        MATERIAL_STORED,
         "NewVersion",
         "Dropped",
         "PrimaryLost",
@@ -163,52 +150,60 @@ fn is_change_by_a_link(entry: &Entry) -> bool {
 
 /// The consequence of undoing an action, for the actions that need care after a restore.
 fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
+    use AuditAction as A;
+    let Some(action) = AuditAction::from_name(action) else {
+        return " (this version does not know the action)";
+    };
     match action {
-        "CreateKey" | "RotateKey" | "RotateKeyOnDemand" if has_multi_region_key => {
+        A::CreateKey | A::RotateKey | A::RotateKeyOnDemand if has_multi_region_key => {
             " (data under the new key material can never be decrypted, unless a linked domain has \
              a copy)"
         }
-        "CreateKey" | "ImportKeyMaterial" | "ImportTransitKey" | "RotateKey"
-        | "RotateKeyOnDemand" => " (data under the new key material can never be decrypted)",
-        "DisableKey" | "ScheduleKeyDeletion" | "DestroyKey" | "DeleteImportedKeyMaterial" => {
-            " (the keys come back)"
-        }
-        "AddLink" => " (run `conclave link add` again)",
-        "RemoveLink" => " (the link comes back as suspended; run `conclave link remove` again)",
-        "SuspendLink" | "UpdateLink" => " (every link is suspended until `conclave link add`)",
-        "ReplicateKey" => " (the replicas keep working in the other domains)",
-        "UpdatePrimaryRegion" => " (check the primary after `conclave link add`)",
-        "SynchronizeMultiRegionKey" => {
+        A::CreateKey
+        | A::ImportKeyMaterial
+        | A::ImportTransitKey
+        | A::RotateKey
+        | A::RotateKeyOnDemand => " (data under the new key material can never be decrypted)",
+        A::DisableKey
+        | A::ScheduleKeyDeletion
+        | A::DestroyKey
+        | A::DeleteImportedKeyMaterial
+        | A::DeleteExpiredKeyMaterial => " (the keys come back)",
+        A::AddLink => " (run `conclave link add` again)",
+        A::RemoveLink => " (the link comes back as suspended; run `conclave link remove` again)",
+        A::SuspendLink | A::UpdateLink => " (every link is suspended until `conclave link add`)",
+        A::ReplicateKey => " (the replicas keep working in the other domains)",
+        A::UpdatePrimaryRegion => " (check the primary after `conclave link add`)",
+        A::SynchronizeMultiRegionKey => {
             " (versions return after `conclave link add`; replicate a lost replica again)"
         }
-        "RevokeCertificate" => {
+        A::RevokeCertificate => {
             " (the certificates and their access keys work again; run the commands below before \
              clients return)"
         }
-        "RenewCertificate" => {
+        A::RenewCertificate => {
             " (nodes refuse the new certificates; issue others with `conclave pki issue`)"
         }
-        "EnrolClient" => {
+        A::EnrolClient => {
             " (the principals and their certificates are lost, and unexpired tokens from before \
              the loss work again)"
         }
-        "CreateEnrolmentToken" => " (the tokens stop working)",
-        "CreateIssuingCa" | "EnableIssuingCa" => " (check `conclave certificate ca status`)",
-        "RetireIssuingCa" => {
+        A::CreateEnrolmentToken => " (the tokens stop working)",
+        A::CreateIssuingCa | A::EnableIssuingCa => " (check `conclave certificate ca status`)",
+        A::RetireIssuingCa => {
             " (the key of the CA comes back; run `conclave certificate ca retire`)"
         }
-        "RemoveIssuer" | "RemoveTrust" => {
+        A::RemoveIssuer | A::RemoveTrust => {
             " (the subjects can get new credentials; repeat the removal before clients return)"
         }
-        "PutIssuer" => {
+        A::PutIssuer => {
             " (dropped keys come back, and new keys are lost; see `conclave issuer list`)"
         }
-        "DealOperatorShares" => " (the old operator shares work again)",
-        "CancelKeyDeletion" => " (cancel again within 7 days, or the keys are destroyed)",
-        "DeletePrincipal" | "SetPrincipalRoles" | "DeleteAccessKey" | "RevokeGrant"
-        | "RetireGrant" | "PutKeyPolicy" | "UpdateRole" | "DeleteRole" => {
-            " (the old rights come back)"
-        }
+        A::DealOperatorShares => " (the old operator shares work again)",
+        A::CancelKeyDeletion => " (cancel again within 7 days, or the keys are destroyed)",
+        A::UpdateAlias | A::DeleteAlias => " (the aliases name their old keys again)",
+        A::PutResidencyRules => " (the old rules come back)",
+        _ if action.class() == Class::ChangesRights => " (the old rights come back)",
         _ => "",
     }
 }

@@ -1,9 +1,9 @@
 //! The answers about every action, so that a new row or another class shows its consequences.
 
 use conclave_analysis::access::Model;
-use conclave_analysis::change_list::is_change;
+use conclave_analysis::change_list::{ChangeList, is_change};
 use conclave_analysis::usage::{UnusualKind, unusual_use};
-use conclave_audit::action::AuditAction;
+use conclave_audit::action::{AuditAction, Class};
 use conclave_proto::audit::Entry;
 use conclave_test_domain::TestDomain;
 
@@ -41,4 +41,14 @@ fn each_action_has_its_recorded_answers() {
     let news: Vec<_> = found.iter().filter(|line| !recorded.contains(&line.as_str())).collect();
     assert!(news.is_empty(), "golden/actions.txt lacks these answers: {news:#?}");
     assert_eq!(found.len(), recorded.len());
+}
+
+#[test]
+fn a_restore_names_the_consequence_of_each_undone_change_of_rights() {
+    for action in AuditAction::ALL.iter().filter(|it| it.class() == Class::ChangesRights) {
+        let mut changes = ChangeList::default();
+        changes.add(&event(0, action.name(), &[], &[]));
+        assert!(changes.to_text().contains(", 1 in total ("), "{}", changes.to_text());
+    }
+    assert!(!is_change(&event(0, "ArchiveAudit", &[], &[("step", "check")])));
 }

@@ -16,7 +16,7 @@ use conclave_kms::identity::{
 };
 use conclave_kms::{Caller, DomainInfo, Refusal, Request, Response};
 use conclave_policy::{Policy, PolicyKind};
-use conclave_proto::audit::{AccessCheck, Entry, Outcome};
+use conclave_proto::audit::{AccessCheck, Entry, Outcome, Pair};
 use conclave_proto::v1;
 use conclave_test_domain::{ACCOUNT, NAME, TestDomain};
 use futures::FutureExt;
@@ -73,6 +73,21 @@ pub(crate) fn decryption(day: u64, principal: &str, key: &str, address: &str) ->
         action: "Decrypt".to_owned(),
         resources: vec![key_arn(key)],
         checks: vec![AccessCheck::default()],
+        outcome: Outcome::Success.into(),
+        ..Entry::default()
+    }
+}
+
+/// A success of `alice`.
+pub(crate) fn event(day: i64, action: &str, resources: &[&str], pairs: &[(&str, &str)]) -> Entry {
+    let parameters =
+        pairs.iter().map(|&(name, value)| Pair { name: name.into(), value: value.into() });
+    Entry {
+        time_ms: START_MS.saturating_add_signed(day * DAY_MS.cast_signed()),
+        principal: "alice".to_owned(),
+        action: action.to_owned(),
+        resources: resources.iter().map(|name| (*name).to_owned()).collect(),
+        parameters: parameters.collect(),
         outcome: Outcome::Success.into(),
         ..Entry::default()
     }
