@@ -27,6 +27,12 @@ groups:
         annotations:
           summary: "A principal of {{ $labels.domain }} is denied far more often than usual"
           description: "`conclave audit unusual` names the principal. `conclave audit list --outcome denied` shows the requests."
+      - alert: ConclaveRepeatJump
+        expr: conclave_unusual_use_findings{kind="repeat-jump"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A principal of {{ $labels.domain }} repeats far more requests than usual"
+          description: "`conclave audit unusual` names the principal. Without a fault of the network or a node, take each repeat for another use."
       - alert: ConclaveUnusualUseStale
         expr: time() - conclave_unusual_use_last_run_timestamp_seconds > 3 * 3600 or absent(conclave_unusual_use_last_run_timestamp_seconds)
         for: 15m

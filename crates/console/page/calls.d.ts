@@ -86,7 +86,14 @@ export interface Key {
 }
 
 export type Version = { id: string | null; state: string | null; rotated_ms: number | null; cause: string | null };
-export type UsageRow = { day: string; principal: string; action: string; outcome: string; count: number };
+export type UsageRow = {
+  day: string;
+  principal: string;
+  action: string;
+  outcome: string;
+  count: number;
+  repeats: number;
+};
 export type Right = {
   principal: string;
   actions: string[];

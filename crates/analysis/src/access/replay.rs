@@ -18,6 +18,7 @@ use super::{
     reach::{Reach, Selection},
 };
 use crate::text::{escaped, indented, utc};
+use crate::usage::RepeatDetector;
 
 /// The decisions that a change would turn around.
 #[derive(Default)]
@@ -70,6 +71,7 @@ pub struct Replay {
     /// Also the keys that are gone or unreadable.
     seen_keys: BTreeSet<String>,
     examples: BTreeMap<Group, Example>,
+    repeats: RepeatDetector,
     report: ReplayReport,
 }
 
@@ -85,6 +87,7 @@ impl Replay {
             planned,
             seen_keys,
             examples: BTreeMap::new(),
+            repeats: RepeatDetector::default(),
             report: ReplayReport::default(),
         }
     }
@@ -127,7 +130,8 @@ impl Replay {
 
     /// Decides a request whose keys are known.
     pub fn decide(&mut self, index: u64, entry: Entry) {
-        self.report.replayed += 1;
+        let is_repeat = self.repeats.is_repeat(&entry);
+        self.report.replayed += u64::from(!is_repeat);
         let first_denial = |model: &Model| {
             entry.checks.iter().position(|past| !with_check(&entry, past, |it| model.allows(it)))
         };
@@ -140,8 +144,11 @@ impl Replay {
         let group = (allowed, entry.principal.clone(), past.action.clone(), past.resource.clone());
         let is_success = entry.outcome() == Outcome::Success;
         let flip = self.report.flips.entry(group.clone()).or_default();
-        flip.requests += 1;
-        flip.successes += u64::from(is_success);
+        // A repeat from another network can be the only attempt whose decision changes.
+        if !is_repeat || flip.requests == 0 {
+            flip.requests += 1;
+            flip.successes += u64::from(is_success);
+        }
         let rank = (is_success, index);
         if self.examples.get(&group).is_none_or(|example| example.rank < rank) {
             self.examples.insert(group, Example { rank, entry, check });
@@ -150,7 +157,8 @@ impl Replay {
 
     /// Explains only one request of each group, because an explanation costs many evaluations.
     pub fn finish(self) -> ReplayReport {
-        let Self { planned, examples, mut report, .. } = self;
+        let Self { planned, examples, repeats, mut report, .. } = self;
+        report.warnings.extend(repeats.note());
         for (flip, Example { entry, check, .. }) in
             report.flips.values_mut().zip(examples.into_values())
         {

@@ -12,7 +12,7 @@ use crate::access::PolicyHistory;
 use crate::audit::outcome;
 use crate::drill::format_ms;
 use crate::text::utc;
-use crate::usage::{Coverage, Usage, baseline_start_ms};
+use crate::usage::{Coverage, RepeatDetector, Usage, baseline_start_ms};
 
 /// The actions that begin, renew or end the life of key material.
 const LIFE_CYCLE: [&str; 13] = [
@@ -64,6 +64,7 @@ pub struct LogEvidence {
     pub(super) drills: BTreeMap<String, [String; 7]>,
     /// The times of the verified backups, by location.
     pub(super) backups: BTreeMap<String, Vec<u64>>,
+    backup_repeats: RepeatDetector,
     pub(super) failed_backups: Vec<[String; 3]>,
 }
 
@@ -94,7 +95,9 @@ impl LogEvidence {
         let text = |name| parameter(entry, name).unwrap_or_default().to_owned();
         let duration = |name| format_ms(text(name).parse().ok());
         match (AuditAction::of(entry), entry.outcome(), Step::of(entry)) {
-            (Some(AuditAction::CreateBackup), Outcome::Success, Some(Step::Verified)) => {
+            (Some(AuditAction::CreateBackup), Outcome::Success, Some(Step::Verified))
+                if !self.backup_repeats.is_repeat(entry) =>
+            {
                 self.backups.entry(text("location")).or_default().push(*time_ms)
             }
             (Some(AuditAction::CreateBackup), Outcome::Refused, _) => {

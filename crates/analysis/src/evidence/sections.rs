@@ -162,38 +162,46 @@ impl Evidence<'_> {
     }
 
     fn usage(&self) -> Chapter {
-        let rows = self
+        let mut rows = self
             .log
             .usage
             .rows(&UsageFilter { since_ms: self.log.since_ms, ..UsageFilter::default() });
-        let mut by_key: BTreeMap<_, [u64; 3]> = BTreeMap::new();
-        let mut by_day: BTreeMap<_, [u64; 3]> = BTreeMap::new();
-        let mut total = [0; 3];
-        for row in rows.into_iter().filter(|row| Class::of(&row.action).is_key_use()) {
+        rows.retain(|row| Class::of(&row.action).is_key_use());
+        let notes = self.log.usage.notes(&rows);
+        let mut by_key: BTreeMap<_, [u64; 4]> = BTreeMap::new();
+        let mut by_day: BTreeMap<_, [u64; 4]> = BTreeMap::new();
+        let mut total = [0; 4];
+        for row in rows {
             let column = match row.outcome {
                 "success" => 0,
                 "denied" => 1,
                 _ => 2,
             };
-            by_key.entry([self.name(&row.key), row.principal, row.action]).or_default()[column] +=
-                row.count;
-            by_day.entry(row.day).or_default()[column] += row.count;
-            total[column] += row.count;
+            let of_key =
+                by_key.entry([self.name(&row.key), row.principal, row.action]).or_default();
+            for counts in [of_key, by_day.entry(row.day).or_default(), &mut total] {
+                counts[column] += row.count;
+                counts[3] += row.repeats;
+            }
         }
         let by_key = by_key.into_iter().map(|([key, principal, action], counts)| {
-            let [success, denied, refused] = counts.map(|count| count.to_string());
-            [key, principal, action, success, denied, refused]
+            let [success, denied, refused, repeats] = counts.map(|count| count.to_string());
+            [key, principal, action, success, denied, refused, repeats]
         });
         let by_day = by_day.into_iter().rev().map(|(day, counts)| {
-            let [success, denied, refused] = counts.map(|count| count.to_string());
-            [day, success, denied, refused]
+            let [success, denied, refused, repeats] = counts.map(|count| count.to_string());
+            [day, success, denied, refused, repeats]
         });
+        let columns = ["KEY", "PRINCIPAL", "ACTION", "SUCCESS", "DENIED", "REFUSED", "REPEATS"];
+        let scope = "Cryptographic operations in whole days (UTC). A request with two keys counts for both.";
         let tables = vec![
-            Table::new("By key", ["KEY", "PRINCIPAL", "ACTION", "SUCCESS", "DENIED", "REFUSED"], by_key).with_notes(&["Cryptographic operations in whole days (UTC). A request with two keys counts for both."]),
-            Table::new("By day", ["DAY", "SUCCESS", "DENIED", "REFUSED"], by_day),
+            Table::new("By key", columns, by_key).with_notes(&[scope]).with_notes(&notes),
+            Table::new("By day", ["DAY", "SUCCESS", "DENIED", "REFUSED", "REPEATS"], by_day),
         ];
-        let summary =
-            format!("successful: {}, denied: {}, refused: {}", total[0], total[1], total[2]);
+        let [success, denied, refused, repeats] = total;
+        let summary = format!(
+            "successful: {success}, denied: {denied}, refused: {refused}, repeats: {repeats}"
+        );
         Chapter { title: "Use of the keys", summary, command: "audit usage", tables }
     }
 

@@ -9,15 +9,15 @@ use conclave_audit::subject::session_role;
 use conclave_proto::audit::{Entry, Outcome};
 use serde::Serialize;
 
+use super::repeats::RepeatDetector;
 use crate::audit::outcome;
 use crate::table::Table;
 use crate::text::{DAY_MS, date, key_id};
 
-/// A fold over audit entries. Every part is a sum, a minimum, a maximum or a union, so neither the
-/// order of the entries nor their division among merged summaries matters.
+/// A fold over audit entries in the order of the log, forwards or backwards.
 ///
 /// The size grows with the distinct rows, and not with the requests.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub struct Usage {
     /// Holds each text once.
     names: HashSet<Arc<str>>,
@@ -27,6 +27,7 @@ pub struct Usage {
     /// The last request that a right has allowed, by right and principal.
     rights: BTreeMap<(Arc<str>, Arc<str>), u64>,
     pub(super) start_ms: Option<u64>,
+    repeats: RepeatDetector,
 }
 
 /// Sorts by key first, so that the rows of a key cost the same in a domain of any size.
@@ -39,17 +40,20 @@ pub(super) struct Group {
     pub(super) outcome: &'static str,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tally {
     count: u64,
+    repeats: u64,
     last_ms: u64,
 }
 
 /// A day of a principal.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Activity {
     pub(super) decryptions: u64,
     pub(super) denials: u64,
+    /// The repeats of these decryptions and denials.
+    pub(super) repeats: u64,
     pub(super) networks: BTreeSet<IpAddr>,
 }
 
@@ -77,12 +81,15 @@ pub struct UsageRow {
     pub action: String,
     pub outcome: &'static str,
     pub count: u64,
+    /// The further attempts of these requests, each with an entry of its own.
+    pub repeats: u64,
 }
 
 impl Usage {
     /// Counts an entry. The caller passes each entry once.
     pub fn add(&mut self, entry: &Entry) {
         self.cover_from(entry.time_ms);
+        let is_repeat = self.repeats.is_repeat(entry);
         let (principal, day) = (self.intern(&entry.principal), entry.time_ms / DAY_MS);
         // Only the check has the key behind the alias of a denied request.
         let named = entry.resources.iter().chain(entry.checks.iter().map(|check| &check.resource));
@@ -95,44 +102,30 @@ impl Usage {
             let (key, action) = (self.intern(key), self.intern(&entry.action));
             let group =
                 Group { key, principal: principal.clone(), day, action, outcome: outcome(entry) };
-            self.tallies
-                .entry(group)
-                .or_default()
-                .merge(Tally { count: 1, last_ms: entry.time_ms });
+            let tally = self.tallies.entry(group).or_default();
+            tally.count += u64::from(!is_repeat);
+            tally.repeats += u64::from(is_repeat);
+            tally.last_ms = tally.last_ms.max(entry.time_ms);
         }
         let activity = self.days.entry((principal.clone(), day)).or_default();
-        let decrypts = Class::of(&entry.action) == Class::Decrypts;
-        activity.decryptions += u64::from(decrypts && entry.outcome() == Outcome::Success);
-        activity.denials += u64::from(entry.outcome() == Outcome::Denied);
+        let decrypts =
+            Class::of(&entry.action) == Class::Decrypts && entry.outcome() == Outcome::Success;
+        let is_denied = entry.outcome() == Outcome::Denied;
+        activity.decryptions += u64::from(decrypts && !is_repeat);
+        activity.denials += u64::from(is_denied && !is_repeat);
+        activity.repeats += u64::from((decrypts || is_denied) && is_repeat);
         // Without a check, the caller may only have claimed the name.
         if !entry.checks.is_empty() {
             activity.networks.extend(network(&entry.source_address));
         }
-        if entry.outcome() != Outcome::Denied {
+        if !is_denied {
             let trust = session_role(entry).map(|role| format!("trust:{role}"));
             let deciders = entry.decided_by.iter().filter(|it| !it.starts_with("key-policy#"));
             for right in deciders.chain(&trust) {
                 let right = self.intern(right.split_once('/').map_or(right, |(role, _)| role));
-                self.note_right((right, principal.clone()), entry.time_ms);
+                let last_ms = self.rights.entry((right, principal.clone())).or_default();
+                *last_ms = entry.time_ms.max(*last_ms);
             }
-        }
-    }
-
-    /// Adds a summary of other entries.
-    pub fn merge(&mut self, other: Self) {
-        self.names.extend(other.names);
-        self.start_ms = self.start_ms.into_iter().chain(other.start_ms).min();
-        for (group, tally) in other.tallies {
-            self.tallies.entry(group).or_default().merge(tally);
-        }
-        for (day, activity) in other.days {
-            let own = self.days.entry(day).or_default();
-            own.decryptions += activity.decryptions;
-            own.denials += activity.denials;
-            own.networks.extend(activity.networks);
-        }
-        for (holding, time_ms) in other.rights {
-            self.note_right(holding, time_ms);
         }
     }
 
@@ -156,11 +149,19 @@ impl Usage {
                     action: group.action.to_string(),
                     outcome: group.outcome,
                     count: tally.count,
+                    repeats: tally.repeats,
                 });
             }
         }
         rows.sort_unstable();
         rows
+    }
+
+    /// The limits of the counts in `rows`.
+    pub fn notes(&self, rows: &[UsageRow]) -> Vec<String> {
+        let meaning = "Repeats are further attempts with the same request id, key and parameters. The log cannot show that they had the same data, so each may have been another use.";
+        let has_repeats = rows.iter().any(|row| row.repeats > 0);
+        has_repeats.then(|| meaning.to_owned()).into_iter().chain(self.repeats.note()).collect()
     }
 
     /// The time of the last use of the key with this ARN.
@@ -189,11 +190,6 @@ impl Usage {
         self.tallies.range(first..).take_while(move |(it, _)| key.is_none_or(|key| *key == *it.key))
     }
 
-    fn note_right(&mut self, holding: (Arc<str>, Arc<str>), time_ms: u64) {
-        let last_ms = self.rights.entry(holding).or_default();
-        *last_ms = time_ms.max(*last_ms);
-    }
-
     fn intern(&mut self, text: &str) -> Arc<str> {
         self.names.get(text).cloned().unwrap_or_else(|| {
             let name = Arc::from(text);
@@ -207,12 +203,20 @@ impl UsageRow {
     /// The rows for people.
     pub fn to_table(rows: &[Self]) -> Table {
         let cells = |row: &Self| {
-            let Self { day, principal, key, action, outcome, count } = row.clone();
-            [day, principal, key_id(&key).to_owned(), action, outcome.to_owned(), count.to_string()]
+            let Self { day, principal, key, action, outcome, count, repeats } = row.clone();
+            [
+                day,
+                principal,
+                key_id(&key).to_owned(),
+                action,
+                outcome.to_owned(),
+                count.to_string(),
+                repeats.to_string(),
+            ]
         };
         Table::new(
             "Requests by day",
-            ["DAY", "PRINCIPAL", "KEY", "ACTION", "OUTCOME", "COUNT"],
+            ["DAY", "PRINCIPAL", "KEY", "ACTION", "OUTCOME", "COUNT", "REPEATS"],
             rows.iter().map(cells),
         )
     }
@@ -221,13 +225,6 @@ impl UsageRow {
 impl Group {
     pub(super) fn is_use(&self) -> bool {
         self.outcome == "success" && Class::of(&self.action).is_key_use()
-    }
-}
-
-impl Tally {
-    fn merge(&mut self, other: Self) {
-        self.count += other.count;
-        self.last_ms = self.last_ms.max(other.last_ms);
     }
 }
 

@@ -25,6 +25,8 @@ const HABIT_DAYS: usize = 4;
 const JUMP_FACTOR: u64 = 3;
 const DECRYPTIONS_MARGIN: u64 = 100;
 const DENIALS_MARGIN: u64 = 20;
+/// A failover repeats the requests in flight, so one repeat for so many requests is no jump.
+const REQUESTS_PER_USUAL_REPEAT: u64 = 10;
 /// A network is no news if so many principals have used it together with a network of the caller: a
 /// service moves to the next zone, or a person works from home. The key of a team needs as many users.
 const PEERS_MIN: usize = 2;
@@ -39,12 +41,18 @@ pub enum UnusualKind {
     NewNetwork,
     DecryptionJump,
     DenialJump,
+    RepeatJump,
 }
 
 impl UnusualKind {
     /// Every rule.
-    pub const ALL: [Self; 4] =
-        [Self::FirstUse, Self::NewNetwork, Self::DecryptionJump, Self::DenialJump];
+    pub const ALL: [Self; 5] = [
+        Self::FirstUse,
+        Self::NewNetwork,
+        Self::DecryptionJump,
+        Self::DenialJump,
+        Self::RepeatJump,
+    ];
 
     /// The name in tables, JSON and metrics.
     pub fn name(self) -> &'static str {
@@ -53,6 +61,7 @@ impl UnusualKind {
             Self::NewNetwork => "new-network",
             Self::DecryptionJump => "decryption-jump",
             Self::DenialJump => "denial-jump",
+            Self::RepeatJump => "repeat-jump",
         }
     }
 }
@@ -124,6 +133,15 @@ pub fn unusual_use(usage: &Usage, since_ms: u64, now_ms: u64) -> UnusualUse {
             DENIALS_MARGIN,
             |it| it.denials,
         ));
+        // Otherwise a caller could stay below both limits by marking new requests as retries.
+        if activity.repeats * REQUESTS_PER_USUAL_REPEAT > activity.decryptions + activity.denials {
+            findings.extend(comparison.jump(
+                UnusualKind::RepeatJump,
+                "repeats of decryptions or denials",
+                DENIALS_MARGIN,
+                |it| it.repeats,
+            ));
+        }
     }
     findings.sort_unstable();
     let days_not_judged = first_judged.min(today + 1).saturating_sub(first);
@@ -135,7 +153,7 @@ pub fn unusual_use(usage: &Usage, since_ms: u64, now_ms: u64) -> UnusualUse {
     UnusualUse {
         findings,
         days_not_judged,
-        notes: Vec::from_iter((days_not_judged > 0).then_some(note)),
+        notes: (days_not_judged > 0).then_some(note).into_iter().chain(usage.notes(&[])).collect(),
     }
 }
 

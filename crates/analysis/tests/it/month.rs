@@ -110,6 +110,7 @@ impl Month {
             UnusualKind::DenialJump => {
                 (denied(decryption(day, &person, &key, OFFICE)), 40 + self.dice.below(60))
             }
+            UnusualKind::RepeatJump => unreachable!("a scripted month has no request ids"),
         };
         self.send(&entry, count);
         (date(entry.time_ms), kind, entry.principal)

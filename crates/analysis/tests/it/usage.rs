@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::common::*;
 
 #[test]
-fn neither_the_order_nor_a_split_changes_a_summary() {
+fn the_order_of_requests_changes_no_summary() {
     let dice = &mut Dice::new(1);
     let entries = [(); 300].map(|()| {
         let mut entry = decryption(
@@ -28,11 +28,8 @@ fn neither_the_order_nor_a_split_changes_a_summary() {
         if dice.chance(20) { denied(entry) } else { entry }
     });
     let whole = fold(&entries);
-    for at in [0, 1, 150, 300] {
-        let mut merged = fold(entries[at..].iter().rev());
-        merged.merge(fold(&entries[..at]));
-        assert_eq!(merged, whole);
-    }
+    let all = UsageFilter::default();
+    assert_eq!(fold(entries.iter().rev()).rows(&all), whole.rows(&all));
     let noon_ms = START_MS + DAY_MS * 3 / 2;
     let rows = whole.rows(&UsageFilter {
         key: Some(key_arn("k")),
@@ -96,6 +93,75 @@ fn each_rule_begins_at_its_limit_and_says_what_it_compared() {
     {
         assert!(metrics.contains(sample), "{metrics}");
     }
+}
+
+/// The first attempt of a decryption, and its retry at another node through another balancer.
+fn attempts(day: u64, id: &str) -> [Entry; 2] {
+    let first = Entry { request_id: id.into(), ..decryption(day, "app", "k", "10.0.0.1") };
+    let retry = Entry {
+        time_ms: first.time_ms + 650,
+        retry_of: id.into(),
+        node: "n2".into(),
+        source_address: "10.0.0.1:4712".into(),
+        parameters: vec![Pair { name: "ProxyAddress".into(), value: "10.1.0.2:80".into() }],
+        ..first.clone()
+    };
+    [first, retry]
+}
+
+/// The numbers of requests and of repeats.
+fn count<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> [u64; 2] {
+    let rows = fold(entries).rows(&UsageFilter::default());
+    [rows.iter().map(|row| row.count).sum(), rows.iter().map(|row| row.repeats).sum()]
+}
+
+#[test]
+fn a_request_counts_once_whichever_attempt_arrives() {
+    let [first, retry] = &attempts(0, "a");
+    assert_eq!(count([first, retry]), [1, 1]);
+    assert_eq!(count([retry, first]), [1, 1]);
+    assert_eq!(count([retry, retry, first]), [1, 2]);
+    assert_eq!(count([retry]), [1, 0]);
+    let usage = fold([first, retry]);
+    assert!(usage.notes(&usage.rows(&UsageFilter::default()))[0].contains("another use"));
+    assert_eq!(usage.last_use(&key_arn("k")), Some(retry.time_ms));
+}
+
+#[test]
+fn a_reused_request_id_hides_no_other_request() {
+    let [first, retry] = &attempts(0, "a");
+    let pair = || vec![Pair { name: "tenant".into(), value: "other".into() }];
+    for other in [
+        first.clone(),
+        Entry { principal: "bob".into(), ..retry.clone() },
+        Entry { certificate_serial: "0b".into(), ..retry.clone() },
+        Entry { access_key_id: "AKIA".into(), ..retry.clone() },
+        Entry { action: "Encrypt".into(), ..retry.clone() },
+        Entry { resources: vec![key_arn("other")], ..retry.clone() },
+        Entry { parameters: pair(), ..retry.clone() },
+        Entry { encryption_context: pair(), ..retry.clone() },
+        Entry { time_ms: first.time_ms + 120_001, ..retry.clone() },
+        denied(retry.clone()),
+    ] {
+        assert_eq!(count([first, &other]), [2, 0], "{other:?}");
+    }
+    assert_eq!(count(vec![retry; 1_000]), [200, 800]);
+}
+
+#[test]
+fn repeats_are_no_jump_of_decryptions_but_many_are_a_finding_of_their_own() {
+    let judge = |requests: usize, repeated: usize| {
+        let week = (0..7).flat_map(|day| vec![decryption(day, "app", "k", "10.0.0.1"); 100]);
+        let today = (0..requests).flat_map(|id| {
+            attempts(7, &id.to_string()).into_iter().take(if id < repeated { 2 } else { 1 })
+        });
+        let usage = fold(&week.chain(today).collect::<Vec<_>>());
+        let findings = unusual_use(&usage, START_MS, START_MS + 7 * DAY_MS).findings;
+        findings.iter().map(|it| it.kind.name()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!([judge(300, 30), judge(20, 20)], ["", ""]);
+    assert_eq!([judge(300, 31), judge(21, 21)], ["repeat-jump", "repeat-jump"]);
+    assert_eq!(judge(301, 0), "decryption-jump");
 }
 
 #[test]

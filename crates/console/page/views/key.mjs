@@ -254,6 +254,7 @@ function useSummary(use, sinceMs) {
   const totals = [...groups.values()].map((rows) => ({
     ...rows[0],
     count: rows.reduce((sum, row) => sum + row.count, 0),
+    repeats: rows.reduce((sum, row) => sum + row.repeats, 0),
   }));
   return [
     barChart("Requests by day (UTC)", bars),
@@ -264,11 +265,19 @@ function useSummary(use, sinceMs) {
         Action: (row) => row.action,
         Outcome: (row) => badge(row.outcome),
         Requests: (row) => number(row.count),
+        Repeats: (row) => number(row.repeats),
       },
       "No use in the summed period.",
     ),
     notes(...use.notes, "Only the CSV file has the successful reads of metadata."),
-    csvButton(use.cut_at_ms ? "use-incomplete" : "use", use.rows, ["day", "principal", "action", "outcome", "count"]),
+    csvButton(use.cut_at_ms ? "use-incomplete" : "use", use.rows, [
+      "day",
+      "principal",
+      "action",
+      "outcome",
+      "count",
+      "repeats",
+    ]),
   ];
 }
 

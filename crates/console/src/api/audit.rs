@@ -144,8 +144,8 @@ pub(super) async fn key_use(
     }
     // An open search would go on reading, and delay the next search.
     drop(search);
-    let notes = coverage(call.client(), since_ms).await?;
     let rows = usage.rows(&UsageFilter { key: Some(arn), ..UsageFilter::default() });
+    let notes = [usage.notes(&rows), coverage(call.client(), since_ms).await?].concat();
     Ok(json!({ "rows": rows, "entries": entries, "cut_at_ms": cut_at_ms, "notes": notes }))
 }
 

@@ -91,7 +91,7 @@ pub(crate) async fn usage(app: &App, args: UsageArgs) -> Result<(), CliError> {
     let mut rows = usage.rows(&UsageFilter::default());
     // Drops the other key of a ReEncrypt. The request of an unknown principal names only an alias.
     rows.retain(|row| id.is_empty() || row.key.is_empty() || key_id(&row.key) == id);
-    let mut notes = coverage.notes(since_ms);
+    let mut notes = [usage.notes(&rows), coverage.notes(since_ms)].concat();
     if rows.is_empty() && args.principal.is_some() {
         notes.push("No entry matches; check the name with `conclave principal list`.".to_owned());
     }

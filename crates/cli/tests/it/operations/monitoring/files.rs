@@ -105,6 +105,7 @@ fn each_kind_of_unusual_use_and_a_stale_run_raise_exactly_their_alert() {
         (finding("new-network", "1x240"), Some("NewSourceNetwork")),
         (finding("decryption-jump", "1x240"), Some("DecryptionJump")),
         (finding("denial-jump", "1x240"), Some("DenialJump")),
+        (finding("repeat-jump", "1x240"), Some("RepeatJump")),
         (vec![(fresh.0.clone(), "0x240")], Some("UnusualUseStale")),
         (Vec::new(), Some("UnusualUseStale")),
     ];
