@@ -11,6 +11,7 @@ pub mod enrolments;
 pub mod evidence;
 pub mod health;
 pub mod inventory;
+pub mod key_scope;
 pub mod table;
 pub mod text;
 pub mod unused;

@@ -21,11 +21,13 @@
 //! - [`verify`]: checks an export without trusting its source.
 //! - [`receipt`]: the proof that one entry is in the log.
 //! - [`event`]: the format for a SIEM.
+//! - [`aliases`]: the keys that each alias has named.
 //! - [`residency`]: where keys could have been, according to the entries.
 //! - [`subject`]: the callers with a token or with temporary credentials.
 //! - [`index`]: the conditions of a search, and the index that finds the matching entries.
 
 pub mod action;
+pub mod aliases;
 pub mod annotation;
 pub mod chain;
 pub mod checkpoint;

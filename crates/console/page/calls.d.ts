@@ -24,7 +24,7 @@ export interface Results {
   "approvals/list": Approval[];
   "approvals/approve": null;
   "approvals/reject": null;
-  "audit/list": Page<Entry> & { archived: number };
+  "audit/list": Page<Entry> & { archived: number; notes: string[] };
   "audit/entry": Entry;
   "audit/receipt": { receipt: string; origin: string; size: number };
   "drills/list": Drill[];

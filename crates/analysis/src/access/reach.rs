@@ -24,7 +24,7 @@ const SEARCHES_MAX: usize = 32;
 pub(super) struct Reach {
     settings: bool,
     /// ARNs.
-    keys: BTreeSet<String>,
+    pub(super) keys: BTreeSet<String>,
     /// The changed principals, and the holders of `roles`.
     principals: BTreeSet<String>,
     roles: BTreeSet<String>,

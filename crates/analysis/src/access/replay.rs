@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_audit::action::AuditAction;
+use conclave_audit::aliases::AliasHistory;
 use conclave_kms::access::MEMBER_REGION;
 use conclave_policy::{ConditionKey, Context};
 use conclave_proto::audit::{AccessCheck, Entry, Outcome};
@@ -17,7 +19,7 @@ use super::{
     model::{Check, Key, Model},
     reach::{Reach, Selection},
 };
-use crate::text::{escaped, indented, utc};
+use crate::text::{escaped, indented, key_id, utc};
 use crate::usage::RepeatDetector;
 
 /// The decisions that a change would turn around.
@@ -95,6 +97,40 @@ impl Replay {
     /// Searches that together find every entry that [`Self::includes`].
     pub fn searches(&self, since_ms: u64) -> Vec<ListAuditRequest> {
         self.selections.iter().map(|selection| selection.request(since_ms)).collect()
+    }
+
+    /// The searches for [`Self::warn_of_moved_aliases`].
+    pub fn alias_searches(&self, since_ms: u64) -> Vec<ListAuditRequest> {
+        let request = |action: AuditAction| ListAuditRequest {
+            action: action.name().to_owned(),
+            outcome: "success".to_owned(),
+            since_ms,
+            ..ListAuditRequest::default()
+        };
+        match self.reach.keys.is_empty() {
+            true => Vec::new(),
+            false => vec![request(AuditAction::UpdateAlias), request(AuditAction::DeleteAlias)],
+        }
+    }
+
+    /// Warns of each changed key whose alias has named another key. A request is replayed with the
+    /// key that it has reached, although the same request would reach the changed key today.
+    pub fn warn_of_moved_aliases<'a>(&mut self, entries: impl IntoIterator<Item = &'a Entry>) {
+        let mut history = AliasHistory::default();
+        for entry in entries {
+            history.add(entry);
+        }
+        for key in self.reach.keys.iter().filter_map(|arn| self.current.keys.get(arn)) {
+            for alias in &key.metadata.aliases {
+                let mut former = history.former_keys_of(alias).into_iter();
+                if let Some(last) = former.rfind(|it| it.key_id != key_id(&key.metadata.arn)) {
+                    self.report.warnings.push(format!(
+                        "{alias} named another key before {}; the requests of that time were not replayed with its present key",
+                        utc(last.until_ms)
+                    ));
+                }
+            }
+        }
     }
 
     /// Several searches can find an entry, and only the first counts.

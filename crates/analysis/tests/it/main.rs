@@ -4,6 +4,7 @@
 
 mod actions;
 mod advice;
+mod aliases;
 mod common;
 mod history;
 mod month;

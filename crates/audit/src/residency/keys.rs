@@ -8,7 +8,8 @@ use conclave_proto::audit::Entry;
 use super::fields::{Moment, items};
 use super::links::Replication;
 use crate::action::AuditAction;
-use crate::parameters::{ALIAS, ALIAS_NAME, TARGET_KEY_ID, parameter};
+use crate::aliases::AliasHistory;
+use crate::parameters::parameter;
 
 /// The key that a caller has named is not in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,8 +63,7 @@ struct Rule {
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     pub(super) by_id: BTreeMap<String, KeyHistory>,
-    /// The key id of each alias.
-    aliases: BTreeMap<String, String>,
+    pub(super) aliases: AliasHistory,
     rules: Vec<Rule>,
     /// The ARN of a key without `:key/ID`.
     arn_prefix: Option<String>,
@@ -86,7 +86,7 @@ impl Keys {
         let (prefix, id) = key_arn(entry)?;
         self.arn_prefix.get_or_insert_with(|| prefix.to_owned());
         self.by_id.entry(id.to_owned()).or_default().created.get_or_insert(at);
-        self.aliases.extend(parameter(entry, ALIAS).map(|it| (it.to_owned(), id.to_owned())));
+        self.aliases.add(entry)?;
         self.change_tags(entry, at)
     }
 
@@ -108,8 +108,7 @@ impl Keys {
     pub(super) fn destroy(&mut self, entry: &Entry, at: Moment) -> Option<()> {
         let id = key_id(entry)?;
         self.by_id.entry(id.to_owned()).or_default().destroyed = Some(at);
-        self.aliases.retain(|_, target| target != id);
-        Some(())
+        self.aliases.add(entry)
     }
 
     pub(super) fn add_link(&mut self, entry: &Entry) -> Option<()> {
@@ -174,17 +173,6 @@ impl Keys {
         self.arn_prefix.as_deref().and_then(|it| it.split(':').nth(3)).unwrap_or_default()
     }
 
-    pub(super) fn set_alias(&mut self, entry: &Entry) -> Option<()> {
-        let (_, id) = parameter(entry, TARGET_KEY_ID)?.split_once(":key/")?;
-        self.aliases.insert(parameter(entry, ALIAS_NAME)?.to_owned(), id.to_owned());
-        Some(())
-    }
-
-    pub(super) fn delete_alias(&mut self, entry: &Entry) -> Option<()> {
-        self.aliases.remove(parameter(entry, ALIAS_NAME)?);
-        Some(())
-    }
-
     /// Takes a `PutResidencyRules`, which lists all rules after the change.
     pub(super) fn put_rules(&mut self, entry: &Entry, at: Moment) -> Option<()> {
         parameter(entry, "Rules")?;
@@ -211,12 +199,8 @@ impl Keys {
         if !resource.starts_with("alias/") {
             return Ok(resource.to_ascii_lowercase());
         }
-        self.aliases.get(resource).cloned().ok_or_else(|| UnknownKey::Alias(resource.to_owned()))
-    }
-
-    pub(super) fn aliases_of(&self, id: &str) -> Vec<String> {
-        let aliases = self.aliases.iter().filter(|(_, target)| *target == id);
-        aliases.map(|(alias, _)| alias.clone()).collect()
+        let key_id = self.aliases.key_of(resource).map(str::to_owned);
+        key_id.ok_or_else(|| UnknownKey::Alias(resource.to_owned()))
     }
 }
 

@@ -234,10 +234,9 @@ impl DomainHistory {
             (Some(A::CreateKey | A::MigrateKey), _) => self.keys.create(entry, at)?,
             (Some(A::TagResource | A::UntagResource), _) => self.keys.change_tags(entry, at)?,
             (Some(A::DestroyKey), _) => self.keys.destroy(entry, at)?,
-            (Some(A::CreateAlias | A::UpdateAlias | A::MigrateAlias), _) => {
-                self.keys.set_alias(entry)?
+            (Some(A::CreateAlias | A::UpdateAlias | A::DeleteAlias | A::MigrateAlias), _) => {
+                self.keys.aliases.add(entry)?;
             }
-            (Some(A::DeleteAlias), _) => self.keys.delete_alias(entry)?,
             (Some(A::PutResidencyRules), _) => self.keys.put_rules(entry, at)?,
             (Some(A::AddLink), _) => self.keys.add_link(entry)?,
             (Some(A::RemoveLink), _) => self.keys.remove_link(entry, at)?,
@@ -284,9 +283,12 @@ impl DomainHistory {
 
     fn describe_key(&self, key_id: &str) -> KeyFacts {
         let key = self.keys.by_id.get(key_id);
+        let aliases = self.keys.aliases.aliases_of(key_id);
+        let former = aliases.iter().flat_map(|alias| self.keys.aliases.former_keys_of(alias));
         KeyFacts {
             key_id: key_id.to_owned(),
-            aliases: self.keys.aliases_of(key_id),
+            former_keys: former.map(|it| it.key_id.to_owned()).collect(),
+            aliases,
             created: key.and_then(|key| key.created),
             destroyed: key.and_then(|key| key.destroyed),
             travelling_rules: key.map(|it| it.replication.rule_names.clone()).unwrap_or_default(),

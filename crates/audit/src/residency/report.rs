@@ -67,6 +67,8 @@ pub struct KeyFacts {
     pub key_id: String,
     /// The aliases at the end of the log.
     pub aliases: Vec<String>,
+    /// The ids of the keys that have had one of these aliases. The report does not cover them.
+    pub former_keys: BTreeSet<String>,
     /// `None` if the creation is among the missing entries.
     pub created: Option<Moment>,
     /// A destruction shortens no list, because logs and backups keep encrypted copies.

@@ -46,7 +46,7 @@ export function auditView(visit) {
  * @param {Record<string, string>} filters
  */
 export async function entryList(visit, options, filters) {
-  const { items, next, archived } = await call("audit/list", filters, options);
+  const { items, next, archived, notes: limits } = await call("audit/list", filters, options);
   const dated = items.map((entry) => ({ ...entry, time: new Date(entry.time_ms).toISOString() }));
   return [
     table(
@@ -66,8 +66,8 @@ export async function entryList(visit, options, filters) {
     ),
     notes(
       archived > 0 && !next && `The entries before ${archived} are archived, and were not searched. Read the exports.`,
-      filters.resource?.startsWith("alias/") &&
-        "An alias stands for its current key. If the alias has moved, search for the earlier key's id too.",
+      filters.resource?.startsWith("alias/") && "An alias stands for every key that it has named.",
+      ...limits,
     ),
     pager(
       visit,

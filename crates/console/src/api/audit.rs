@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use conclave_analysis::audit::entry_json;
+use conclave_analysis::key_scope::KeyScope;
 use conclave_analysis::usage::{Usage, UsageFilter};
 use conclave_audit::{Verifier, export::Line, receipt::Receipt};
 use conclave_inspect::InspectError;
-use conclave_inspect::audit::{ExportStream, ReceiptBuilder, Search, coverage, key_resources};
+use conclave_inspect::audit::{ExportStream, ReceiptBuilder, Search, coverage, read_key_scope};
 use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias};
 use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest};
 use serde::Deserialize;
@@ -74,38 +75,41 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
             .ok_or_else(|| CallError::invalid("The marker is malformed; search again."))?;
         request.limit = 0;
     }
-    // As on the command line, a bare name is an alias. Otherwise it may be the name of a node.
-    if !request.resource.is_empty()
-        && !is_key_id(&request.resource)
-        && !request.resource.contains([':', '/'])
-    {
-        let alias = alias_name(&request.resource);
-        match key_resources(call.client(), alias).await {
-            Ok(names) => (request.resource, request.more_resources) = names,
-            Err(error)
-                if matches!(error.name(), NOT_FOUND | ACCESS_DENIED | "ValidationException") => {}
-            Err(error) => return Err(error.into()),
-        }
-    } else if is_alias(&request.resource)
-        || is_key_id(&request.resource)
-        || request.resource.contains(":key/")
-    {
-        (request.resource, request.more_resources) =
-            key_resources(call.client(), request.resource.clone()).await?;
+    let scope = find_key_scope(&call, &request.resource).await?;
+    if let Some(scope) = &scope {
+        scope.limit(&mut request);
     }
+    let notes = Vec::from_iter(scope.and_then(|scope| scope.note));
     let mut search = Search::start(call.client(), request).await?;
     let mut items = Vec::new();
     while let Some(item) = search.next_reporting(|progress| call.report(progress, None)).await? {
         if items.len() == PAGE_ENTRIES {
             let next = format!("{}-{}", item.index, item.time_ms);
-            return Ok(json!({ "items": items, "next": next, "archived": 0 }));
+            return Ok(json!({ "items": items, "next": next, "archived": 0, "notes": notes }));
         }
         if item.index <= index_max {
             items.push(entry_json(&item));
         }
     }
     let archived = call.client().head(AuditHeadRequest::default()).await?.value.first;
-    Ok(json!({ "items": items, "next": Value::Null, "archived": archived }))
+    Ok(json!({ "items": items, "next": Value::Null, "archived": archived, "notes": notes }))
+}
+
+/// `None` if `resource` is no key.
+async fn find_key_scope(call: &Call, resource: &str) -> Result<Option<KeyScope>, InspectError> {
+    if is_alias(resource) || is_key_id(resource) || resource.contains(":key/") {
+        return read_key_scope(call.client(), resource).await.map(Some);
+    }
+    if resource.is_empty() || resource.contains([':', '/']) {
+        return Ok(None);
+    }
+    // As on the command line, a bare name is an alias. Otherwise it may be the name of a node.
+    match read_key_scope(call.client(), &alias_name(resource)).await {
+        Err(error) if matches!(error.name(), NOT_FOUND | ACCESS_DENIED | "ValidationException") => {
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
 }
 
 pub(super) async fn entry(call: Call, EntryRequest { index }: EntryRequest) -> CallResult {
@@ -118,15 +122,13 @@ pub(super) async fn key_use(
     call: Call,
     UseRequest { arn, since_ms, all }: UseRequest,
 ) -> CallResult {
-    let (resource, more_resources) = key_resources(call.client(), arn.clone()).await?;
-    let request = ListAuditRequest {
-        resource,
-        more_resources,
+    let mut request = ListAuditRequest {
         since_ms,
         newest_first: true,
         limit: if all { 0 } else { QUICK_SUM_ENTRIES + 1 },
         ..Default::default()
     };
+    read_key_scope(call.client(), &arn).await?.limit(&mut request);
 
     let mut search = Search::start(call.client(), request).await?;
     let deadline = Instant::now() + QUICK_SUM_TIME;

@@ -1,11 +1,13 @@
 //! Feeds past requests and their keys to a [`Replay`].
 
+use std::collections::BTreeMap;
+
 use conclave_analysis::access::{Model, Replay, ReplayReport};
 use conclave_client::Client;
 use conclave_proto::audit::Entry;
 
 use super::load::load_key;
-use crate::audit::{Search, SearchProgress, warn_of_migration};
+use crate::audit::{Search, SearchProgress, collect, warn_of_migration};
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, except};
 use crate::error::InspectError;
 
@@ -30,6 +32,11 @@ pub async fn replay(
             }
         }
     }
+    let mut aliases = BTreeMap::new();
+    for request in replay.alias_searches(since_ms) {
+        aliases.extend(collect(client, request).await?);
+    }
+    replay.warn_of_moved_aliases(aliases.values());
     let mut report = replay.finish();
     if !searches.is_empty() {
         report.warnings.extend(warn_of_migration(client, since_ms).await?);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use conclave_analysis::access::{KEY_POLICY_NAME, PolicyHistory};
+use conclave_analysis::key_scope::KeyScope;
 use conclave_analysis::usage::{Coverage, Usage};
 use conclave_audit::action::AuditAction;
 use conclave_client::Client;
-use conclave_proto::audit::Entry;
 use conclave_proto::v1::{GetKeyPolicyRequest, ListAuditRequest};
 
-use super::search::{Search, SearchProgress};
+use super::search::{Search, SearchProgress, collect};
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, except, retry_throttled};
 use crate::error::InspectError;
 
@@ -52,14 +52,24 @@ pub async fn read_usage(
     Ok((usage, coverage))
 }
 
-/// The policies of the key with this ARN or id. The key may be destroyed.
-pub async fn policy_history(client: &Client, key: &str) -> Result<PolicyHistory, InspectError> {
-    let request = GetKeyPolicyRequest { key_id: key.to_owned(), ..Default::default() };
-    let present = except(ACCESS_DENIED, except(NOT_FOUND, client.get_key_policy(request).await))?;
-    let mut history = read_history(client, key, PolicyHistory::KEY_ACTIONS).await?;
+/// The policies of the keys of `scope`, which may be destroyed.
+pub async fn policy_history(
+    client: &Client,
+    scope: &KeyScope,
+) -> Result<PolicyHistory, InspectError> {
+    let mut present = Vec::new();
     // The history names a key by its ARN.
-    if let Some(reply) = present.flatten().filter(|_| key.starts_with("arn:")) {
-        history.add_present(key, KEY_POLICY_NAME, &reply.value.policy);
+    for key in scope.keys.iter().filter(|key| key.starts_with("arn:")) {
+        let request = GetKeyPolicyRequest { key_id: key.clone(), ..Default::default() };
+        let reply = retry_throttled(client, || client.get_key_policy(request.clone())).await;
+        let reply = except(ACCESS_DENIED, except(NOT_FOUND, reply))?.flatten();
+        present.extend(reply.map(|reply| (key, reply.value.policy)));
+    }
+    let mut request = ListAuditRequest::default();
+    scope.limit(&mut request);
+    let mut history = read_history(client, request, PolicyHistory::KEY_ACTIONS).await?;
+    for (key, policy) in present {
+        history.add_present(key, KEY_POLICY_NAME, &policy);
     }
     Ok(history)
 }
@@ -71,7 +81,8 @@ pub async fn role_history(
     present: &BTreeMap<String, String>,
 ) -> Result<PolicyHistory, InspectError> {
     let resource = format!("role/{role}");
-    let mut history = read_history(client, &resource, PolicyHistory::ROLE_ACTIONS).await?;
+    let request = ListAuditRequest { resource: resource.clone(), ..Default::default() };
+    let mut history = read_history(client, request, PolicyHistory::ROLE_ACTIONS).await?;
     for (name, text) in present {
         history.add_present(&resource, name, text);
     }
@@ -81,32 +92,19 @@ pub async fn role_history(
 /// A search for each action skips the uses of a busy key.
 async fn read_history(
     client: &Client,
-    resource: &str,
+    resources: ListAuditRequest,
     actions: &[AuditAction],
 ) -> Result<PolicyHistory, InspectError> {
     let mut entries = BTreeMap::new();
     for action in actions {
         let request = ListAuditRequest {
-            resource: resource.to_owned(),
             action: action.name().to_owned(),
             outcome: "success".to_owned(),
-            ..Default::default()
+            ..resources.clone()
         };
         entries.extend(collect(client, request).await?);
     }
     let mut history = PolicyHistory::default();
     entries.values().for_each(|entry| history.add(entry));
     Ok(history)
-}
-
-async fn collect(
-    client: &Client,
-    request: ListAuditRequest,
-) -> Result<BTreeMap<u64, Entry>, InspectError> {
-    let mut search = retry_throttled(client, || Search::start(client, request.clone())).await?;
-    let mut entries = BTreeMap::new();
-    while let Some(item) = search.next().await? {
-        entries.extend(item.entry.map(|entry| (item.index, entry)));
-    }
-    Ok(entries)
 }

@@ -2,10 +2,13 @@
 
 mod folds;
 mod receipt;
+mod scope;
 mod search;
 mod stream;
 
 pub use folds::{coverage, policy_history, read_coverage, read_usage, role_history};
 pub use receipt::ReceiptBuilder;
-pub use search::{Search, SearchProgress, key_resources, warn_of_migration};
+pub use scope::read_key_scope;
+pub(crate) use search::collect;
+pub use search::{Search, SearchProgress, warn_of_migration};
 pub use stream::ExportStream;

@@ -1,14 +1,15 @@
 //! A search of the audit log, as a stream of entries.
 
+use std::collections::BTreeMap;
+
 use conclave_analysis::text::utc;
 use conclave_audit::action::AuditAction;
 use conclave_audit::index::{MORE_RESOURCES_MAX, ResourceName};
 use conclave_client::{Client, ItemStream};
-use conclave_proto::v1::{
-    GetKeyTombstoneRequest, ListAliasesRequest, ListAuditRequest, ListAuditResponse,
-};
+use conclave_proto::audit::Entry;
+use conclave_proto::v1::{ListAuditRequest, ListAuditResponse};
 
-use crate::calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, is_alias, retry_throttled};
+use crate::calls::retry_throttled;
 use crate::error::InspectError;
 
 /// The matching entries, each once and in the order of the request.
@@ -107,52 +108,15 @@ pub async fn warn_of_migration(
     }))
 }
 
-/// Returns the ARN of a key, and the ARNs of its current aliases. The request of an unknown principal
-/// is logged only under the alias that the caller used.
-pub async fn key_resources(
+/// All entries that `request` finds, by index.
+pub(crate) async fn collect(
     client: &Client,
-    key: String,
-) -> Result<(String, Vec<String>), InspectError> {
-    let metadata = match describe_key(client, &key).await {
-        // The history of a key outlives the key.
-        Err(error) if error.name() == "NotFoundException" && !is_alias(&key) => {
-            let request = GetKeyTombstoneRequest { key_id: key };
-            let tombstone = except(NOT_FOUND, client.get_key_tombstone(request).await)?;
-            return Ok((tombstone.ok_or(error)?.value.key_id, Vec::new()));
-        }
-        // A key policy must not hide the key's history from auditors.
-        Err(error) if error.name() == "AccessDeniedException" && !is_alias(&key) => {
-            return Ok((key, Vec::new()));
-        }
-        Err(error) if error.name() == "AccessDeniedException" => {
-            return except(ACCESS_DENIED, find_listed_alias(client, &key).await)?
-                .flatten()
-                .ok_or(error);
-        }
-        result => result?,
-    };
-    let (prefix, _) =
-        metadata.arn.rsplit_once(':').ok_or(InspectError::Protocol("malformed ARN"))?;
-    let aliases = metadata.aliases.iter().map(|alias| format!("{prefix}:{alias}")).collect();
-    Ok((metadata.arn, aliases))
-}
-
-/// The ARN of an alias's key, and the ARN of the alias. Needs no right to the key.
-async fn find_listed_alias(
-    client: &Client,
-    alias: &str,
-) -> Result<Option<(String, Vec<String>)>, InspectError> {
-    let mut next = Some(String::new());
-    while let Some(marker) = next {
-        let request = ListAliasesRequest { limit: Some(100), marker, ..Default::default() };
-        let page = retry_throttled(client, || client.list_aliases(request.clone())).await?.value;
-        let mut listed = page.aliases.into_iter();
-        if let Some(found) = listed.find(|it| it.alias_name == alias || it.alias_arn == alias) {
-            let prefix = found.alias_arn.strip_suffix(&found.alias_name).unwrap_or_default();
-            let arn = format!("{prefix}key/{}", found.target_key_id);
-            return Ok(Some((arn, vec![found.alias_arn])));
-        }
-        next = page.next_marker;
+    request: ListAuditRequest,
+) -> Result<BTreeMap<u64, Entry>, InspectError> {
+    let mut search = retry_throttled(client, || Search::start(client, request.clone())).await?;
+    let mut entries = BTreeMap::new();
+    while let Some(item) = search.next().await? {
+        entries.extend(item.entry.map(|entry| (item.index, entry)));
     }
-    Ok(None)
+    Ok(entries)
 }

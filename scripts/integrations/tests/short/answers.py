@@ -61,6 +61,17 @@ def check_answers(auditor, app):
     assert [row["policy"] for row in read_csv("policy history --role app", auditor)] == [Path("app.json").read_text()]
     ok("the answers match the requests, and a formula stays text")
 
+    keys = [conclave(command)["key_id"] for command in ("key create --alias moving", "key create")]
+    for change in (f"alias update moving --key {keys[1]}", "alias delete moving"):
+        run("conclave encrypt moving --out moving.enc", stdin="text")
+        run(f"conclave {change}")
+    found = conclave("audit list --key moving --action Encrypt", auditor)
+    assert len(found["entries"]) == 2 and all(key in found["warnings"][0] for key in keys), found
+    rows = read_csv("audit usage moving", auditor)
+    assert {row["key"] for row in rows if row["action"] == "Encrypt"} == set(keys), rows
+    assert len(conclave("policy history moving", auditor)["versions"]) == 2
+    ok("an alias finds the past of both its keys, even after its deletion")
+
 
 def check_refusals(auditor, app):
     for command in ("key who-can odd", "key inventory", "audit usage", "audit unusual", "report --out no.html"):

@@ -202,6 +202,8 @@ fn a_key_has_the_names_of_the_end_of_the_log() {
     for name in ["NEW", "alias/old", &format!("{ARN}:key/new"), &format!("{ARN}:alias/old")] {
         assert_eq!(id(name).unwrap(), "new");
     }
+    let moved = history.report_key("alias/old").unwrap().key.unwrap();
+    assert_eq!(Vec::from_iter(moved.former_keys), ["old"]);
     assert!(matches!(id("alias/gone"), Err(UnknownKey::Alias(_))));
     assert!(matches!(id("denied"), Err(UnknownKey::Id(_))));
     assert!(matches!(id("arn:aws:kms:us:123456789012:key/new"), Err(UnknownKey::OtherDomain(_))));

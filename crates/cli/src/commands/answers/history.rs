@@ -5,7 +5,7 @@ use conclave_analysis::access::{PolicyHistory, PolicyVersion};
 use conclave_analysis::text::canonical;
 use conclave_client::Client;
 use conclave_inspect::access::all_roles;
-use conclave_inspect::audit::{key_resources, policy_history, read_coverage, role_history};
+use conclave_inspect::audit::{policy_history, read_coverage, read_key_scope, role_history};
 use serde_json::json;
 
 use super::print::CsvArg;
@@ -36,7 +36,7 @@ pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
     args.format.check(app)?;
     let at_ms = args.at.map(|at| at.checked_ms("--at")).transpose()?;
     let client = app.client_without_request_id()?;
-    let history = app.wait("reading the log", read(&client, args)).await?;
+    let (history, alias_note) = app.wait("reading the log", read(&client, args)).await?;
     let coverage = app.wait("reading the log", read_coverage(&client)).await?;
     let mut notes = coverage.notes(at_ms.unwrap_or(0));
     let versions = match at_ms {
@@ -51,6 +51,7 @@ pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
         None => history.versions(|_| true),
     };
     let json = json!({ "at_ms": at_ms, "versions": versions, "complete": notes.is_empty() });
+    notes.splice(..0, alias_note);
     if versions.is_empty() {
         notes.push("The log shows no policy. Check the name, and that the key or the role existed at that time.".to_owned());
     }
@@ -64,11 +65,15 @@ pub(crate) async fn run(app: &App, args: &HistoryArgs) -> Result<(), CliError> {
     })
 }
 
-async fn read(client: &Client, args: &HistoryArgs) -> Result<PolicyHistory, CliError> {
+/// The history, and a note if an alias has named several keys.
+async fn read(
+    client: &Client,
+    args: &HistoryArgs,
+) -> Result<(PolicyHistory, Option<String>), CliError> {
     let Some(name) = &args.role else {
         let missing = || CliError::Usage("give a key, or a role with --role".to_owned());
-        let (key, _) = key_resources(client, args.key.clone().name().ok_or_else(missing)?).await?;
-        return Ok(policy_history(client, &key).await?);
+        let scope = read_key_scope(client, &args.key.clone().name().ok_or_else(missing)?).await?;
+        return Ok((policy_history(client, &scope).await?, scope.note));
     };
     let role =
         all_roles(client).await?.into_iter().find(|role| role.name == *name).unwrap_or_default();
@@ -84,7 +89,7 @@ async fn read(client: &Client, args: &HistoryArgs) -> Result<PolicyHistory, CliE
             "no role is named {name}, and the kept log shows none; see `conclave role list`"
         )));
     }
-    Ok(history)
+    Ok((history, None))
 }
 
 fn to_text(version: &PolicyVersion, shows_policy: bool) -> String {

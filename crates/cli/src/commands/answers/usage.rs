@@ -3,13 +3,14 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, builder::NonEmptyStringValueParser};
-use conclave_analysis::text::{DAY_MS, date, key_id};
+use conclave_analysis::key_scope::KeyScope;
+use conclave_analysis::text::{DAY_MS, date};
 use conclave_analysis::unused::{TooYoung, UnusedItem, find_unused};
 use conclave_analysis::usage::{
     Coverage, Usage, UsageFilter, UsageRow, baseline_start_ms, unusual_use, unusual_use_metrics,
 };
 use conclave_client::Client;
-use conclave_inspect::audit::{key_resources, read_usage};
+use conclave_inspect::audit::{read_key_scope, read_usage};
 use conclave_proto::v1::ListAuditRequest;
 use serde_json::json;
 
@@ -82,16 +83,17 @@ pub(crate) async fn usage(app: &App, args: UsageArgs) -> Result<(), CliError> {
         until_ms: until_ms.unwrap_or(0),
         ..Default::default()
     };
+    let mut scope = KeyScope::default();
     if let Some(key) = args.key.name() {
-        (request.resource, request.more_resources) =
-            app.wait("looking up the key", key_resources(&client, key)).await?;
+        scope = app.wait("looking up the key", read_key_scope(&client, &key)).await?;
+        scope.limit(&mut request);
     }
-    let id = key_id(&request.resource).to_owned();
     let (usage, coverage) = read(&client, request).await?;
     let mut rows = usage.rows(&UsageFilter::default());
     // Drops the other key of a ReEncrypt. The request of an unknown principal names only an alias.
-    rows.retain(|row| id.is_empty() || row.key.is_empty() || key_id(&row.key) == id);
-    let mut notes = [usage.notes(&rows), coverage.notes(since_ms)].concat();
+    rows.retain(|row| scope.keys.is_empty() || row.key.is_empty() || scope.includes(&row.key));
+    let mut notes =
+        [Vec::from_iter(scope.note), usage.notes(&rows), coverage.notes(since_ms)].concat();
     if rows.is_empty() && args.principal.is_some() {
         notes.push("No entry matches; check the name with `conclave principal list`.".to_owned());
     }

@@ -155,6 +155,10 @@ fn facts(verdict: Verdict, parts: &[Part<'_>]) -> Vec<(&'static str, String)> {
     let mut facts = vec![("verdict", verdict.to_owned()), ("regions", regions)];
     if let Some(key) = &parts[0].report.key {
         facts.push(("aliases", or_dash(&key.aliases.join(", "))));
+        if !key.former_keys.is_empty() {
+            let keys = join(&key.former_keys);
+            facts.push(("left out", format!("{keys}, which had one of these aliases before")));
+        }
         facts.push(("created", key.created.map_or("not in these entries".to_owned(), time)));
         facts.extend(key.destroyed.map(|at| {
             ("destroyed", format!("{}; later nodes count, because old copies remain", time(at)))

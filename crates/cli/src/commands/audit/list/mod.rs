@@ -7,7 +7,7 @@ mod selection;
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
-use conclave_inspect::audit::{key_resources, warn_of_migration};
+use conclave_inspect::audit::{read_key_scope, warn_of_migration};
 use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest};
 
 pub(super) use self::entry::outcome;
@@ -19,7 +19,7 @@ use super::filters::{AuditTime, Period, TextFilters};
 use crate::{
     app::App,
     error::CliError,
-    key_arg::{OptionalKeyArg, is_alias},
+    key_arg::OptionalKeyArg,
     output::{Format, stdout_for_json, stdout_for_text},
     time::now_ms,
 };
@@ -80,10 +80,11 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     };
     // `--request-id` is a search filter here, so the calls get random ids.
     let client = app.client_without_request_id()?;
-    let key = args.key.name();
-    if let Some(key) = key.clone() {
-        (request.resource, request.more_resources) =
-            app.wait("looking up the key", key_resources(&client, key)).await?;
+    let mut alias_note = None;
+    if let Some(key) = args.key.name() {
+        let scope = app.wait("looking up the key", read_key_scope(&client, &key)).await?;
+        scope.limit(&mut request);
+        alias_note = scope.note;
     }
     let mut printer = Printer::new(app.output());
     let finding = Selection::find(&client, &request, |item| printer.measure(item));
@@ -91,10 +92,8 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     let truncated = selection.is_truncated;
     let mut warnings = args.texts.warnings(selection.count == 0);
     warnings.extend(period.warnings(selection.count == 0));
+    warnings.extend(alias_note);
     if selection.count == 0 {
-        warnings.extend(key.filter(|key| is_alias(key)).map(|alias| {
-            format!("{alias} stands for its current key; if the alias has moved, give the earlier key's id")
-        }));
         warnings.extend(app.wait("asking", warn_of_migration(&client, request.since_ms)).await?);
     }
     if !truncated {

@@ -50,17 +50,17 @@ fn searches_read_few_entries_and_a_damaged_index_changes_no_answer() {
     assert_eq!(indexes(&expected).len(), 10);
     let time = conclave_audit::Utc(expected["entries"][0]["time_ms"].as_u64().unwrap());
     let assert_indexed = |cluster: &Cluster| {
-        for (line, is_found) in [
-            (by_key, true),
-            ("audit list --request-id first-key", true),
-            ("policy explain first-key", true),
-            (&format!("audit list --until {time}"), true),
-            ("audit list --principal nobody", false),
+        for (line, is_found, searches) in [
+            (by_key, true, 3),
+            ("audit list --request-id first-key", true, 1),
+            ("policy explain first-key", true, 1),
+            (&format!("audit list --until {time}"), true, 1),
+            ("audit list --principal nobody", false, 1),
         ] {
             let (found, scanned) = measure(cluster, line);
             assert_eq!(!found["entries"][0].is_null(), is_found, "{line}");
-            // The first block, and the newest entries.
-            assert!(scanned <= 3 * 256, "{line} has read {scanned} entries");
+            // The first block, and the newest entries, for each search of the command.
+            assert!(scanned <= (1 + 2 * searches) * 256, "{line} has read {scanned} entries");
         }
     };
     assert_indexed(&cluster);
