@@ -62,7 +62,11 @@ impl Coverage {
 
     /// A sentence for each gap from `since_ms` on.
     pub fn notes(&self, since_ms: u64) -> Vec<String> {
-        let gaps = self.gaps.iter().filter(|(end_ms, _)| *end_ms >= since_ms);
-        gaps.map(|(_, gap)| format!("INCOMPLETE: {gap}.")).collect()
+        self.gaps(since_ms).map(|gap| format!("INCOMPLETE: {gap}.")).collect()
+    }
+
+    /// A clause for each gap from `since_ms` on.
+    pub fn gaps(&self, since_ms: u64) -> impl Iterator<Item = &str> {
+        self.gaps.iter().filter(move |(end_ms, _)| *end_ms >= since_ms).map(|(_, gap)| gap.as_str())
     }
 }

@@ -7,7 +7,9 @@ use conclave_analysis::key_scope::KeyScope;
 use conclave_analysis::usage::{Usage, UsageFilter};
 use conclave_audit::{Verifier, export::Line, receipt::Receipt};
 use conclave_inspect::InspectError;
-use conclave_inspect::audit::{ExportStream, ReceiptBuilder, Search, coverage, read_key_scope};
+use conclave_inspect::audit::{
+    ExportStream, ReceiptBuilder, Search, coverage, read_key_scope, warn_of_lost_entries,
+};
 use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias};
 use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest};
 use serde::Deserialize;
@@ -79,8 +81,8 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
     if let Some(scope) = &scope {
         scope.limit(&mut request);
     }
-    let notes = Vec::from_iter(scope.and_then(|scope| scope.note));
-    let mut search = Search::start(call.client(), request).await?;
+    let mut notes = Vec::from_iter(scope.and_then(|scope| scope.note));
+    let mut search = Search::start(call.client(), request.clone()).await?;
     let mut items = Vec::new();
     while let Some(item) = search.next_reporting(|progress| call.report(progress, None)).await? {
         if items.len() == PAGE_ENTRIES {
@@ -91,6 +93,8 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
             items.push(entry_json(&item));
         }
     }
+    let lost = warn_of_lost_entries(call.client(), &request, items.is_empty()).await?;
+    notes.extend(lost.iter().map(|warning| format!("Incomplete: {warning}.")));
     let archived = call.client().head(AuditHeadRequest::default()).await?.value.first;
     Ok(json!({ "items": items, "next": Value::Null, "archived": archived, "notes": notes }))
 }

@@ -7,7 +7,7 @@ use conclave_client::Client;
 use conclave_proto::audit::Entry;
 
 use super::load::load_key;
-use crate::audit::{Search, SearchProgress, collect, warn_of_migration};
+use crate::audit::{Search, SearchProgress, collect, read_coverage};
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, except};
 use crate::error::InspectError;
 
@@ -39,7 +39,7 @@ pub async fn replay(
     replay.warn_of_moved_aliases(aliases.values());
     let mut report = replay.finish();
     if !searches.is_empty() {
-        report.warnings.extend(warn_of_migration(client, since_ms).await?);
+        report.warnings.extend(read_coverage(client).await?.gaps(since_ms).map(str::to_owned));
     }
     Ok(report)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_analysis::access::{KEY_POLICY_NAME, PolicyHistory};
 use conclave_analysis::key_scope::KeyScope;
+use conclave_analysis::text::utc;
 use conclave_analysis::usage::{Coverage, Usage};
 use conclave_audit::action::AuditAction;
 use conclave_client::Client;
@@ -23,12 +24,46 @@ pub async fn read_coverage(client: &Client) -> Result<Coverage, InspectError> {
     {
         coverage.add(index, &entry);
     }
-    let request = ListAuditRequest {
-        action: AuditAction::RecoverDomain.name().to_owned(),
-        ..Default::default()
-    };
-    collect(client, request).await?.values().for_each(|entry| coverage.add_event(entry));
+    add_recoveries(client, &mut coverage).await?;
     Ok(coverage)
+}
+
+/// Warnings for a listing that has reached the start of its period: a migration or a recovery has
+/// cut requests of the period from the log.
+pub async fn warn_of_lost_entries(
+    client: &Client,
+    request: &ListAuditRequest,
+    found_nothing: bool,
+) -> Result<Vec<String>, InspectError> {
+    let ListAuditRequest { principal, action, resource, outcome, emergency, since_ms, .. } =
+        request;
+    let filters = [principal, action, resource, outcome];
+    // A listing of all entries shows the migration and the recoveries themselves.
+    if !found_nothing && !emergency && filters.iter().all(|text| text.is_empty()) {
+        return Ok(Vec::new());
+    }
+    // `MigrateDomain` follows `Init`.
+    let second =
+        collect(client, ListAuditRequest { first: 1, limit: 1, ..Default::default() }).await?;
+    let migration = second.values().find(|entry| {
+        entry.time_ms > *since_ms && AuditAction::of(entry) == Some(AuditAction::MigrateDomain)
+    });
+    let migration = migration.map(|entry| {
+        format!(
+            "the log begins with the migration at {}; earlier requests are only in the export of the old log",
+            utc(entry.time_ms)
+        )
+    });
+    let mut recoveries = Coverage::default();
+    add_recoveries(client, &mut recoveries).await?;
+    Ok(migration.into_iter().chain(recoveries.gaps(*since_ms).map(str::to_owned)).collect())
+}
+
+async fn add_recoveries(client: &Client, coverage: &mut Coverage) -> Result<(), InspectError> {
+    let action = AuditAction::RecoverDomain.name().to_owned();
+    let entries = collect(client, ListAuditRequest { action, ..Default::default() }).await?;
+    entries.values().for_each(|entry| coverage.add_event(entry));
+    Ok(())
 }
 
 /// The sentences about the gaps of the log from `since_ms` on.

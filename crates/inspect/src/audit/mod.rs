@@ -6,9 +6,11 @@ mod scope;
 mod search;
 mod stream;
 
-pub use folds::{coverage, policy_history, read_coverage, read_usage, role_history};
+pub use folds::{
+    coverage, policy_history, read_coverage, read_usage, role_history, warn_of_lost_entries,
+};
 pub use receipt::ReceiptBuilder;
 pub use scope::read_key_scope;
 pub(crate) use search::collect;
-pub use search::{Search, SearchProgress, warn_of_migration};
+pub use search::{Search, SearchProgress};
 pub use stream::ExportStream;

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use conclave_analysis::text::utc;
-use conclave_audit::action::AuditAction;
 use conclave_audit::index::{MORE_RESOURCES_MAX, ResourceName};
 use conclave_client::{Client, ItemStream};
 use conclave_proto::audit::Entry;
@@ -86,26 +84,6 @@ impl Search {
         let is_named = |entry| self.resources.iter().any(|name| name.is_in(entry));
         self.resources.is_empty() || item.entry.as_ref().is_some_and(is_named)
     }
-}
-
-/// A warning if the log begins with a migration after `since_ms`, and so lacks earlier requests.
-pub async fn warn_of_migration(
-    client: &Client,
-    since_ms: u64,
-) -> Result<Option<String>, InspectError> {
-    // `MigrateDomain` follows `Init`.
-    let request = ListAuditRequest { first: 1, limit: 1, ..Default::default() };
-    let second = Search::start(client, request).await?.next().await?;
-    let is_migration = |item: &ListAuditResponse| {
-        item.time_ms > since_ms
-            && item.entry.as_ref().and_then(AuditAction::of) == Some(AuditAction::MigrateDomain)
-    };
-    Ok(second.filter(is_migration).map(|item| {
-        format!(
-            "the log begins with the migration at {}; earlier requests are only in the export of the old log",
-            utc(item.time_ms)
-        )
-    }))
 }
 
 /// All entries that `request` finds, by index.

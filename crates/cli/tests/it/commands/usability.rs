@@ -179,8 +179,8 @@ fn audit_list_finds_a_destroyed_key() {
         }),
         "Head" => ScriptedResponse::of(&v1::AuditHeadResponse::default()),
         _ => {
-            assert_eq!(call.decode::<v1::ListAuditRequest>().resource, "arn");
-            ScriptedResponse::of(&v1::ListAuditResponse { index: 7, ..Default::default() })
+            let index = if call.decode::<v1::ListAuditRequest>().resource == "arn" { 7 } else { 0 };
+            ScriptedResponse::of(&v1::ListAuditResponse { index, ..Default::default() })
         }
     });
     let found = world.json(&["audit", "list", "--key", "92a95ed3-b7e6-4864-8657-2298c70d414a"]);

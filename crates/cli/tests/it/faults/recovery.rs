@@ -132,6 +132,7 @@ fn check_audit(cluster: &Cluster, stated: &Value, voters: u64) {
     let listed = String::from_utf8(run(&mut list)).unwrap();
     let source = format!("\"{}\"", stated["last_index"]);
     assert!(listed.contains("RecoverDomain") && listed.contains(&source), "{listed}");
+    assert!(listed.contains("the log may lack requests before the recovery"), "{listed}");
 }
 
 /// Three nodes are killed under load and two of their disks are gone.

@@ -7,7 +7,7 @@ mod selection;
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
-use conclave_inspect::audit::{read_key_scope, warn_of_migration};
+use conclave_inspect::audit::{read_key_scope, warn_of_lost_entries};
 use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest};
 
 pub(super) use self::entry::outcome;
@@ -93,10 +93,9 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     let mut warnings = args.texts.warnings(selection.count == 0);
     warnings.extend(period.warnings(selection.count == 0));
     warnings.extend(alias_note);
-    if selection.count == 0 {
-        warnings.extend(app.wait("asking", warn_of_migration(&client, request.since_ms)).await?);
-    }
     if !truncated {
+        let lost = warn_of_lost_entries(&client, &request, selection.count == 0);
+        warnings.extend(app.wait("asking", lost).await?);
         let first = app.wait("asking", client.head(AuditHeadRequest::default())).await?.value.first;
         warnings.extend((first > 0).then(|| {
             format!(

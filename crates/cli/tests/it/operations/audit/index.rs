@@ -51,11 +51,11 @@ fn searches_read_few_entries_and_a_damaged_index_changes_no_answer() {
     let time = conclave_audit::Utc(expected["entries"][0]["time_ms"].as_u64().unwrap());
     let assert_indexed = |cluster: &Cluster| {
         for (line, is_found, searches) in [
-            (by_key, true, 3),
+            (by_key, true, 5),
             ("audit list --request-id first-key", true, 1),
             ("policy explain first-key", true, 1),
             (&format!("audit list --until {time}"), true, 1),
-            ("audit list --principal nobody", false, 1),
+            ("audit list --principal nobody", false, 3),
         ] {
             let (found, scanned) = measure(cluster, line);
             assert_eq!(!found["entries"][0].is_null(), is_found, "{line}");
