@@ -81,6 +81,11 @@ pub fn is_annotation(parameter: &Pair) -> bool {
     name.starts_with(RESULT_PREFIX) || name.starts_with(POLICY_TEXT_PREFIX) || name == USER_AGENT
 }
 
+/// Whether a parameter is a result of the operation.
+pub fn is_result(parameter: &Pair) -> bool {
+    parameter.name.starts_with(RESULT_PREFIX)
+}
+
 /// The SHA-256 of a policy's exact text, in lower-case hex.
 pub fn policy_digest(text: &str) -> String {
     hex::encode(sha256(&[text.as_bytes()]))

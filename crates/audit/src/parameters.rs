@@ -28,6 +28,14 @@ pub const APPROVED_BY: &str = "approvedBy";
 pub const SHARES: &str = "shares";
 /// The numbers of the operator shares that have opened a disk or a backup offline.
 pub const MADE_WITH_SHARES: &str = "madeWithShares";
+/// The roles that a principal gets, joined by commas.
+pub const ROLES: &str = "Roles";
+/// The principal who has made the token of an enrolment.
+pub const TOKEN_CREATOR: &str = "TokenCreator";
+/// The other principals who have approved the token of an enrolment, joined by commas.
+pub const TOKEN_APPROVERS: &str = "TokenApprovers";
+/// `true` if the terms of an issuing CA require a second person for each enrolment.
+pub const TWO_PERSON_ENROLMENT: &str = "TwoPersonEnrolment";
 
 /// The parameter with the [`Step`].
 const STEP: &str = "step";

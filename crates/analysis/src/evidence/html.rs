@@ -5,10 +5,25 @@ use crate::text::escape_html;
 
 /// A browser stays fast with tables of this length. The commands have no limit.
 pub(super) const ROWS_MAX: usize = 2_000;
+/// The title of a table with the keys for which a chapter has no room.
+pub(super) const KEYS_LEFT_OUT: &str = "Keys that this chapter leaves out";
 /// The start of a note that stands out.
 pub(super) const WARNING: &str = "WARNING: ";
 /// A date or a name of this length keeps to one line.
 const UNBROKEN_BYTES_MAX: usize = 24;
+
+/// The titles of the chapters to which findings refer.
+#[expect(missing_docs, reason = "the values are self-explanatory")]
+pub mod title {
+    pub const LOG: &str = "Audit log";
+    pub const KEYS: &str = "Keys";
+    pub const CUSTODY: &str = "Custody of key material";
+    pub const UNUSUAL: &str = "Unusual use";
+    pub const CHANGES: &str = "Policy changes";
+    pub const DRILLS: &str = "Drills";
+    pub const BACKUPS: &str = "Backups";
+    pub const RESIDENCY: &str = "Residency";
+}
 
 /// A part of the report.
 pub struct Chapter {
@@ -27,15 +42,25 @@ pub fn is_report(start: &[u8]) -> bool {
     String::from_utf8_lossy(start).contains("<title>Key management report: ")
 }
 
-/// Renders the page.
-pub fn render(domain: &str, scope: &Table, chapters: &[Chapter]) -> String {
+/// A sentence for each chapter that has no room for its whole answer.
+pub fn describe_cuts(chapters: &[Chapter]) -> Vec<String> {
+    let is_cut = |table: &Table| table.rows.len() > ROWS_MAX || table.title == KEYS_LEFT_OUT;
+    let cut = chapters.iter().filter(|chapter| chapter.tables.iter().any(is_cut));
+    cut.map(|it| format!("INCOMPLETE: the chapter \"{}\" is cut at {ROWS_MAX} rows; use the command line for the rest.", it.title)).collect()
+}
+
+/// Renders the page, with the table `attention` first.
+pub fn render(domain: &str, attention: &Table, scope: &Table, chapters: &[Chapter]) -> String {
     let title = escape_html(&format!("Key management report: {domain}"));
     let style = include_str!("report.css");
     let mut html = format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width\">\n\
          <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\n\
-         <title>{title}</title>\n<style>\n{style}</style>\n<h1>{title}</h1>\n{}<h2>Summary</h2>\n<table class=\"facts\">\n",
+         <title>{title}</title>\n<style>\n{style}</style>\n<h1>{title}</h1>\n\
+         <h2>{}</h2>\n{}<h2>Scope</h2>\n{}<h2>Summary</h2>\n<table class=\"facts\">\n",
+        escape_html(&attention.title),
+        render_table(attention),
         render_table(scope)
     );
     for (number, Chapter { title, summary, .. }) in (1..).zip(chapters) {
@@ -123,7 +148,7 @@ mod tests {
         let table = Table::new(&text(), ["A", "DIFF"], vec![[text(), text()]; ROWS_MAX + 1])
             .with_notes(&[text()]);
         let chapter = Chapter { title: "A", summary: text(), command: "a", tables: vec![table] };
-        let html = render(&text(), &Table::default(), &[chapter]);
+        let html = render(&text(), &Table::default(), &Table::default(), &[chapter]);
         assert!(!html.contains("<script") && html.contains("shows 2000 of 2001 rows"));
         assert_eq!(html.matches("&lt;script&gt;").count(), 2 * ROWS_MAX + 5);
     }

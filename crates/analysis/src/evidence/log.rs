@@ -3,50 +3,21 @@
 use std::collections::BTreeMap;
 
 use conclave_audit::action::AuditAction;
+use conclave_audit::aliases::AliasHistory;
 use conclave_audit::parameters::{
     APPROVED_BY, MADE_WITH_SHARES, OPERATORS, SHARES, Step, parameter,
 };
 use conclave_proto::audit::{Entry, Outcome};
 
+use super::attention::Attention;
+use super::changes::Changes;
+use super::outside::Exposures;
 use crate::access::PolicyHistory;
 use crate::audit::outcome;
 use crate::drill::format_ms;
 use crate::text::utc;
 use crate::usage::{Coverage, RepeatDetector, Usage, baseline_start_ms};
 
-/// The actions that begin, renew or end the life of key material.
-const LIFE_CYCLE: [&str; 13] = [
-    "CreateKey",
-    "ImportKeyMaterial",
-    "ImportTransitKey",
-    "ReplicateKey",
-    "RotateKey",
-    "RotateKeyOnDemand",
-    "DisableKey",
-    "EnableKey",
-    "ScheduleKeyDeletion",
-    "CancelKeyDeletion",
-    "DeleteImportedKeyMaterial",
-    "DeleteExpiredKeyMaterial",
-    "DestroyKey",
-];
-/// The actions that give a right to somebody, or take the right away, without a change of a policy.
-const RIGHTS: [&str; 14] = [
-    "CreatePrincipal",
-    "SetPrincipalRoles",
-    "SetPrincipalTags",
-    "DeletePrincipal",
-    "RequestRole",
-    "EndRole",
-    "CreateGrant",
-    "RetireGrant",
-    "RevokeGrant",
-    "PutIssuer",
-    "RemoveIssuer",
-    "AddTrust",
-    "RemoveTrust",
-    "PutAccessSettings",
-];
 /// The parameters with the numbers of operator shares.
 const SHARE_PARAMETERS: [&str; 4] = [OPERATORS, APPROVED_BY, SHARES, MADE_WITH_SHARES];
 
@@ -57,8 +28,10 @@ pub struct LogEvidence {
     pub(super) coverage: Coverage,
     pub(super) usage: Usage,
     pub(super) policies: PolicyHistory,
-    pub(super) life_cycle: Vec<[String; 5]>,
-    pub(super) rights: Vec<[String; 6]>,
+    pub(super) aliases: AliasHistory,
+    pub(super) attention: Attention,
+    pub(super) changes: Changes,
+    pub(super) exposures: Exposures,
     pub(super) dual_control: Vec<[String; 6]>,
     /// By id. A drill without a result keeps the row of its start.
     pub(super) drills: BTreeMap<String, [String; 7]>,
@@ -80,18 +53,22 @@ impl LogEvidence {
             return;
         }
         self.policies.add(entry);
+        self.aliases.add(entry);
+        self.exposures.add(index, entry);
+        self.attention.add_entry(index, entry, entry.time_ms >= self.since_ms);
         match baseline_start_ms(self.since_ms) {
             start_ms if entry.time_ms < start_ms => self.usage.cover_from(start_ms),
             _ => self.usage.add(entry),
         }
         if entry.time_ms >= self.since_ms {
-            self.add_event(index, entry);
+            self.changes.add(index, entry);
+            self.add_backup_or_drill(entry);
             self.add_dual_control(index, entry);
         }
     }
 
-    fn add_event(&mut self, index: u64, entry: &Entry) {
-        let Entry { time_ms, principal, action, .. } = entry;
+    fn add_backup_or_drill(&mut self, entry: &Entry) {
+        let Entry { time_ms, principal, .. } = entry;
         let text = |name| parameter(entry, name).unwrap_or_default().to_owned();
         let duration = |name| format_ms(text(name).parse().ok());
         match (AuditAction::of(entry), entry.outcome(), Step::of(entry)) {
@@ -117,28 +94,6 @@ impl LogEvidence {
                     text("reportSha256"),
                 ];
                 self.drills.insert(text("drill"), row);
-            }
-            (_, Outcome::Success, _) if LIFE_CYCLE.contains(&action.as_str()) => {
-                let key = entry.resources.iter().find(|arn| arn.contains(":key/")).cloned();
-                self.life_cycle.push([
-                    utc(*time_ms),
-                    key.unwrap_or_default(),
-                    action.clone(),
-                    principal.clone(),
-                    index.to_string(),
-                ]);
-            }
-            (_, Outcome::Success, _) if RIGHTS.contains(&action.as_str()) => {
-                let details = entry.parameters.iter().filter(|pair| pair.name != "UserAgent");
-                let details = details.map(|pair| format!("{}={}", pair.name, pair.value));
-                self.rights.push([
-                    utc(*time_ms),
-                    entry.resources.first().cloned().unwrap_or_default(),
-                    action.clone(),
-                    details.collect::<Vec<_>>().join(", "),
-                    principal.clone(),
-                    index.to_string(),
-                ]);
             }
             _ => {}
         }

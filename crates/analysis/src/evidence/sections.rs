@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 
 use conclave_audit::action::{AuditAction, Class};
+use conclave_audit::annotation::policy_digest;
+use conclave_audit::residency::Verdict;
+use conclave_kms::access::default_key_policy;
 use conclave_proto::v1::StatusResponse;
 
-use super::html::{Chapter, ROWS_MAX, WARNING};
+use super::changes::ChangeRow;
+use super::html::{Chapter, KEYS_LEFT_OUT, ROWS_MAX, WARNING, title};
 use super::log::LogEvidence;
 use crate::access::{Model, who_can};
 use crate::health::restart_readiness;
@@ -27,6 +31,8 @@ pub struct Evidence<'a> {
     pub log: &'a LogEvidence,
     /// The result of the log's verification.
     pub verified: &'a conclave_audit::Report,
+    /// The worst verdict of the residency reports.
+    pub residency: Verdict,
 }
 
 impl Evidence<'_> {
@@ -76,6 +82,7 @@ impl Evidence<'_> {
         vec![
             self.checkpoint(),
             self.keys(),
+            self.custody(),
             self.rights(),
             self.usage(),
             self.unusual(),
@@ -101,28 +108,18 @@ impl Evidence<'_> {
         ]);
         let gaps = if self.log.coverage.is_complete(0) { "" } else { ", with gaps" };
         let summary = format!("verified up to a signed checkpoint of {} entries{gaps}", point.size);
-        Chapter { title: "Audit log", summary, command: "audit verify", tables: vec![table] }
+        Chapter { title: title::LOG, summary, command: "audit verify", tables: vec![table] }
     }
 
     fn keys(&self) -> Chapter {
         let Inventory { keys, unreadable, .. } = self.inventory;
         let rotating = keys.iter().filter(|key| key.rotation_days.is_some()).count();
-        let events = self
-            .log
-            .life_cycle
-            .iter()
-            .rev()
-            .cloned()
-            .map(|[time, key, action, by, index]| [time, self.name(&key), action, by, index]);
-        let events = Table::new(
-            "Creation, rotation and retirement",
-            ["TIME", "KEY", "ACTION", "PRINCIPAL", "ENTRY"],
-            events,
-        );
+        let events = self.change_table("Creation, rotation and retirement", &self.log.changes.keys)
+            .with_notes(&["The report names a key by its present alias, and adds the aliases that the key has lost."]);
         let summary =
             format!("keys: {}, with automatic rotation: {rotating}", keys.len() + unreadable.len());
         Chapter {
-            title: "Keys",
+            title: title::KEYS,
             summary,
             command: "key inventory",
             tables: vec![self.inventory.to_table(), events],
@@ -149,6 +146,12 @@ impl Evidence<'_> {
                     tables.push(table);
                 }
             }
+        }
+        if shown >= ROWS_MAX || rows >= ROWS_MAX {
+            let further = self.inventory.keys.iter().skip(shown).map(|key| [self.name(&key.arn)]);
+            tables.extend(
+                Some(Table::new(KEYS_LEFT_OUT, ["KEY"], further)).filter(|it| !it.rows.is_empty()),
+            );
         }
         let holders = self.model.principals.values().map(|it| {
             [it.name.clone(), it.roles.join(", "), if it.has_mfa { "yes" } else { "no" }.to_owned()]
@@ -215,7 +218,7 @@ impl Evidence<'_> {
             unusual.days_not_judged
         );
         let table = unusual.to_table().with_notes(&coverage.notes(baseline_start_ms(*since_ms)));
-        Chapter { title: "Unusual use", summary, command: "audit unusual", tables: vec![table] }
+        Chapter { title: title::UNUSUAL, summary, command: "audit unusual", tables: vec![table] }
     }
 
     fn unused(&self) -> Chapter {
@@ -231,11 +234,25 @@ impl Evidence<'_> {
         Chapter { title: "Unused keys and rights", summary, command: "audit unused", tables }
     }
 
+    fn custody(&self) -> Chapter {
+        let outside = self.log.exposures.to_table(self.inventory, |arn| self.name(arn));
+        let changes = self.change_table(
+            "Nodes, shares, regions, links and recoveries",
+            &self.log.changes.custody,
+        );
+        let summary =
+            format!("ways outside: {}, changes: {}", outside.rows.len(), changes.rows.len());
+        let tables = vec![outside.with_notes(&self.log.coverage.notes(0)), changes];
+        Chapter { title: title::CUSTODY, summary, command: "audit list", tables }
+    }
+
     fn policies(&self) -> Chapter {
+        let default = policy_digest(&default_key_policy(&self.model.domain));
         let changes = self.log.policies.versions(|it| {
             it.time_ms.is_some_and(|ms| ms >= self.log.since_ms)
                 && (it.action == AuditAction::PutKeyPolicy.name()
-                    || it.resource.starts_with("role/"))
+                    || it.resource.starts_with("role/")
+                    || it.sha256.as_ref().is_some_and(|digest| *digest != default))
         });
         let rows = changes.iter().rev().map(|it| {
             [
@@ -247,26 +264,38 @@ impl Evidence<'_> {
             ]
         });
         let table = Table::new("", ["TIME", "OF", "POLICY", "PRINCIPAL", "DIFF"], rows);
-        let rights =
-            self.log.rights.iter().rev().cloned().map(|[time, of, action, details, by, index]| {
-                [time, self.name(&of), action, details, by, index]
-            });
-        let rights = Table::new(
-            "Principals, grants, trusts and settings",
-            ["TIME", "OF", "ACTION", "DETAILS", "PRINCIPAL", "ENTRY"],
-            rights,
-        );
-        let summary = format!(
-            "policies of roles and of existing keys: {}, other changes of rights: {}",
-            changes.len(),
-            rights.rows.len()
-        );
+        let rights = self.change_table("Every change of rights", &self.log.changes.rights).with_notes(&[
+            "The chapter Keys has the first tags and the alias of a new key. An offline CA issues certificates without an entry.",
+        ]);
+        let summary =
+            format!("policies: {}, changes of rights: {}", changes.len(), rights.rows.len());
         Chapter {
-            title: "Policy changes",
+            title: title::CHANGES,
             summary,
             command: "policy history KEY",
-            tables: vec![table, rights],
+            tables: vec![table, rights, self.authentications()],
         }
+    }
+
+    /// These are too frequent for a row each.
+    fn authentications(&self) -> Table {
+        let filter = UsageFilter { since_ms: self.log.since_ms, ..UsageFilter::default() };
+        let mut sums: BTreeMap<_, (u64, String)> = BTreeMap::new();
+        for row in self.log.usage.rows(&filter) {
+            if row.outcome == "success" && Class::of(&row.action) == Class::Authenticates {
+                let (count, last_day) = sums.entry([row.principal, row.action]).or_default();
+                *count += row.count;
+                *last_day = row.day;
+            }
+        }
+        let rows = sums.into_iter().map(|([principal, action], (count, last_day))| {
+            [principal, action, count.to_string(), last_day]
+        });
+        Table::new(
+            "Logins, second factors and renewals",
+            ["PRINCIPAL", "ACTION", "COUNT", "LAST DAY"],
+            rows,
+        )
     }
 
     fn dual_control(&self) -> Chapter {
@@ -326,7 +355,7 @@ impl Evidence<'_> {
         )
         .with_notes(&["The operator's command has measured and reported each result."]);
         Chapter {
-            title: "Drills",
+            title: title::DRILLS,
             summary,
             command: "audit list --action RunDrill",
             tables: vec![table],
@@ -361,7 +390,12 @@ impl Evidence<'_> {
         ];
         let verified: usize = backups.values().map(Vec::len).sum();
         let summary = format!("verified: {verified}, failed: {}", failed_backups.len());
-        Chapter { title: "Backups", summary, command: "audit list --action CreateBackup", tables }
+        Chapter {
+            title: title::BACKUPS,
+            summary,
+            command: "audit list --action CreateBackup",
+            tables,
+        }
     }
 
     fn restart_readiness(&self) -> Option<String> {
@@ -371,10 +405,19 @@ impl Evidence<'_> {
         Some(format!("{mark}Restart readiness: {summary}."))
     }
 
-    /// The first alias of a key, or else its id. Another resource keeps its name.
+    fn change_table(&self, title: &str, changes: &[ChangeRow]) -> Table {
+        ChangeRow::to_table(title, changes, |resource| self.name(resource))
+    }
+
+    /// The first alias of a key, or else its id, with the aliases that the key has lost. Another
+    /// resource keeps its name.
     fn name(&self, arn: &str) -> String {
         let alias = self.model.keys.get(arn).and_then(|key| key.metadata.aliases.first());
-        alias.map_or(key_id(arn), String::as_str).to_owned()
+        let name = alias.map_or(key_id(arn), String::as_str);
+        match self.log.aliases.former_aliases_of(key_id(arn)).as_slice() {
+            [] => name.to_owned(),
+            former => format!("{name} (formerly {})", former.join(", ")),
+        }
     }
 }
 

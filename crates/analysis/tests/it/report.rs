@@ -1,11 +1,15 @@
 //! The report for an auditor, over the entries of the real engine and over scripted entries.
 
 use conclave_analysis::access::Model;
-use conclave_analysis::evidence::{Evidence, LogEvidence};
-use conclave_analysis::inventory::Inventory;
+use conclave_analysis::evidence::{Concern, Evidence, Finding, LogEvidence, render};
+use conclave_analysis::inventory::{Inventory, InventoryKey};
+use conclave_audit::residency::Verdict;
 use conclave_audit::{Checkpoint, Head, Origin, Report, VerifierKey};
 use conclave_crypto::{Key, SigningKey};
-use conclave_proto::{audit::Entry, v1};
+use conclave_proto::audit::{Entry, Outcome};
+use conclave_proto::v1;
+use conclave_test_domain::TestDomain;
+use serde_json::json;
 
 use crate::common::*;
 
@@ -40,6 +44,211 @@ impl<'a> Inputs<'a> {
 
     pub(crate) fn evidence(&self) -> Evidence<'_> {
         let Self { model, inventory, status, log, verified } = self;
-        Evidence { model, inventory, status, log, verified }
+        Evidence { model, inventory, status, log, verified, residency: Verdict::Ok }
     }
+
+    /// The rows of a table, with ` | ` between the cells.
+    fn rows(&self, title: &str) -> Vec<String> {
+        let tables = self.evidence().chapters().into_iter().flat_map(|chapter| chapter.tables);
+        let rows = tables.filter(|table| table.title == title).flat_map(|table| table.rows);
+        rows.map(|row| row.join(" | ")).collect()
+    }
+
+    /// The findings with their numbers of cases. No script here has a backup.
+    fn concerns(&self) -> Vec<(Concern, u64)> {
+        let findings = self.evidence().findings(&self.evidence().chapters()).into_iter();
+        findings.filter(|it| it.kind != Concern::NoBackup).map(|it| (it.kind, it.count)).collect()
+    }
+}
+
+#[track_caller]
+fn assert_row(rows: &[String], texts: &[&str]) {
+    let has_all = |row: &String| texts.iter().all(|text| row.contains(text));
+    assert!(rows.iter().any(has_all), "no row has {texts:?}: {rows:#?}");
+}
+
+fn enrolment(name: &str, parameters: &[(&str, &str)]) -> Entry {
+    let parameters = [&[("TokenCreator", "olga")], parameters].concat();
+    let entry = event(1, "EnrolClient", &[&format!("principal/{name}")], &parameters);
+    Entry { principal: name.to_owned(), ..entry }
+}
+
+#[test]
+fn the_report_begins_with_the_principals_that_one_person_has_enrolled() {
+    let model = read_model(&TestDomain::default());
+    let entries = [
+        enrolment("alone", &[("Roles", "key-user")]),
+        enrolment("alone", &[]),
+        enrolment("approved", &[("Roles", "auditor"), ("TokenApprovers", "ben")]),
+        denied(enrolment("denied", &[("Roles", "operator")])),
+    ];
+    let inputs = Inputs::new(&model, &entries);
+    assert_eq!(inputs.concerns(), [(Concern::OnePersonEnrolment, 1)]);
+    let rows = inputs.rows("Every change of rights");
+    assert_eq!(rows.len(), 3);
+    assert_row(&rows, &["principal/alone", "EnrolClient", "Roles=key-user", "TokenCreator=olga"]);
+    assert_row(&rows, &["principal/approved", "TokenApprovers=ben"]);
+
+    let evidence = inputs.evidence();
+    let attention = Finding::to_table(&evidence.findings(&[]));
+    let page = render("local", &attention, &evidence.scope(), &evidence.chapters());
+    let first_table = page.split("</table>").next().unwrap();
+    assert!(first_table.contains("principal/alone with the roles key-user by olga"), "{page}");
+}
+
+#[test]
+fn a_ca_for_one_person_needs_attention_if_it_was_in_force_during_the_period() {
+    let model = read_model(&TestDomain::default());
+    let enable = |day, value| event(day, "EnableIssuingCa", &[], &[("TwoPersonEnrolment", value)]);
+    let of_older_version = event(-9, "EnableIssuingCa", &[], &[]);
+    for (entries, is_finding) in [
+        (vec![enable(1, "true")], false),
+        (vec![enable(1, "false")], true),
+        (vec![of_older_version.clone()], true),
+        (vec![of_older_version.clone(), enable(1, "true")], true),
+        (vec![of_older_version.clone(), enable(-1, "true")], false),
+        (vec![of_older_version, event(-1, "RetireIssuingCa", &[], &[])], false),
+    ] {
+        let expected = Vec::from_iter(is_finding.then_some((Concern::OnePersonCa, 1)));
+        assert_eq!(Inputs::new(&model, &entries).concerns(), expected, "{entries:?}");
+    }
+}
+
+#[test]
+fn rare_events_of_the_period_need_attention() {
+    let model = read_model(&TestDomain::default());
+    let key = key_arn("k");
+    let partial = event(1, "RemoveNode", &["n2"], &[("step", "end"), ("effect", "partial")]);
+    for (entry, expected) in [
+        (event(1, "SetPrincipalRoles", &["principal/bob"], &[]), None),
+        (event(1, "SetPrincipalRoles", &["principal/alice"], &[]), Some(Concern::OwnRoles)),
+        (event(1, "RequestRole", &["role/operator"], &[]), Some(Concern::TemporaryRole)),
+        (event(-1, "RequestRole", &["role/operator"], &[]), None),
+        (event(1, "RevokeCertificate", &["principal/bob"], &[]), Some(Concern::Revocation)),
+        (event(1, "ImportTransitKey", &[&key], &[]), Some(Concern::MaterialOutside)),
+        (event(1, "ScheduleKeyDeletion", &[&key], &[]), Some(Concern::KeyDeletion)),
+        (event(1, "RemoveNode", &["n2"], &[("compromised", "true")]), Some(Concern::StolenNode)),
+        (event(1, "RunDrill", &[], &[("step", "start")]), Some(Concern::FailedDrill)),
+        (event(1, "OfNewerVersion", &[], &[]), Some(Concern::UnknownAction)),
+        (Entry { outcome: Outcome::Refused.into(), ..partial }, Some(Concern::UnfinishedProcedure)),
+    ] {
+        let found = Inputs::new(&model, std::slice::from_ref(&entry)).concerns();
+        assert_eq!(found, Vec::from_iter(expected.map(|kind| (kind, 1))), "{entry:?}");
+    }
+    let recovery = Inputs::new(&model, &[event(1, "RecoverDomain", &[], &[("step", "commit")])]);
+    assert_eq!(recovery.concerns(), [(Concern::Incomplete, 1), (Concern::Recovery, 1)]);
+}
+
+#[test]
+fn each_way_of_material_to_the_outside_has_a_row_even_from_before_the_period() {
+    let model = read_model(&TestDomain::default());
+    let key = key_arn("k");
+    let synchronize =
+        |name| event(-1, "SynchronizeMultiRegionKey", &[&key], &[("Link", "us"), (name, "1")]);
+    let ways = [
+        (event(-99, "ImportKeyMaterial", &[&key], &[]), "k | imported, so"),
+        (event(-1, "ImportTransitKey", &[&key], &[]), "k | imported from Vault"),
+        (event(-1, "MigrateKey", &[&key], &[]), "k | migrated"),
+        (
+            event(-1, "ReplicateKey", &[&key], &[("ReplicaRegion", "us")]),
+            "k | replicated to the domain us",
+        ),
+        (synchronize("MaterialSent"), "k | sent to the domain us"),
+        (synchronize("MaterialStored"), "k | received from the domain us"),
+        (event(-1, "CreateBackup", &[], &[("step", "begin")]), "all keys | read for"),
+        (
+            event(-1, "CreateBackup", &[], &[("step", "verified"), ("location", "s3://b")]),
+            "backup in s3://b",
+        ),
+        (event(-1, "RunDrill", &[], &[("kind", "restore"), ("drill", "d1")]), "restore drill d1"),
+        (
+            event(-1, "RecoverDomain", &[], &[("step", "commit"), ("members", "n3=paris")]),
+            "on n3=paris",
+        ),
+        (event(-1, "RemoveNode", &["n2"], &[("compromised", "true")]), "stolen node n2"),
+    ];
+    let mut entries = Vec::from_iter(ways.iter().map(|(entry, _)| entry.clone()));
+    entries.extend([
+        synchronize("MaterialWithheld"),
+        event(1, "RunDrill", &[], &[("kind", "leader")]),
+        denied(event(1, "ImportKeyMaterial", &[&key_arn("denied")], &[])),
+    ]);
+    let mut inputs = Inputs::new(&model, &entries);
+    for arn in [key.clone(), key_arn("archived")] {
+        inputs.inventory.keys.push(InventoryKey {
+            arn,
+            copies: vec!["ie".into()],
+            ..Default::default()
+        });
+    }
+    let rows = inputs.rows("Material outside the cluster");
+    ways.iter().for_each(|(_, text)| assert_row(&rows, &[text]));
+    assert_row(&rows, &["archived | has a copy in the domain ie"]);
+    assert_eq!(rows.len(), ways.len() + 1, "{rows:#?}");
+}
+
+#[test]
+fn the_rights_that_come_with_a_new_key_a_tag_an_alias_or_a_login_are_in_the_report() {
+    let domain = TestDomain::default();
+    let open = policy(
+        json!({ "Sid": "Open", "Effect": "Allow", "Principal": "*", "Action": "kms:*", "Resource": "*" }),
+    );
+    let request =
+        v1::CreateKeyRequest { alias: "alias/pay".into(), policy: open, ..Default::default() };
+    let old = create_key(&domain, request);
+    let new = create_key(&domain, Default::default());
+    let tags = vec![v1::Tag { tag_key: "team".into(), tag_value: "red".into() }];
+    must(&domain, "admin", v1::TagResourceRequest { key_id: new.arn.clone(), tags });
+    must(
+        &domain,
+        "admin",
+        v1::UpdateAliasRequest { alias_name: "alias/pay".into(), target_key_id: new.arn },
+    );
+    create_role(
+        &domain,
+        "job",
+        policy(json!({ "Effect": "Allow", "Action": "kms:Sign", "Resource": "*" })),
+    );
+    log_in(&domain, "job", "job:*");
+    let model = read_model(&domain);
+    let mut entries = domain.entries();
+    entries.iter_mut().for_each(|entry| entry.time_ms = START_MS);
+    let inputs = Inputs::new(&model, &entries);
+
+    let former = format!("{} (formerly alias/pay)", old.key_id);
+    let rights = inputs.rows("Every change of rights");
+    assert_row(&rights, &[&new.key_id, "TagResource", "Tag.team=red"]);
+    assert_row(&rights, &[&new.key_id, &former, "UpdateAlias"]);
+    assert_row(&rights, &["role/job", "CreateRole"]);
+    assert!(rights.iter().all(|row| !row.contains("PolicyText")));
+    let policies = inputs.rows("");
+    assert_row(&policies, &[&former, "\"Sid\": \"Open\""]);
+    assert!(policies.iter().all(|row| !row.contains(&new.key_id)), "the default policy is no news");
+    let logins = inputs.rows("Logins, second factors and renewals");
+    assert_eq!(logins, ["oidc/ci/job:1 | AssumeRoleWithWebIdentity | 1 | 2026-03-02"]);
+}
+
+#[test]
+fn a_repeat_is_neither_a_second_use_nor_a_second_backup() {
+    let model = read_model(&TestDomain::default());
+    let mut entries = Vec::new();
+    for entry in
+        [decryption(1, "app", "k", ""), event(1, "CreateBackup", &[], &[("step", "verified")])]
+    {
+        let first = Entry { request_id: "a".into(), ..entry };
+        entries.extend([first.clone(), Entry { retry_of: "a".into(), ..first }]);
+    }
+    let chapters = Inputs::new(&model, &entries).evidence().chapters();
+    let summary = |title| &chapters.iter().find(|it| it.title == title).unwrap().summary;
+    assert_eq!(summary("Use of the keys"), "successful: 1, denied: 0, refused: 0, repeats: 1");
+    assert_eq!(summary("Backups"), "verified: 1, failed: 0");
+}
+
+#[test]
+fn a_flood_of_changes_hides_no_finding_and_makes_the_report_incomplete() {
+    let model = read_model(&TestDomain::default());
+    let mut entries = vec![enrolment("early", &[("Roles", "key-user")])];
+    entries.extend(vec![event(2, "TagResource", &[&key_arn("k")], &[]); 2_000]);
+    let expected = [(Concern::Incomplete, 1), (Concern::OnePersonEnrolment, 1)];
+    assert_eq!(Inputs::new(&model, &entries).concerns(), expected);
 }

@@ -3,8 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conclave_analysis::evidence::{Evidence, LogEvidence, is_report, render};
-use conclave_audit::{VerifierKey, export::Line, residency::report_domains};
+use conclave_analysis::evidence::{
+    Evidence, Finding, LogEvidence, describe_cuts, is_report, render,
+};
+use conclave_audit::{
+    VerifierKey,
+    export::Line,
+    residency::{Verdict, report_domains},
+};
 use serde_json::{Value, json};
 
 use super::answers::keys::{read_keys, read_model};
@@ -58,15 +64,16 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
     let (logs, verified) = readers.finish()?;
     let (inventory, status) = read_keys(app, &client, Some(&mut model)).await?;
 
+    let residency = report_domains(&logs, None)
+        .map_err(|error| CliError::NotDone(printable(&error.to_string())))?;
     let evidence = Evidence {
         model: &model,
         inventory: &inventory,
         status: &status,
         log: &log,
         verified: &verified[0],
+        residency: residency.iter().map(|(_, it)| it.verdict).fold(Verdict::Ok, Verdict::max),
     };
-    let residency = report_domains(&logs, None)
-        .map_err(|error| CliError::NotDone(printable(&error.to_string())))?;
     let parts = residency.iter().map(|(at, report)| Part {
         name: &logs[*at].name,
         report,
@@ -74,18 +81,28 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
     });
     let mut chapters = evidence.chapters();
     chapters.push(Page::new(&parts.collect::<Vec<_>>()).into_chapter());
-    file.write(render(&status.domain, &evidence.scope(), &chapters).as_bytes())?;
+    let findings = evidence.findings(&chapters);
+    let attention = Finding::to_table(&findings);
+    file.write(render(&status.domain, &attention, &evidence.scope(), &chapters).as_bytes())?;
     file.commit()?;
 
-    let (path, gaps) = (args.out.display().to_string(), evidence.gaps());
+    let path = args.out.display().to_string();
+    let gaps = [describe_cuts(&chapters), evidence.gaps()].concat();
     let json = json!({
         "file": path,
         "expect": evidence.expectation(),
+        "attention": findings,
         "summary": chapters.iter().map(|it| (it.title, it.summary.as_str())).collect::<Value>(),
         "complete": gaps.is_empty(),
         "notes": gaps,
     });
     app.show(&json, |out| {
+        if !findings.is_empty() {
+            let rows = findings
+                .iter()
+                .map(|it| [it.message.to_owned(), it.count.to_string(), it.chapter.to_owned()]);
+            writeln!(out, "{}\n", table(["NEEDS ATTENTION", "CASES", "CHAPTER"], rows).trim_fmt())?;
+        }
         let rows = chapters.into_iter().map(|it| [it.title.to_owned(), it.summary]);
         writeln!(out, "{}\n", table(["CHAPTER", "SUMMARY"], rows).trim_fmt())?;
         write!(out, "{}", lines([("report", path), ("checkpoint", evidence.expectation())]))?;

@@ -104,6 +104,7 @@ def check_report(cluster, auditor):
     refused("conclave report --history log.jsonl --out log.jsonl", "would replace", auditor)
     refused("conclave report --out app.json", "is no report", auditor)
     assert re.search(r"CreateGrant.*GranteePrincipal=\S*app", page) and "Roles=auditor" in page
+    assert "formerly alias/moving" in page and "backup opened by the restore drill" in page
     ok("the report has the drill, the backup and the checkpoint, and loads nothing")
 
     only_dev = {"AWS": "arn:aws:iam::000000000000:user/dev"}

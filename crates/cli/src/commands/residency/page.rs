@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use conclave_analysis::{evidence::Chapter, table::Table};
+use conclave_analysis::{
+    evidence::{Chapter, title},
+    table::Table,
+};
 use conclave_audit::{
     Checkpoint,
     residency::{
@@ -107,7 +110,7 @@ impl Page {
                 Table { title: heading, rows, ..Table::default() }
             }
         }));
-        Chapter { title: "Residency", summary, command: "residency report", tables }
+        Chapter { title: title::RESIDENCY, summary, command: "residency report", tables }
     }
 
     pub(super) fn write_text(&self, out: &mut dyn Write) -> io::Result<()> {
