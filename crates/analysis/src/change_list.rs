@@ -184,10 +184,7 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         A::RenewCertificate => {
             " (nodes refuse the new certificates; issue others with `conclave pki issue`)"
         }
-        A::EnrolClient => {
-            " (the principals and their certificates are lost, and unexpired tokens from before \
-             the loss work again)"
-        }
+        A::EnrolClient => " (the principals and their certificates are lost; make new tokens)",
         A::CreateEnrolmentToken => " (the tokens stop working)",
         A::CreateIssuingCa | A::EnableIssuingCa => " (check `conclave certificate ca status`)",
         A::RetireIssuingCa => {
