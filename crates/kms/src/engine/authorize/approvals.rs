@@ -13,6 +13,7 @@
 //! Under the issuing CA's two-person rule, some requests need a *second person*, whatever the
 //! policies say: another operator or key administrator, who need not be an approver of the settings.
 
+use conclave_audit::parameters::ROLES;
 use conclave_crypto::sha256;
 use conclave_pki::Identity;
 use conclave_proto::audit::{Approval, ApprovalStatement, Pair};
@@ -156,7 +157,7 @@ fn read_given_roles(
     txn: &mut TxnBuilder<'_>,
     documents: &mut Vec<String>,
 ) -> Result<Vec<Pair>, DecideError> {
-    let names = txn.entry.parameters.iter().find(|pair| pair.name == "Roles");
+    let names = txn.entry.parameters.iter().find(|pair| pair.name == ROLES);
     let mut hashes = Vec::new();
     for name in names.map(|pair| pair.value.clone()).unwrap_or_default().split_terminator(',') {
         let role = txn.reads.role(name)?.filter(|_| txn.entry.action == Action::RequestRole.name());

@@ -8,6 +8,7 @@ use std::mem::discriminant;
 use std::net::SocketAddr;
 
 use conclave_audit::parameters::REPLICA_REGION;
+use conclave_audit::parameters::ROLES;
 use conclave_audit::subject::session_role;
 use conclave_policy::{ConditionKey, Context, without_role_path};
 use conclave_proto::audit::{Entry, Pair};
@@ -135,7 +136,7 @@ impl<'a> Facts<'a> {
                     .map(str::to_owned)
                     .collect()
             }
-            ConditionKey::Roles => self.list("Roles"),
+            ConditionKey::Roles => self.list(ROLES),
             ConditionKey::Schedules => self.settings.open_schedules(self.entry.time_ms),
             single => self.value(single).into_iter().collect(),
         }

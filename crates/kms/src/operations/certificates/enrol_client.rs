@@ -3,6 +3,7 @@
 //! The token authorizes the request, as long as its creator could still make it. It is used up for
 //! every key but the first, so a client that has lost the response can ask again.
 
+use conclave_audit::parameters::{ROLES, TOKEN_APPROVERS, TOKEN_CREATOR};
 use conclave_crypto::sha256;
 use conclave_pki::issuing::RenewalRequest;
 use conclave_proto::record;
@@ -59,14 +60,14 @@ impl ReadOperation for EnrolClient {
         }
         let ca = ActiveCa::read(txn)?;
         check_standing(txn, &stored, terms)?.map_err(CertificateRefusal::TokenVoid)?;
-        txn.add_parameter("TokenCreator", terms.creator.clone());
+        txn.add_parameter(TOKEN_CREATOR, terms.creator.clone());
         if !terms.approvers.is_empty() {
             let names: Vec<_> = terms.approvers.iter().map(|it| it.principal.as_str()).collect();
-            txn.add_parameter("TokenApprovers", names.join(","));
+            txn.add_parameter(TOKEN_APPROVERS, names.join(","));
         }
         if !is_repetition {
             require_new_name(txn, name)?;
-            txn.add_parameter("Roles", terms.roles.join(","));
+            txn.add_parameter(ROLES, terms.roles.join(","));
             txn.put_principal(&record::Principal {
                 name: name.to_owned(),
                 roles: terms.roles.clone(),

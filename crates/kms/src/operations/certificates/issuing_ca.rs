@@ -3,6 +3,7 @@
 //! The domain generates a *pending* key, the offline root certifies that key, and k operators make
 //! it the active key. No response and no audit entry contains a key.
 
+use conclave_audit::parameters::TWO_PERSON_ENROLMENT;
 use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
 use conclave_proto::record;
 use conclave_proto::seal::{self, SignedApproval};
@@ -101,7 +102,7 @@ impl Operation for EnableIssuingCa {
         audit.put("ClientLifetimeSeconds", &self.terms.client_lifetime_seconds.to_string());
         audit.put("NodeLifetimeSeconds", &self.terms.node_lifetime_seconds.to_string());
         if let Some(rule) = EnrolmentRule::parse(&self.terms.enrolment) {
-            audit.put("TwoPersonEnrolment", &(rule == EnrolmentRule::TwoPerson).to_string());
+            audit.put(TWO_PERSON_ENROLMENT, &(rule == EnrolmentRule::TwoPerson).to_string());
         }
     }
 }

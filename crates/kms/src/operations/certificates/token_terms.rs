@@ -1,6 +1,7 @@
 //! Whether an enrolment token still stands. A token is no better than its creator and its approvers
 //! are at the time of its use.
 
+use conclave_audit::parameters::ROLES;
 use conclave_crypto::sha256;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::record;
@@ -15,7 +16,7 @@ use crate::operations::prelude::*;
 pub(super) fn describe_creation(audit: &mut AuditFields<'_>, name: &str, roles: &[String]) {
     audit.add_principal(name);
     audit.require_action(Action::CreatePrincipal.policy_name(), Target::Principal(name.to_owned()));
-    audit.put("Roles", &roles.join(","));
+    audit.put(ROLES, &roles.join(","));
 }
 
 /// The number of approvals that count for the token of `entry`, or the cause of its end.

@@ -1,5 +1,6 @@
 //! CreatePrincipal: gives roles to a new principal, the name in a client certificate.
 
+use conclave_audit::parameters::ROLES;
 use conclave_proto::record;
 
 use super::common::{check_roles_exist, parse_principal_tags};
@@ -39,7 +40,7 @@ impl Operation for CreatePrincipal {
                 Target::Principal(self.name.as_str().to_owned()),
             );
         }
-        audit.put("Roles", &self.roles.names().join(","));
+        audit.put(ROLES, &self.roles.names().join(","));
     }
 }
 

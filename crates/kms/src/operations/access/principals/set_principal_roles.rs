@@ -2,6 +2,7 @@
 //! transaction, so a role in both the old and the new set is never interrupted. A removed role
 //! also ends as a temporary role.
 
+use conclave_audit::parameters::ROLES;
 use conclave_proto::record;
 
 use super::common::{check_roles_exist, find_other_principal};
@@ -30,7 +31,7 @@ impl Operation for SetPrincipalRoles {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         audit.add_principal(self.name.as_str());
-        audit.put("Roles", &self.roles.names().join(","));
+        audit.put(ROLES, &self.roles.names().join(","));
     }
 }
 

@@ -4,6 +4,7 @@
 //! operators sign instead. The audit entry of each request names the caller's temporary roles.
 
 use conclave_audit::parameters::OPERATORS;
+use conclave_audit::parameters::ROLES;
 use conclave_proto::record;
 
 use crate::engine::request::{Request, RequestKind};
@@ -104,7 +105,7 @@ fn check_role_and_reason(role: &str, reason: &str) -> Result<(), Invalid> {
 
 fn describe_role(audit: &mut AuditFields<'_>, role: &str, reason: &str) {
     audit.add_role(role);
-    audit.put("Roles", role);
+    audit.put(ROLES, role);
     audit.put("Reason", reason);
 }
 
