@@ -12,7 +12,7 @@ use crate::text::{escaped, or_dash, utc};
 pub struct Enrolments {
     /// The existing principals that have enrolled.
     pub enrolled: Vec<Enrolment>,
-    /// The tokens that would enrol now.
+    /// The tokens that would enrol now, or once the rights behind them come back.
     pub open: Vec<OpenToken>,
     /// The principals that work only by access keys, and have no certificate that tells their origin.
     pub of_unknown_origin: Vec<String>,
@@ -38,6 +38,8 @@ pub struct OpenToken {
     pub serial: String,
     /// Unix time.
     pub not_after_ms: u64,
+    /// Whether its creator or an approver lacks the right at present.
+    pub is_suspended: bool,
 }
 
 impl Enrolments {
@@ -130,7 +132,8 @@ impl OpenToken {
     /// `None` for any other entry of the inventory. A node of version 0.3 tells no roles and no
     /// creator.
     pub fn new(certificate: &CertificateInfo) -> Option<Self> {
-        if certificate.state != "token" {
+        let is_suspended = certificate.state == "suspended-token";
+        if certificate.state != "token" && !is_suspended {
             return None;
         }
         let name = certificate.name.clone();
@@ -139,14 +142,17 @@ impl OpenToken {
             enrolment: Enrolment::of_token(certificate).unwrap_or(unknown),
             serial: certificate.serial.clone(),
             not_after_ms: certificate.not_after_ms,
+            is_suspended,
         })
     }
 
     /// One line for a terminal.
     pub fn to_text(&self) -> String {
         let serial = escaped(&self.serial);
+        let state =
+            if self.is_suspended { "suspended for lack of rights, but valid" } else { "open" };
         format!(
-            "{}; open until {}, serial {serial}",
+            "{}; {state} until {}, serial {serial}",
             self.enrolment.to_text(),
             utc(self.not_after_ms)
         )
@@ -155,6 +161,7 @@ impl OpenToken {
     /// The facts of [`Self::to_text`].
     pub fn to_json(&self) -> Value {
         let mut json = self.enrolment.to_json();
+        json["is_suspended"] = json!(self.is_suspended);
         json["serial"] = json!(self.serial);
         json["not_after_ms"] = json!(self.not_after_ms);
         json

@@ -46,7 +46,7 @@ pub async fn fetch_checked(
     let found = requests.into_iter().find(|request| request.info.id.eq_ignore_ascii_case(id));
     let mut request = found.ok_or_else(|| {
         InspectError::NotDone(format!(
-            "no approval request {id} is open; see `conclave approval list`"
+            "no approval request {id} is open, or you may not approve it; see `conclave approval list`"
         ))
     })?;
     // A statement has the domain's first id. A later id from `operator deal` authenticates the
@@ -148,14 +148,21 @@ impl OpenRequest {
         lines
     }
 
+    /// A request has a resource once for each action that it needs there.
+    fn distinct_resources(&self) -> Vec<String> {
+        let mut resources = self.statement.resources.clone();
+        resources.dedup();
+        resources
+    }
+
     fn progress(&self) -> String {
         format!("{} of {}", self.info.approved_by.len(), self.info.needed)
     }
 
     /// The id, the requester, the action, the resources, the progress and the expiry.
     pub fn to_row(&self) -> [String; 6] {
-        let ApprovalStatement { requester, action, resources, expires_ms, .. } = &self.statement;
-        let resources = or_dash(&resources.join(", "));
+        let ApprovalStatement { requester, action, expires_ms, .. } = &self.statement;
+        let resources = or_dash(&self.distinct_resources().join(", "));
         [
             self.info.id.clone(),
             requester.clone(),
@@ -171,7 +178,7 @@ impl OpenRequest {
         let Self { info, statement, .. } = self;
         let mut fields =
             vec![("requester", statement.requester.clone()), ("action", statement.action.clone())];
-        fields.extend(statement.resources.iter().map(|resource| ("resource", resource.clone())));
+        fields.extend(self.distinct_resources().into_iter().map(|resource| ("resource", resource)));
         for (label, pairs) in
             [("parameter", &statement.parameters), ("context", &statement.encryption_context)]
         {

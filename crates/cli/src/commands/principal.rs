@@ -118,7 +118,8 @@ async fn set_tags(app: &App, request: SetPrincipalTagsRequest) -> Result<(), Cli
 }
 
 async fn list(app: &App) -> Result<(), CliError> {
-    let (principals, read_index) = all_principals(app).await?;
+    let (mut principals, read_index) = all_principals(app).await?;
+    principals.sort_by(|a, b| a.name.cmp(&b.name));
     let listed: Vec<Value> = principals.iter().map(to_json).collect();
     let open = Note::open_tokens(app, |_| true).await;
     let json = json!({ "principals": listed, "read_index": read_index, "open_tokens": open.json });

@@ -42,6 +42,11 @@ pub(crate) trait Operation: Any + fmt::Debug + Send + Sync {
         Ok(false)
     }
 
+    /// Refuses a request that would fail even with its approvals, so that nobody is asked in vain.
+    fn check_before_approval(&self, _: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        Ok(())
+    }
+
     /// For a retry of an operation without an idempotency record: the number of approvals that the
     /// first attempt has used up, and that still count.
     fn approvals_of_first_attempt(&self, _: &mut TxnBuilder<'_>) -> Result<Option<u32>, Abort> {

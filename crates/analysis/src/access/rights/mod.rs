@@ -13,6 +13,7 @@ mod question;
 use std::collections::BTreeMap;
 
 use conclave_audit::subject::{split_subject_name, subject_name};
+use conclave_policy::Principal;
 use conclave_proto::v1::{KeyMetadata, PrincipalInfo};
 use serde::Serialize;
 
@@ -216,7 +217,13 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
     );
     let has_public_key =
         key.metadata.key_spec != "SYMMETRIC_DEFAULT" && key.metadata.mac_algorithms.is_empty();
+    let future = future_names(model, key);
+    let future_note = format!(
+        "Grants or the key policy name principals that do not exist. Whoever gets such a name gets its rights: {}.",
+        future.join(", ")
+    );
     let notes = [
+        (!future.is_empty(), future_note.as_str()),
         (
             model.known != Kinds::ALL,
             "INCOMPLETE: the answer needs conclave:ListPrincipals, conclave:ListRoles and conclave:GetAccessSettings.",
@@ -233,7 +240,7 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
         ),
         (
             model.principals.values().any(|it| !it.temporary_roles.is_empty()),
-            "While a temporary role from k operators lasts, the holder's roles alone decide PutKeyPolicy.",
+            "While the role key-administrator from k operators lasts, the holder's roles alone decide PutKeyPolicy.",
         ),
         (origin == "EXTERNAL", "The material was imported, so a copy may exist outside Conclave."),
         (
@@ -248,4 +255,19 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
     ];
     let notes = notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
     notes.chain(transit_notes(model.feature_level, &key.metadata.aliases)).collect()
+}
+
+/// The principals that the key names, and that the domain does not have.
+fn future_names<'a>(model: &Model, key: &'a Key) -> Vec<&'a str> {
+    let grantees = key.grants.iter().filter_map(|it| it.grantee_principal.split_once(":user/"));
+    let mut names: Vec<_> = grantees.map(|(_, name)| name).collect();
+    for principal in key.policy.principals() {
+        if let Principal::User(user) = principal {
+            names.push(user.name());
+        }
+    }
+    names.retain(|name| model.known.principals && !model.principals.contains_key(*name));
+    names.sort_unstable();
+    names.dedup();
+    names
 }

@@ -64,7 +64,7 @@ pub(crate) async fn run(app: &App, command: ApprovalCommand) -> Result<(), CliEr
             let signature = app.tls()?.sign(&request.message())?;
             let approve = ApproveRequest { id: id.clone(), signature };
             let reply = app.wait("approving", app.client()?.approve(approve)).await?;
-            app.show(&with_meta(json!({ "id": id }), &reply), |out| {
+            app.show(&with_meta(json!({ "id": id, "request": request.to_json() }), &reply), |out| {
                 let requester = escaped(&request.statement.requester);
                 writeln!(out, "Approved. After the last approval, {requester} repeats the request.")
             })

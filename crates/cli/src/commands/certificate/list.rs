@@ -129,7 +129,7 @@ fn to_json(it: &CertificateInfo) -> Value {
         "last_use_ms": time(it.last_use_ms),
         "revoked_ms": time(it.revoked_ms),
         "token": Enrolment::of_token(it).map(|token| token.to_json()),
-        "end_cause": it.token.as_ref().and_then(|token| text(&token.end_cause)),
+        "cause": it.token.as_ref().and_then(|token| text(&token.cause)),
     })
 }
 

@@ -231,11 +231,13 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
             give_role: Some(role), principal: Some(name), until: Some(until), ..
         } => {
             let until_ms = until.ms(SystemTime::now());
-            app.print_note(&printable(&format!(
-                "You approve that {name} holds the role {role} until {}.{}",
-                utc(until_ms),
-                describe_emergency_power(role)
-            )));
+            if let Some(power) = describe_emergency_power(role) {
+                let note = format!(
+                    "With this role from operators, {name} can {power}, until {}.",
+                    utc(until_ms)
+                );
+                app.print_note(&printable(&note));
+            }
             give_role(name, role, until_ms)
         }
         ApproveArgs { set_region: Some(name), region, .. } => {
@@ -331,15 +333,13 @@ pub(crate) fn give_role(principal: &str, role: &str, until_ms: u64) -> Action {
 }
 
 /// What a role from k operators allows beyond its usual rights.
-fn describe_emergency_power(role: &str) -> &'static str {
-    match BuiltInRole::ALL.into_iter().find(|known| known.name() == role) {
-        Some(BuiltInRole::Operator) => {
-            " The holder can then change the access settings and the approvers without approvals."
+fn describe_emergency_power(role: &str) -> Option<&'static str> {
+    match BuiltInRole::ALL.into_iter().find(|known| known.name() == role)? {
+        BuiltInRole::Operator => {
+            Some("change the access settings and the approvers without approvals")
         }
-        Some(BuiltInRole::KeyAdministrator) => {
-            " The holder can then replace any key policy, despite a Deny in it."
-        }
-        Some(BuiltInRole::KeyImporter | BuiltInRole::KeyUser | BuiltInRole::Auditor) | None => "",
+        BuiltInRole::KeyAdministrator => Some("replace any key policy, despite a Deny in it"),
+        BuiltInRole::KeyImporter | BuiltInRole::KeyUser | BuiltInRole::Auditor => None,
     }
 }
 

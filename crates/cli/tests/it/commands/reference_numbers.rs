@@ -169,7 +169,6 @@ expires after # => kms/src IMPORT_TOKEN_LIFETIME_MS
 a retry's; ≤ # => api/src ATTEMPT_AGE_MAX
 # for `Replication` => replica/src MESSAGE_BYTES_MAX
 # for `Members` => server/src MEMBERS_REQUEST_BYTES_MAX
-commands and state | # => store/src FEATURE_LEVEL
 log segment header | # => replica/src/log FORMAT
 `recovered` | # => server/src/data_dir FORMAT
 wrapped share | # => seal/src/shares FORMAT

@@ -107,7 +107,14 @@ pub(super) fn evaluate(
         consents: Vec::new(),
         needs_second_person,
     };
-    let opened = if is_open { Ok(()) } else { open_request(txn, id, record)? };
+    let opened = match request.operation().check_before_approval(txn) {
+        Err(Abort::Refused(refusal)) => {
+            Err(format!("Nobody is asked, since it would fail: {refusal}"))
+        }
+        Err(failure) => return Err(failure),
+        Ok(()) if is_open => Ok(()),
+        Ok(()) => open_request(txn, id, record)?.map_err(str::to_owned),
+    };
 
     let mut lacks = Vec::new();
     let mut helpers = Vec::new();
@@ -126,7 +133,7 @@ pub(super) fn evaluate(
             helpers.join(" and "),
             hex::encode(id.id())
         ),
-        Err(obstacle) => obstacle.to_owned(),
+        Err(obstacle) => obstacle,
     };
     approved.hint = Some(format!("because the request {}. {next_step}", lacks.join(", and ")));
     Ok(approved)

@@ -36,6 +36,8 @@ pub enum CertificateRefusal {
     TokenUsed,
     #[error("the enrolment token has ended, because {0}; ask for a new token")]
     TokenVoid(&'static str),
+    #[error("the enrolment token is suspended, because {0}; ask for a new token")]
+    TokenSuspended(&'static str),
     #[error("{name} is or was the name of {of}; an enrolment token needs a new name")]
     NameInUse { name: String, of: &'static str },
     #[error("{given:?} is not a serial number, which has up to 40 hexadecimal digits")]
@@ -61,6 +63,11 @@ pub enum CertificateRefusal {
     #[error("the issuing CA needs the approvals of k operators: {source}")]
     NotApproved { source: ApprovalError },
     #[error(
+        "the approval of operator {operator} is older than the last change of the issuing CA, or \
+         than a recovery. Unless `conclave certificate ca status` shows these terms, approve again"
+    )]
+    OutdatedApproval { operator: u8 },
+    #[error(
         "{max} unexpired certificates descend from the same first certificate; give each machine \
          its own first certificate, or renew less often"
     )]
@@ -80,7 +87,8 @@ impl CertificateRefusal {
             | Self::OnlyToken
             | Self::NodeKeyAlone
             | Self::TokenUsed
-            | Self::TokenVoid(_) => true,
+            | Self::TokenVoid(_)
+            | Self::TokenSuspended(_) => true,
             Self::NoCertificate
             | Self::NotToken
             | Self::NameInUse { .. }
@@ -92,6 +100,7 @@ impl CertificateRefusal {
             | Self::CaNotValid
             | Self::OtherKey
             | Self::NotApproved { .. }
+            | Self::OutdatedApproval { .. }
             | Self::FamilyFull { .. }
             | Self::Issuing(_) => false,
         }
@@ -109,7 +118,9 @@ impl CertificateRefusal {
             | Self::NotToken
             | Self::TokenUsed
             | Self::TokenVoid(_)
+            | Self::TokenSuspended(_)
             | Self::NotApproved { .. }
+            | Self::OutdatedApproval { .. }
             | Self::Issuing(IssuingError::OtherName { .. }) => Exception::AccessDenied,
             Self::NameInUse { .. } => Exception::AlreadyExists,
             Self::Serial { .. } | Self::Kind { .. } | Self::OtherKey | Self::Issuing(_) => {

@@ -66,6 +66,11 @@ impl Operation for CreateEnrolmentToken {
         Ok(true)
     }
 
+    fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        require_new_name(txn, self.name.as_str())?;
+        check_roles_exist(txn, &self.roles)
+    }
+
     fn approvals_of_first_attempt(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<u32>, Abort> {
         let seed = self.derive_seed(txn)?;
         Ok(match find_attempt(txn, &seed)? {
@@ -80,8 +85,7 @@ impl ReadOperation for CreateEnrolmentToken {
         let name = self.name.as_str();
         let creator = own_certificate(txn)?;
         let ca = ActiveCa::read(txn)?;
-        require_new_name(txn, name)?;
-        check_roles_exist(txn, &self.roles)?;
+        self.check_before_approval(txn)?;
 
         let mut seed = self.derive_seed(txn)?;
         let attempt = find_attempt(txn, &seed)?;

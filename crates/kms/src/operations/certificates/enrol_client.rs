@@ -59,7 +59,7 @@ impl ReadOperation for EnrolClient {
             return Err(CertificateRefusal::TokenUsed.into());
         }
         let ca = ActiveCa::read(txn)?;
-        check_standing(txn, &stored, terms)?.map_err(CertificateRefusal::TokenVoid)?;
+        check_standing(txn, &stored, terms)?.map_err(CertificateRefusal::from)?;
         txn.add_parameter(TOKEN_CREATOR, terms.creator.clone());
         if !terms.approvers.is_empty() {
             let names: Vec<_> = terms.approvers.iter().map(|it| it.principal.as_str()).collect();

@@ -7,7 +7,7 @@ use conclave_audit::parameters::TWO_PERSON_ENROLMENT;
 use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
 use conclave_proto::record;
 use conclave_proto::seal::{self, SignedApproval};
-use conclave_seal::approval;
+use conclave_seal::approval::{self, ApprovalError};
 
 use super::common::now_seconds;
 use crate::engine::authorize::use_operator_approvals;
@@ -131,12 +131,14 @@ impl WriteOperation for EnableIssuingCa {
             return Err(CertificateRefusal::CaNotValid.into());
         }
         let action = enable_ca_action(self.terms.clone());
-        use_operator_approvals(
-            txn,
-            &mut stored.changed_ms,
-            (&action, &self.approvals),
-            |source| CertificateRefusal::NotApproved { source }.into(),
-        )?;
+        use_operator_approvals(txn, &mut stored.changed_ms, (&action, &self.approvals), |error| {
+            match error {
+                ApprovalError::Outdated { operator } => {
+                    CertificateRefusal::OutdatedApproval { operator }.into()
+                }
+                source => CertificateRefusal::NotApproved { source }.into(),
+            }
+        })?;
         stored.chain_pem = self.chain.to_pem();
         stored.client_lifetime_seconds = self.terms.client_lifetime_seconds;
         stored.node_lifetime_seconds = self.terms.node_lifetime_seconds;

@@ -5,7 +5,7 @@ use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 
 use super::create_enrolment_token::require_new_name;
-use super::token_terms::{check_standing, enrolment_of};
+use super::token_terms::{TokenFault, check_standing, enrolment_of};
 use crate::engine::context::RequestContext;
 use crate::model::access::enrolment_info;
 use crate::model::certificate_family::CertificateFamily;
@@ -80,15 +80,20 @@ fn describe_entry(
         txn.reads.unguarded_family(CertificateFamily::record_id(&entry_lineage(&entry)))?;
     let family = family.unwrap_or_default();
     let member = family.member(&entry.serial).cloned().unwrap_or_default();
-    let mut end_cause = None;
+    let mut cause = "";
     let is_client = entry_kind(&entry) == IdentityKind::Client;
     let state = match &entry.token {
         _ if member.revoked_ms != 0 => "revoked",
         Some(token) if !token.enrolled_key_sha256.is_empty() => "used-token",
         _ if entry.not_after_ms < txn.now_ms => "expired",
         Some(terms) => {
-            end_cause = txn.unguarded(|txn| find_token_end(txn, &entry, terms))?;
-            if end_cause.is_some() { "ended-token" } else { "token" }
+            let (state, found) = match txn.unguarded(|txn| find_fault(txn, &entry, terms))? {
+                None => ("token", ""),
+                Some(TokenFault::Suspended(cause)) => ("suspended-token", cause),
+                Some(TokenFault::Ended(cause)) => ("ended-token", cause),
+            };
+            cause = found;
+            state
         }
         None if is_client && txn.reads.unguarded_is_removed(&entry.name)? => "principal-removed",
         None => "valid",
@@ -96,7 +101,7 @@ fn describe_entry(
     let token = entry.token.as_ref().map(|terms| v1::TokenInfo {
         roles: terms.roles.clone(),
         enrolment: Some(enrolment_info(&enrolment_of(terms))),
-        end_cause: end_cause.unwrap_or_default().to_owned(),
+        cause: cause.to_owned(),
     });
     Ok(v1::CertificateInfo {
         descends_from_token: token.is_none() && family.began_with_token(),
@@ -117,16 +122,16 @@ fn describe_entry(
 }
 
 /// Why an unused token would not enrol now.
-fn find_token_end(
+fn find_fault(
     txn: &mut TxnBuilder<'_>,
     entry: &record::CertificateEntry,
     terms: &record::EnrolmentTerms,
-) -> Result<Option<&'static str>, DecideError> {
+) -> Result<Option<TokenFault>, DecideError> {
     let checked =
         require_new_name(txn, &entry.name).and_then(|()| check_standing(txn, entry, terms));
     match checked {
         Ok(standing) => Ok(standing.err()),
         Err(Abort::Failed(error)) => Err(error),
-        Err(_) => Ok(Some("its name is taken")),
+        Err(_) => Ok(Some(TokenFault::Ended("its name is taken"))),
     }
 }

@@ -11,6 +11,23 @@ use crate::model::access::{APPROVERS_MAX, EnrolmentRule};
 use crate::model::certificate_family::BACKDATED_MS;
 use crate::operations::prelude::*;
 
+/// Why an unused token does not enrol.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum TokenFault {
+    Ended(&'static str),
+    /// The token works again if the rights come back.
+    Suspended(&'static str),
+}
+
+impl From<TokenFault> for CertificateRefusal {
+    fn from(fault: TokenFault) -> Self {
+        match fault {
+            TokenFault::Ended(cause) => Self::TokenVoid(cause),
+            TokenFault::Suspended(cause) => Self::TokenSuspended(cause),
+        }
+    }
+}
+
 /// Describes the creation of a token. The token creates a principal, so the rules for that action
 /// apply too.
 pub(super) fn describe_creation(audit: &mut AuditFields<'_>, name: &str, roles: &[String]) {
@@ -19,15 +36,15 @@ pub(super) fn describe_creation(audit: &mut AuditFields<'_>, name: &str, roles: 
     audit.put(ROLES, &roles.join(","));
 }
 
-/// The number of approvals that count for the token of `entry`, or the cause of its end.
+/// The number of approvals that count for the token of `entry`, or why it does not enrol.
 pub(super) fn check_standing(
     txn: &mut TxnBuilder<'_>,
     entry: &record::CertificateEntry,
     terms: &record::EnrolmentTerms,
-) -> Result<Result<u32, &'static str>, Abort> {
+) -> Result<Result<u32, TokenFault>, Abort> {
     let ca = txn.reads.issuing_ca()?;
     if let Some(cause) = find_end_by_ca(&ca, terms) {
-        return Ok(Err(cause));
+        return Ok(Err(TokenFault::Ended(cause)));
     }
     let not_before_ms = entry.not_before_ms + BACKDATED_MS;
     let approved = tally(txn, &terms.creator, terms.approvers.clone(), not_before_ms)?;
@@ -37,16 +54,23 @@ pub(super) fn check_standing(
     let mut fields = AuditFields::new(Action::CreateEnrolmentToken, txn.domain);
     describe_creation(&mut fields, &entry.name, &terms.roles);
     let needs_second_person = ca.enrolment == EnrolmentRule::TwoPerson.name();
-    Ok(match recheck(txn, &creator(terms), Act { fields, approvals, not_before_ms })? {
-        Err(Lapse::PrincipalRemoved) => Err("its creator was removed"),
-        Err(Lapse::CertificateRevoked) => Err("the certificate of its creator is revoked"),
-        Err(Lapse::Recovered) => Err("the domain was recovered, or a stolen node was removed"),
-        Err(Lapse::Denied) => Err("the rights of its creator, or its approvals, no longer suffice"),
-        Ok(_) if needs_second_person && !approved.has_second_person => {
-            Err("the approval of its second person no longer counts")
+    let fault = match recheck(txn, &creator(terms), Act { fields, approvals, not_before_ms })? {
+        Err(Lapse::PrincipalRemoved) => TokenFault::Ended("its creator was removed"),
+        Err(Lapse::CertificateRevoked) => {
+            TokenFault::Ended("the certificate of its creator is revoked")
         }
-        Ok(_) => Ok(approvals),
-    })
+        Err(Lapse::Recovered) => {
+            TokenFault::Ended("the domain was recovered, or a stolen node was removed")
+        }
+        Err(Lapse::Denied) => {
+            TokenFault::Suspended("the rights of its creator, or its approvals, no longer suffice")
+        }
+        Ok(_) if needs_second_person && !approved.has_second_person => {
+            TokenFault::Suspended("the approval of its second person no longer counts")
+        }
+        Ok(_) => return Ok(Ok(approvals)),
+    };
+    Ok(Err(fault))
 }
 
 /// The principals behind a token, for the record of the new principal and for listings.

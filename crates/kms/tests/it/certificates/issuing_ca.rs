@@ -30,7 +30,7 @@ fn a_ca_needs_k_fresh_approvals_of_its_exact_terms() {
 
     service.call("olga", approved.clone()).reply.unwrap();
     assert_eq!(state(&mut service), "active");
-    assert_denied(service.call("olga", approved), "approvals of k operators");
+    assert_denied(service.call("olga", approved), "older than the last change of the issuing CA");
 }
 
 #[test]

@@ -65,8 +65,9 @@ fn a_token_ends_with_the_authority_behind_it() {
             assert!(conflicts(&mut service), "{cause}");
             assert_denied(service.call_with(&token, enrolment()), cause);
             let listed = service.listed(&token);
-            assert_eq!(listed.state, "ended-token");
-            assert!(listed.token.unwrap().end_cause.contains(cause));
+            let can_return = cause.contains("its ");
+            assert_eq!(listed.state, if can_return { "suspended-token" } else { "ended-token" });
+            assert!(listed.token.unwrap().cause.contains(cause));
         }
     }
 }

@@ -102,6 +102,21 @@ fn the_second_person_is_checked_again_at_the_creation_and_at_the_enrolment() {
 }
 
 #[test]
+fn nobody_is_asked_for_a_token_that_cannot_be_made() {
+    let mut service = with_rule();
+    let olga = client("olga");
+    let mistyped = v1::CreateEnrolmentTokenRequest {
+        roles: vec!["key-usr".to_owned()],
+        ..token_request("shop")
+    };
+    assert_denied(service.call_with(&olga, mistyped), "'key-usr' does not exist");
+    assert_denied(service.call_with(&olga, token_request("uma")), "needs a new name");
+    let open: v1::ListApprovalsResponse =
+        service.call("ada", v1::ListApprovalsRequest::default()).response();
+    assert_eq!(open.requests, []);
+}
+
+#[test]
 fn a_retry_needs_no_second_approval() {
     let mut service = with_rule();
     let olga = client("olga");

@@ -58,6 +58,8 @@ fn after_the_switch_an_enrolment_takes_two_people_and_earlier_ones_are_listed() 
     by("kim", "key create --alias pay").unwrap();
     let granted = by("kim", "grant create pay --grantee shop --operation Decrypt").unwrap();
     assert_eq!(granted["unknown_names"][0], "shop");
+    let answer = succeed(&cluster, "key who-can pay").to_string();
+    assert!(answer.contains("gets its rights: shop."), "{answer}");
     let token = "certificate token shop --role auditor";
     assert_fails(command_as(&cluster, "pki/olga", token), 1, "needs a second person");
     let id = by("kim", "approval list").unwrap()["requests"][0]["id"].as_str().unwrap().to_owned();
