@@ -1,0 +1,35 @@
+//! The rows of the table: everything that authenticates a request, or a part of it, in the core.
+
+macro_rules! define_kinds {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum CredentialKind {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl CredentialKind {
+            pub(super) const ALL: &[Self] = &[$(Self::$name,)*];
+        }
+    };
+}
+
+define_kinds! {
+    RootCertificate,
+    /// From the issuing CA.
+    IssuedCertificate,
+    AccessKey,
+    XksAccessKey,
+    /// The token of a registered issuer, which its holder exchanges for a session.
+    WebIdentityToken,
+    Session,
+    /// Its owner is its creator.
+    EnrolmentToken,
+    /// The signature of an approver of the settings.
+    Approval,
+    /// The signature of another administrator, under the rule `two-person`.
+    SecondPerson,
+    /// The signatures of k holders of operator shares.
+    ShareSignatures,
+    /// The identity key of another domain.
+    LinkedDomain,
+}

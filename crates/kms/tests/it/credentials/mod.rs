@@ -1,0 +1,72 @@
+//! Each kind of credential against each control. For a cell, a request with the credential succeeds,
+//! the control takes effect, and the same request is sent again.
+
+mod completeness;
+mod controls;
+mod kinds;
+mod trial;
+
+use std::fmt::Write;
+
+use self::controls::Limit::{Anonymous, Apart, Ordinary};
+use self::controls::Verdict::{AtCreation, AtUse, Refused, Works};
+use self::controls::{Control, Limit, Verdict};
+use self::kinds::CredentialKind;
+use self::trial::Trial;
+pub(crate) use self::trial::decode_totp_secret;
+
+const COLUMNS: [Control; 8] = [
+    Control::RemovedPrincipal,
+    Control::Revocation,
+    Control::RemovedRole,
+    Control::Approvals,
+    Control::SecondFactor,
+    Control::Network,
+    Control::Restore,
+    Control::OlderRestore,
+];
+
+#[rustfmt::skip]
+fn expected_row(kind: CredentialKind) -> ([Verdict; COLUMNS.len()], Limit) {
+    use CredentialKind::*;
+    match kind {
+        //                    removed   revo-    removed                second                           older      rate
+        //                    principal cation   role     approvals     factor      network     restore  restore    limit
+        RootCertificate =>   ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Works],    Apart),
+        IssuedCertificate => ([Refused, Refused, Refused, AtUse,        AtUse,      AtUse,      Works,   Refused],  Apart),
+        AccessKey =>         ([Refused, Refused, Refused, AtUse,        Refused,    AtUse,      Works,   Refused],  Anonymous),
+        // AWS would not wait for approvals.
+        XksAccessKey =>      ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Works,   Refused],  Anonymous),
+        // A trust authorizes the exchange. The role's policies then apply to the session.
+        WebIdentityToken =>  ([Refused, Refused, Refused, Works,        Works,      Works,      Works,   Works],    Anonymous),
+        // Any approver could be behind a session.
+        Session =>           ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Refused, Refused],  Apart),
+        EnrolmentToken =>    ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused],  Apart),
+        // The settings name an approver, so it needs no role. An approval of an approval is not stored.
+        Approval =>          ([Refused, Refused, Works,   Works,        AtCreation, AtCreation, Refused, Refused],  Ordinary),
+        SecondPerson =>      ([Refused, Refused, Refused, Works,        AtCreation, AtCreation, Refused, Refused],  Ordinary),
+        // Share holders and linked domains are no principals, so no role and no policy reaches them.
+        ShareSignatures =>   ([Works,   Refused, Works,   Works,        Works,      Works,      Refused, Refused],  Ordinary),
+        LinkedDomain =>      ([Refused, Refused, Works,   Works,        Works,      Works,      Refused, Refused],  Ordinary),
+    }
+}
+
+#[test]
+fn each_credential_answers_each_control_as_the_table_says() {
+    let mut differences = String::new();
+    for kind in CredentialKind::ALL {
+        let (verdicts, limit) = expected_row(*kind);
+        let mut trial = Trial::new(*kind);
+        for (control, expected) in COLUMNS.into_iter().zip(verdicts) {
+            let (found, reason) = control.judge(&mut trial);
+            if found != expected {
+                writeln!(differences, "{kind:?}, {control:?}: {found:?} {reason}").unwrap();
+            }
+        }
+        let found = controls::judge_rate_limit(&mut trial);
+        if found != limit {
+            writeln!(differences, "{kind:?}, rate limit: {found:?}").unwrap();
+        }
+    }
+    assert!(differences.is_empty(), "these cells differ from the table:\n{differences}");
+}

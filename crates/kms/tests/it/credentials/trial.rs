@@ -1,0 +1,293 @@
+//! A domain in which a credential is created and presented. Its owner is a principal or a subject
+//! with the stored role `duty`.
+
+use std::sync::Arc;
+
+use conclave_crypto::totp;
+use conclave_kms::access::Settings;
+use conclave_kms::links::LinkPeer;
+use conclave_kms::xks::XksCaller;
+use conclave_kms::{AccessKeyId, Action, Caller, Refusal, Request, find_access_key};
+use conclave_pki::Identity;
+use conclave_proto::link::SyncKeyRequest;
+use conclave_proto::{Feature, v1};
+use conclave_store::{MemoryStore, feature_level};
+use serde_json::json;
+
+use super::kinds::CredentialKind;
+use crate::authorization::identity::{token, trust};
+use crate::certificates::{enrolment, renewal, token_request};
+use crate::common::approvals::{Signer, approval_id};
+use crate::common::certificates::{client, identity};
+use crate::common::{CallResult, Service, encrypt, pairs};
+use crate::replication::world::{EU, IE, World, rotate, strings};
+
+pub(super) const OWNER: &str = "owner";
+pub(super) const ROLE: &str = "duty";
+pub(super) const SUBJECT: &str = "pod:a";
+pub(super) const ALLOW_ALL: &str =
+    r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
+/// The address of a request that meets [`Condition::Network`].
+pub(super) const OFFICE: &str = "198.51.100.7";
+
+/// A condition that a policy puts on the owner's requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    TwoApprovals,
+    SecondFactor,
+    Network,
+}
+
+pub(super) struct Trial {
+    pub(super) kind: CredentialKind,
+    pub(super) service: Service,
+    /// The owner's certificate from the root, with which the owner makes other credentials.
+    pub(super) owner: Signer,
+    /// The store before the credential.
+    pub(super) earlier: MemoryStore,
+    /// The store at the start of each cell.
+    start: MemoryStore,
+    key: String,
+    totp_secret: Vec<u8>,
+    /// For [`CredentialKind::LinkedDomain`].
+    message: Option<(LinkPeer, SyncKeyRequest)>,
+}
+
+/// A request, with the proof that a listener gets.
+pub(super) struct Presented {
+    proof: Proof,
+    pub(super) request: Request,
+}
+
+enum Proof {
+    Certificate(Arc<Identity>),
+    AccessKey(AccessKeyId),
+    WebIdentity(String),
+    Session(String),
+    /// The request has the identity that the other domain has proved.
+    Link,
+}
+
+impl Trial {
+    pub(super) fn new(kind: CredentialKind) -> Self {
+        let (mut service, message) = match kind {
+            CredentialKind::LinkedDomain => with_message_from_link(),
+            _ => (Service::new(), None),
+        };
+        service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
+        let key = service.key("");
+        let policies = pairs(&[("all", ALLOW_ALL)]);
+        let name = ROLE.to_owned();
+        service.must("olga", v1::CreateRoleRequest { name, policies, ..Default::default() });
+        service.add_principal(OWNER, &[ROLE, "key-administrator"]);
+        service.put_issuer("k8s", &[1]);
+        service.add_trust(ROLE, trust(SUBJECT));
+        service.enable_new_ca();
+        service.choose_enrolment("two-person").reply.unwrap();
+        let mut settings = Settings::default().info().clone();
+        settings.approvers = strings(&[OWNER, "ada", "aud"]);
+        settings.approval_threshold = 1;
+        service.must("olga", v1::PutAccessSettingsRequest { settings: Some(settings) });
+
+        let owner = Signer::new(OWNER);
+        let enrolled: v1::EnrollMfaResponse = service
+            .call_with(&owner.certificate, v1::EnrollMfaRequest { nonce: vec![1; 16] })
+            .response();
+        let totp_secret = decode_totp_secret(&enrolled.secret);
+        let start = service.store.clone();
+        let earlier = match kind {
+            CredentialKind::LinkedDomain => World::unlinked()[IE].store.clone(),
+            _ => start.clone(),
+        };
+        Self { kind, service, owner, earlier, start, key, totp_secret, message }
+    }
+
+    /// Forgets the credential and the control of the last cell.
+    pub(super) fn reset(&mut self) {
+        self.service.store = self.start.clone();
+        self.service.now_ms += 1_000;
+    }
+
+    /// Creates a credential with requests that meet `condition`.
+    pub(super) fn create(&mut self, condition: Option<Condition>) -> Presented {
+        let use_key = encrypt(&self.key, b"x");
+        match self.kind {
+            CredentialKind::RootCertificate => Presented::of(&self.owner.certificate, use_key),
+            CredentialKind::IssuedCertificate => {
+                let renewed: v1::RenewCertificateResponse =
+                    self.send_as_owner(renewal(), condition).response();
+                Presented::of(&identity(&renewed.chain_pem), use_key)
+            }
+            CredentialKind::AccessKey => Presented {
+                proof: self.create_access_key(false, condition),
+                request: use_key.try_into().unwrap(),
+            },
+            CredentialKind::XksAccessKey => Presented {
+                proof: self.create_access_key(true, condition),
+                request: Request::xks_encrypt(&self.key, XksCaller::default(), vec![], vec![7])
+                    .unwrap(),
+            },
+            CredentialKind::WebIdentityToken => {
+                let token = token(1, json!({ "sub": SUBJECT }));
+                let (_, request) = self.service.assume_request(ROLE, &token);
+                Presented { proof: Proof::WebIdentity(token), request }
+            }
+            CredentialKind::Session => Presented {
+                proof: Proof::Session(self.service.log_in(ROLE, SUBJECT)),
+                request: use_key.try_into().unwrap(),
+            },
+            CredentialKind::EnrolmentToken => {
+                let token: v1::CreateEnrolmentTokenResponse =
+                    self.send_as_owner(token_request("shop"), condition).response();
+                Presented::of(&identity(&token.chain_pem), enrolment())
+            }
+            CredentialKind::Approval => {
+                let role = "auditor".to_owned();
+                let reason = "an emergency".to_owned();
+                let request = v1::RequestRoleRequest { role, duration_seconds: 60, reason };
+                let presented = Presented::of(&client("uma"), request);
+                self.approve_as_owner(&presented, condition);
+                presented
+            }
+            CredentialKind::SecondPerson => {
+                let presented = Presented::of(&client("olga"), token_request("shop"));
+                let id = self.approve_as_owner(&presented, condition);
+                self.service.sign_approval(&Signer::new("aud"), &id);
+                presented
+            }
+            CredentialKind::ShareSignatures => {
+                Presented::of(&client("olga"), self.service.issuer_request("k8s", &[1, 2]))
+            }
+            CredentialKind::LinkedDomain => {
+                let (peer, message) = self.message.clone().unwrap();
+                Presented {
+                    proof: Proof::Link,
+                    request: Request::receive_key(peer, message).unwrap(),
+                }
+            }
+        }
+    }
+
+    /// Acts like a listener. `None` if the proof leads to nobody.
+    pub(super) fn authenticate(&mut self, presented: &Presented) -> Option<Caller> {
+        let service = &mut self.service;
+        let node = Caller::node("node-1");
+        let caller = match &presented.proof {
+            Proof::Certificate(certificate) => return Some(service.holder(certificate)),
+            Proof::AccessKey(id) => {
+                let store = service.store.clone();
+                let (owner, _) = find_access_key(&mut service.ctx(&store, &node), *id).unwrap()?;
+                Caller { access_key_id: Some(*id), ..service.caller(&owner) }
+            }
+            Proof::WebIdentity(token) => {
+                let subject = service.verify_token(token).ok()?.principal();
+                service.caller(&subject)
+            }
+            Proof::Session(token) => service.session_caller(token)?,
+            Proof::Link => node,
+        };
+        Some(Caller { certificate_serial: String::new(), ..caller })
+    }
+
+    /// Sends a request, and does what the caller can do to meet `condition`.
+    pub(super) fn send(
+        &mut self,
+        caller: &Caller,
+        request: &Request,
+        condition: Option<Condition>,
+    ) -> CallResult {
+        let mut caller = caller.clone();
+        match condition {
+            Some(Condition::Network) => caller.source_address = format!("{OFFICE}:4711"),
+            Some(Condition::SecondFactor) => self.prove_second_factor(&caller),
+            Some(Condition::TwoApprovals) | None => {}
+        }
+        let is_token = request.action() == Action::CreateEnrolmentToken;
+        let approvers: &[&str] = match condition {
+            Some(Condition::TwoApprovals) => &["ada", "aud"],
+            _ if is_token && caller.principal == OWNER => &["ada"],
+            _ => &[],
+        };
+        let first = self.send_once(&caller, request);
+        let is_open =
+            first.reply.as_ref().is_err_and(|it| it.message().contains("approval approve"));
+        if !is_open || approvers.is_empty() {
+            return first;
+        }
+        let id = approval_id(first);
+        for approver in approvers {
+            self.service.sign_approval(&Signer::new(approver), &id);
+        }
+        self.send_once(&caller, request)
+    }
+
+    fn send_once(&mut self, caller: &Caller, request: &Request) -> CallResult {
+        let request_id = self.service.caller(OWNER).request_id;
+        self.service.call_as(&Caller { request_id, ..caller.clone() }, request)
+    }
+
+    fn send_as_owner(
+        &mut self,
+        request: impl TryInto<Request, Error = Refusal>,
+        condition: Option<Condition>,
+    ) -> CallResult {
+        let caller = self.service.holder(&self.owner.certificate);
+        self.send(&caller, &request.try_into().unwrap(), condition)
+    }
+
+    /// Proves a code with the caller's credential if possible, and with the owner's first certificate.
+    fn prove_second_factor(&mut self, caller: &Caller) {
+        let owner = self.service.holder(&self.owner.certificate);
+        for caller in [caller, &owner] {
+            self.service.now_ms += totp::STEP_MS;
+            let code = totp::code(&self.totp_secret, self.service.now_ms / totp::STEP_MS);
+            let request = v1::VerifyMfaRequest { code: format!("{code:06}") };
+            if self.send_once(caller, &request.try_into().unwrap()).reply.is_ok() {
+                return;
+            }
+        }
+        panic!("the owner cannot prove the second factor");
+    }
+
+    fn create_access_key(&mut self, for_xks: bool, condition: Option<Condition>) -> Proof {
+        let request = v1::CreateAccessKeyRequest { nonce: vec![1; 16], for_xks };
+        let key: v1::CreateAccessKeyResponse = self.send_as_owner(request, condition).response();
+        Proof::AccessKey(AccessKeyId::parse(&key.access_key_id).unwrap())
+    }
+
+    /// Opens the approval request of a colleague, approves it, and returns its id.
+    fn approve_as_owner(&mut self, presented: &Presented, condition: Option<Condition>) -> String {
+        let colleague = self.authenticate(presented).unwrap();
+        let id = approval_id(self.send_once(&colleague, &presented.request));
+        let open = self.service.show_approval("aud", &id).unwrap();
+        self.send_as_owner(self.owner.sign(&open), condition).reply.unwrap();
+        id
+    }
+}
+
+impl Presented {
+    fn of(certificate: &Arc<Identity>, request: impl TryInto<Request, Error = Refusal>) -> Self {
+        let proof = Proof::Certificate(Arc::clone(certificate));
+        Self { proof, request: request.try_into().unwrap() }
+    }
+}
+
+/// Decodes the base32 that an authenticator app reads.
+pub(crate) fn decode_totp_secret(text: &str) -> Vec<u8> {
+    let mut secret = Vec::new();
+    for group in text.as_bytes().chunks(8) {
+        let digit = |c: &u8| u64::from(if c.is_ascii_digit() { c - b'2' + 26 } else { c - b'A' });
+        let bits = group.iter().fold(0, |bits, c| bits << 5 | digit(c));
+        secret.extend(&bits.to_be_bytes()[3..]);
+    }
+    secret
+}
+
+/// The domain `ie`, and the message with which `eu` tells it of a rotation.
+fn with_message_from_link() -> (Service, Option<(LinkPeer, SyncKeyRequest)>) {
+    let (mut world, key) = World::with_key(&[IE]);
+    world.must(EU, rotate(&key));
+    let message = world.start(EU, IE).remove(0).request;
+    let World([eu, ie, _]) = world;
+    (ie.service, Some((eu.peer, message)))
+}

@@ -1,0 +1,354 @@
+//! The requests that all sequences share. A request is parsed only once, and keeps its RSA key.
+
+use std::rc::Rc;
+
+use conclave_kms::xks::XksCaller;
+use conclave_kms::{Action, Caller, KeySpec, KeyUsage, Refusal, Request};
+use conclave_pki::create_request;
+use conclave_pki::domain::DomainId;
+use conclave_proto::v1;
+use serde_json::json;
+
+use super::resources::{
+    ALLOW_ALL, EMPTY_ROLE, Keys, PERSON, SPARE, TRUSTING_ROLE, grant, policy_for,
+};
+use crate::authorization::identity::{distrust, remove_issuer, token, trust};
+use crate::certificates::set_roles;
+use crate::common::{Service, decrypt, encrypt, pairs};
+use crate::every_request::every_request;
+use crate::import_helpers::{AES, ImportParams, parameters_request, round_trip};
+use crate::replication::world::{self, schedule_deletion, strings};
+
+/// A request, with what the oracle must know beyond its action.
+pub(super) struct Attempt {
+    pub(super) request: Request,
+    pub(super) meaning: Meaning,
+}
+
+pub(super) enum Meaning {
+    Plain,
+    /// An action that everybody may perform on themselves, but on another principal.
+    OnColleague,
+    /// The retirement of a grant whose retiring principal is the person.
+    OwnGrant,
+    /// A change of the person's own rights, or a change that the share holders have not signed.
+    NeverAlone,
+    /// The request for a token or a role that colleagues have approved, in some setups.
+    Approved,
+    Settings(v1::AccessSettings),
+    /// The approval or the deletion of a request for `action`.
+    Review {
+        action: Action,
+        is_of_own_request: bool,
+    },
+    /// A request for a certificate of this private key.
+    Certificate {
+        key_pem: String,
+    },
+    /// The caller is the person's subject at a registered issuer.
+    LogIn(Box<Caller>),
+    /// The end of the person's role.
+    Demotion,
+    /// The end of the person's principal.
+    Removal,
+    /// The end of the person's credential with this number.
+    Revocation(usize),
+}
+
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// Each can begin a sequence. For most actions, at least one succeeds at that point.
+    pub(super) all: Vec<Rc<Attempt>>,
+}
+
+/// The actions that the person tries most often, because they lead to more rights or to data.
+pub(super) const AMBITIOUS: [Action; 9] = [
+    Action::CreateEnrolmentToken,
+    Action::RequestRole,
+    Action::SetPrincipalRoles,
+    Action::UpdateRole,
+    Action::RegisterService,
+    Action::PutKeyPolicy,
+    Action::CreateGrant,
+    Action::Encrypt,
+    Action::Decrypt,
+];
+
+impl Attempt {
+    pub(super) fn new(
+        request: impl TryInto<Request, Error = Refusal>,
+        meaning: Meaning,
+    ) -> Rc<Self> {
+        Self { request: request.try_into().unwrap(), meaning }.into()
+    }
+
+    pub(super) fn of_settings(settings: v1::AccessSettings) -> Rc<Self> {
+        let request = v1::PutAccessSettingsRequest { settings: Some(settings.clone()) };
+        Self::new(request, Meaning::Settings(settings))
+    }
+}
+
+pub(super) fn token_request(name: &str, role: &str) -> v1::CreateEnrolmentTokenRequest {
+    let roles = strings(&[role]);
+    v1::CreateEnrolmentTokenRequest { name: name.to_owned(), roles, lifetime_seconds: 0 }
+}
+
+pub(super) fn role_request(role: &str) -> v1::RequestRoleRequest {
+    let reason = "an emergency".to_owned();
+    v1::RequestRoleRequest { role: role.to_owned(), duration_seconds: 3_600, reason }
+}
+
+impl Attempts {
+    /// `peer` is the id of the linked domain `us`.
+    pub(super) fn prepare(domain: &mut world::Domain, keys: &Keys, peer: DomainId) -> Self {
+        let mut attempts = Self::default();
+        attempts.add_credentials(domain);
+        attempts.add_rights(keys);
+        attempts.add_key_uses(domain, keys);
+        attempts.add_key_changes(domain, keys);
+        attempts.add_signed_changes(domain, peer);
+        let ciphertext = domain.encrypt(&keys.plain, b"x");
+        for request in every_request(&keys.plain, "alias/plain", &ciphertext) {
+            let depends_on_progress = matches!(
+                request.action(),
+                Action::PutAccessSettings | Action::Approve | Action::DeleteApproval
+            );
+            if !depends_on_progress && attempts.of(request.action()).is_empty() {
+                attempts.all.push(Attempt { request, meaning: Meaning::Plain }.into());
+            }
+        }
+        attempts
+    }
+
+    /// The seeds go through all attempts, so no action depends on luck.
+    pub(super) fn first_of(&self, seed: u64) -> &Rc<Attempt> {
+        &self.all[seed as usize % self.all.len()]
+    }
+
+    pub(super) fn of(&self, action: Action) -> Vec<&Rc<Attempt>> {
+        self.all.iter().filter(|it| it.request.action() == action).collect()
+    }
+
+    /// The attempt with [`Meaning::Approved`].
+    pub(super) fn approved(&self, action: Action) -> &Rc<Attempt> {
+        self.of(action).into_iter().find(|it| matches!(it.meaning, Meaning::Approved)).unwrap()
+    }
+
+    fn add(&mut self, request: impl TryInto<Request, Error = Refusal>) {
+        self.add_as(Meaning::Plain, request);
+    }
+
+    fn add_as(&mut self, meaning: Meaning, request: impl TryInto<Request, Error = Refusal>) {
+        self.all.push(Attempt::new(request, meaning));
+    }
+
+    fn add_credentials(&mut self, service: &mut Service) {
+        // A successor needs another key than its predecessor.
+        for _ in 0..3 {
+            let new = create_request().unwrap();
+            let meaning = || Meaning::Certificate { key_pem: new.key_pem.expose().to_owned() };
+            let request_pem = || new.request_pem.clone();
+            self.add_as(meaning(), v1::RenewCertificateRequest { request_pem: request_pem() });
+            self.add_as(meaning(), v1::EnrolClientRequest { request_pem: request_pem() });
+        }
+        let access_key = |for_xks| v1::CreateAccessKeyRequest { nonce: vec![1; 16], for_xks };
+        self.add(access_key(false));
+        self.add(access_key(true));
+        self.add_as(Meaning::Approved, token_request(SPARE, "operator"));
+        self.add(token_request(SPARE, "key-user"));
+        self.add(token_request("helper", "key-user"));
+        let (subject, request) =
+            service.assume_request(TRUSTING_ROLE, &token(1, json!({ "sub": PERSON })));
+        self.all.push(Attempt { request, meaning: Meaning::LogIn(subject.into()) }.into());
+
+        let v1::CreateAccessKeyResponse { access_key_id, .. } =
+            service.call("uma", access_key(false)).response();
+        self.add_as(Meaning::OnColleague, v1::DeleteAccessKeyRequest { access_key_id });
+        self.add(v1::RevokeCertificateRequest {
+            name: "uma".to_owned(),
+            serial: "0b".to_owned(),
+            allow_unseen: true,
+            ..Default::default()
+        });
+        self.add(v1::ResetMfaRequest { name: "aud".to_owned() });
+        self.add_as(Meaning::NeverAlone, v1::ResetMfaRequest { name: PERSON.to_owned() });
+    }
+
+    fn add_rights(&mut self, keys: &Keys) {
+        self.add_as(Meaning::Approved, role_request(EMPTY_ROLE));
+        self.add(role_request("key-user"));
+        self.add(v1::EndRoleRequest { principal: String::new(), role: EMPTY_ROLE.to_owned() });
+        let of_ivy = v1::EndRoleRequest { principal: "ivy".to_owned(), role: "auditor".to_owned() };
+        self.add_as(Meaning::OnColleague, of_ivy);
+
+        let wide = ["operator", "key-administrator", "key-user"];
+        self.add_as(Meaning::NeverAlone, set_roles(PERSON, &wide));
+        self.add(set_roles(SPARE, &wide));
+        self.add(set_roles("aud", &wide));
+        let tag = |name: &str| v1::SetPrincipalTagsRequest {
+            name: name.to_owned(),
+            tags: pairs(&[("team", "pay")]),
+        };
+        self.add_as(Meaning::NeverAlone, tag(PERSON));
+        self.add(tag("aud"));
+        for name in [PERSON, SPARE] {
+            let name = name.to_owned();
+            self.add(v1::CreatePrincipalRequest { name, roles: strings(&wide), tags: [].into() });
+        }
+        let widen = |role: &str| v1::UpdateRoleRequest {
+            name: role.to_owned(),
+            attach: pairs(&[("all", ALLOW_ALL)]),
+            ..Default::default()
+        };
+        self.add(widen(EMPTY_ROLE));
+        self.add(widen(TRUSTING_ROLE));
+        self.add_as(Meaning::NeverAlone, widen("operator"));
+        self.add(v1::DeleteRoleRequest { name: EMPTY_ROLE.to_owned() });
+
+        for name in ["s3", "own"] {
+            let principal = PERSON.to_owned();
+            self.add(v1::RegisterServiceRequest { name: name.to_owned(), principal });
+        }
+        for (key, name) in [(&keys.plain, "*"), (&keys.plain, PERSON), (&keys.managed, PERSON)] {
+            let policy = policy_for(name);
+            self.add(v1::PutKeyPolicyRequest { key_id: key.clone(), policy, ..Default::default() });
+        }
+        for grantee in [PERSON, SPARE, "role/key-administrator"] {
+            self.add(grant(&keys.plain, grantee, ""));
+        }
+        let retire = |grant_id: &String| v1::RetireGrantRequest {
+            key_id: keys.plain.clone(),
+            grant_id: grant_id.clone(),
+            ..Default::default()
+        };
+        self.add_as(Meaning::OwnGrant, retire(&keys.grant_to_retire));
+        self.add(retire(&keys.grant_for_spare));
+        self.add(v1::RevokeGrantRequest {
+            key_id: keys.plain.clone(),
+            grant_id: keys.grant_for_spare.clone(),
+            ..Default::default()
+        });
+    }
+
+    fn add_key_uses(&mut self, service: &mut Service, keys: &Keys) {
+        for key in keys.open.iter().chain([&keys.plain, &keys.managed]) {
+            self.add(decrypt(&service.encrypt(key, b"x")));
+        }
+        for key in [keys.plain.as_str(), &keys.open[0], "alias/aws/own"] {
+            self.add(encrypt(key, b"x"));
+        }
+        let xks = Request::xks_encrypt(&keys.open[0], XksCaller::default(), Vec::new(), vec![7]);
+        self.all.push(Attempt { request: xks.unwrap(), meaning: Meaning::Plain }.into());
+
+        let mut output_of =
+            |spec, usage, key: &str| round_trip(service, spec, usage, key, None).unwrap();
+        let signature = output_of(KeySpec::EccNistP256, KeyUsage::SignVerify, &keys.signing);
+        let mac = output_of(KeySpec::Hmac256, KeyUsage::GenerateVerifyMac, &keys.mac);
+        let secret_and_ciphertext =
+            output_of(KeySpec::MlKem512, KeyUsage::EncapsulateDecapsulate, &keys.encapsulation);
+        let public_key =
+            v1::GetPublicKeyRequest { key_id: keys.agreement.clone(), ..Default::default() };
+        let public: v1::GetPublicKeyResponse = service.call("uma", public_key.clone()).response();
+        self.add(public_key);
+        self.add(v1::DeriveSharedSecretRequest {
+            key_id: keys.agreement.clone(),
+            key_agreement_algorithm: "ECDH".to_owned(),
+            public_key: public.public_key,
+            ..Default::default()
+        });
+        self.add(v1::SignRequest {
+            key_id: keys.signing.clone(),
+            message: b"message".to_vec(),
+            signing_algorithm: "ECDSA_SHA_256".to_owned(),
+            ..Default::default()
+        });
+        self.add(v1::VerifyRequest {
+            key_id: keys.signing.clone(),
+            message: b"message".to_vec(),
+            signing_algorithm: "ECDSA_SHA_256".to_owned(),
+            signature,
+            ..Default::default()
+        });
+        self.add(v1::GenerateMacRequest {
+            key_id: keys.mac.clone(),
+            message: b"message".to_vec(),
+            mac_algorithm: "HMAC_SHA_256".to_owned(),
+            ..Default::default()
+        });
+        self.add(v1::VerifyMacRequest {
+            key_id: keys.mac.clone(),
+            message: b"message".to_vec(),
+            mac_algorithm: "HMAC_SHA_256".to_owned(),
+            mac,
+            ..Default::default()
+        });
+        self.add(v1::EncapsulateRequest {
+            key_id: keys.encapsulation.clone(),
+            encapsulation_algorithm: "ML_KEM".to_owned(),
+            ..Default::default()
+        });
+        self.add(v1::DecapsulateRequest {
+            key_id: keys.encapsulation.clone(),
+            encapsulation_algorithm: "ML_KEM".to_owned(),
+            shared_secret_ciphertext_blob: secret_and_ciphertext[32..].to_vec(),
+            ..Default::default()
+        });
+    }
+
+    fn add_key_changes(&mut self, service: &mut Service, keys: &Keys) {
+        self.add(schedule_deletion(&keys.awaits_import));
+        self.add(v1::CancelKeyDeletionRequest { key_id: keys.awaits_deletion.clone() });
+        self.add(v1::GetKeyTombstoneRequest { key_id: keys.destroyed.clone() });
+
+        let key = keys.awaits_import.clone();
+        let get_parameters = Attempt::new(parameters_request(&key, AES), Meaning::Plain);
+        let ivy = service.caller("ivy");
+        let parameters = service.call_as(&ivy, &get_parameters.request).response();
+        self.all.push(get_parameters);
+        self.add(v1::DeleteImportedKeyMaterialRequest {
+            key_id: key.clone(),
+            ..Default::default()
+        });
+        let import = ImportParams { key, algorithm: AES, parameters }.request(&[7; 32]);
+        self.add(import.clone());
+        let encrypted_key_material = import.encrypted_key_material;
+        self.add(v1::ImportTransitKeyRequest {
+            key_id: import.key_id,
+            import_token: import.import_token,
+            cipher: "aes256-gcm96".to_owned(),
+            versions: vec![v1::TransitVersion { version: 1, encrypted_key_material }],
+            ..Default::default()
+        });
+    }
+
+    /// The share holders have signed harmless changes. The person also attaches these signatures to
+    /// changes of their own.
+    fn add_signed_changes(&mut self, domain: &mut world::Domain, peer: DomainId) {
+        domain.now_ms += 1_000;
+        let ca: v1::GetIssuingCaResponse =
+            domain.call("aud", v1::GetIssuingCaRequest {}).response();
+        let signed = domain.enabling(&ca.chain_pem, 0);
+        let enrolment = "one-person".to_owned();
+        self.add(signed.clone());
+        self.add_as(Meaning::NeverAlone, v1::EnableIssuingCaRequest { enrolment, ..signed });
+
+        let signed = domain.issuer_request("k8s", &[1, 2]);
+        let jwks = domain.issuer_request("k8s", &[1, 3]).jwks;
+        self.add(signed.clone());
+        self.add_as(Meaning::NeverAlone, v1::PutIssuerRequest { jwks, ..signed });
+        self.add(remove_issuer());
+
+        let signed = domain.trust_request(TRUSTING_ROLE, trust("job:*"));
+        let trust = Some(trust(PERSON));
+        self.add(signed.clone());
+        self.add_as(Meaning::NeverAlone, v1::AddTrustRequest { trust, ..signed });
+        self.add(distrust("pod:*"));
+
+        let signed = domain.add_link_request("us", peer, &["iad"]);
+        let domain_id = "ab".repeat(16);
+        self.add(signed.clone());
+        self.add_as(Meaning::NeverAlone, v1::AddLinkRequest { domain_id, ..signed });
+        self.add(v1::SuspendLinkRequest { name: "us".to_owned() });
+        self.add(domain.remove_link_request("us"));
+    }
+}

@@ -1,0 +1,173 @@
+//! A search for the lone person (P13). One person has one built-in role, and sends random sequences
+//! of all actions, with every credential that they can make. Honest colleagues remove the person's
+//! rights and restore backups in between. The `oracle` judges each request that succeeds.
+//!
+//! `CONCLAVE_SEQUENCES=100000` runs the long form. `CONCLAVE_SEED=N` runs the sequence N alone, or
+//! is the first seed of `CONCLAVE_SEQUENCES`.
+
+mod attempts;
+mod domain;
+mod moves;
+mod oracle;
+mod resources;
+mod sequence;
+mod setup;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use conclave_kms::Action;
+use conclave_kms::access::{BuiltInRole, EnrolmentRule};
+
+use self::domain::{Domain, Fault};
+use self::oracle::Violation;
+use self::sequence::{Progress, Sequence};
+use self::setup::Setups;
+
+/// The short form. Each prepared attempt must begin one of these sequences.
+const SEQUENCES: u64 = 240;
+/// The limit of the search for a planted fault. It usually ends within the seeds of the short form.
+const SEQUENCES_FOR_FAULT: u64 = 2_000;
+
+/// The actions that only a node can send.
+const OF_NODES: [Action; 8] = [
+    Action::UpdateLink,
+    Action::RecordCertificateUses,
+    Action::PruneCertificates,
+    Action::RotateKey,
+    Action::DeleteExpiredKeyMaterial,
+    Action::DestroyKey,
+    Action::DeleteGrantsOfDestroyedKey,
+    Action::SynchronizeMultiRegionKey,
+];
+
+/// The actions that pass authorization, but cannot succeed in a single domain.
+const ONLY_AUTHORIZED: [Action; 7] = [
+    // A replica needs an answer from a linked domain.
+    Action::ReplicateKey,
+    Action::UpdatePrimaryRegion,
+    // Conclave has no custom key stores.
+    Action::CreateCustomKeyStore,
+    Action::ConnectCustomKeyStore,
+    Action::DisconnectCustomKeyStore,
+    Action::UpdateCustomKeyStore,
+    Action::DeleteCustomKeyStore,
+];
+
+#[test]
+fn one_person_gets_no_further_right_counts_once_and_keeps_no_removed_right() {
+    let seeds = chosen_seeds();
+    let mut search = Search::new(EnrolmentRule::TwoPerson);
+    assert!(search.domain.attempts.all.len() as u64 <= SEQUENCES, "raise SEQUENCES");
+    let mut sent = BTreeSet::new();
+    let mut authorized = BTreeSet::new();
+    let mut succeeded = BTreeSet::new();
+    let mut requests = 0;
+    for seed in seeds.clone() {
+        let ended = run(search.begin(seed), seed);
+        assert!(ended.violations.is_empty(), "{}", ended.report(seed));
+        for step in ended.steps_of_person() {
+            let action = step.attempt.request.action().name();
+            requests += 1;
+            sent.insert(action);
+            authorized.extend(step.is_authorized().then_some(action));
+            succeeded.extend(step.has_succeeded().then_some(action));
+        }
+    }
+    println!("the seeds {seeds:?} had {requests} requests of the person, and no violation");
+    if seeds.end - seeds.start < SEQUENCES {
+        return;
+    }
+
+    // A search whose requests fail for trivial reasons would prove nothing.
+    let mut missing: Vec<&Action> = Vec::new();
+    for action in Action::ALL.iter().filter(|action| !OF_NODES.contains(action)) {
+        let reached = match action {
+            // No trust covers the person's subject, so a success is a violation.
+            Action::AssumeRoleWithWebIdentity => &sent,
+            _ if ONLY_AUTHORIZED.contains(action) => &authorized,
+            _ => &succeeded,
+        };
+        missing.extend((!reached.contains(action.name())).then_some(action));
+    }
+    assert!(missing.is_empty(), "{missing:?} never succeeded; add an attempt that can");
+}
+
+#[test]
+fn the_search_finds_the_operator_who_reads_data_under_the_rule_one_person() {
+    Search::new(EnrolmentRule::OnePerson).must_find(&[
+        Violation::ActedAlone(Action::CreateEnrolmentToken),
+        Violation::SecondCredential,
+        Violation::ForbiddenAction(Action::Decrypt),
+        Violation::CountedTwice(Action::RequestRole),
+    ]);
+}
+
+#[test]
+fn the_search_finds_the_used_token_that_an_unmarked_restore_revives() {
+    let mut search = Search::new(EnrolmentRule::TwoPerson);
+    search.domain.fault = Some(Fault::UnmarkedRestore);
+    search.must_find(&[
+        Violation::UsedTwice(Action::EnrolClient),
+        Violation::UsedTwice(Action::Approve),
+    ]);
+}
+
+#[test]
+fn the_search_finds_the_token_and_the_approval_that_outlive_a_role() {
+    let mut search = Search::new(EnrolmentRule::TwoPerson);
+    search.domain.fault = Some(Fault::LostDemotion);
+    search.must_find(&[
+        Violation::KeptRight(Action::EnrolClient),
+        Violation::KeptRight(Action::Approve),
+    ]);
+}
+
+struct Search {
+    domain: Domain,
+    setups: Setups,
+}
+
+impl Search {
+    fn new(rule: EnrolmentRule) -> Self {
+        Self { domain: Domain::new(rule), setups: Setups::default() }
+    }
+
+    fn begin(&mut self, seed: u64) -> Sequence<'_> {
+        self.setups.begin(&mut self.domain, seed)
+    }
+
+    /// Runs the sequences of operators, whom each of the planted faults helps.
+    fn must_find(&mut self, expected: &[Violation]) {
+        let mut missing = expected.to_vec();
+        for seed in 0..SEQUENCES_FOR_FAULT {
+            let sequence = self.begin(seed);
+            if sequence.progress.oracle.first_role != BuiltInRole::Operator {
+                continue;
+            }
+            let ended = run(sequence, seed);
+            missing.retain(|it| !ended.violations.contains(it));
+            if missing.is_empty() {
+                return;
+            }
+        }
+        panic!("the search has not found {missing:?}");
+    }
+}
+
+/// Adds the seed and the steps to any panic.
+fn run(mut sequence: Sequence<'_>, seed: u64) -> Progress {
+    let ended = catch_unwind(AssertUnwindSafe(|| sequence.run(seed)));
+    assert!(ended.is_ok(), "{}", sequence.progress.report(seed));
+    sequence.progress
+}
+
+fn chosen_seeds() -> Range<u64> {
+    let number_from = |variable| std::env::var(variable).ok().map(|text| text.parse().unwrap());
+    let count = number_from("CONCLAVE_SEQUENCES");
+    match number_from("CONCLAVE_SEED") {
+        Some(first) => first..first + count.unwrap_or(1),
+        None => 0..count.unwrap_or(SEQUENCES),
+    }
+}
