@@ -34,8 +34,9 @@ fn enable_ca(cluster: &Cluster, seconds: u64) {
 }
 
 fn enable_signed_ca(cluster: &Cluster, signed: &Path, seconds: u64) {
-    let line =
-        format!("certificate ca enable --client-lifetime {seconds}s --node-lifetime {seconds}s");
+    // Without a rule for enrolment, `doctor` warns.
+    let lifetimes = format!("--client-lifetime {seconds}s --node-lifetime {seconds}s");
+    let line = format!("certificate ca enable {lifetimes} --enrolment one-person");
     run(cluster.command(&line, &[1, 2, 3]).arg("--in").arg(signed));
 }
 
