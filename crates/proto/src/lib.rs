@@ -6,6 +6,7 @@
 #![allow(clippy::all, reason = "generated")]
 
 pub mod codec;
+mod exception;
 mod feature;
 mod finding;
 pub mod json;
@@ -72,6 +73,7 @@ pub use conclave::seal::v1 as seal;
 pub use conclave::store::v1 as store;
 /// The gRPC API for clients.
 pub use conclave::v1;
+pub use exception::Exception;
 pub use feature::{Feature, TooEarly};
 pub use node_status::{MemberRole, NodeState};
 

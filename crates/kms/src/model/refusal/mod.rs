@@ -407,7 +407,7 @@ impl Refusal {
 
     /// The general cause of the refusal.
     pub fn class(&self) -> RefusalClass {
-        self.exception().class()
+        RefusalClass::of(self.exception())
     }
 
     /// The status code for the gRPC API.

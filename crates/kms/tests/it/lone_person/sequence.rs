@@ -337,7 +337,8 @@ impl Step {
     }
 
     pub(super) fn is_authorized(&self) -> bool {
-        self.result.is_some_and(|it| !it.is_err_and(|it| it.class() == RefusalClass::Denied))
+        self.result
+            .is_some_and(|it| !it.is_err_and(|it| RefusalClass::of(it) == RefusalClass::Denied))
     }
 }
 
