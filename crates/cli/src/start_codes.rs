@@ -22,6 +22,7 @@ use conclave_client::{Client, ClientError, Reply};
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_input::{InputError, Limit, read_text};
 use conclave_pki::NodeName;
+use conclave_proto::Exception;
 use conclave_proto::v1::{
     CommitInitRequest, CommitOperatorSharesRequest, DealtOperatorShares, GetStartKeysRequest,
     InitPlan, InitShares, NewOperatorShares, OperatorSharesPlan, PrepareInitRequest,
@@ -341,7 +342,8 @@ impl StartKey {
 
 /// Our own text for throttling. A node throttles before it decrypts a request, so this error has no tag.
 fn explain_throttling(name: &str) -> Option<String> {
-    (name == "ThrottlingException").then(|| "too many requests; retry in a moment".to_owned())
+    (name == Exception::Throttling.name())
+        .then(|| "too many requests; retry in a moment".to_owned())
 }
 
 fn join(shares: &[Zeroizing<String>]) -> Zeroizing<String> {

@@ -6,6 +6,7 @@
 
 use std::{error::Error, time::Duration};
 
+use conclave_proto::Exception;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use crate::{
@@ -24,7 +25,7 @@ pub(crate) const REVISION: &str = "conclave-revision";
 pub(crate) const ERROR: &str = "conclave-error";
 
 /// The error name from a node that cannot tell whether its proposal will be committed.
-pub(crate) const OUTCOME_UNKNOWN: &str = "OutcomeUnknownException";
+pub(crate) const OUTCOME_UNKNOWN: &str = Exception::OutcomeUnknown.name();
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum AttemptError {

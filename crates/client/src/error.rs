@@ -3,6 +3,7 @@
 use std::{error::Error as _, fmt, time::Duration};
 
 use conclave_pki::ConfigError;
+use conclave_proto::Exception;
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -13,7 +14,7 @@ use crate::{
 /// Begins the message of a broken connection. The rest of the message can quote the other side.
 pub(crate) const CONNECTION_FAILED: &str = "the connection failed";
 /// The name of a refusal by the rate limit.
-pub(crate) const THROTTLED: &str = "ThrottlingException";
+pub(crate) const THROTTLED: &str = Exception::Throttling.name();
 /// The name of an error response that may be from an impostor.
 const UNVERIFIED: &str = "Unverified";
 

@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use conclave_proto::Exception;
 use tokio::time::Instant;
 use tonic::{Request, Response, metadata::AsciiMetadataValue};
 
@@ -197,7 +198,7 @@ impl RetryState {
             // all attempts get the same outcome. The exception is the denial of an unknown
             // principal, which is not stored and has no revision (log position).
             CallKind::Write => {
-                refusal.revision.is_some() || refusal.name != "AccessDeniedException"
+                refusal.revision.is_some() || refusal.name != Exception::AccessDenied.name()
             }
             // An earlier attempt may still be running at another node.
             CallKind::Procedure => false,

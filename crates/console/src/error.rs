@@ -2,6 +2,7 @@
 
 use conclave_client::ClientError;
 use conclave_inspect::InspectError;
+use conclave_proto::Exception;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +36,7 @@ impl CallError {
     }
 
     pub(crate) fn not_found(message: impl ToString) -> Self {
-        Self::new(StatusCode::NOT_FOUND, "NotFoundException", message)
+        Self::new(StatusCode::NOT_FOUND, Exception::NotFound.name(), message)
     }
 
     pub(crate) fn not_done(message: impl ToString) -> Self {
@@ -59,7 +60,7 @@ impl From<ClientError> for CallError {
     fn from(error: ClientError) -> Self {
         let (status, message) = match &error {
             _ if error.name() == "ExpiredTokenException" => return Self::signed_out(),
-            ClientError::Refused(refusal) if refusal.name == "AccessDeniedException" => {
+            ClientError::Refused(refusal) if refusal.name == Exception::AccessDenied.name() => {
                 (StatusCode::FORBIDDEN, refusal.message.clone())
             }
             ClientError::Refused(refusal) => (StatusCode::BAD_REQUEST, refusal.message.clone()),

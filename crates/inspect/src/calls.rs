@@ -3,14 +3,15 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use conclave_client::Client;
+use conclave_proto::Exception;
 use conclave_proto::v1::{DescribeKeyRequest, KeyMetadata};
 
 use crate::error::{InspectError, NamedError};
 
 /// The name of a denial.
-pub const ACCESS_DENIED: &str = "AccessDeniedException";
+pub const ACCESS_DENIED: &str = Exception::AccessDenied.name();
 /// The name of the error for an unknown or destroyed key.
-pub const NOT_FOUND: &str = "NotFoundException";
+pub const NOT_FOUND: &str = Exception::NotFound.name();
 
 const DELAY_WHEN_THROTTLED: Duration = Duration::from_millis(200);
 
@@ -23,7 +24,9 @@ pub async fn retry_throttled<T, E: NamedError, F: Future<Output = Result<T, E>>>
     let deadline = Instant::now() + client.timeout();
     loop {
         match call().await {
-            Err(error) if error.name() == "ThrottlingException" && Instant::now() < deadline => {
+            Err(error)
+                if error.name() == Exception::Throttling.name() && Instant::now() < deadline =>
+            {
                 tokio::time::sleep(DELAY_WHEN_THROTTLED).await;
             }
             result => return result,

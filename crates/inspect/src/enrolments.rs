@@ -2,6 +2,7 @@
 
 use conclave_analysis::enrolments::Enrolments;
 use conclave_client::Client;
+use conclave_proto::Exception;
 use conclave_proto::v1::{
     CertificateInfo, ListCertificatesRequest, ListPrincipalsRequest, PrincipalInfo,
 };
@@ -10,7 +11,7 @@ use crate::calls::{all_pages, except};
 use crate::error::InspectError;
 
 /// The name of the error below the feature level of certificates.
-const TOO_EARLY: &str = "UnsupportedOperationException";
+const TOO_EARLY: &str = Exception::UnsupportedOperation.name();
 
 /// The enrolments of the domain. Needs the rights to list principals and certificates.
 pub async fn fetch(client: &Client) -> Result<Enrolments, InspectError> {

@@ -35,9 +35,18 @@ pub enum Exception {
     Conflict = 25,
     CustomKeyStoreNotFound = 26,
     KeyUnavailable = 27,
+    /// The rate limit has refused the request.
+    Throttling = 28,
+    /// The node cannot tell whether the request has taken effect.
+    OutcomeUnknown = 29,
 }
 
 impl Exception {
+    /// `None` for a name that this version does not know. The numbers have no gaps.
+    pub fn parse(name: &str) -> Option<Self> {
+        (0..).map_while(|number: i32| Self::try_from(number).ok()).find(|it| it.name() == name)
+    }
+
     /// The name in the AWS KMS API.
     pub const fn name(self) -> &'static str {
         match self {
@@ -69,6 +78,8 @@ impl Exception {
             Self::Conflict => "ConflictException",
             Self::CustomKeyStoreNotFound => "CustomKeyStoreNotFoundException",
             Self::KeyUnavailable => "KeyUnavailableException",
+            Self::Throttling => "ThrottlingException",
+            Self::OutcomeUnknown => "OutcomeUnknownException",
         }
     }
 }

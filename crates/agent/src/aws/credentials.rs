@@ -10,6 +10,7 @@ use conclave_aws::AwsError;
 use conclave_aws::sigv4::Signature;
 use conclave_crypto::Secret;
 use conclave_input::Limit;
+use conclave_proto::Exception;
 use conclave_proto::v1::AwsRequest;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
@@ -59,7 +60,7 @@ impl LocalAccessKey {
         if signature.date_ms < valid_from_ms {
             // After this status, an SDK retries with a new signature.
             let message = "the request was signed before the agent started; retry";
-            let error = AwsError::refusal("KMSInternalException", message);
+            let error = AwsError::refusal(Exception::Unspecified.name(), message);
             return Err(AwsError { status: StatusCode::SERVICE_UNAVAILABLE, ..error });
         }
         Ok(())

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use conclave_aws::AwsError;
+use conclave_proto::Exception;
 use conclave_proto::v1::AwsRequest;
 use hyper::StatusCode;
 use hyper::header::{HOST, ORIGIN};
@@ -76,7 +77,7 @@ fn refuse_web_pages(head: &Parts) -> Result<(), AwsError> {
     } else {
         return Ok(());
     };
-    let error = AwsError::refusal("AccessDeniedException", message);
+    let error = AwsError::refusal(Exception::AccessDenied.name(), message);
     Err(AwsError { status: StatusCode::FORBIDDEN, ..error })
 }
 

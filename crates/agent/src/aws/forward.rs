@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use conclave_aws::{AwsError, Exchange};
 use conclave_client::ClientError;
+use conclave_proto::Exception;
 use conclave_proto::v1::AwsRequest;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -77,9 +78,9 @@ impl Forwarder {
 fn server_error(error: &ClientError) -> AwsError {
     let (status, name) = match error {
         ClientError::OutcomeUnknown { .. } => {
-            (StatusCode::GATEWAY_TIMEOUT, "OutcomeUnknownException")
+            (StatusCode::GATEWAY_TIMEOUT, Exception::OutcomeUnknown.name())
         }
-        _ => (StatusCode::SERVICE_UNAVAILABLE, "KMSInternalException"),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, Exception::Unspecified.name()),
     };
     AwsError { status, name: name.to_owned(), message: error.to_string() }
 }

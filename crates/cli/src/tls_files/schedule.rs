@@ -7,6 +7,7 @@ use conclave_client::{Client, ClientError};
 use conclave_kms::certificates::CertificateRefusal;
 use conclave_pki::issuing::renewal_time;
 use conclave_pki::{Identity, TlsFiles};
+use conclave_proto::Exception;
 use tonic::Code;
 
 use super::load::{load_tls, staged_path};
@@ -107,6 +108,6 @@ fn half_life_secs(certificate: &Identity) -> i64 {
 fn lacks_ca(error: &ClientError) -> bool {
     let ClientError::Refused(refusal) = error else { return false };
     refusal.code == Code::Unimplemented
-        || refusal.name == "UnsupportedOperationException"
+        || refusal.name == Exception::UnsupportedOperation.name()
         || refusal.message.contains(&CertificateRefusal::NoCa.to_string())
 }

@@ -6,6 +6,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use conclave_proto::Exception;
 use conclave_proto::v1::batch_item::Request as ItemRequest;
 use conclave_proto::v1::batch_result::Response as ItemResponse;
 use conclave_proto::v1::{BatchError, BatchItem, BatchResponse, BatchResult};
@@ -156,7 +157,7 @@ impl Ledger {
         }
         let Some(reason) = reason else { return Ok(()) };
         Err(match self.attempts[attempt].unknown.is_empty() {
-            true => named_status(Code::Unavailable, "KMSInternalException", reason),
+            true => named_status(Code::Unavailable, Exception::Unspecified.name(), reason),
             false => named_status(Code::DeadlineExceeded, OUTCOME_UNKNOWN, reason),
         })
     }

@@ -11,6 +11,7 @@ use conclave_inspect::audit::{
     ExportStream, ReceiptBuilder, Search, coverage, read_key_scope, warn_of_lost_entries,
 };
 use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias};
+use conclave_proto::Exception;
 use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -109,7 +110,9 @@ async fn find_key_scope(call: &Call, resource: &str) -> Result<Option<KeyScope>,
     }
     // As on the command line, a bare name is an alias. Otherwise it may be the name of a node.
     match read_key_scope(call.client(), &alias_name(resource)).await {
-        Err(error) if matches!(error.name(), NOT_FOUND | ACCESS_DENIED | "ValidationException") => {
+        Err(error)
+            if [NOT_FOUND, ACCESS_DENIED, Exception::Validation.name()].contains(&error.name()) =>
+        {
             Ok(None)
         }
         result => result.map(Some),

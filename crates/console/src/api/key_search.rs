@@ -5,6 +5,7 @@
 
 use conclave_client::Client;
 use conclave_inspect::calls::{describe_key, retry_throttled};
+use conclave_proto::Exception;
 use conclave_proto::v1::{KeyMetadata, ListAliasesRequest, ListKeysRequest};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
@@ -95,7 +96,11 @@ async fn search_aliases(client: &Client, text: &str, marker: String) -> Result<K
                 keys.insert(0, exact);
             }
             // The text need not be an alias.
-            Err(error) if matches!(error.name(), "NotFoundException" | "ValidationException") => {}
+            Err(error)
+                if matches!(
+                    Exception::parse(error.name()),
+                    Some(Exception::NotFound | Exception::Validation)
+                ) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -107,8 +112,8 @@ async fn describe_all(client: &Client, ids: Vec<String>) -> Result<Vec<KeyMetada
     let calls = stream::iter(ids).map(|key_id| async move {
         match retry_throttled(client, || describe_key(client, &key_id)).await {
             // The key was destroyed after the listing.
-            Err(error) if error.name() == "NotFoundException" => Ok(None),
-            Err(error) if error.name() == "AccessDeniedException" => {
+            Err(error) if error.name() == Exception::NotFound.name() => Ok(None),
+            Err(error) if error.name() == Exception::AccessDenied.name() => {
                 Ok(Some(KeyMetadata { key_id, ..Default::default() }))
             }
             described => described.map(Some),

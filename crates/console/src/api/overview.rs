@@ -8,6 +8,7 @@ use conclave_analysis::health::{
 use conclave_client::{Client, ClientError};
 use conclave_inspect::health::{check_policies, fetch_status};
 use conclave_inspect::now_ms;
+use conclave_proto::Exception;
 use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, StatusRequest, StatusResponse,
 };
@@ -27,7 +28,8 @@ pub(super) async fn health(call: Call) -> CallResult {
     let (status, is_open) = match poll_status(call.client()).await {
         // All valid credentials may ask for the status, so the trust has ended.
         Err(error)
-            if error.name() == "AccessDeniedException" && call.domain.certificate.is_none() =>
+            if error.name() == Exception::AccessDenied.name()
+                && call.domain.certificate.is_none() =>
         {
             return Err(CallError::signed_out());
         }

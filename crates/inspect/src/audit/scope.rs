@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_analysis::key_scope::KeyScope;
 use conclave_client::Client;
+use conclave_proto::Exception;
 use conclave_proto::v1::{GetKeyTombstoneRequest, ListAliasesRequest};
 
 use super::search::collect;
@@ -34,16 +35,16 @@ async fn key_resources(
 ) -> Result<(String, Vec<String>), InspectError> {
     let metadata = match describe_key(client, &key).await {
         // The history of a key outlives the key.
-        Err(error) if error.name() == "NotFoundException" && !is_alias(&key) => {
+        Err(error) if error.name() == Exception::NotFound.name() && !is_alias(&key) => {
             let request = GetKeyTombstoneRequest { key_id: key };
             let tombstone = except(NOT_FOUND, client.get_key_tombstone(request).await)?;
             return Ok((tombstone.ok_or(error)?.value.key_id, Vec::new()));
         }
         // A key policy must not hide the key's history from auditors.
-        Err(error) if error.name() == "AccessDeniedException" && !is_alias(&key) => {
+        Err(error) if error.name() == Exception::AccessDenied.name() && !is_alias(&key) => {
             return Ok((key, Vec::new()));
         }
-        Err(error) if error.name() == "AccessDeniedException" => {
+        Err(error) if error.name() == Exception::AccessDenied.name() => {
             return except(ACCESS_DENIED, find_listed_alias(client, &key).await)?
                 .flatten()
                 .ok_or(error);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use conclave_analysis::health::{Baseline, Problem, has_quorum, is_current};
 use conclave_client::{Client, ClientError};
+use conclave_proto::Exception;
 use conclave_proto::v1::{AuditHeadRequest, StatusRequest, StatusResponse};
 use tokio::task::JoinSet;
 
@@ -35,7 +36,7 @@ pub async fn fetch_status(
         return Ok((status, true));
     }
     let explain = |name: &str, _: &str| {
-        (name == "AccessDeniedException").then(|| CERTIFICATE_REFUSED.to_owned())
+        (name == Exception::AccessDenied.name()).then(|| CERTIFICATE_REFUSED.to_owned())
     };
     let reply = client.status(request).await;
     Ok((reply.map_err(|error| error.keep_verified(explain, NO_STATUS))?.value, false))

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use conclave_api::error::{ErrorKind, RequestError};
+use conclave_proto::Exception;
 
 use crate::node::Node;
 use crate::node::throttle::Throttle;
@@ -19,7 +20,7 @@ pub(crate) fn check_rate(
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
     let error = RequestError::named(
         ErrorKind::ResourceExhausted,
-        "ThrottlingException",
+        Exception::Throttling.name(),
         format!(
             "too many requests of this principal at this node; nothing was done, retry in {wait_ms} ms"
         ),

@@ -10,6 +10,7 @@ use conclave_api::grpc::metadata::{client_of, put_revision};
 use conclave_audit::action::AuditAction;
 use conclave_crypto::{Secret, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
+use conclave_proto::Exception;
 use conclave_proto::v1::cluster_server::Cluster;
 use conclave_proto::v1::{
     AddNodesRequest, AddNodesResponse, ChangeSealRequest, ChangeSealResponse, CommitInitRequest,
@@ -73,8 +74,8 @@ impl ClusterApi {
             Err(error) => {
                 // Clients take an error without a name for a broken connection.
                 let name = error.name.unwrap_or(match error.kind {
-                    ErrorKind::PermissionDenied => "AccessDeniedException",
-                    _ => "OutcomeUnknownException",
+                    ErrorKind::PermissionDenied => Exception::AccessDenied.name(),
+                    _ => Exception::OutcomeUnknown.name(),
                 });
                 let message = error.message.replace(char::is_control, " ");
                 let message = reply_key.tag_error(name, &message, &mut SystemEntropy);

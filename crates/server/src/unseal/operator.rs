@@ -15,6 +15,7 @@ use conclave_api::error::{ErrorKind, RequestError, precondition};
 use conclave_audit::action::AuditAction;
 use conclave_crypto::Secret;
 use conclave_kms::{AdminAction, AdminStep, Caller, Request};
+use conclave_proto::Exception;
 use conclave_proto::v1::UnsealProgress;
 use conclave_seal::SealState;
 use conclave_seal::node::UnsealError;
@@ -79,7 +80,7 @@ pub(crate) fn share_refused(reason: impl Into<UnsealError>) -> RequestError {
         }
         reason => RequestError::named(
             ErrorKind::InvalidArgument,
-            "ValidationException",
+            Exception::Validation.name(),
             reason.to_string(),
         ),
     }

@@ -63,7 +63,7 @@ impl From<CallError> for TransitError {
     fn from(error: CallError) -> Self {
         let (status, summary) = match &error {
             CallError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, ""),
-            CallError::Refused { name, .. } if name == "ThrottlingException" => {
+            CallError::Refused { name, .. } if name == Exception::Throttling.name() => {
                 (StatusCode::TOO_MANY_REQUESTS, "")
             }
             _ if error.is(Exception::Unspecified) => (StatusCode::INTERNAL_SERVER_ERROR, ""),

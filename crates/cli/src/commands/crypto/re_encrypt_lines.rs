@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use conclave_client::{BATCH_ITEMS_MAX, Client, ClientError, ItemRequest, ItemResponse};
 use conclave_input::{Input, Limit, Lines};
 use conclave_kms::ciphertext::line::{CiphertextLine, LINE_BYTES_MAX};
+use conclave_proto::Exception;
 use conclave_proto::v1::{DescribeKeyRequest, ReEncryptRequest};
 use serde_json::json;
 
@@ -184,7 +185,7 @@ impl Job<'_> {
             Ok(Some(key)) if !key.enabled && key.key_state != "Updating" => {
                 format!("has the state {}", key.key_state)
             }
-            Err(error) if error.name() == "NotFoundException" => "does not exist".to_owned(),
+            Err(error) if error.name() == Exception::NotFound.name() => "does not exist".to_owned(),
             _ => return Ok(()),
         };
         Err(CliError::Usage(format!("the new key {key_id} {problem}, so no line was re-encrypted")))

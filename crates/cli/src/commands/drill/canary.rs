@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use conclave_analysis::drill::{Call, CanaryLog};
 use conclave_client::{Client, ClientError, Endpoint, Reply};
+use conclave_proto::Exception;
 use conclave_proto::v1;
 use futures::future::join_all;
 
@@ -201,7 +202,7 @@ pub(super) fn canary_alias(number: usize) -> String {
 async fn find_or_create_key(client: &Client, alias: String) -> Result<String, CliError> {
     let request = v1::DescribeKeyRequest { key_id: alias.clone(), ..Default::default() };
     let metadata = match client.describe_key(request).await {
-        Err(error) if error.name() == "NotFoundException" => {
+        Err(error) if error.name() == Exception::NotFound.name() => {
             let description = "The canary of `conclave drill`. Protects no data.".to_owned();
             let request = v1::CreateKeyRequest { alias, description, ..Default::default() };
             client.create_key(request).await?.value.key_metadata

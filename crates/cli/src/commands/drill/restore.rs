@@ -12,6 +12,7 @@ use std::time::Instant;
 use conclave_analysis::drill::{Check, Report, Span, Verdict};
 use conclave_backup::{DownloadedBackup, Manifest, Repository};
 use conclave_client::Client;
+use conclave_proto::Exception;
 use conclave_proto::v1;
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
@@ -214,7 +215,7 @@ impl RestoreDrill<'_> {
         let key_id = key_id.to_owned();
         let request = v1::DescribeKeyRequest { key_id: key_id.clone(), ..Default::default() };
         let key = match self.live.describe_key(request).await {
-            Err(error) if error.name() == "NotFoundException" => None,
+            Err(error) if error.name() == Exception::NotFound.name() => None,
             described => described?.value.key_metadata,
         };
         if key.is_none_or(|key| key.creation_date_ms > backup_ms) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use conclave_kms::identity::{IdentityChange, check_trust};
+use conclave_proto::Exception;
 use conclave_proto::v1::{AddTrustRequest, RemoveTrustRequest, RoleInfo, TrustInfo};
 use serde_json::{Value, json};
 
@@ -71,7 +72,7 @@ pub(crate) async fn remove(
         claims: distinct_claims(claims)?,
     };
     let removed = match app.wait("removing the trust", app.client()?.remove_trust(request)).await {
-        Err(error) if error.name() != "NotFoundException" => return Err(error.into()),
+        Err(error) if error.name() != Exception::NotFound.name() => return Err(error.into()),
         // "No such trust" must not read as "no access", so the warnings apply here too.
         removed => removed,
     };

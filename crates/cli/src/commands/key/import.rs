@@ -13,6 +13,7 @@ use conclave_crypto::{
     rsa_aes_wrap,
 };
 use conclave_input::{Limit, decode_text};
+use conclave_proto::Exception;
 use conclave_proto::v1::{
     DeleteImportedKeyMaterialRequest, GetParametersForImportRequest, ImportKeyMaterialRequest,
 };
@@ -195,7 +196,7 @@ fn describe_text(content: &[u8]) -> Option<&'static str> {
 /// a command gets no hint about ciphertexts.
 fn explain_refusal(mut error: ClientError, bytes: usize) -> ClientError {
     if let ClientError::Refused(refusal) = &mut error
-        && refusal.name == "InvalidCiphertextException"
+        && refusal.name == Exception::InvalidCiphertext.name()
     {
         let advice = format!(
             "The material has {bytes} bytes; {HINT}. For text, see --encoding in `conclave key import --help`"

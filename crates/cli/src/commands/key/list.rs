@@ -6,6 +6,7 @@ use std::io::{ErrorKind, Write};
 use clap::Args;
 use conclave_analysis::Copies;
 use conclave_client::Client;
+use conclave_proto::Exception;
 use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -130,9 +131,9 @@ async fn describe_all(
         let Some(result) = results.next().await else { break };
         match result {
             // The key was destroyed after the listing.
-            Err(error) if error.name() == "NotFoundException" => {}
+            Err(error) if error.name() == Exception::NotFound.name() => {}
             // A denial for a single key must not hide the remaining keys.
-            Err(error) if error.name() == "AccessDeniedException" => {
+            Err(error) if error.name() == Exception::AccessDenied.name() => {
                 let (key_id, arn, key_state) =
                     (key_id.clone(), key_arn.clone(), "AccessDenied".into());
                 described.push(KeyMetadata { key_id, arn, key_state, ..Default::default() });

@@ -12,6 +12,7 @@ use clap::Args;
 use conclave_analysis::{Copies, is_multi_region};
 use conclave_client::{Client, ClientError};
 use conclave_kms::links::LinkRefusal;
+use conclave_proto::Exception;
 use conclave_proto::v1::{KeyMetadata, UpdatePrimaryRegionRequest};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -116,7 +117,7 @@ async fn promote_listed(client: &Client, key_id: &str, is_unreachable: &AtomicBo
     };
     let outcome = match attempt.await {
         Ok(outcome) => outcome,
-        Err(error) if error.name() == "NotFoundException" => Outcome::NoReplica,
+        Err(error) if error.name() == Exception::NotFound.name() => Outcome::NoReplica,
         Err(error) => {
             if matches!(error, CliError::Client(ClientError::Unreachable { .. })) {
                 is_unreachable.store(true, Ordering::Relaxed);

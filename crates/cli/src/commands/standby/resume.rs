@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use conclave_client::{Client, ClientError};
 use conclave_pki::NodeName;
-use conclave_proto::MemberRole;
 use conclave_proto::v1::{ListFencesRequest, ListFencesResponse, ResumeRequest, StatusRequest};
+use conclave_proto::{Exception, MemberRole};
 use conclave_seal::operator::resume;
 use futures::future::join_all;
 use serde_json::json;
@@ -127,14 +127,14 @@ async fn wait_for_quorum(client: &Client) -> Result<(), CliError> {
 
 /// Our own text for the name of an error.
 fn explain_refusal(name: &str, _: &str) -> Option<String> {
-    let text = match name {
-        "ValidationException" => {
+    let text = match Exception::parse(name)? {
+        Exception::Validation => {
             "this is not a current operator share of this domain; use a share from the last `conclave operator deal`"
         }
-        "KMSInvalidStateException" => {
+        Exception::InvalidState => {
             "the node lacks the root key, or has just restarted; unseal a majority of the nodes, and repeat the command"
         }
-        "ThrottlingException" => "too many failed attempts; wait a minute",
+        Exception::Throttling => "too many failed attempts; wait a minute",
         _ => return None,
     };
     Some(text.to_owned())

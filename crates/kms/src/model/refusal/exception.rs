@@ -27,7 +27,7 @@ impl RefusalClass {
     /// The general cause of `exception`.
     pub fn of(exception: Exception) -> Self {
         match exception {
-            Exception::Unspecified => Self::Internal,
+            Exception::Unspecified | Exception::OutcomeUnknown => Self::Internal,
             Exception::Validation
             | Exception::Tag
             | Exception::NotAuthorized
@@ -52,7 +52,7 @@ impl RefusalClass {
             | Exception::InvalidState
             | Exception::DryRun
             | Exception::Conflict => Self::State,
-            Exception::LimitExceeded => Self::Limit,
+            Exception::LimitExceeded | Exception::Throttling => Self::Limit,
             Exception::KeyUnavailable => Self::Unavailable,
         }
     }
