@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_proto::CertificateState;
 use conclave_proto::v1::{CertificateInfo, ConsentInfo, EnrolmentInfo, PrincipalInfo};
 use serde_json::{Value, json};
 
@@ -132,8 +133,8 @@ impl OpenToken {
     /// `None` for any other entry of the inventory. A node of version 0.3 tells no roles and no
     /// creator.
     pub fn new(certificate: &CertificateInfo) -> Option<Self> {
-        let is_suspended = certificate.state == "suspended-token";
-        if certificate.state != "token" && !is_suspended {
+        let is_suspended = certificate.is_in(CertificateState::SuspendedToken);
+        if !certificate.is_in(CertificateState::Token) && !is_suspended {
             return None;
         }
         let name = certificate.name.clone();

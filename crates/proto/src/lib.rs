@@ -12,6 +12,8 @@ mod finding;
 pub mod json;
 mod node_status;
 pub mod schema;
+mod states;
+mod text_enum;
 pub mod unknown_fields;
 
 // The nesting follows the packages, because generated code reaches sibling packages through
@@ -76,6 +78,7 @@ pub use conclave::v1;
 pub use exception::Exception;
 pub use feature::{Feature, TooEarly};
 pub use node_status::{MemberRole, NodeState};
+pub use states::{CaState, CertificateState, DrillVerdict, LinkCondition};
 
 include!(concat!(env!("OUT_DIR"), "/operations.rs"));
 include!(concat!(env!("OUT_DIR"), "/peer_methods.rs"));

@@ -2,71 +2,36 @@
 //! value of a newer version.
 
 use crate::peer::NodeStatusResponse;
+use crate::text_enum::text_enum;
 use crate::v1::{NodeStatus, UnsealProgress};
 
-/// How far a node is from serving.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NodeState {
-    /// Has neither the root key nor its own share.
-    Sealed,
-    /// Has its own share, and waits for the shares of other nodes.
-    ShareReady,
-    /// Has the root key.
-    Open,
-    /// Claims to be open, without a proof of the root key.
-    Unproven,
-    /// Does not answer.
-    Unreachable,
-}
-
-impl NodeState {
-    const ALL: [Self; 5] =
-        [Self::Sealed, Self::ShareReady, Self::Open, Self::Unproven, Self::Unreachable];
-
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Sealed => "sealed",
-            Self::ShareReady => "share-ready",
-            Self::Open => "open",
-            Self::Unproven => "unproven",
-            Self::Unreachable => "unreachable",
-        }
-    }
-
-    /// `None` for a state that this version does not know.
-    pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.as_str() == text)
+text_enum! {
+    /// How far a node is from serving.
+    NodeState {
+        /// Has neither the root key nor its own share.
+        Sealed = "sealed",
+        /// Has its own share, and waits for the shares of other nodes.
+        ShareReady = "share-ready",
+        /// Has the root key.
+        Open = "open",
+        /// Claims to be open, without a proof of the root key.
+        Unproven = "unproven",
+        /// Does not answer.
+        Unreachable = "unreachable",
     }
 }
 
-/// The part that a node has in its domain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MemberRole {
-    /// Votes, and holds a share of the root key.
-    Voter,
-    /// May have the root key, and copies the log. Not a voter yet.
-    Admitted,
-    /// An admitted node that has yet to apply its own admission.
-    Learner,
-    /// Runs on the disk of a lost group, and waits for the end of the recovery.
-    Recovered,
-}
-
-impl MemberRole {
-    const ALL: [Self; 4] = [Self::Voter, Self::Admitted, Self::Learner, Self::Recovered];
-
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Voter => "voter",
-            Self::Admitted => "admitted",
-            Self::Learner => "learner",
-            Self::Recovered => "recovered",
-        }
-    }
-
-    /// `None` for an empty node, and for a role that this version does not know.
-    pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|role| role.as_str() == text)
+text_enum! {
+    /// The part that a node has in its domain. An empty node has none.
+    MemberRole {
+        /// Votes, and holds a share of the root key.
+        Voter = "voter",
+        /// May have the root key, and copies the log. Not a voter yet.
+        Admitted = "admitted",
+        /// An admitted node that has yet to apply its own admission.
+        Learner = "learner",
+        /// Runs on the disk of a lost group, and waits for the end of the recovery.
+        Recovered = "recovered",
     }
 }
 

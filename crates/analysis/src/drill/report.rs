@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_proto::DrillVerdict;
 use conclave_proto::record::{DrillResult, DrillTarget};
 use conclave_proto::v1::{ListDrillsResponse, PreflightCheck};
 use serde::Serialize;
@@ -27,10 +28,10 @@ pub enum Verdict {
 impl Verdict {
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Succeeded => "succeeded",
-            Self::Blocked => "blocked",
-            Self::Interrupted => "interrupted",
-            Self::Failed => "failed",
+            Self::Succeeded => DrillVerdict::Succeeded.as_str(),
+            Self::Blocked => DrillVerdict::Blocked.as_str(),
+            Self::Interrupted => DrillVerdict::Interrupted.as_str(),
+            Self::Failed => DrillVerdict::Failed.as_str(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_audit::residency::Verdict;
+use conclave_proto::DrillVerdict;
 
 use super::attention::{Concern, Finding};
 use super::html::{Chapter, describe_cuts};
@@ -43,7 +44,7 @@ impl Evidence<'_> {
             attention.add(Concern::FailedBackup, time.clone());
         }
         for [time, kind, verdict, ..] in BTreeSet::from_iter(drills.values()) {
-            if verdict != "succeeded" {
+            if verdict != DrillVerdict::Succeeded.as_str() {
                 attention.add(Concern::FailedDrill, format!("{kind} at {time}: {verdict}"));
             }
         }

@@ -6,6 +6,7 @@ use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::policy_digest;
 use conclave_audit::residency::Verdict;
 use conclave_kms::access::default_key_policy;
+use conclave_proto::DrillVerdict;
 use conclave_proto::v1::StatusResponse;
 
 use super::changes::ChangeRow;
@@ -346,7 +347,10 @@ impl Evidence<'_> {
     fn drills(&self) -> Chapter {
         let mut rows: Vec<_> = self.log.drills.values().cloned().collect();
         rows.sort_by(|a, b| b.cmp(a));
-        let succeeded = rows.iter().filter(|[_, _, verdict, ..]| verdict == "succeeded").count();
+        let succeeded = rows
+            .iter()
+            .filter(|[_, _, verdict, ..]| verdict == DrillVerdict::Succeeded.as_str())
+            .count();
         let summary = format!("drills: {}, succeeded: {succeeded}", rows.len());
         let table = Table::new(
             "",

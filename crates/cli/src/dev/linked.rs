@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use conclave_client::TIMEOUT_DEFAULT;
+use conclave_proto::LinkCondition;
 use conclave_proto::{seal, v1};
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::operator_share::OperatorShare;
@@ -59,7 +60,9 @@ pub(super) async fn link_all(
     for ((topology, _), Operators { client, .. }) in domains.iter().zip(operators) {
         loop {
             let links = client.list_links(v1::ListLinksRequest {}).await?.value.links;
-            let Some(link) = links.iter().find(|link| link.state != "active") else { break };
+            let Some(link) = links.iter().find(|link| !link.is_in(LinkCondition::Active)) else {
+                break;
+            };
             if Instant::now() >= deadline {
                 let (own, seconds) = (&topology.domain, LINK_TIMEOUT.as_secs());
                 return Err(CliError::Server(format!(

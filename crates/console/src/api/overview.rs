@@ -8,10 +8,10 @@ use conclave_analysis::health::{
 use conclave_client::{Client, ClientError};
 use conclave_inspect::health::{check_policies, fetch_status};
 use conclave_inspect::now_ms;
-use conclave_proto::Exception;
 use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, StatusRequest, StatusResponse,
 };
+use conclave_proto::{Exception, LinkCondition};
 use serde_json::{Value, json};
 
 use super::call::Call;
@@ -62,7 +62,7 @@ pub(super) async fn health(call: Call) -> CallResult {
 
 pub(super) async fn links(call: Call) -> CallResult {
     let links = call.client().list_links(ListLinksRequest {}).await?.value.links;
-    let links = links.iter().filter(|link| link.state != "removed").map(
+    let links = links.iter().filter(|link| !link.is_in(LinkCondition::Removed)).map(
         |it| json!({ "name": it.name, "state": it.state, "reason": it.reason, "regions": it.regions }),
     );
     Ok(links.collect())

@@ -15,8 +15,8 @@ use conclave_kms::{
     residency::{Regions, Rule, Rules},
 };
 use conclave_policy::{Policy, PolicyKind};
-use conclave_proto::Feature;
 use conclave_proto::v1;
+use conclave_proto::{CertificateState, Feature};
 
 use crate::{
     calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, now_ms, retry_throttled},
@@ -93,7 +93,10 @@ pub async fn load(
 pub async fn load_rights(client: &Client) -> Result<Model, InspectError> {
     let mut model = load(client, Kinds::ALL, &Manifest::default()).await?;
     let call = async {
-        let open = fetch_inventory(client).await?.into_iter().filter(|it| it.state == "token");
+        let open = fetch_inventory(client)
+            .await?
+            .into_iter()
+            .filter(|it| it.is_in(CertificateState::Token));
         let token = |it: v1::CertificateInfo| OpenToken {
             name: it.name,
             serial: it.serial,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use conclave_analysis::health::Problem;
 use conclave_client::Client;
+use conclave_proto::CaState;
 use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse};
 
 use crate::access::{Review, review};
@@ -46,6 +47,6 @@ fn check_enrolment_rule(ca: &GetIssuingCaResponse) -> Option<Problem> {
     let message = "the issuing CA has no rule for enrolment, so it does not keep one operator from enrolling a principal that reads all data";
     let next_step =
         "let k operators choose a rule; `conclave certificate ca status` prints the command";
-    let is_open = ca.state == "active" && ca.offers_enrolment_rule && ca.enrolment.is_empty();
+    let is_open = ca.is_in(CaState::Active) && ca.offers_enrolment_rule && ca.enrolment.is_empty();
     is_open.then(|| Problem::warning("enrolment-rule-missing", "", message.to_owned(), next_step))
 }

@@ -9,7 +9,7 @@ use conclave_api::error::RequestError;
 use conclave_kms::certificates::{find_expiring_certificates, read_certificates};
 use conclave_kms::{Caller, Request};
 use conclave_pki::Identity;
-use conclave_proto::Feature;
+use conclave_proto::{CertificateState, Feature};
 use tracing::warn;
 
 use crate::execute::decide::look_up_now;
@@ -111,7 +111,7 @@ async fn scan(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {
     let (mut inventory, mut after) = (Vec::new(), None);
     loop {
         let (page, next) = look_up_now(hosted, |ctx| read_certificates(ctx, after.as_ref()))?;
-        inventory.extend(page.into_iter().filter(|it| it.state == "valid"));
+        inventory.extend(page.into_iter().filter(|it| it.is_in(CertificateState::Valid)));
         after = next;
         if after.is_none() {
             break;

@@ -7,6 +7,7 @@ use std::time::Instant;
 use conclave_api::error::{RequestError, precondition, unavailable};
 use conclave_audit::parameters::Step;
 use conclave_kms::{AdminStep, ReadAudit, Request};
+use conclave_proto::DrillVerdict;
 use conclave_proto::record::{Drill, DrillResult, DrillTarget, Drills, Member};
 use conclave_proto::v1::{ListDrillsResponse, NodeStatus, StartDrillResponse, StatusResponse};
 use conclave_seal::SealKind;
@@ -219,7 +220,7 @@ fn end_running(drills: &mut Drills, now_ms: u64) {
     drills.last_end_ms = lease_end_ms(&drill).min(now_ms);
     let Drill { id, kind, principal_id, version, .. } = drill;
     let result = DrillResult { id, kind, principal_id, version, ..Default::default() };
-    let verdict = "interrupted".to_owned();
+    let verdict = DrillVerdict::Interrupted.as_str().to_owned();
     push_result(drills, DrillResult { verdict, time_ms: now_ms, ..result });
 }
 
@@ -230,7 +231,7 @@ fn add_result(drills: &mut Drills, mut result: DrillResult) -> Result<(), Reques
         Some(drill) => result.time_ms < drill.fault_ms.saturating_add(drill.lease_ms / 2),
         None => drills.results.iter().any(|it| it.id == result.id && it.report_sha256.is_empty()),
     };
-    if is_cut_short && result.verdict == "succeeded" {
+    if is_cut_short && result.has_verdict(DrillVerdict::Succeeded) {
         return Err(precondition(format!("drill {} has not run to its end", result.id)));
     }
     if running.is_some() {
@@ -248,7 +249,7 @@ fn add_result(drills: &mut Drills, mut result: DrillResult) -> Result<(), Reques
         Some(known) if DrillResult { time_ms: result.time_ms, ..known.clone() } == result => {}
         Some(_) => return Err(precondition(format!("drill {} has another report", result.id))),
         // Only the audit log keeps blocked drills, so they cannot push out the measurements.
-        None if result.verdict == "blocked" => {}
+        None if result.has_verdict(DrillVerdict::Blocked) => {}
         None if result.kind == "restore" => push_result(drills, result),
         None => return Err(precondition(format!("drill {} was never started", result.id))),
     }

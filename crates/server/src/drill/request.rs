@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use conclave_api::error::{RequestError, invalid, precondition};
-use conclave_proto::Feature;
 use conclave_proto::record::DrillResult;
 use conclave_proto::v1::{FinishDrillRequest, StartDrillRequest};
+use conclave_proto::{DrillVerdict, Feature};
 use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
 
 use crate::drill::scope::Scope;
@@ -56,7 +56,7 @@ impl ReportedResult {
         let shares = parse_shares(&request.shares)?;
         let is_valid = ["leader", "node", "zone", "region", "restore"]
             .contains(&result.kind.as_str())
-            && ["succeeded", "failed", "interrupted", "blocked"].contains(&result.verdict.as_str())
+            && DrillVerdict::parse(&result.verdict).is_some()
             && result.report_sha256.len() == 32;
         match is_valid {
             true => Ok(Self { result, shares }),

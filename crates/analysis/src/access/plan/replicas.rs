@@ -4,6 +4,7 @@
 //! residency rules of the files are in force.
 
 use conclave_kms::residency::{ResidencyRefusal, Rules};
+use conclave_proto::LinkCondition;
 use conclave_proto::v1;
 
 use super::{
@@ -98,7 +99,7 @@ impl Plan {
                 ));
                 continue;
             };
-            if link.state != "active" {
+            if !link.is_in(LinkCondition::Active) {
                 let reason = &link.reason;
                 self.obstacles
                     .push(format!("{subject}: the link to {name} is not active: {reason}."));

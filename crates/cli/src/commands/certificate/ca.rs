@@ -6,6 +6,7 @@ use clap::Subcommand;
 use conclave_kms::access::{EnrolmentRule, enable_ca_action};
 use conclave_pki::check_ca_chain;
 use conclave_pki::issuing::IssuingChain;
+use conclave_proto::CaState;
 use conclave_proto::v1::{
     CreateIssuingCaRequest, EnableIssuingCaRequest, GetIssuingCaRequest, GetIssuingCaResponse,
     RetireIssuingCaRequest,
@@ -105,7 +106,7 @@ async fn enable(
     let json = json!({
         "enrolment": EnrolmentRule::parse(&terms.enrolment).map(EnrolmentRule::name),
         "enrolled_by_one_person": alone.json,
-        "state": "active",
+        "state": CaState::Active.as_str(),
         "sha256_fingerprint": hex::encode(chain.fingerprint()),
         "client_lifetime_seconds": terms.client_lifetime_seconds,
         "node_lifetime_seconds": terms.node_lifetime_seconds,
@@ -146,7 +147,7 @@ async fn status(app: &App) -> Result<(), CliError> {
     let fingerprint = chain.map(|chain| hex::encode(chain.fingerprint()));
     let time = |ms: u64| (ms != 0).then(|| utc(ms));
     let alone = list_lone_enrolments(app, &ca.enrolment).await;
-    let is_unchosen = ca.state == "active" && ca.enrolment.is_empty();
+    let is_unchosen = ca.is_in(CaState::Active) && ca.enrolment.is_empty();
     let json = json!({
         "enrolment": Some(&ca.enrolment).filter(|rule| !rule.is_empty()),
         "enrolled_by_one_person": alone.json,
@@ -160,7 +161,7 @@ async fn status(app: &App) -> Result<(), CliError> {
         "chain_pem": ca.chain_pem,
     });
     let lifetime = |seconds| match seconds {
-        1.. if ca.state == "active" => duration(seconds),
+        1.. if ca.is_in(CaState::Active) => duration(seconds),
         _ => "not renewed".to_owned(),
     };
     let next_key =
@@ -196,7 +197,7 @@ async fn retire(app: &App, is_confirmed: bool) -> Result<(), CliError> {
         app.confirm("Retire the issuing CA?")?;
     }
     let reply = app.wait("retiring", client.retire_issuing_ca(RetireIssuingCaRequest {})).await?;
-    app.show(&with_meta(json!({ "state": "retired" }), &reply), |out| {
+    app.show(&with_meta(json!({ "state": CaState::Retired.as_str() }), &reply), |out| {
         writeln!(out, "The issuing CA is retired. Its certificates work until they expire.")?;
         writeln!(out, "Next: `conclave certificate list` shows how much time is left.")
     })

@@ -7,6 +7,7 @@ use clap::Args;
 use conclave_analysis::enrolments::{Enrolment, OpenToken};
 use conclave_inspect::enrolments;
 use conclave_pki::{NodeName, PrincipalName};
+use conclave_proto::CertificateState;
 use conclave_proto::v1::CertificateInfo;
 use serde_json::{Value, json};
 
@@ -43,7 +44,9 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
     certificates.retain(|it| args.selects_owner(it));
     let (total, now_ms) = (certificates.len(), now_ms());
     match args.expiring.map(|time| time.ms(SystemTime::now())) {
-        Some(ms) => certificates.retain(|it| it.state == "valid" && it.not_after_ms <= ms),
+        Some(ms) => {
+            certificates.retain(|it| it.is_in(CertificateState::Valid) && it.not_after_ms <= ms)
+        }
         None => certificates.retain(|it| args.all || is_current(it, now_ms)),
     }
     // An unknown expiry comes last.
@@ -85,24 +88,28 @@ impl ListArgs {
 /// still in use beside its successor stays `valid`: another machine has a copy, and will fail.
 fn mark_replaced(certificates: &mut [CertificateInfo]) {
     let mut changeovers_ms = HashMap::new();
-    for successor in certificates.iter().filter(|it| it.state == "valid") {
+    for successor in certificates.iter().filter(|it| it.is_in(CertificateState::Valid)) {
         let parent = (owner(&successor.kind, &successor.name), successor.renewed_from.clone());
         let began_ms = successor.first_use_ms.max(successor.not_before_ms + BACKDATED_MS);
         let latest_ms: &mut u64 = changeovers_ms.entry(parent).or_default();
         *latest_ms = (began_ms + CHANGEOVER_MS).max(*latest_ms);
     }
-    for certificate in certificates.iter_mut().filter(|it| it.state == "valid") {
+    for certificate in certificates.iter_mut().filter(|it| it.is_in(CertificateState::Valid)) {
         let id = (owner(&certificate.kind, &certificate.name), certificate.serial.clone());
         if changeovers_ms.get(&id).is_some_and(|ms| certificate.last_use_ms <= *ms) {
-            "replaced".clone_into(&mut certificate.state);
+            CertificateState::Replaced.as_str().clone_into(&mut certificate.state);
         }
     }
 }
 
 fn is_current(certificate: &CertificateInfo, now_ms: u64) -> bool {
-    match certificate.state.as_str() {
-        "expired" | "replaced" | "used-token" => false,
-        "revoked" | "principal-removed" => !(1..now_ms).contains(&certificate.not_after_ms),
+    match CertificateState::parse(&certificate.state) {
+        Some(
+            CertificateState::Expired | CertificateState::Replaced | CertificateState::UsedToken,
+        ) => false,
+        Some(CertificateState::Revoked | CertificateState::PrincipalRemoved) => {
+            !(1..now_ms).contains(&certificate.not_after_ms)
+        }
         _ => true,
     }
 }

@@ -6,6 +6,7 @@ use std::io::Write;
 use conclave_analysis::drill::{Origin, Report, Summary, Verdict, render};
 use conclave_client::Client;
 use conclave_crypto::sha256;
+use conclave_proto::DrillVerdict;
 use conclave_proto::record::DrillResult;
 use conclave_proto::v1::{
     FinishDrillRequest, ListDrillsRequest, ListDrillsResponse, StatusResponse,
@@ -96,7 +97,9 @@ impl<'a> Publisher<'a> {
     /// `Ok`.
     pub(super) async fn publish(&self, mut report: Report) -> Result<(), CliError> {
         let is_comparable = |result: &&Summary| {
-            result.kind == report.kind && ["succeeded", "failed"].contains(&result.verdict.as_str())
+            let verdict = DrillVerdict::parse(&result.verdict);
+            result.kind == report.kind
+                && matches!(verdict, Some(DrillVerdict::Succeeded | DrillVerdict::Failed))
         };
         report.previous = self.earlier.iter().rfind(is_comparable).cloned();
         report.origin = self.origin.clone();

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use conclave_client::{Endpoint, Reply};
 use conclave_pki::{RegionName, domain::DomainId};
+use conclave_proto::LinkCondition;
 use conclave_proto::v1::{AddLinkRequest, RemoveLinkRequest, StatusResponse, SuspendLinkRequest};
 use serde_json::json;
 
@@ -116,7 +117,7 @@ async fn add(app: &App, args: &AddArgs) -> Result<(), CliError> {
     let Some((report, link)) = report.as_ref().and_then(|it| Some((it, it.find(&name).ok()?)))
     else {
         let text = "added, but its state could not be read; run `conclave link status`";
-        return show_change(app, &reply, &name, "unknown", text);
+        return show_change(app, &reply, &name, LinkCondition::Unknown, text);
     };
     if let Some(problem) = link.find_wrong_id() {
         return Err(CliError::NotDone(printable(&format!(
@@ -124,7 +125,8 @@ async fn add(app: &App, args: &AddArgs) -> Result<(), CliError> {
         ))));
     }
     let mut json = link.to_json();
-    let command = (link.state() == "waiting").then(|| other_sides_command(app, &report.status));
+    let command =
+        link.is_in(LinkCondition::Waiting).then(|| other_sides_command(app, &report.status));
     json["next_command"] = json!(command);
     app.show(&with_meta(json, &reply), |out| {
         link.write_summary(out)?;
@@ -133,11 +135,11 @@ async fn add(app: &App, args: &AddArgs) -> Result<(), CliError> {
             None => Ok(()),
         }
     })?;
-    match link.state() {
-        "suspended" => Err(CliError::NotDone(format!(
+    match link.is_in(LinkCondition::Suspended) {
+        true => Err(CliError::NotDone(format!(
             "the first greeting has suspended the link to {name}; correct --id or --regions, with new approvals"
         ))),
-        _ => Ok(()),
+        false => Ok(()),
     }
 }
 
@@ -146,7 +148,8 @@ async fn wait_for_greeting(app: &App, name: &str) -> Result<Report, CliError> {
     let (client, deadline) = (app.client_without_request_id()?, Instant::now() + GREETING_WAIT);
     loop {
         let report = Report::fetch(&client).await?;
-        let is_open = ["waiting", "broken"].contains(&report.find(name)?.state());
+        let link = report.find(name)?;
+        let is_open = link.is_in(LinkCondition::Waiting) || link.is_in(LinkCondition::Broken);
         if !is_open || Instant::now() >= deadline {
             return Ok(report);
         }
@@ -186,7 +189,7 @@ async fn suspend(app: &App, name: &RegionName) -> Result<(), CliError> {
         "suspended. All copies keep working, and their changes wait.\n\
          To go on with {name}, run `conclave link add {name}`; without {name}, `conclave link remove {name}`."
     );
-    show_change(app, &reply, name.as_ref(), "suspended", &text)
+    show_change(app, &reply, name.as_ref(), LinkCondition::Suspended, &text)
 }
 
 async fn remove(app: &App, args: &RemoveArgs) -> Result<(), CliError> {
@@ -208,16 +211,16 @@ async fn remove(app: &App, args: &RemoveArgs) -> Result<(), CliError> {
         "removed. The copies in {name} keep working, and get no new versions.\n\
          If {name} is lost and had primary keys, run `conclave key promote --all`."
     );
-    show_change(app, &reply, &name, "removed", &text)
+    show_change(app, &reply, &name, LinkCondition::Removed, &text)
 }
 
 fn show_change<T>(
     app: &App,
     reply: &Reply<T>,
     name: &str,
-    state: &str,
+    state: LinkCondition,
     text: &str,
 ) -> Result<(), CliError> {
-    let json = with_meta(json!({ "name": name, "state": state }), reply);
+    let json = with_meta(json!({ "name": name, "state": state.as_str() }), reply);
     app.show(&json, |out| writeln!(out, "{name}: {text}"))
 }

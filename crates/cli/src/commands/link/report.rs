@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use conclave_client::Client;
 use conclave_pki::domain::DomainId;
+use conclave_proto::LinkCondition;
 use conclave_proto::v1::{
     FailedChange, FindingKind, LinkStatus, ListLinksRequest, NodeStatus, StatusRequest,
     StatusResponse,
@@ -90,7 +91,7 @@ impl Link {
             let mut findings = leader.into_iter().flat_map(|node| &node.findings);
             let found = findings.find(|it| it.kind() == kind && it.subject == stored.name);
             // A finding outlasts the removal of its link for a moment.
-            found.filter(|_| stored.state != "removed").map(|it| it.detail.clone())
+            found.filter(|_| !stored.is_in(LinkCondition::Removed)).map(|it| it.detail.clone())
         };
         let (broken, behind) = (detail(FindingKind::LinkBroken), detail(FindingKind::LinkBehind));
         Self { stored, broken, behind, is_observed: leader.is_some() }
@@ -102,7 +103,7 @@ impl Link {
 
     /// Whether the link is not removed, and has the approved domain id `id`.
     pub(super) fn is_to(&self, id: DomainId) -> bool {
-        self.stored.state != "removed" && self.stored.domain_id == id.to_string()
+        !self.stored.is_in(LinkCondition::Removed) && self.stored.domain_id == id.to_string()
     }
 
     /// The leader's report that the endpoints answer with another id than the link's present id.
@@ -113,11 +114,16 @@ impl Link {
 
     /// The stored state, except that a link is `active` only while the other domain answers.
     pub(super) fn state(&self) -> &str {
-        match self.stored.state.as_str() {
-            "active" if self.broken.is_some() => "broken",
-            "active" if !self.is_observed => "unknown",
-            state => state,
+        match self.stored.is_in(LinkCondition::Active) {
+            true if self.broken.is_some() => LinkCondition::Broken.as_str(),
+            true if !self.is_observed => LinkCondition::Unknown.as_str(),
+            _ => &self.stored.state,
         }
+    }
+
+    /// Compares with [`Self::state`].
+    pub(super) fn is_in(&self, state: LinkCondition) -> bool {
+        self.state() == state.as_str()
     }
 
     /// The stored reason, and then the findings that say more.
@@ -129,7 +135,7 @@ impl Link {
             let rest = detail.strip_prefix(reason).unwrap_or(detail);
             problems.push(rest.trim_start_matches(". "));
         }
-        problems.extend((self.state() == "unknown").then_some(NO_LEADER));
+        problems.extend(self.is_in(LinkCondition::Unknown).then_some(NO_LEADER));
         problems.retain(|problem| !problem.is_empty());
         problems
     }
@@ -192,7 +198,7 @@ impl Link {
         json!({
             "name": link.name,
             "state": self.state(),
-            "healthy": self.state() == "active" && self.behind.is_none() && link.failed_changes.is_empty(),
+            "healthy": self.is_in(LinkCondition::Active) && self.behind.is_none() && link.failed_changes.is_empty(),
             "reason": link.reason,
             "problems": self.problems(),
             "domain_id": link.domain_id,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use conclave_pki::Identity;
 use conclave_pki::lineage::Lineage;
+use conclave_proto::CertificateState;
 use conclave_store::{Kind, ReadError, RecordId, View};
 use prost::Message;
 
@@ -60,7 +61,8 @@ pub fn find_expiring_certificates(
     now_ms: u64,
 ) -> Vec<&v1::CertificateInfo> {
     let mut by_name: BTreeMap<&str, Vec<&v1::CertificateInfo>> = BTreeMap::new();
-    for it in inventory.iter().filter(|it| it.kind == "client" && it.state == "valid") {
+    for it in inventory.iter().filter(|it| it.kind == "client" && it.is_in(CertificateState::Valid))
+    {
         by_name.entry(&it.name).or_default().push(it);
     }
     let mut expiring = Vec::new();

@@ -5,6 +5,7 @@
 
 use conclave_audit::parameters::TWO_PERSON_ENROLMENT;
 use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
+use conclave_proto::CaState;
 use conclave_proto::record;
 use conclave_proto::seal::{self, SignedApproval};
 use conclave_seal::approval::{self, ApprovalError};
@@ -251,13 +252,13 @@ fn has_key(stored: &record::IssuingCa) -> bool {
 fn describe_ca(txn: &mut TxnBuilder<'_>) -> Result<v1::GetIssuingCaResponse, DecideError> {
     let stored = txn.reads.issuing_ca()?;
     let state = match (stored.key.is_empty(), stored.chain_pem.is_empty()) {
-        (false, _) => "active",
-        (true, false) => "retired",
-        (true, true) => "none",
+        (false, _) => CaState::Active,
+        (true, false) => CaState::Retired,
+        (true, true) => CaState::Absent,
     };
     let chain = IssuingChain::parse(&stored.chain_pem);
     Ok(v1::GetIssuingCaResponse {
-        state: state.to_owned(),
+        state: state.as_str().to_owned(),
         has_pending_key: !stored.pending_key.is_empty(),
         not_after_ms: chain.map_or(0, |chain| unix_ms(*chain.validity().end())),
         chain_pem: stored.chain_pem,

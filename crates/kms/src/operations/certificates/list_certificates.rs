@@ -1,6 +1,7 @@
 //! ListCertificates: returns a page of the inventory, after a ReadIndex.
 
 use conclave_pki::IdentityKind;
+use conclave_proto::CertificateState;
 use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 
@@ -83,20 +84,22 @@ fn describe_entry(
     let mut cause = "";
     let is_client = entry_kind(&entry) == IdentityKind::Client;
     let state = match &entry.token {
-        _ if member.revoked_ms != 0 => "revoked",
-        Some(token) if !token.enrolled_key_sha256.is_empty() => "used-token",
-        _ if entry.not_after_ms < txn.now_ms => "expired",
+        _ if member.revoked_ms != 0 => CertificateState::Revoked,
+        Some(token) if !token.enrolled_key_sha256.is_empty() => CertificateState::UsedToken,
+        _ if entry.not_after_ms < txn.now_ms => CertificateState::Expired,
         Some(terms) => {
             let (state, found) = match txn.unguarded(|txn| find_fault(txn, &entry, terms))? {
-                None => ("token", ""),
-                Some(TokenFault::Suspended(cause)) => ("suspended-token", cause),
-                Some(TokenFault::Ended(cause)) => ("ended-token", cause),
+                None => (CertificateState::Token, ""),
+                Some(TokenFault::Suspended(cause)) => (CertificateState::SuspendedToken, cause),
+                Some(TokenFault::Ended(cause)) => (CertificateState::EndedToken, cause),
             };
             cause = found;
             state
         }
-        None if is_client && txn.reads.unguarded_is_removed(&entry.name)? => "principal-removed",
-        None => "valid",
+        None if is_client && txn.reads.unguarded_is_removed(&entry.name)? => {
+            CertificateState::PrincipalRemoved
+        }
+        None => CertificateState::Valid,
     };
     let token = entry.token.as_ref().map(|terms| v1::TokenInfo {
         roles: terms.roles.clone(),
@@ -109,7 +112,7 @@ fn describe_entry(
         kind: entry_kind(&entry).to_string(),
         name: entry.name,
         serial: entry.serial,
-        state: state.to_owned(),
+        state: state.as_str().to_owned(),
         issuer: entry.issuer,
         issued_by_domain: !member.tbs_sha256.is_empty(),
         renewed_from: member.parent,

@@ -1,6 +1,7 @@
 //! ListLinks, and the same facts for the server's loop.
 
 use conclave_pki::domain::DomainId;
+use conclave_proto::LinkCondition;
 use conclave_store::RecordId;
 
 use crate::engine::context::RequestContext;
@@ -122,10 +123,10 @@ fn describe(txn: &TxnBuilder<'_>, link: &Link) -> Result<v1::LinkStatus, DecideE
     let (reads, name) = (&txn.reads, link.name());
     let tasks = list_tasks(reads, name, None, TASKS_READ_MAX)?;
     let state = match link.state {
-        LinkState::Active if link.is_usable() => "active",
-        LinkState::Active => "waiting",
-        LinkState::Suspended => "suspended",
-        LinkState::Removed => "removed",
+        LinkState::Active if link.is_usable() => LinkCondition::Active,
+        LinkState::Active => LinkCondition::Waiting,
+        LinkState::Suspended => LinkCondition::Suspended,
+        LinkState::Removed => LinkCondition::Removed,
     };
     let failure = |task: &TaskInfo| v1::FailedChange {
         key_id: task.key.map(|key| key.to_string()).unwrap_or_default(),
@@ -136,7 +137,7 @@ fn describe(txn: &TxnBuilder<'_>, link: &Link) -> Result<v1::LinkStatus, DecideE
     let rules = link.stored.peer.iter().flat_map(|peer| &peer.rules);
     Ok(v1::LinkStatus {
         name: name.to_owned(),
-        state: state.to_owned(),
+        state: state.as_str().to_owned(),
         reason: link.reason(txn.domain),
         domain_id: hex::encode(&link.stored.approved_id),
         regions: link.stored.regions.clone(),

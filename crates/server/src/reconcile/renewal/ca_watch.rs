@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use conclave_api::error::RequestError;
 use conclave_kms::certificates::read_certificates;
 use conclave_pki::Identity;
+use conclave_proto::CertificateState;
 use conclave_proto::v1::CertificateInfo;
 
 use super::issuing_ca::{CaReader, CaTerms, now_secs, utc};
@@ -77,7 +78,8 @@ async fn find_stranded_clients(hosted: &HostedDomain, now: i64) -> Result<Vec<u6
             ctx.now_ms = now.unsigned_abs() * 1000;
             read_certificates(ctx, after.as_ref())
         })?;
-        let is_used = |it: &CertificateInfo| it.state == "valid" && it.first_use_ms != 0;
+        let is_used =
+            |it: &CertificateInfo| it.is_in(CertificateState::Valid) && it.first_use_ms != 0;
         for used in page.into_iter().filter(|it| it.kind == "client" && is_used(it)) {
             if newest.get(&used.name).is_none_or(|known| known.first_use_ms < used.first_use_ms) {
                 newest.insert(used.name.clone(), used);

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use conclave_kms::certificates::read_issuing_ca;
 use conclave_pki::Expiry;
 use conclave_pki::issuing::IssuingChain;
+use conclave_proto::CaState;
 use conclave_store::{BlobDigest, Kind, RecordId, View};
 
 use crate::execute::decide::look_up;
@@ -43,7 +44,7 @@ impl CaReader {
         {
             self.digest = digest;
             self.terms = IssuingChain::parse(&ca.chain_pem).ok().map(|chain| CaTerms {
-                is_retired: ca.state != "active",
+                is_retired: !ca.is_in(CaState::Active),
                 expiry: Expiry::new(*chain.validity().start(), *chain.validity().end()),
                 node_lifetime: ca.node_lifetime_seconds.into(),
                 changed_at: (ca.changed_ms / 1000).cast_signed(),
