@@ -1,6 +1,7 @@
 //! The error type of requests and procedures. Each protocol maps the error to its own form.
 
 use conclave_kms::{GrpcCode, Refusal};
+use conclave_proto::RefusalCause;
 use conclave_store::Revision;
 
 /// The class of an error, which tells a client whether and where to retry.
@@ -30,6 +31,8 @@ pub struct RequestError {
     pub kind: ErrorKind,
     /// The name of the exception in AWS KMS, if the error has a specific name.
     pub name: Option<&'static str>,
+    /// What tells this error from others with the same name.
+    pub cause: Option<RefusalCause>,
     /// The text for people, without secrets.
     pub message: String,
     /// The position of the audit entry of a refusal, in the form of [`revision_text`].
@@ -41,12 +44,25 @@ pub struct RequestError {
 impl RequestError {
     /// An error without a name.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, name: None, message: message.into(), revision: None, retry_after_ms: None }
+        Self {
+            kind,
+            name: None,
+            cause: None,
+            message: message.into(),
+            revision: None,
+            retry_after_ms: None,
+        }
     }
 
     /// An error with the name of an AWS KMS exception.
     pub fn named(kind: ErrorKind, name: &'static str, message: impl Into<String>) -> Self {
         Self { name: Some(name), ..Self::new(kind, message) }
+    }
+
+    /// Adds the cause.
+    #[must_use]
+    pub fn because(self, cause: RefusalCause) -> Self {
+        Self { cause: Some(cause), ..self }
     }
 
     /// The reason in an audit entry: the name and the message, as for a refused KMS request.
@@ -67,7 +83,7 @@ impl From<Refusal> for RequestError {
             GrpcCode::Unavailable => ErrorKind::Unavailable,
             GrpcCode::Internal => ErrorKind::Internal,
         };
-        Self::named(kind, refusal.name(), refusal.to_string())
+        Self { cause: refusal.cause(), ..Self::named(kind, refusal.name(), refusal.to_string()) }
     }
 }
 

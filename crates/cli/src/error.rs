@@ -12,6 +12,7 @@ use conclave_backup::BackupError;
 use conclave_client::{ClientError, EndpointError, ServiceError};
 use conclave_envelope::EnvelopeError;
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
+use conclave_proto::{Exception, RefusalCause};
 use conclave_server::recovery::RecoverError;
 use serde_json::json;
 use thiserror::Error;
@@ -168,7 +169,7 @@ impl CliError {
             | Self::PkiFile(_)
             | Self::Stdout(_)
             | Self::Envelope(EnvelopeError::Read(_) | EnvelopeError::Write(_)) => "File",
-            Self::Envelope(_) => "InvalidCiphertextException",
+            Self::Envelope(_) => Exception::InvalidCiphertext.name(),
             Self::Server(_) | Self::Runtime(_) => "Server",
             Self::Verification(_)
             | Self::InvalidApproval(_)
@@ -196,20 +197,14 @@ impl CliError {
         match self {
             Self::Client(ClientError::Refused(error)) => service_hint(error).map(str::to_owned),
             Self::Unfinished(_, next_step) => Some((*next_step).to_owned()),
-            // The nodes have answered, and their message has the next step.
-            Self::Client(error @ ClientError::Unreachable { .. })
-                if error.to_string().contains("recover admit-clients") =>
-            {
-                None
-            }
-            Self::Client(error @ ClientError::Unreachable { .. })
-                if error.to_string().contains("older audit entries") =>
-            {
-                Some(
+            Self::Client(error @ ClientError::Unreachable { .. }) => match error.cause() {
+                // The nodes have answered, and their message has the next step.
+                Some(RefusalCause::ClientsHeld | RefusalCause::RecoveryPending) => None,
+                Some(RefusalCause::PartialHistory) => Some(
                     "Among the endpoints must be an open node with the whole audit history.".into(),
-                )
-            }
-            Self::Client(ClientError::Unreachable { .. }) => Some(unreachable_hint()),
+                ),
+                _ => Some(unreachable_hint()),
+            },
             Self::Client(ClientError::OutcomeUnknown { request_id, .. }) => Some(format!(
                 "Encrypting, decrypting and signing are safe to repeat. After a command that changes \
                  state, check the state, or repeat the command with --request-id {request_id}. \
@@ -236,29 +231,22 @@ fn unreachable_hint() -> String {
 }
 
 /// The next step after an error from the service, whose AWS texts do not mention our commands.
-/// AWS uses one error name for several causes, so the hint also depends on the message.
-fn service_hint(ServiceError { name, message, .. }: &ServiceError) -> Option<&'static str> {
-    if message.contains("`conclave ") {
-        return None;
-    }
-    let subject = |text| message.starts_with(text);
-    Some(match name.as_str() {
-        "NotFoundException" if subject("Principal") => "See `conclave principal list`.",
-        "NotFoundException" if subject("Role") => "See `conclave role list`.",
-        "NotFoundException" if subject("Alias") => "See `conclave alias list`.",
-        "NotFoundException" if subject("Grant") => "See `conclave grant list KEY`.",
-        "NotFoundException" if subject("Key material") => "See `conclave key rotation list KEY`.",
-        "NotFoundException" if subject("Key") || subject("Invalid") => "See `conclave key list`.",
-        "DisabledException" => "A key administrator can run `conclave key enable KEY`.",
-        "InvalidCiphertextException" => {
+fn service_hint(ServiceError { name, cause, .. }: &ServiceError) -> Option<&'static str> {
+    Some(match (cause, Exception::parse(name)) {
+        (Some(RefusalCause::UnknownPrincipal), _) => "See `conclave principal list`.",
+        (Some(RefusalCause::UnknownAlias), _) => "See `conclave alias list`.",
+        (Some(RefusalCause::UnknownGrant), _) => "See `conclave grant list KEY`.",
+        (Some(RefusalCause::UnknownKeyMaterial), _) => "See `conclave key rotation list KEY`.",
+        (Some(RefusalCause::UnknownKey), _) => "See `conclave key list`.",
+        (Some(RefusalCause::UnusableMaterial), _) => return None,
+        (Some(RefusalCause::NotPrimary), _) => {
+            "Only a key from `conclave key create --multi-region` can have replicas."
+        }
+        (_, Some(Exception::Disabled)) => "A key administrator can run `conclave key enable KEY`.",
+        (_, Some(Exception::InvalidCiphertext)) => {
             "The ciphertext is damaged or from another cluster, or the encryption context differs. \
              Give each --context NAME=VALUE that was used to encrypt. A copy of a multi-region key \
              may also lack the version; see `conclave link status`."
-        }
-        "UnsupportedOperationException"
-            if message.ends_with("is not a multi-region primary key.") =>
-        {
-            "Only a key from `conclave key create --multi-region` can have replicas."
         }
         _ => return None,
     })

@@ -6,7 +6,7 @@
 
 use std::{error::Error, time::Duration};
 
-use conclave_proto::Exception;
+use conclave_proto::{CAUSE_HEADER, Exception, RefusalCause};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use crate::{
@@ -60,7 +60,8 @@ pub(crate) async fn attempt<T>(
         Err(_) => {
             let missing = if gate.withdraw() { "connection" } else { "response" };
             let message = format!("no {missing} within {:.1} s", limit.as_secs_f64());
-            let failure = EndpointFailure { endpoint: endpoint.clone(), name: None, message };
+            let failure =
+                EndpointFailure { endpoint: endpoint.clone(), name: None, cause: None, message };
             AttemptError::Retry(FailedAttempt { failure, possibly_applied: true, permanent: false })
         }
     };
@@ -77,7 +78,8 @@ pub(crate) fn classify_status(
 ) -> AttemptError {
     let failed = |message: String, possibly_applied, permanent| {
         let name = header_value(status.metadata(), ERROR);
-        let failure = EndpointFailure { endpoint: endpoint.clone(), name, message };
+        let cause = name.as_deref().and_then(|name| cause_of(status, name));
+        let failure = EndpointFailure { endpoint: endpoint.clone(), name, cause, message };
         AttemptError::Retry(FailedAttempt { failure, possibly_applied, permanent })
     };
     if let Some(error) = find_connect_error(status) {
@@ -126,6 +128,7 @@ fn service_error(
     request_id: &RequestId,
 ) -> ServiceError {
     ServiceError {
+        cause: cause_of(status, &name),
         name,
         code: status.code(),
         message: printable_message(status),
@@ -133,6 +136,11 @@ fn service_error(
         request_id: request_id.clone(),
         endpoint: endpoint.clone(),
     }
+}
+
+fn cause_of(status: &Status, name: &str) -> Option<RefusalCause> {
+    let header = header_value(status.metadata(), CAUSE_HEADER);
+    RefusalCause::of(header.as_deref(), name, status.message())
 }
 
 fn header_value(metadata: &MetadataMap, name: &str) -> Option<String> {

@@ -3,7 +3,7 @@
 use std::{error::Error as _, fmt, time::Duration};
 
 use conclave_pki::ConfigError;
-use conclave_proto::Exception;
+use conclave_proto::{Exception, RefusalCause};
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -96,6 +96,15 @@ impl ClientError {
         }
     }
 
+    /// The cause of the refusal. If no node accepted the request, the first cause that a node named.
+    pub fn cause(&self) -> Option<RefusalCause> {
+        match self {
+            Self::Refused(refusal) => refusal.cause,
+            Self::Unreachable { failures, .. } => failures.iter().find_map(|it| it.cause),
+            _ => None,
+        }
+    }
+
     /// Whether the rate limit has refused the request, which then has had no effect.
     pub fn is_throttled(&self) -> bool {
         self.name() == THROTTLED
@@ -120,7 +129,11 @@ impl ClientError {
         match &mut self {
             Self::Refused(refusal) => match verify(&refusal.name, &refusal.message) {
                 Some(message) => refusal.message = message,
-                None => (refusal.name, refusal.message) = (UNVERIFIED.into(), otherwise.into()),
+                None => {
+                    refusal.name = UNVERIFIED.into();
+                    refusal.cause = None;
+                    refusal.message = otherwise.into();
+                }
             },
             Self::OutcomeUnknown { failures, .. } | Self::Unreachable { failures, .. } => {
                 failures.iter_mut().for_each(|failure| failure.keep_verified(&verify, otherwise));
@@ -147,6 +160,8 @@ impl ClientError {
 pub struct ServiceError {
     /// The AWS KMS error name, such as `NotFoundException`.
     pub name: String,
+    /// What tells this refusal from others with the same name.
+    pub cause: Option<RefusalCause>,
     /// The gRPC status code.
     pub code: Code,
     /// The message from the service; may be empty.
@@ -174,6 +189,8 @@ pub struct EndpointFailure {
     pub endpoint: Endpoint,
     /// The error name, if the node responded.
     pub name: Option<String>,
+    /// The cause, if the node responded with one.
+    pub cause: Option<RefusalCause>,
     /// A description for people.
     pub message: String,
 }
@@ -187,12 +204,22 @@ impl EndpointFailure {
     ) {
         match self.name.as_deref().map(|name| verify(name, &self.message)) {
             Some(Some(message)) => self.message = message,
-            Some(None) => (self.name, self.message) = (Some(UNVERIFIED.into()), otherwise.into()),
+            Some(None) => {
+                self.name = Some(UNVERIFIED.into());
+                self.cause = None;
+                self.message = otherwise.into();
+            }
             None if self.message.starts_with(CONNECTION_FAILED) => {
                 self.message = CONNECTION_FAILED.into()
             }
             None => {}
         }
+    }
+}
+
+impl From<ServiceError> for EndpointFailure {
+    fn from(ServiceError { name, cause, message, endpoint, .. }: ServiceError) -> Self {
+        Self { endpoint, name: Some(name), cause, message }
     }
 }
 

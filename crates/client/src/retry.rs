@@ -162,12 +162,11 @@ impl RetryState {
         match result {
             Ok(response) => return Some(Ok(self.reply(endpoint, response))),
             // Throttling says nothing about an earlier attempt, which may have taken effect.
-            Err(AttemptError::Final(ServiceError { name, message, endpoint, .. }))
-                if is_outcome_unknown && name == THROTTLED =>
+            Err(AttemptError::Final(refusal))
+                if is_outcome_unknown && refusal.name == THROTTLED =>
             {
-                let failure = EndpointFailure { endpoint, name: Some(name), message };
                 self.record_failure(FailedAttempt {
-                    failure,
+                    failure: refusal.into(),
                     possibly_applied: false,
                     permanent: false,
                 });
@@ -175,9 +174,8 @@ impl RetryState {
             Err(AttemptError::Final(refusal))
                 if is_outcome_unknown && !self.settles_earlier_attempts(&refusal) =>
             {
-                let ServiceError { name, message, endpoint, .. } = refusal;
                 let mut failures = std::mem::take(&mut self.failures);
-                failures.push(EndpointFailure { endpoint, name: Some(name), message });
+                failures.push(refusal.into());
                 let (request_id, after) = (self.request_id.clone(), self.started.elapsed());
                 return Some(Err(ClientError::OutcomeUnknown { request_id, after, failures }));
             }

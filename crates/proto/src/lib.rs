@@ -11,6 +11,8 @@ mod feature;
 mod finding;
 pub mod json;
 mod node_status;
+mod old_texts;
+mod refusal_cause;
 pub mod schema;
 mod states;
 mod text_enum;
@@ -78,6 +80,7 @@ pub use conclave::v1;
 pub use exception::Exception;
 pub use feature::{Feature, TooEarly};
 pub use node_status::{MemberRole, NodeState};
+pub use refusal_cause::{CAUSE_HEADER, RefusalCause};
 pub use states::{CaState, CertificateState, DrillVerdict, LinkCondition};
 
 include!(concat!(env!("OUT_DIR"), "/operations.rs"));

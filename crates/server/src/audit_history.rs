@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
-use conclave_proto::Feature;
 use conclave_proto::record::Member;
+use conclave_proto::{Feature, RefusalCause};
 use conclave_replica::HistorySurvey;
 
 use crate::findings::{FindingKind, Findings};
@@ -32,7 +32,7 @@ impl HostedDomain {
             "{} has yet to fetch {} older audit entries; ask another node, or see `conclave doctor`",
             self.name,
             history.missing_entries()
-        )))
+        )).because(RefusalCause::PartialHistory))
     }
 
     /// The answers of `voters`, unless a majority of them has the complete, verified history.

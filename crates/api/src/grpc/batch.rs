@@ -84,10 +84,12 @@ fn to_result(ItemOutcome { request_id, result }: ItemOutcome) -> BatchResult {
         Ok((response, revision)) => {
             BatchResult { request_id, response: Some(response), error: None, revision }
         }
-        Err(RequestError { kind, name, mut message, revision, retry_after_ms }) => {
+        Err(RequestError { kind, name, cause, mut message, revision, retry_after_ms }) => {
             message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
             let name = name.unwrap_or_default().to_owned();
-            let error = BatchError { code: grpc_code(kind).into(), name, message, retry_after_ms };
+            let cause = cause.map(|it| it.as_str().to_owned()).unwrap_or_default();
+            let error =
+                BatchError { code: grpc_code(kind).into(), name, cause, message, retry_after_ms };
             let revision = revision.unwrap_or_default();
             BatchResult { request_id, response: None, error: Some(error), revision }
         }

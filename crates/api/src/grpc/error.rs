@@ -1,5 +1,6 @@
 //! Maps a [`RequestError`] to and from a gRPC status.
 
+use conclave_proto::CAUSE_HEADER;
 use conclave_transport::CallError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -18,6 +19,9 @@ impl From<RequestError> for Status {
         let metadata = status.metadata_mut();
         if let Some(name) = error.name {
             metadata.insert(ERROR_NAME, MetadataValue::from_static(name));
+        }
+        if let Some(cause) = error.cause {
+            metadata.insert(CAUSE_HEADER, MetadataValue::from_static(cause.as_str()));
         }
         if let Some(revision) = error.revision {
             put_revision_text(metadata, revision);
@@ -74,5 +78,12 @@ mod tests {
         assert_eq!(header("conclave-error"), "ThrottlingException");
         assert_eq!(header("conclave-revision"), "main:7:0");
         assert_eq!(header("grpc-retry-pushback-ms"), "5");
+    }
+
+    #[test]
+    fn the_cause_of_a_refusal_is_a_header() {
+        let refusal = conclave_kms::Refusal::UnknownAlias { arn: "alias/a".to_owned() };
+        let status = Status::from(RequestError::from(refusal));
+        assert_eq!(status.metadata().get("conclave-cause").unwrap(), "unknown-alias");
     }
 }

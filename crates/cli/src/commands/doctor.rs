@@ -11,7 +11,8 @@ use conclave_analysis::health::{
     Baseline, NO_QUORUM, Observation, Problem, Report, Severity, restart_readiness, run_checks,
 };
 use conclave_input::{Limit, read_text};
-use conclave_inspect::health::{CERTIFICATE_REFUSED, check_history, check_policies};
+use conclave_inspect::health::{check_history, check_policies};
+use conclave_proto::Exception;
 use serde_json::json;
 
 use crate::{app::App, commands::status, error::CliError, files, output::printable, time::now_ms};
@@ -44,7 +45,7 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
     let (status, is_proven) = match status::fetch(app, &client, false).await {
         Ok(fetched) => fetched,
         // A refused certificate says nothing about the quorum.
-        Err(error) if error.to_string().contains(CERTIFICATE_REFUSED) => return Err(error),
+        Err(error) if error.name() == Exception::AccessDenied.name() => return Err(error),
         Err(error) => {
             let message = format!("no node answers: {error}");
             let next = "start the nodes, and check the endpoints, the network and your certificate";

@@ -4,10 +4,9 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use conclave_client::{Client, ClientError};
-use conclave_kms::certificates::CertificateRefusal;
 use conclave_pki::issuing::renewal_time;
 use conclave_pki::{Identity, TlsFiles};
-use conclave_proto::Exception;
+use conclave_proto::{Exception, RefusalCause};
 use tonic::Code;
 
 use super::load::{load_tls, staged_path};
@@ -109,5 +108,5 @@ fn lacks_ca(error: &ClientError) -> bool {
     let ClientError::Refused(refusal) = error else { return false };
     refusal.code == Code::Unimplemented
         || refusal.name == Exception::UnsupportedOperation.name()
-        || refusal.message.contains(&CertificateRefusal::NoCa.to_string())
+        || refusal.cause == Some(RefusalCause::NoIssuingCa)
 }

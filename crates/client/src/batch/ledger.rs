@@ -6,10 +6,10 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use conclave_proto::Exception;
 use conclave_proto::v1::batch_item::Request as ItemRequest;
 use conclave_proto::v1::batch_result::Response as ItemResponse;
 use conclave_proto::v1::{BatchError, BatchItem, BatchResponse, BatchResult};
+use conclave_proto::{CAUSE_HEADER, Exception, RefusalCause};
 use prost::Message;
 use prost::encoding::message::{encode, encoded_len};
 use tonic::{Code, Status};
@@ -149,17 +149,18 @@ impl Ledger {
             }
             match self.read_result(index, endpoint, result) {
                 Ok(result) => self.items[index].result = Some(result),
-                Err((message, may_have_run)) => {
+                Err((failure, may_have_run)) => {
                     self.attempts[attempt].unknown.extend(may_have_run.then_some(index));
-                    reason.get_or_insert(message);
+                    reason.get_or_insert(failure);
                 }
             }
         }
-        let Some(reason) = reason else { return Ok(()) };
-        Err(match self.attempts[attempt].unknown.is_empty() {
-            true => named_status(Code::Unavailable, Exception::Unspecified.name(), reason),
-            false => named_status(Code::DeadlineExceeded, OUTCOME_UNKNOWN, reason),
-        })
+        let Some(EndpointFailure { cause, message, .. }) = reason else { return Ok(()) };
+        let status = match self.attempts[attempt].unknown.is_empty() {
+            true => named_status(Code::Unavailable, Exception::Unspecified.name(), message),
+            false => named_status(Code::DeadlineExceeded, OUTCOME_UNKNOWN, message),
+        };
+        Err(with_cause(status, cause.map_or("", RefusalCause::as_str)))
     }
 
     /// The index, the request id and the request of each open item.
@@ -215,7 +216,7 @@ impl Ledger {
         index: usize,
         endpoint: &Endpoint,
         BatchResult { response, error, revision, .. }: BatchResult,
-    ) -> Result<ItemResult, (String, bool)> {
+    ) -> Result<ItemResult, (EndpointFailure, bool)> {
         let Item { request_id, message, .. } = &self.items[index];
         let status = match (response, error) {
             (Some(value), None) if is_response_to(message, &value) => {
@@ -230,10 +231,10 @@ impl Ledger {
             AttemptError::Final(refusal)
                 if refusal.name == THROTTLED && self.may_have_run(index) =>
             {
-                Err((refusal.message, false))
+                Err((refusal.into(), false))
             }
             AttemptError::Final(refusal) => Ok(Err(ClientError::Refused(refusal.into()))),
-            AttemptError::Retry(failed) => Err((failed.failure.message, failed.possibly_applied)),
+            AttemptError::Retry(failed) => Err((failed.failure, failed.possibly_applied)),
         }
     }
 
@@ -254,9 +255,7 @@ impl Ledger {
                 ClientError::Refused(Box::new(ServiceError { request_id, ..refusal }))
             }
             (refusal, true) => {
-                failures.extend(refusal.map(|ServiceError { name, message, endpoint, .. }| {
-                    EndpointFailure { endpoint, name: Some(name), message }
-                }));
+                failures.extend(refusal.map(EndpointFailure::from));
                 ClientError::OutcomeUnknown { request_id, after, failures }
             }
         }
@@ -290,7 +289,8 @@ fn is_response_to(item: &BatchItem, response: &ItemResponse) -> bool {
 
 /// The status that a single call would have got, so that one classification serves both.
 fn status_of(error: BatchError, revision: &str) -> Status {
-    let mut status = named_status(Code::from(error.code), &error.name, error.message);
+    let status = named_status(Code::from(error.code), &error.name, error.message);
+    let mut status = with_cause(status, &error.cause);
     if let Ok(revision) = revision.parse() {
         status.metadata_mut().insert(REVISION, revision);
     }
@@ -301,6 +301,13 @@ fn named_status(code: Code, name: &str, message: String) -> Status {
     let mut status = Status::new(code, message);
     if let Some(name) = name.parse().ok().filter(|_| !name.is_empty()) {
         status.metadata_mut().insert(ERROR, name);
+    }
+    status
+}
+
+fn with_cause(mut status: Status, cause: &str) -> Status {
+    if let Some(cause) = cause.parse().ok().filter(|_| !cause.is_empty()) {
+        status.metadata_mut().insert(CAUSE_HEADER, cause);
     }
     status
 }

@@ -23,7 +23,7 @@ const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 const NO_STATUS: &str = "the node answers with an error; see the log on its machine";
 
 /// Every valid certificate may ask for the status, so a denial is about the certificate.
-pub const CERTIFICATE_REFUSED: &str = "the node refuses your client certificate, for example because it is revoked; `conclave key list` shows the reason";
+const CERTIFICATE_REFUSED: &str = "the node refuses your client certificate, for example because it is revoked; `conclave key list` shows the reason";
 
 /// The status, and whether the answering node has passed as open. For a client with a domain id,
 /// such a node has proved the id. A sealed node is asked only if no open node responds.

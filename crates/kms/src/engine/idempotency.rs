@@ -181,16 +181,18 @@ impl IdempotencyRecord {
     }
 
     /// The stored refusal. A retry is usually refused with the same words, so `repeated`, the
-    /// retry's own refusal, restores a truncated message.
+    /// retry's own refusal, restores a truncated message and the cause.
     pub(crate) fn refusal(&self, repeated: Option<&Refusal>) -> Option<Refusal> {
-        let is_whole = |message: &String| digest_message(message) == self.message_digest;
-        let whole = repeated.map(Refusal::message).filter(is_whole);
-        let message = whole.unwrap_or_else(|| self.message.clone());
+        let same = repeated.filter(|it| digest_message(&it.message()) == self.message_digest);
+        let message = same.map_or_else(|| self.message.clone(), Refusal::message);
+        // The digest is stored only with a truncated message.
+        let is_same = |it: &&Refusal| it.message() == message;
+        let cause = repeated.filter(is_same).and_then(Refusal::cause);
         match self.exception() {
             // The getter also returns `Unspecified` for a number unknown to this release. Only the
             // number 0 means success.
             Exception::Unspecified if self.exception == 0 => None,
-            exception => Some(Refusal::Replayed { exception, message }),
+            exception => Some(Refusal::Replayed { exception, cause, message }),
         }
     }
 

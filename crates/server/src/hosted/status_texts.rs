@@ -1,5 +1,8 @@
 //! Texts for `conclave status`, shared by several modules.
 
+use conclave_api::error::{RequestError, unavailable};
+use conclave_proto::RefusalCause;
+
 /// Why an open node cannot commit, for `/readyz`, `status` and refused requests.
 pub(crate) const NO_QUORUM: &str =
     "no quorum: this node reaches no leader with a majority of the voters";
@@ -16,6 +19,11 @@ pub(crate) const EXCLUDED: &str = "excluded from the newest root key; `conclave 
 /// The status of a recovered node before `conclave recover finish`.
 pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave recover finish` with k operator shares \
      opens it and makes it the only member";
+
+/// The refusal of a recovered node before `conclave recover finish`.
+pub(crate) fn recovery_pending() -> RequestError {
+    unavailable(format!("this node is {RECOVERY_PENDING}")).because(RefusalCause::RecoveryPending)
+}
 
 /// The status of a node that stores a share of an uncommitted root key with a lower threshold than
 /// the committed root key.

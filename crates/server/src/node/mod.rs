@@ -64,7 +64,7 @@ use crate::data_dir::files::{create_cache_dir, put_start_code};
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 use crate::hosted::region::check_region;
-use crate::hosted::status_texts::{NO_QUORUM, RECOVERY_PENDING};
+use crate::hosted::status_texts::{NO_QUORUM, recovery_pending};
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::tasks::Tasks;
@@ -251,7 +251,7 @@ impl Node {
     pub(crate) fn require_quorum(&self) -> Result<Arc<HostedDomain>, RequestError> {
         let hosted = self.require_hosted()?;
         if hosted.awaits_recovery_txn() {
-            return Err(unavailable(format!("this node is {RECOVERY_PENDING}")));
+            return Err(recovery_pending());
         }
         if !hosted.replica.has_quorum() && hosted.is_open() {
             self.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);

@@ -13,10 +13,10 @@ use conclave_crypto::{
     rsa_aes_wrap,
 };
 use conclave_input::{Limit, decode_text};
-use conclave_proto::Exception;
 use conclave_proto::v1::{
     DeleteImportedKeyMaterialRequest, GetParametersForImportRequest, ImportKeyMaterialRequest,
 };
+use conclave_proto::{Exception, RefusalCause};
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -192,12 +192,13 @@ fn describe_text(content: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// AWS has one error name for unusable material and for a damaged ciphertext. A message that names
-/// a command gets no hint about ciphertexts.
+/// AWS has one error name for unusable material and for a damaged ciphertext. In an import, the
+/// material is at fault in both cases.
 fn explain_refusal(mut error: ClientError, bytes: usize) -> ClientError {
     if let ClientError::Refused(refusal) = &mut error
         && refusal.name == Exception::InvalidCiphertext.name()
     {
+        refusal.cause = Some(RefusalCause::UnusableMaterial);
         let advice = format!(
             "The material has {bytes} bytes; {HINT}. For text, see --encoding in `conclave key import --help`"
         );

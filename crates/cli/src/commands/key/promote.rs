@@ -11,9 +11,8 @@ use std::{
 use clap::Args;
 use conclave_analysis::{Copies, is_multi_region};
 use conclave_client::{Client, ClientError};
-use conclave_kms::links::LinkRefusal;
-use conclave_proto::Exception;
 use conclave_proto::v1::{KeyMetadata, UpdatePrimaryRegionRequest};
+use conclave_proto::{Exception, RefusalCause};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
@@ -140,11 +139,9 @@ async fn promote_if_lost(client: &Client, key: &KeyMetadata) -> Result<Outcome, 
         key_id: key.arn.clone(),
         primary_region: copies.own_domain().to_owned(),
     };
-    // This refusal shares its exception with others. With another text, the key counts as failed.
-    let not_lost = LinkRefusal::PrimaryNotLost { arn: key.arn.clone(), name: primary.clone() };
     match retry_throttled(client, || client.update_primary_region(request.clone())).await {
         Ok(_) => Ok(Outcome::Promoted { old_primary: primary }),
-        Err(error) if error.to_string().contains(&not_lost.to_string()) => {
+        Err(CliError::Client(error)) if error.cause() == Some(RefusalCause::PrimaryNotLost) => {
             Ok(Outcome::PrimaryNotLost { primary })
         }
         Err(error) => Err(error),

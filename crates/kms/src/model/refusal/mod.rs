@@ -14,7 +14,7 @@ pub(crate) mod residency;
 
 use conclave_pki::issuing::IssuingError;
 use conclave_policy::PolicyError;
-use conclave_proto::{Feature, TooEarly, audit};
+use conclave_proto::{Feature, RefusalCause, TooEarly, audit};
 
 use self::certificate::CertificateRefusal;
 use self::exception::{Exception, GrpcCode, RefusalClass};
@@ -289,7 +289,7 @@ pub enum Refusal {
     /// The refusal of the first attempt, repeated for a retry. A long message is truncated
     /// only if the retry itself has another result.
     #[error("{message}")]
-    Replayed { exception: Exception, message: String },
+    Replayed { exception: Exception, cause: Option<RefusalCause>, message: String },
 }
 
 impl From<IssuingError> for Refusal {
@@ -393,6 +393,29 @@ impl Refusal {
             Self::DryRun => Exception::DryRun,
             Self::Replayed { exception, .. } => *exception,
         }
+    }
+
+    /// What tells this refusal from others with the same exception, if clients need to know.
+    pub fn cause(&self) -> Option<RefusalCause> {
+        Some(match self {
+            Self::InvalidKeyRef { .. }
+            | Self::ForeignArn { .. }
+            | Self::UnknownKey { .. }
+            | Self::NotDestroyed { .. } => RefusalCause::UnknownKey,
+            Self::UnknownKeyMaterial { .. } => RefusalCause::UnknownKeyMaterial,
+            Self::UnknownAlias { .. } => RefusalCause::UnknownAlias,
+            Self::UnknownGrant { .. } => RefusalCause::UnknownGrant,
+            Self::UnknownPrincipal { .. } | Self::UnknownTemporaryRole { .. } => {
+                RefusalCause::UnknownPrincipal
+            }
+            Self::MaterialError(_) => RefusalCause::UnusableMaterial,
+            Self::NotPrimary { .. } => RefusalCause::NotPrimary,
+            Self::Link(LinkRefusal::PrimaryNotLost { .. }) => RefusalCause::PrimaryNotLost,
+            Self::Certificate(CertificateRefusal::NoCa) => RefusalCause::NoIssuingCa,
+            Self::ClientsHeld => RefusalCause::ClientsHeld,
+            Self::Replayed { cause, .. } => return *cause,
+            _ => return None,
+        })
     }
 
     /// The exception's name, e.g. `NotFoundException`.

@@ -1,0 +1,31 @@
+//! Tells apart the refusals that share an exception.
+
+use crate::text_enum::text_enum;
+
+/// The header of a refusal with its [`RefusalCause`]. Most refusals have none.
+pub const CAUSE_HEADER: &str = "conclave-cause";
+
+text_enum! {
+    /// Why a node has refused a request, for the cases in which a client takes another step.
+    RefusalCause {
+        UnknownKey = "unknown-key",
+        UnknownKeyMaterial = "unknown-key-material",
+        UnknownAlias = "unknown-alias",
+        UnknownGrant = "unknown-grant",
+        UnknownPrincipal = "unknown-principal",
+        /// The material of an import does not fit the key.
+        UnusableMaterial = "unusable-material",
+        /// The key is not the primary of a multi-region key.
+        NotPrimary = "not-primary",
+        /// A replica cannot become the primary while the link to the primary's domain exists.
+        PrimaryNotLost = "primary-not-lost",
+        /// The domain has no active issuing CA.
+        NoIssuingCa = "no-issuing-ca",
+        /// After a recovery, only operators get through.
+        ClientsHeld = "clients-held",
+        /// The node waits for `conclave recover finish`.
+        RecoveryPending = "recovery-pending",
+        /// The node has yet to fetch older audit entries.
+        PartialHistory = "partial-history",
+    }
+}
