@@ -1,7 +1,49 @@
 //! The only code that decides by the wording of a message. Nodes up to version 0.4 send no causes,
 //! and their texts can no longer change.
 
-use crate::{Exception, RefusalCause};
+use crate::v1::{NodeStatus, SealedCause};
+use crate::{Exception, MemberRole, NodeState, RefusalCause};
+
+/// A part of the detail of a node that is not open, with its cause. The first match counts.
+const SEALED_DETAILS: [(&str, SealedCause); 17] = [
+    ("its HSM cannot unwrap its share", SealedCause::HsmFails),
+    ("its share is under an HSM", SealedCause::HsmFails),
+    ("its KMS cannot unwrap its share", SealedCause::KmsFails),
+    ("its certificate has ", SealedCause::OtherRegion),
+    ("self-test", SealedCause::SelfTestFailed),
+    ("cannot authenticate the disk", SealedCause::UntrustedDisk),
+    ("recovered, and not opened yet", SealedCause::RecoveryPending),
+    ("removed from its domain", SealedCause::Removed),
+    ("operators recovered the domain on another node", SealedCause::LeftBehind),
+    ("excluded from the newest root key", SealedCause::NoShare),
+    ("holds no share", SealedCause::NoShare),
+    ("lacks its share of root key", SealedCause::NoShare),
+    ("fenced until", SealedCause::Fenced),
+    ("waiting for its HSM", SealedCause::Unwrapping),
+    ("waiting for its KMS", SealedCause::Unwrapping),
+    ("node shares of root key", SealedCause::NeedsNodeShares),
+    ("waiting for the domain's records", SealedCause::NoShare),
+];
+
+impl NodeStatus {
+    /// Why the node is sealed or share-ready, whatever its version. `Unspecified` in the other
+    /// states, and for a cause that this version does not know.
+    pub fn why_sealed(&self) -> SealedCause {
+        let usual = match self.node_state() {
+            Some(NodeState::Sealed) if self.has_role(MemberRole::Recovered) => {
+                SealedCause::RecoveryPending
+            }
+            Some(NodeState::Sealed) => SealedCause::NeedsOperatorShares,
+            Some(NodeState::ShareReady) => SealedCause::Opening,
+            _ => return SealedCause::Unspecified,
+        };
+        if self.sealed_cause != 0 {
+            return self.sealed_cause();
+        }
+        let found = SEALED_DETAILS.iter().find(|(text, _)| self.detail.contains(text));
+        found.map_or(usual, |(_, cause)| *cause)
+    }
+}
 
 impl RefusalCause {
     /// The cause of a refusal with the error `name`. `header` is the value of

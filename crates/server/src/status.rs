@@ -46,6 +46,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         detail if detail.is_empty() => hosted.seal().wait_reason(),
         detail => detail,
     };
+    let sealed_cause = hosted.sealed_cause();
     let has_lower_threshold = hosted.seal().uncommitted_threshold().is_some();
     // Locks the seal, so the call must not be part of the expression below, which holds this lock.
     let kms_seal = hosted.kms_seal_status();
@@ -110,6 +111,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
             readiness if detail.is_empty() || hosted.is_open() => readiness.to_string(),
             readiness => format!("{readiness}; {detail}"),
         },
+        sealed_cause: sealed_cause.into(),
         unseal_progress: hosted.seal().operator_shares_held().into(),
         feature_level: conclave_store::FEATURE_LEVEL,
         drained: node.gate.leaving_reason().is_some(),
@@ -354,6 +356,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         commit: report.commit,
         feature_level: report.feature_level,
         detail: report.detail,
+        sealed_cause: report.sealed_cause,
         unseal_progress: report.unseal_progress,
         term: report.term,
         clock_ms: report.clock_ms,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use conclave_pki::Expiry;
-use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
+use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, SealedCause, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 use conclave_seal::SealKind;
 use conclave_seal::membership::SurvivalGoal;
@@ -16,7 +16,7 @@ use super::findings;
 use super::kms_seals::{check_kms_seals, kms_failure};
 use super::placement::check_placement;
 use super::problem::Problem;
-use super::status::{EMPTY_NODE_ADVICE, explain_no_quorum, fence, has_other_region, has_quorum};
+use super::status::{EMPTY_NODE_ADVICE, explain_no_quorum, fence, has_quorum};
 use crate::text::{utc, utc_secs};
 
 /// The notice of an expiry for a node of an older version, which names no date for the renewal.
@@ -127,7 +127,7 @@ fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
                 "node-sealed",
                 id,
                 format!("{id} is {state} ({detail})"),
-                match has_other_region(node) {
+                match node.why_sealed() == SealedCause::OtherRegion {
                     true => "restart the node with a certificate of its region",
                     false if node.seal == SealKind::Kms.as_str() => {
                         "repair the node's KMS, its credentials or the network; the node keeps trying"

@@ -15,6 +15,6 @@ pub use checks::{NO_QUORUM, NOT_INITIALIZED, Observation, run_checks};
 pub use problem::{Problem, Severity};
 pub use report::Report;
 pub use status::{
-    EMPTY_NODE_ADVICE, expiry, explain_no_quorum, fence, has_other_region, has_quorum, is_current,
-    node_json, placement_json, status_json,
+    EMPTY_NODE_ADVICE, expiry, explain_no_quorum, fence, has_quorum, is_current, node_json,
+    placement_json, status_json,
 };

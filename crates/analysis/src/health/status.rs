@@ -55,12 +55,6 @@ pub fn explain_no_quorum(status: &StatusResponse) -> String {
     text + " Nodes that are not among the endpoints may still serve."
 }
 
-/// Whether the region in the certificate keeps `node` sealed. An open node passes on only the detail
-/// of a sealed node, and not the findings.
-pub fn has_other_region(node: &NodeStatus) -> bool {
-    node.detail.trim_start_matches("unverified: ").starts_with("its certificate has ")
-}
-
 /// The finding of a fenced node.
 pub fn fence(node: &NodeStatus) -> Option<&Finding> {
     node.findings.iter().find(|finding| finding.kind() == FindingKind::Fenced)

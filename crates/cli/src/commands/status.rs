@@ -12,13 +12,14 @@ use std::collections::BTreeMap;
 
 pub(crate) use conclave_analysis::health::{EMPTY_NODE_ADVICE, node_json};
 use conclave_analysis::health::{
-    expiry, explain_no_quorum, fence, has_other_region, has_quorum, is_current, restart_readiness,
-    status_json,
+    expiry, explain_no_quorum, fence, has_quorum, is_current, restart_readiness, status_json,
 };
 use conclave_client::{Client, Endpoint};
 use conclave_inspect::health::{fetch_status, query_open_nodes};
 use conclave_pki::NodeName;
-use conclave_proto::v1::{Finding, FindingKind, NodeStatus, StatusRequest, StatusResponse};
+use conclave_proto::v1::{
+    Finding, FindingKind, NodeStatus, SealedCause, StatusRequest, StatusResponse,
+};
 use conclave_proto::{MemberRole, NodeState};
 use serde_json::json;
 
@@ -283,11 +284,11 @@ fn hint(node: &NodeStatus) -> Option<String> {
     node.is_in(NodeState::Sealed).then(|| {
         if node.has_role(MemberRole::Recovered) {
             format!("{id} waits for the end of its recovery: run `conclave recover finish --endpoints {endpoint}`")
-        } else if node.detail.starts_with("its HSM cannot unwrap") {
+        } else if node.why_sealed() == SealedCause::HsmFails {
             format!("{id} is sealed: repair its HSM. If the HSMs of a majority are lost, replace no node, and run {recover}")
-        } else if has_other_region(node) {
+        } else if node.why_sealed() == SealedCause::OtherRegion {
             format!("{id} is sealed: restart it with a certificate of its region")
-        } else if node.detail.contains("its KMS") {
+        } else if node.why_sealed() == SealedCause::KmsFails {
             format!("{id} is sealed, and opens when its KMS works. If the KMS keys of a majority are lost, replace no node, and run {recover}")
         } else {
             format!(

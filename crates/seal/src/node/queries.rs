@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use conclave_crypto::sharing::Share;
+use conclave_proto::v1::SealedCause;
 
 use super::{NodeSeal, SealState, Secrets};
 use crate::ids::{EpochNumber, RaftId};
@@ -181,6 +182,21 @@ impl NodeSeal {
                 let newest = epochs.newest();
                 epoch < newest.number || epoch == newest.number && newest.holder(self.me).is_none()
             }),
+        }
+    }
+
+    /// What the node waits for, as far as its shares tell. [`Self::wait_reason`] has the text.
+    pub fn sealed_cause(&self) -> SealedCause {
+        match (self.state(), self.shares.values().next_back()) {
+            (SealState::Open, _) => SealedCause::Opening,
+            (SealState::ShareReady, _) => SealedCause::NeedsNodeShares,
+            (SealState::Sealed, None) => SealedCause::NoShare,
+            (SealState::Sealed, Some(stored)) => {
+                match stored.share.wrap.kind().is_automatic() && !self.operator_sealed {
+                    true => SealedCause::Unwrapping,
+                    false => SealedCause::NeedsOperatorShares,
+                }
+            }
         }
     }
 

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use conclave_crypto::sharing::Share;
 use conclave_crypto::{Secret, SystemEntropy};
 use conclave_hsm::PinSource;
+use conclave_proto::v1::SealedCause;
 use conclave_remote_kms::RemoteKms;
 use conclave_seal::kms::{KmsContext, KmsKeyArn};
 use conclave_seal::shares::wrapped::WrappingKey;
@@ -40,6 +41,14 @@ impl AutoSealError {
         match share.wrap {
             WrappingKey::Kms(_) => Self::Kms(reason.to_string()),
             _ => Self::Hsm(reason.to_string()),
+        }
+    }
+
+    /// The cause in the status of a node that this error keeps sealed.
+    pub(crate) fn sealed_cause(&self) -> SealedCause {
+        match self {
+            Self::NoHsm | Self::Hsm(_) => SealedCause::HsmFails,
+            Self::Kms(_) => SealedCause::KmsFails,
         }
     }
 

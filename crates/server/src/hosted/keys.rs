@@ -16,6 +16,7 @@ use std::sync::PoisonError;
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::Member;
+use conclave_proto::v1::SealedCause;
 use conclave_seal::keyring::KeyringError;
 use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs};
 
@@ -113,7 +114,8 @@ impl HostedDomain {
             // Without a share of this epoch, only another root key can authenticate the disk.
             match seal.stored_share(epoch) {
                 Some(_) => self.replica.stop_with_reason(reason),
-                None => self.set_detail(
+                None => self.set_obstacle(
+                    SealedCause::UntrustedDisk,
                     "cannot authenticate the disk of this node; replace the node, or begin its recovery again",
                 ),
             }

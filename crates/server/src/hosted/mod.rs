@@ -30,7 +30,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use conclave_audit::index::Index;
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_kms::{Cache, DomainInfo};
-use conclave_replica::Replica;
+use conclave_proto::v1::SealedCause;
+use conclave_replica::{Readiness, Replica};
 use conclave_seal::exchange::ShareReleaser;
 use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
 use conclave_store::BlobDigest;
@@ -38,6 +39,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use self::auto_seal::AutoSeals;
 use self::progress::{ReencryptionProgress, ShippingFailures};
+use self::status_texts::SealedReason;
 use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
 use crate::peer::credentials::Credentials;
@@ -76,7 +78,7 @@ pub(crate) struct HostedDomain {
     keyring: RwLock<Option<Keyring>>,
     info: RwLock<Option<Arc<DomainInfo>>>,
     /// Why the node is not open, for `conclave status`.
-    detail: Mutex<String>,
+    reason: Mutex<SealedReason>,
     /// A permit for each deferred audit entry.
     pub(crate) deferred_events: Arc<Semaphore>,
     /// Serializes two writers: the switch to a new disk key (the MAC key of the log and the
@@ -86,7 +88,7 @@ pub(crate) struct HostedDomain {
     pub(crate) root_received: Notify,
     opened: watch::Sender<bool>,
     pub(crate) credentials: Arc<Credentials>,
-    unseal_disabled: Option<String>,
+    unseal_disabled: Option<SealedReason>,
     known_id: DomainId,
     /// The result of [`Self::recovery_ms`], once the result cannot change any more.
     final_recovery_ms: OnceLock<u64>,
@@ -99,7 +101,7 @@ impl HostedDomain {
         replica: Replica,
         seal: NodeSeal,
         credentials: Arc<Credentials>,
-        unseal_disabled: Option<String>,
+        unseal_disabled: Option<SealedReason>,
     ) -> Self {
         let (domain, me) = (DomainId(dir.domain_id), RaftId(dir.raft_id));
         let releaser = ShareReleaser::new(domain, me, Key::generate(&mut SystemEntropy));
@@ -122,7 +124,7 @@ impl HostedDomain {
             seal: Mutex::new(seal),
             keyring: RwLock::new(None),
             info: RwLock::new(None),
-            detail: Mutex::default(),
+            reason: Mutex::default(),
             deferred_events: Arc::new(Semaphore::new(DEFERRED_EVENTS_MAX)),
             changing_disk_key: tokio::sync::Mutex::default(),
             root_received: Notify::new(),
@@ -175,7 +177,7 @@ impl HostedDomain {
     /// Why the node must stay sealed: a failed self-test, or a certificate of another region. Check
     /// this before unwrapping a share or accepting a key.
     pub(crate) fn unseal_disabled(&self) -> Option<&str> {
-        self.unseal_disabled.as_deref()
+        self.unseal_disabled.as_ref().map(|reason| reason.text.as_str())
     }
 
     /// Subscribes to changes of [`Self::is_open`].
@@ -188,14 +190,43 @@ impl HostedDomain {
         let _ = self.watch_open().wait_for(|is_open| *is_open).await;
     }
 
-    pub(crate) fn set_detail(&self, detail: impl Into<String>) {
-        *self.detail.lock().unwrap_or_else(PoisonError::into_inner) = detail.into();
+    /// Records an obstacle that the state of the shares does not show.
+    pub(crate) fn set_obstacle(&self, cause: SealedCause, text: impl Into<String>) {
+        *self.lock_reason() = SealedReason { cause, text: text.into() };
+    }
+
+    /// Records the progress of the opening, in place of any obstacle.
+    pub(crate) fn set_detail(&self, text: impl Into<String>) {
+        self.set_obstacle(SealedCause::Unspecified, text);
     }
 
     pub(crate) fn detail(&self) -> String {
-        if let Some(reason) = &self.unseal_disabled {
-            return reason.clone();
+        self.reason().text
+    }
+
+    /// The recorded obstacle. `Unspecified`: none.
+    pub(crate) fn obstacle(&self) -> SealedCause {
+        self.reason().cause
+    }
+
+    /// The cause for the status. Locks the seal.
+    pub(crate) fn sealed_cause(&self) -> SealedCause {
+        match self.obstacle() {
+            _ if self.is_open() => SealedCause::Unspecified,
+            _ if self.replica.readiness() == Readiness::Fenced && self.holds_root() => {
+                SealedCause::Fenced
+            }
+            SealedCause::Unspecified if self.is_recovery_pending() => SealedCause::RecoveryPending,
+            SealedCause::Unspecified => self.seal().sealed_cause(),
+            obstacle => obstacle,
         }
-        self.detail.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn reason(&self) -> SealedReason {
+        self.unseal_disabled.clone().unwrap_or_else(|| self.lock_reason().clone())
+    }
+
+    fn lock_reason(&self) -> MutexGuard<'_, SealedReason> {
+        self.reason.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

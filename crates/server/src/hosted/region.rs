@@ -13,7 +13,7 @@ use std::sync::{Arc, PoisonError};
 
 use conclave_proto::record::Member;
 use conclave_proto::seal::NodeRegions;
-use conclave_proto::v1::PlacementStatus;
+use conclave_proto::v1::{PlacementStatus, SealedCause};
 use conclave_seal::Roster;
 use conclave_seal::membership::Placement;
 use conclave_store::View;
@@ -53,7 +53,7 @@ impl HostedDomain {
         if let Err(reason) = checked {
             error!(reason, "all keys wiped");
             self.wipe_by_operator();
-            self.set_detail(reason);
+            self.set_obstacle(SealedCause::OtherRegion, reason);
         }
     }
 

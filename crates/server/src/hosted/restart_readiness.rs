@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use conclave_proto::record::{Member, ShareCheckResult, ShareProofs};
-use conclave_proto::v1::{NodeStatus, RestartReadiness};
+use conclave_proto::v1::{NodeStatus, RestartReadiness, SealedCause};
 use conclave_seal::RaftId;
 use conclave_seal::restart_readiness::{Evidence, assess};
 use conclave_store::{Kind, RecordId, View, Write, newest_key_version};
@@ -13,7 +13,6 @@ use prost::Message;
 use crate::config::Config;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
-use crate::hosted::status_texts::reports_seal_failure;
 
 impl HostedDomain {
     /// The restart readiness according to the records applied here. `None` before init.
@@ -32,9 +31,10 @@ impl HostedDomain {
             let raft_id = RaftId(member.raft_id);
             Some((raft_id, member.name.clone(), dealing.holder(raft_id)?.acknowledged?))
         };
-        let failing = nodes.iter().filter(|node| reports_seal_failure(&node.detail));
+        let is_failure = |cause| matches!(cause, SealedCause::HsmFails | SealedCause::KmsFails);
+        let failing = nodes.iter().filter(|node| is_failure(node.why_sealed()));
         let mut failing: Vec<u64> = failing.map(|node| node.raft_id).collect();
-        if !self.is_open() && reports_seal_failure(&self.detail()) {
+        if !self.is_open() && is_failure(self.obstacle()) {
             failing.push(self.raft_id().0);
         }
         let now_ms = self.best_time_ms();

@@ -2,6 +2,7 @@
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_proto::RefusalCause;
+use conclave_proto::v1::SealedCause;
 
 /// Why an open node cannot commit, for `/readyz`, `status` and refused requests.
 pub(crate) const NO_QUORUM: &str =
@@ -42,7 +43,18 @@ pub(crate) const KMS_FAILED: &str = "its KMS cannot unwrap its share";
 /// Why a KMS must not open the node.
 pub(crate) const NO_DOMAIN_ID: &str = "the seal kms needs the id of the node's own domain; add the line domain_id = \"…\" from `conclave operator init` at the top of the configuration";
 
-/// Whether the status of a node says that no HSM or KMS unwraps the node's share.
-pub(crate) fn reports_seal_failure(detail: &str) -> bool {
-    [HSM_FAILED, NO_HSM, KMS_FAILED].iter().any(|text| detail.contains(text))
+/// Why the node is not open: a cause for programs, and a text for people.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SealedReason {
+    /// `Unspecified`: the text only tells the progress of the opening.
+    pub(super) cause: SealedCause,
+    pub(super) text: String,
+}
+
+impl SealedReason {
+    /// The reason that keeps a process sealed until it ends, from the failures of its start.
+    pub(crate) fn at_start(self_test: Option<String>, region: Option<String>) -> Option<Self> {
+        let self_test = self_test.map(|text| Self { cause: SealedCause::SelfTestFailed, text });
+        self_test.or(region.map(|text| Self { cause: SealedCause::OtherRegion, text }))
+    }
 }

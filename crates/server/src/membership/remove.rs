@@ -21,7 +21,7 @@ use conclave_audit::parameters::Step;
 use conclave_kms::AdminAction;
 use conclave_proto::peer::TransferLeadershipRequest;
 use conclave_proto::record::{Admission, Member};
-use conclave_proto::v1::RemoveNodeRequest;
+use conclave_proto::v1::{RemoveNodeRequest, SealedCause};
 use conclave_seal::{EpochNumber, RaftId, ShareEpochs};
 use conclave_store::{Kind, RecordId, View, Write};
 use conclave_transport::call;
@@ -125,7 +125,7 @@ impl AdminProcedure<'_> {
             // Replication to a removed node stops, so the node may never get the log entry of its
             // own removal.
             self.hosted.wipe();
-            self.hosted.set_detail(REMOVED);
+            self.hosted.set_obstacle(SealedCause::Removed, REMOVED);
         }
         Ok(epoch)
     }

@@ -64,7 +64,7 @@ use crate::data_dir::files::{create_cache_dir, put_start_code};
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 use crate::hosted::region::check_region;
-use crate::hosted::status_texts::{NO_QUORUM, recovery_pending};
+use crate::hosted::status_texts::{NO_QUORUM, SealedReason, recovery_pending};
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::tasks::Tasks;
@@ -357,7 +357,7 @@ impl Node {
             replica,
             seal,
             Arc::clone(&self.credentials),
-            self.unseal_disabled.clone().or(other_region),
+            SealedReason::at_start(self.unseal_disabled.clone(), other_region),
         ));
         self.credentials.statuses.set_replica(Some(hosted.replica.clone()));
         *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));

@@ -18,6 +18,7 @@ use conclave_api::error::unavailable;
 use conclave_audit::action::AuditAction;
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::SecretKey;
+use conclave_proto::v1::SealedCause;
 use conclave_seal::membership::Placement;
 use conclave_seal::{SealEffect, SealState};
 use conclave_store::{BlobDigest, Kind, RecordId, View, Write};
@@ -151,7 +152,10 @@ fn follow_records(
         if lost_its_share {
             warn!("this node holds no share any more: all keys wiped");
             hosted.wipe();
-            hosted.set_detail(if hosted.is_member() { EXCLUDED } else { REMOVED });
+            match hosted.is_member() {
+                true => hosted.set_obstacle(SealedCause::NoShare, EXCLUDED),
+                false => hosted.set_obstacle(SealedCause::Removed, REMOVED),
+            }
         }
     }
     if is_other_dealing && let Some(dealings) = hosted.dealings() {

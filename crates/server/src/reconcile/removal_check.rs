@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use conclave_api::error::{ErrorKind, RequestError};
 use conclave_proto::peer::{GetNodeInfoRequest, NodeStatusRequest};
+use conclave_proto::v1::SealedCause;
 use conclave_seal::{RaftId, SealState, approval};
 use conclave_transport::call;
 use tracing::warn;
@@ -26,23 +27,24 @@ pub(super) const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Wipes all keys if the node is no longer a member. A refusal must repeat after a pause, because a
 /// freshly started member may not know the current members yet.
 pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
-    let mut reason = find_removal_reason(node, hosted).await;
-    if reason == Some(REMOVED) {
+    let mut cause = find_removal_reason(node, hosted).await;
+    if cause == Some(SealedCause::Removed) {
         tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
-        reason = find_removal_reason(node, hosted).await;
+        cause = find_removal_reason(node, hosted).await;
     }
-    if let Some(reason) = reason
+    if let Some(cause) = cause
         && hosted.seal().state() != SealState::Sealed
     {
+        let reason = if cause == SealedCause::Removed { REMOVED } else { LEFT_BEHIND };
         warn!(reason, "all keys wiped");
         node.wipe_by_operator(hosted);
-        hosted.set_detail(reason);
+        hosted.set_obstacle(cause, reason);
     }
 }
 
-/// Returns a status text if most other members refuse this node, or if a member was recovered. Only
+/// Returns a cause if most other members refuse this node, or if a member was recovered. Only
 /// open nodes of the domain count: a thief of TLS keys must not be able to trigger a wipe.
-async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<&'static str> {
+async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<SealedCause> {
     let roster = hosted.known_roster().filter(|_| !hosted.is_recovery_pending())?;
     let operators = hosted.operator_key()?;
     let (mut others, mut refusing) = (0, 0);
@@ -66,8 +68,8 @@ async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Op
             && approval::recovered_raft_id(&info.recovery, hosted.domain_id(), &operators)
                 > hosted.raft_id()
         {
-            return Some(LEFT_BEHIND);
+            return Some(SealedCause::LeftBehind);
         }
     }
-    (refusing * 2 > others).then_some(REMOVED)
+    (refusing * 2 > others).then_some(SealedCause::Removed)
 }

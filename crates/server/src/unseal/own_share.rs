@@ -168,7 +168,7 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) -> bool {
             if matches!(error, AutoSealError::Kms(_)) {
                 warn!(reason = %error, "the KMS does not unwrap this node's share, trying again");
             }
-            hosted.set_detail(error.status_text());
+            hosted.set_obstacle(error.sealed_cause(), error.status_text());
             return false;
         }
     };

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use conclave_kms::{Caller, Request, Response};
 use conclave_pki::issuing::issue_time;
 use conclave_pki::{Identity, TlsMaterial, create_request};
+use conclave_proto::v1::SealedCause;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
@@ -19,7 +20,6 @@ use crate::data_dir::renewed_tls;
 use crate::execute::request::commit_request;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::hosted::status_texts::REMOVED;
 use crate::node::Node;
 
 /// Small against the shortest lifetime, 10 seconds.
@@ -44,7 +44,7 @@ pub(super) async fn run_renewals((node, hosted): (Arc<Node>, Arc<HostedDomain>))
             let not_before = attempts.not_before.filter(|_| is_successor);
             attempts = Attempts { not_before, ..Attempts::new(present, ca) };
         }
-        let problem = if !hosted.is_open() && hosted.detail() == REMOVED {
+        let problem = if !hosted.is_open() && hosted.obstacle() == SealedCause::Removed {
             is_deleted = is_deleted || delete_file(&node).await;
             (!is_deleted).then(|| "this removed node cannot delete its renewed key".to_owned())
         } else {
