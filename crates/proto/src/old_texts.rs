@@ -1,7 +1,7 @@
 //! The only code that decides by the wording of a message. Nodes up to version 0.4 send no causes,
 //! and their texts can no longer change.
 
-use crate::v1::{NodeStatus, SealedCause};
+use crate::v1::{Finding, NodeStatus, SealedCause};
 use crate::{Exception, MemberRole, NodeState, RefusalCause};
 
 /// A part of the detail of a node that is not open, with its cause. The first match counts.
@@ -42,6 +42,16 @@ impl NodeStatus {
         }
         let found = SEALED_DETAILS.iter().find(|(text, _)| self.detail.contains(text));
         found.map_or(usual, |(_, cause)| *cause)
+    }
+}
+
+impl Finding {
+    /// Whether the endpoints of a broken link claim another id than `domain_id`, in hexadecimal.
+    pub fn contradicts(&self, domain_id: &str) -> bool {
+        match self.contradicted_id.as_str() {
+            "" => self.detail.contains(&format!("but the link has {domain_id}")),
+            contradicted => contradicted == domain_id,
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use conclave_proto::v1::Finding;
 pub(crate) use conclave_proto::v1::FindingKind;
+use conclave_seal::DomainId;
 
 /// Keeps the status small, whatever a file or a remote server has put into an error.
 const TEXT_BYTES_MAX: usize = 400;
@@ -16,8 +17,14 @@ const FINDINGS_OF_A_KIND_MAX: usize = 16;
 /// A round of a loop may fail during an election. Only a longer failure is a finding.
 const JOB_GRACE: Duration = Duration::from_secs(60);
 
-/// The detail and the start of each finding, by kind and subject.
-type Table = BTreeMap<(FindingKind, String), (String, Instant)>;
+/// The findings by kind and subject.
+type Table = BTreeMap<(FindingKind, String), Entry>;
+
+struct Entry {
+    detail: String,
+    since: Instant,
+    contradicted_id: Option<DomainId>,
+}
 
 /// The findings of a node. Clones share the findings.
 #[derive(Clone, Default)]
@@ -26,9 +33,23 @@ pub(crate) struct Findings(Arc<Mutex<Table>>);
 impl Findings {
     /// Adds a finding, or updates its detail. `subject` names the task, the target or the setting.
     pub(crate) fn raise(&self, kind: FindingKind, subject: &str, detail: impl AsRef<str>) {
+        self.put((kind, subject.to_owned()), detail.as_ref(), None);
+    }
+
+    /// Like [`Self::raise`]. `contradicted_id` is the link's id, if an endpoint claims another id.
+    pub(crate) fn raise_broken_link(
+        &self,
+        name: &str,
+        detail: &str,
+        contradicted_id: Option<DomainId>,
+    ) {
+        self.put((FindingKind::LinkBroken, name.to_owned()), detail, contradicted_id);
+    }
+
+    fn put(&self, key: (FindingKind, String), detail: &str, contradicted_id: Option<DomainId>) {
         let mut table = self.lock();
-        let entry = table.entry((kind, subject.to_owned()));
-        entry.or_insert_with(|| (String::new(), Instant::now())).0 = shorten(detail.as_ref());
+        let since = table.get(&key).map_or_else(Instant::now, |entry| entry.since);
+        table.insert(key, Entry { detail: shorten(detail), since, contradicted_id });
     }
 
     pub(crate) fn clear(&self, kind: FindingKind, subject: &str) {
@@ -50,7 +71,7 @@ impl Findings {
 
     fn list_at(&self, now: Instant) -> Vec<Finding> {
         let mut list: Vec<Finding> = Vec::new();
-        for ((kind, subject), (detail, since)) in self.lock().iter() {
+        for ((kind, subject), Entry { detail, since, contradicted_id }) in self.lock().iter() {
             let age = now.saturating_duration_since(*since);
             let is_recent_job = *kind == FindingKind::JobFailing && age < JOB_GRACE;
             let listed = list.iter().filter(|finding| finding.kind() == *kind).count();
@@ -60,6 +81,7 @@ impl Findings {
                     subject: shorten(subject),
                     detail: detail.clone(),
                     age_seconds: age.as_secs(),
+                    contradicted_id: contradicted_id.map(|id| id.to_string()).unwrap_or_default(),
                 });
             }
         }

@@ -9,7 +9,7 @@ use conclave_pki::TlsMaterial;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::dial::dial;
+use super::dial::{DialError, DialFailure, dial};
 use super::steps::own_id;
 use crate::config::link_tls::LinkTls;
 use crate::hosted::HostedDomain;
@@ -38,7 +38,7 @@ pub(super) async fn connect(
     (node, hosted): (&Node, &HostedDomain),
     link: &LinkInfo,
     tls: Option<&LinkTls>,
-) -> Result<Connected, String> {
+) -> Result<Connected, DialError> {
     let approved_id = link.approved_id.filter(|_| !link.is_removed);
     let own = node.certificates.active();
     let identity = own.material.identity();
@@ -67,13 +67,13 @@ async fn dial_any(
     link: &LinkInfo,
     terms: ConnectionTerms,
     tls: &TlsMaterial,
-) -> Result<LinkConnection, String> {
+) -> Result<LinkConnection, DialError> {
     let attempt = |(index, url): (usize, String)| async move {
         let dialled = match url.parse::<Endpoint>() {
             Ok(endpoint) => dial(both, (&link.name, terms), tls, endpoint).await,
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.to_string().into()),
         };
-        dialled.map_err(|reason| (index, url, reason))
+        dialled.map_err(|error| (index, url, error))
     };
     let mut waiting = link.endpoints.clone().into_iter().enumerate();
     let (mut attempts, mut failures) = (FuturesUnordered::new(), Vec::new());
@@ -90,13 +90,11 @@ async fn dial_any(
 
 /// Names each distinct reason once, with its first endpoint. A node that has answered comes first,
 /// because a dead node beside it is not the cause.
-fn describe_failures(mut failures: Vec<(usize, String, String)>) -> String {
-    let is_silent = |reason: &str| {
-        ["cannot connect", "no connection within"].iter().any(|it| reason.starts_with(it))
-    };
-    failures.sort_by_key(|(index, _, reason)| (is_silent(reason), *index));
-    failures.dedup_by(|later, first| later.2 == first.2);
+fn describe_failures(mut failures: Vec<(usize, String, DialError)>) -> DialError {
+    failures.sort_by_key(|(index, _, error)| (error.kind, *index));
+    failures.dedup_by(|later, first| later.2.reason == first.2.reason);
+    let kind = failures.first().map_or(DialFailure::Other, |(_, _, error)| error.kind);
     let lines: Vec<_> =
-        failures.iter().map(|(_, url, reason)| format!("{url}: {reason}")).collect();
-    lines.join(". ")
+        failures.iter().map(|(_, url, error)| format!("{url}: {}", error.reason)).collect();
+    DialError { kind, reason: lines.join(". ") }
 }

@@ -29,13 +29,42 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The characters that a reason keeps of a text from the other side.
 const FOREIGN_CHARS_MAX: usize = 240;
 
+/// Why no connection was opened.
+pub(super) struct DialError {
+    pub(super) kind: DialFailure,
+    /// For operators.
+    pub(super) reason: String,
+}
+
+/// The kinds of failure, the most telling first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum DialFailure {
+    /// The node claims another domain id than the link has.
+    OtherId,
+    Other,
+    /// No node has answered.
+    Silent,
+}
+
+impl From<String> for DialError {
+    fn from(reason: String) -> Self {
+        Self { kind: DialFailure::Other, reason }
+    }
+}
+
+impl From<&str> for DialError {
+    fn from(reason: &str) -> Self {
+        reason.to_owned().into()
+    }
+}
+
 /// Connects to `endpoint` for the link `name`.
 pub(super) async fn dial(
     (node, hosted): (&Node, &HostedDomain),
     (name, terms): (&str, ConnectionTerms),
     tls: &TlsMaterial,
     endpoint: Endpoint,
-) -> Result<LinkConnection, String> {
+) -> Result<LinkConnection, DialError> {
     wait_while_isolated().await;
     let config = api_client_config(tls).map_err(|error| error.to_string())?;
     let opened = connect_for_proof(&endpoint, config, LINK_ALPN).await;
@@ -100,14 +129,15 @@ fn authenticate(
     terms: ConnectionTerms,
     proof: &[u8],
     exporter: &[u8; 32],
-) -> Result<LinkPeer, String> {
+) -> Result<LinkPeer, DialError> {
     let proof = UnverifiedProof::parse(proof).map_err(|error| error.to_string())?;
     let (ids, approved) = (proof.claimed_ids(), terms.approved_id);
     if let Some(found) = ids.last().filter(|_| !ids.contains(&approved)) {
-        return Err(format!(
+        let reason = format!(
             "the node claims the domain id {found}, but the link has {approved}; check the \
              endpoint, ask the operators of {name} for their id, and run `conclave link add {name}`"
-        ));
+        );
+        return Err(DialError { kind: DialFailure::OtherId, reason });
     }
     proof.verify(&proof_message(exporter)).map_err(|error| error.to_string())?;
     // The first greeting brings the recovery time.
@@ -139,12 +169,12 @@ async fn take_greeting(
 }
 
 /// The client's advice on certificates does not fit a link.
-fn explain(error: &ConnectError, name: &str, terms: ConnectionTerms) -> String {
+fn explain(error: &ConnectError, name: &str, terms: ConnectionTerms) -> DialError {
     let (ConnectError::Tls(cause) | ConnectError::Refused(cause)) = error else {
-        return error.to_string();
+        return DialError { kind: DialFailure::Silent, reason: error.to_string() };
     };
     let cause = foreign_text(cause.split(';').next().unwrap_or_default());
-    match terms.tls_digest {
+    let reason = match terms.tls_digest {
         Some(_) => format!(
             "TLS was refused ({cause}); check the host name, and that links/{name}/ has files \
              from the CA of {name}"
@@ -153,7 +183,8 @@ fn explain(error: &ConnectError, name: &str, terms: ConnectionTerms) -> String {
             "TLS with this node's own certificate was refused ({cause}); put ca.pem, client.pem \
              and client.key from the CA of {name} into links/{name}/ on every node"
         ),
-    }
+    };
+    reason.into()
 }
 
 /// Shortens a text from the other side, and makes the text safe for a terminal.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::connect::{Connected, connect, load_tls};
-use super::dial::greet;
+use super::dial::{DialError, DialFailure, greet};
 use super::steps::{find_link, own_greeting, own_id};
 use crate::config::link_tls::LinkTls;
 use crate::findings::FindingKind;
@@ -62,8 +62,12 @@ pub(super) async fn keep_greeting(
                 true => (HELLO_INTERVAL, RETRY_MIN),
                 false => (retry, (retry * 2).min(RETRY_MAX)),
             };
+            let has_other_id = failure.as_ref().is_some_and(|it| it.kind == DialFailure::OtherId);
+            let contradicted_id = news.link.approved_id.filter(|_| has_other_id);
             // The greeting may have changed the link.
-            report.update(find_link(&hosted, &name).as_ref().unwrap_or(&news.link), failure);
+            let link = find_link(&hosted, &name);
+            let failure = failure.map(|error| error.reason);
+            report.update(link.as_ref().unwrap_or(&news.link), failure, contradicted_id);
         }
         let due = Instant::now() + pause;
         loop {
@@ -78,7 +82,10 @@ pub(super) async fn keep_greeting(
 }
 
 /// Greets on the link's connection, or else on a new connection. A failure leaves no connection.
-async fn say_hello((node, hosted): (&Node, &HostedDomain), link: &LinkInfo) -> Result<(), String> {
+async fn say_hello(
+    (node, hosted): (&Node, &HostedDomain),
+    link: &LinkInfo,
+) -> Result<(), DialError> {
     let slot = node.links.slot(&link.name);
     let tls = load_tls(node, &link.name).await.inspect_err(|_| slot.set_connection(None))?;
     slot.update_health(|health| health.renew_after = tls.as_ref().map(LinkTls::renew_after));
@@ -99,8 +106,14 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// `failure` is the reason why the last greeting has failed.
-    fn update(&mut self, link: &LinkInfo, failure: Option<String>) {
+    /// `failure` is the reason why the last greeting has failed. `contradicted_id` is the id of the
+    /// link at that time, if an endpoint has claimed another id.
+    fn update(
+        &mut self,
+        link: &LinkInfo,
+        failure: Option<String>,
+        contradicted_id: Option<DomainId>,
+    ) {
         let problem = match (link.is_usable, failure) {
             (true, failure) => failure,
             (false, None) => Some(link.reason.clone()),
@@ -113,7 +126,12 @@ impl Report<'_> {
                 Some(reason) => warn!(link = self.name, reason, "the link carries no keys"),
             }
         }
-        self.node.findings.set(FindingKind::LinkBroken, self.name, problem);
+        match problem {
+            Some(detail) => {
+                self.node.findings.raise_broken_link(self.name, &detail, contradicted_id)
+            }
+            None => self.node.findings.clear(FindingKind::LinkBroken, self.name),
+        }
         self.node.links.slot(self.name).update_health(|health| health.is_up = is_up);
     }
 

@@ -39,7 +39,8 @@ async fn ask(
     let read_link = || find_link(hosted, name).map_err(|error| error.message);
     let (link, tls) = (read_link()?, load_tls(node, name).await?);
     loop {
-        let Connected { connection, is_new } = connect((node, hosted), &link, tls.as_ref()).await?;
+        let connected = connect((node, hosted), &link, tls.as_ref()).await;
+        let Connected { connection, is_new } = connected.map_err(|error| error.reason)?;
         // The greeting of a new connection may have suspended the link.
         check_usable(&read_link()?, &connection.peer).map_err(|error| error.message)?;
         let sender = Some(connection.sender.clone());

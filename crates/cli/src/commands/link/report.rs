@@ -30,6 +30,8 @@ pub(super) struct Link {
     stored: LinkStatus,
     /// The detail of the finding LINK_BROKEN.
     broken: Option<String>,
+    /// Whether the endpoints claim another id than the link's present id.
+    has_wrong_id: bool,
     /// The detail of the finding LINK_BEHIND.
     behind: Option<String>,
     /// Whether the status has the leader's report. Otherwise, absent findings mean nothing.
@@ -87,14 +89,17 @@ impl Report {
 
 impl Link {
     fn new(stored: LinkStatus, leader: Option<&NodeStatus>) -> Self {
-        let detail = |kind: FindingKind| {
+        let finding = |kind: FindingKind| {
             let mut findings = leader.into_iter().flat_map(|node| &node.findings);
             let found = findings.find(|it| it.kind() == kind && it.subject == stored.name);
             // A finding outlasts the removal of its link for a moment.
-            found.filter(|_| !stored.is_in(LinkCondition::Removed)).map(|it| it.detail.clone())
+            found.filter(|_| !stored.is_in(LinkCondition::Removed))
         };
-        let (broken, behind) = (detail(FindingKind::LinkBroken), detail(FindingKind::LinkBehind));
-        Self { stored, broken, behind, is_observed: leader.is_some() }
+        let broken = finding(FindingKind::LinkBroken);
+        let has_wrong_id = broken.is_some_and(|it| it.contradicts(&stored.domain_id));
+        let broken = broken.map(|it| it.detail.clone());
+        let behind = finding(FindingKind::LinkBehind).map(|it| it.detail.clone());
+        Self { stored, broken, has_wrong_id, behind, is_observed: leader.is_some() }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -108,8 +113,13 @@ impl Link {
 
     /// The leader's report that the endpoints answer with another id than the link's present id.
     pub(super) fn find_wrong_id(&self) -> Option<&str> {
-        let marker = format!("but the link has {}", self.stored.domain_id);
-        self.problems().into_iter().find(|problem| problem.contains(&marker))
+        let detail = self.broken.as_deref().filter(|_| self.has_wrong_id)?;
+        Some(self.without_reason(detail))
+    }
+
+    /// The part of a finding's detail that says more than the stored reason.
+    fn without_reason<'a>(&self, detail: &'a str) -> &'a str {
+        detail.strip_prefix(&self.stored.reason).unwrap_or(detail).trim_start_matches(". ")
     }
 
     /// The stored state, except that a link is `active` only while the other domain answers.
@@ -131,10 +141,7 @@ impl Link {
         let reason = self.stored.reason.as_str();
         let findings = [&self.broken, &self.behind].into_iter().flatten().map(String::as_str);
         let mut problems = vec![reason];
-        for detail in findings {
-            let rest = detail.strip_prefix(reason).unwrap_or(detail);
-            problems.push(rest.trim_start_matches(". "));
-        }
+        problems.extend(findings.map(|detail| self.without_reason(detail)));
         problems.extend(self.is_in(LinkCondition::Unknown).then_some(NO_LEADER));
         problems.retain(|problem| !problem.is_empty());
         problems
