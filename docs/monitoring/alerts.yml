@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has no quorum and serves no request"
-          description: "Run `conclave doctor`. Start, connect or unseal a majority of the nodes."
+          description: "Run `conclave doctor`, which names the next step for each node."
       - alert: ConclaveNodeDown
         expr: up{job=~"conclave.*"} == 0
         for: 2m
@@ -23,14 +23,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is sealed"
-          description: "Run `conclave operator unseal --all`, or repair the node's HSM."
+          description: "Run `conclave doctor`. The node may wait for operator shares, its HSM or KMS, or `conclave recover finish`."
       - alert: ConclaveNodeFenced
         expr: conclave_findings{kind="fenced"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is fenced, and takes no part in Raft"
-          description: "Start and unseal all voters. If nobody has promoted a standby, run `conclave standby resume`."
+          description: "If a standby was promoted, stop this node for good. Otherwise start and open all voters, or run `conclave standby resume`."
       - alert: ConclaveClientsHeld
         expr: max by (job) (conclave_findings{kind="clients-held"}) > 0
         for: 1m

@@ -227,7 +227,9 @@ impl CliError {
 fn unreachable_hint() -> String {
     let has_profiles = std::env::var_os("CONCLAVE_PROFILES").is_some_and(|path| !path.is_empty());
     let source = if has_profiles { "the endpoints of this domain" } else { "CONCLAVE_ENDPOINTS" };
-    format!("Check {source}, and that a majority of the nodes is running and unsealed.")
+    format!(
+        "Check {source}, and that a majority of the nodes is running and unsealed. `conclave status` names the next step for each node."
+    )
 }
 
 /// The next step after an error from the service, whose AWS texts do not mention our commands.

@@ -218,7 +218,7 @@ pub struct DomainIdError;
 pub enum ProofError {
     /// The node reports being sealed.
     #[error(
-        "this node is sealed, or another machine answers in its place; unseal it with `conclave operator unseal`, or use another endpoint"
+        "this node is sealed, or another machine answers in its place; use another endpoint, or follow the advice of `conclave status`"
     )]
     Sealed,
     /// The node belongs to another domain.

@@ -7,25 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use conclave_pki::Expiry;
-use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, SealedCause, StatusResponse};
-use conclave_proto::{MemberRole, NodeState};
+use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse};
 use conclave_seal::SealKind;
-use conclave_seal::membership::SurvivalGoal;
 
+use super::advice::{explain_no_quorum, find_outdated_reporter};
 use super::findings;
 use super::kms_seals::{check_kms_seals, kms_failure};
+use super::nodes::check_nodes;
 use super::placement::check_placement;
 use super::problem::Problem;
-use super::status::{EMPTY_NODE_ADVICE, explain_no_quorum, fence, has_quorum};
+use super::status::{EMPTY_NODE_ADVICE, has_quorum};
 use crate::text::{utc, utc_secs};
 
 /// The notice of an expiry for a node of an older version, which names no date for the renewal.
 const NOTICE_SECONDS: i64 = 21 * 24 * 60 * 60;
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
-/// A busy cluster appends thousands of entries while the status is collected.
-const LAG_ENTRIES_MAX: u64 = 10_000;
-const STANDBY_LAG_MS_MAX: u64 = 1_000;
 
 /// The code of the problem that has its own exit code.
 pub const NO_QUORUM: &str = "no-quorum";
@@ -48,21 +45,28 @@ pub struct Observation {
     pub client_expiry: Option<Expiry>,
 }
 
+const PLACEMENT: &str = "placement";
+const SHARES: &str = "shares";
+const BACKUP: &str = "backup";
+const RESTART_READINESS: &str = "restart readiness";
+/// The checks that judge the group by the records of the answering node.
+const CHECKS_OF_RECORDS: [&str; 4] = [PLACEMENT, SHARES, BACKUP, RESTART_READINESS];
+
 type Check = fn(&Observation, &mut Vec<Problem>);
 
 /// The name and the function of each check. The nodes' findings belong to these names too.
 const CHECKS: [(&str, Check); 14] = [
     ("quorum", check_quorum),
-    ("nodes", check_nodes),
-    ("placement", |seen, problems| problems.extend(check_placement(&seen.status))),
+    ("nodes", |seen, problems| check_nodes(&seen.status, problems)),
+    (PLACEMENT, |seen, problems| problems.extend(check_placement(&seen.status))),
     ("replicas", check_replicas),
     ("versions", check_versions),
     ("certificates", check_certificates),
     ("disks", check_disks),
     ("clocks", check_clocks),
-    ("shares", check_shares),
-    ("backup", check_backup),
-    ("restart readiness", check_restart_readiness),
+    (SHARES, check_shares),
+    (BACKUP, check_backup),
+    (RESTART_READINESS, check_restart_readiness),
     ("jobs", |_, _| {}),
     ("settings", |_, _| {}),
     ("audit shipping", |_, _| {}),
@@ -70,9 +74,12 @@ const CHECKS: [(&str, Check); 14] = [
 
 /// The name and the problems of each check.
 pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
+    let is_outdated = find_outdated_reporter(&seen.status).is_some();
     let run = |(name, check): (&'static str, Check)| {
         let mut problems = Vec::new();
-        check(seen, &mut problems);
+        if !(is_outdated && CHECKS_OF_RECORDS.contains(&name)) {
+            check(seen, &mut problems);
+        }
         problems.extend(findings::problems_of(name, &seen.status));
         (name, problems)
     };
@@ -86,7 +93,7 @@ fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
     if !status.initialized {
         let message = "the answering node belongs to no initialized domain".to_owned();
         problems.push(Problem::failure(NOT_INITIALIZED, "", message, EMPTY_NODE_ADVICE));
-    } else if !has_quorum(status) {
+    } else if !has_quorum(status) || find_outdated_reporter(status).is_some() {
         let message = "no quorum: the domain serves no request".to_owned();
         problems.push(Problem::failure(NO_QUORUM, "", message, &explain_no_quorum(status)));
     }
@@ -94,81 +101,6 @@ fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
         let message = "no endpoint has proved to be an open node, so this report may come from another machine".to_owned();
         let next = "check the endpoints and the domain id. Delete nothing because of this report";
         problems.push(Problem::failure("report-unproven", "", message, next));
-    }
-}
-
-fn check_nodes(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
-    // An empty node calls itself sealed, but cannot be unsealed.
-    if !status.initialized {
-        return;
-    }
-    let applied_max =
-        status.nodes.iter().filter(|node| node.has_quorum).map(|node| node.applied_index).max();
-    // A fenced node reports its own finding, with another remedy.
-    let unfenced = || status.nodes.iter().filter(|node| fence(node).is_none());
-    let has_standby =
-        status.placement.as_ref().is_some_and(|it| it.survive == SurvivalGoal::Standby.as_str());
-    for node in unfenced().filter(|it| !it.is_open()) {
-        let NodeStatus { id, state, detail, .. } = node;
-        problems.push(match node.node_state() {
-            Some(NodeState::Unreachable) => Problem::failure(
-                "node-down",
-                id,
-                format!("{id} does not answer {}", status.answered_by),
-                "start the node, or repair the network. If the disk is lost, run `conclave node replace`",
-            ),
-            Some(NodeState::Unproven) => Problem::failure(
-                "node-unproven",
-                id,
-                format!("{id} claims to be open, without proof"),
-                "find out which machine answers at the node's peer address",
-            ),
-            _ => Problem::failure(
-                "node-sealed",
-                id,
-                format!("{id} is {state} ({detail})"),
-                match node.why_sealed() == SealedCause::OtherRegion {
-                    true => "restart the node with a certificate of its region",
-                    false if node.seal == SealKind::Kms.as_str() => {
-                        "repair the node's KMS, its credentials or the network; the node keeps trying"
-                    }
-                    false => "run `conclave operator unseal --all`, or repair the node's HSM",
-                },
-            ),
-        });
-    }
-    for node in unfenced().filter(|node| node.is_open()) {
-        let NodeStatus { id, detail, .. } = node;
-        let lag = applied_max.unwrap_or(0).saturating_sub(node.applied_index);
-        if !node.has_quorum && has_quorum(status) {
-            let message = format!("{id} is open, but cannot commit ({detail})");
-            let next = "check the node's peer connections in both directions, and read its log";
-            problems.push(Problem::failure("node-cut-off", id, message, next));
-        } else if lag > LAG_ENTRIES_MAX {
-            let message = format!("{id} is {lag} log entries behind");
-            let next =
-                "wait until the node has caught up; otherwise check its disk and its network";
-            problems.push(Problem::failure("node-lagging", id, message, next));
-        } else if let Some(ms) = node.lag_ms.filter(|ms| has_standby && *ms > STANDBY_LAG_MS_MAX) {
-            let message = format!("{id} lacks the writes of the last {ms} ms");
-            let next = "check the node's disk and network. A promotion would lose these writes";
-            problems.push(Problem::warning("standby-lagging", id, message, next));
-        } else if node.has_quorum && !detail.is_empty() {
-            let message = format!("{id} reports: {detail}");
-            problems.push(Problem::warning("node-notice", id, message, "read the node's log"));
-        }
-        if node.drained {
-            let message = format!("{id} is drained and serves no clients");
-            let next = "after the maintenance, run `conclave node undrain`";
-            problems.push(Problem::warning("node-drained", id, message, next));
-        }
-    }
-    for NodeStatus { id, .. } in
-        status.nodes.iter().filter(|node| node.has_role(MemberRole::Admitted))
-    {
-        let message = format!("{id} is admitted, but is not a voter yet");
-        let next = "repeat `conclave node add`, or run `conclave node remove`";
-        problems.push(Problem::warning("node-not-voter", id, message, next));
     }
 }
 

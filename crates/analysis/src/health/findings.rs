@@ -2,6 +2,7 @@
 
 use conclave_proto::v1::{Finding, FindingKind, StatusResponse};
 
+use super::advice::FENCE_ADVICE;
 use super::problem::{Problem, Severity};
 
 /// The check of the links to other domains.
@@ -109,11 +110,7 @@ fn meaning(kind: FindingKind) -> Meaning {
             "has little space for its cache_dir",
             "enlarge the disk, or free space outside cache_dir. A full disk stops the node",
         ),
-        FindingKind::Fenced => failure(
-            "nodes",
-            "is fenced",
-            "start and unseal all voters. If nobody has promoted a standby, run `conclave standby resume`",
-        ),
+        FindingKind::Fenced => failure("nodes", "is fenced", FENCE_ADVICE),
         FindingKind::ClientsHeld => failure(
             "nodes",
             "keeps clients out",

@@ -1,20 +1,23 @@
 //! The health of a cluster. `checks` finds the problems in a status, and `baseline` compares two runs.
 
+mod advice;
 mod baseline;
 mod checks;
 mod findings;
 mod kms_seals;
+mod nodes;
 mod placement;
 mod problem;
 mod report;
 pub mod restart_readiness;
 mod status;
 
+pub use advice::{advise_sealed, cause_of, explain_no_quorum, find_outdated_reporter};
 pub use baseline::Baseline;
 pub use checks::{NO_QUORUM, NOT_INITIALIZED, Observation, run_checks};
 pub use problem::{Problem, Severity};
 pub use report::Report;
 pub use status::{
-    EMPTY_NODE_ADVICE, expiry, explain_no_quorum, fence, has_quorum, is_current, node_json,
-    placement_json, status_json,
+    EMPTY_NODE_ADVICE, expiry, fence, has_quorum, is_current, node_json, placement_json,
+    status_json,
 };

@@ -1,7 +1,5 @@
 //! Facts that follow from the status of a cluster, and the status as JSON.
 
-use conclave_pki::NodeName;
-use conclave_proto::NodeState;
 use conclave_proto::v1::{Finding, FindingKind, NodeStatus, PlacementStatus, StatusResponse};
 use serde_json::{Value, json};
 
@@ -21,38 +19,6 @@ pub fn is_current(status: &StatusResponse) -> bool {
 /// Whether any node can commit.
 pub fn has_quorum(status: &StatusResponse) -> bool {
     status.nodes.iter().any(|node| node.has_quorum)
-}
-
-/// Names the missing voters and the remedy.
-pub fn explain_no_quorum(status: &StatusResponse) -> String {
-    let voters = || status.nodes.iter().filter(|node| node.is_voter());
-    let total = voters().count();
-    let mut text = match total {
-        0 => "the domain serves only while a majority of the voters is open and connected."
-            .to_owned(),
-        _ => format!(
-            "the domain serves only while {} of {total} voters are open and connected.",
-            total / 2 + 1
-        ),
-    };
-    for (state, remedy) in [
-        (NodeState::Unproven, "Check which machines answer at the addresses of these nodes"),
-        (NodeState::Unreachable, "Start these nodes, or repair the network"),
-        (NodeState::Sealed, "Unseal these nodes"),
-        (NodeState::Open, "Check the peer connections of these nodes in both directions"),
-    ] {
-        // An impostor must not inject its own advice into the message.
-        let nodes = voters().filter(|node| node.is_in(state) && fence(node).is_none());
-        let names = nodes.map(|node| node.id.as_str());
-        let names: Vec<_> = names.filter(|name| name.parse::<NodeName>().is_ok()).collect();
-        if !names.is_empty() {
-            text += &format!(" {remedy}: {}.", names.join(", "));
-        }
-    }
-    if voters().any(|node| fence(node).is_some()) {
-        text += " Fenced nodes wait for all voters. If nobody has promoted a standby, run `conclave standby resume`.";
-    }
-    text + " Nodes that are not among the endpoints may still serve."
 }
 
 /// The finding of a fenced node.

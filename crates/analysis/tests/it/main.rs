@@ -6,6 +6,7 @@ mod actions;
 mod advice;
 mod aliases;
 mod common;
+mod disaster_advice;
 mod history;
 mod month;
 mod one_call;

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conclave_analysis::health::{
-    Baseline, NO_QUORUM, Observation, Problem, Report, Severity, restart_readiness, run_checks,
+    Baseline, NO_QUORUM, Observation, Problem, Report, Severity, find_outdated_reporter,
+    restart_readiness, run_checks,
 };
 use conclave_input::{Limit, read_text};
 use conclave_inspect::health::{check_history, check_policies};
@@ -88,6 +89,7 @@ fn finish(
     let is_ok = failures == 0 && (problems.is_empty() || !args.strict);
     let counts = format!("failures: {failures}, warnings: {}", problems.len() - failures);
     let readiness = seen.and_then(|seen| seen.status.restart_readiness.as_ref());
+    let current = seen.filter(|seen| find_outdated_reporter(&seen.status).is_none());
     let json = json!({
         "ok": is_ok,
         "problems": problems,
@@ -101,7 +103,7 @@ fn finish(
         for change in &report.changes {
             writeln!(out, "changed  {}", printable(change))?;
         }
-        if let Some((readiness, seen)) = readiness.zip(seen) {
+        if let Some((readiness, seen)) = readiness.zip(current) {
             let summary = restart_readiness::summary(readiness, &seen.status.nodes);
             writeln!(out, "restart readiness: {}", printable(&summary))?;
         }

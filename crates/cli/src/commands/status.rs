@@ -12,15 +12,16 @@ use std::collections::BTreeMap;
 
 pub(crate) use conclave_analysis::health::{EMPTY_NODE_ADVICE, node_json};
 use conclave_analysis::health::{
-    expiry, explain_no_quorum, fence, has_quorum, is_current, restart_readiness, status_json,
+    advise_sealed, cause_of, expiry, explain_no_quorum, fence, find_outdated_reporter, has_quorum,
+    is_current, restart_readiness, status_json,
 };
 use conclave_client::{Client, Endpoint};
 use conclave_inspect::health::{fetch_status, query_open_nodes};
 use conclave_pki::NodeName;
+use conclave_proto::NodeState;
 use conclave_proto::v1::{
     Finding, FindingKind, NodeStatus, SealedCause, StatusRequest, StatusResponse,
 };
-use conclave_proto::{MemberRole, NodeState};
 use serde_json::json;
 
 use crate::{
@@ -41,7 +42,7 @@ pub(crate) async fn run(app: &App) -> Result<(), CliError> {
     if !status.initialized {
         return Err(CliError::NoQuorum("the answering node belongs to no domain.".to_owned()));
     }
-    if !has_quorum(&status) {
+    if !has_quorum(&status) || find_outdated_reporter(&status).is_some() {
         return Err(CliError::NoQuorum(explain_no_quorum(&status)));
     }
     if app.domain().is_some() && !is_proven {
@@ -121,7 +122,8 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
         } else {
             let shares = format!("{} of {}", status.operator_threshold, status.operator_shares);
             let operators = format!("{shares}, generation {}", status.operator_generation);
-            let readiness = status.restart_readiness.as_ref();
+            let is_outdated = find_outdated_reporter(status).is_some();
+            let readiness = status.restart_readiness.as_ref().filter(|_| !is_outdated);
             let readiness = readiness.map(|it| restart_readiness::summary(it, &status.nodes));
             let placement = status.placement.as_ref();
             let regions = placement.map(|it| it.regions.join(", "));
@@ -268,7 +270,7 @@ pub(crate) fn describe_partial(node: &NodeStatus) -> Option<String> {
     Some(printable(&format!("{} has a partial audit history: {}", node.id, finding.detail)))
 }
 
-/// What `node` waits for. `None` unless the node is sealed, fenced or partial.
+/// What `node` waits for. `None` for an open and complete member, and for a node that does not answer.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, unseal_progress, .. } = node;
     // An impostor must not inject arguments into the suggested command.
@@ -280,23 +282,21 @@ fn hint(node: &NodeStatus) -> Option<String> {
     if let Some(partial) = describe_partial(node).filter(|_| !node.is_in(NodeState::Sealed)) {
         return Some(partial);
     }
-    let recover = format!("`conclave operator recover --endpoints {endpoint}`");
-    node.is_in(NodeState::Sealed).then(|| {
-        if node.has_role(MemberRole::Recovered) {
-            format!("{id} waits for the end of its recovery: run `conclave recover finish --endpoints {endpoint}`")
-        } else if node.why_sealed() == SealedCause::HsmFails {
-            format!("{id} is sealed: repair its HSM. If the HSMs of a majority are lost, replace no node, and run {recover}")
-        } else if node.why_sealed() == SealedCause::OtherRegion {
-            format!("{id} is sealed: restart it with a certificate of its region")
-        } else if node.why_sealed() == SealedCause::KmsFails {
-            format!("{id} is sealed, and opens when its KMS works. If the KMS keys of a majority are lost, replace no node, and run {recover}")
-        } else {
-            format!(
-                "{id} is sealed ({unseal_progress} operator shares given so far): run \
-                 `conclave operator unseal --endpoints {endpoint}`"
-            )
+    let advice = advise_sealed(node, Some(&endpoint.to_string()));
+    match cause_of(node) {
+        SealedCause::RecoveryPending => {
+            Some(format!("{id} waits for the end of its recovery: {advice}"))
         }
-    })
+        SealedCause::NeedsOperatorShares => Some(format!(
+            "{id} is sealed ({unseal_progress} operator shares given so far): {advice}"
+        )),
+        _ => match node.node_state()? {
+            state @ (NodeState::Sealed | NodeState::ShareReady) => {
+                Some(format!("{id} is {}: {advice}", state.as_str()))
+            }
+            _ => None,
+        },
+    }
 }
 
 #[cfg(test)]

@@ -111,7 +111,7 @@ pub(super) fn decide_request(
     });
     decided.unwrap_or_else(|| {
         Err(unavailable(
-            "this node is sealed; retry on an open node, or unseal it with `conclave operator unseal`",
+            "this node is sealed; retry on an open node, or follow the advice of `conclave status`",
         ))
     })
 }

@@ -34,7 +34,7 @@ async fn run_fence(node: Arc<Node>, hosted: Arc<HostedDomain>) {
             if let Some(reason) = &problem {
                 warn!(
                     reason,
-                    "this node is fenced: start and unseal all voters. If nobody has promoted a standby, `conclave standby resume` also lifts the fence"
+                    "this node is fenced: if a standby was promoted, stop this node for good. Otherwise start and open all voters, or run `conclave standby resume`"
                 );
             }
             node.findings.set(FindingKind::Fenced, "", problem.as_ref());

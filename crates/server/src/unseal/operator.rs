@@ -30,6 +30,7 @@ use crate::execute::system_events::{
     SystemEvent, has_spare_room, record_or_defer_event, shares_parameter,
 };
 use crate::hosted::HostedDomain;
+use crate::hosted::status_texts::RECOVERY_PENDING;
 use crate::node::Node;
 use crate::unseal::effects::apply_effects_for_request;
 
@@ -151,6 +152,10 @@ fn enter_shares(
 ) -> Result<(), RequestError> {
     if let Some(reason) = hosted.unseal_disabled() {
         return Err(precondition(reason));
+    }
+    // Such a node has no share to unwrap, and must not be taken for a damaged node.
+    if hosted.is_recovery_pending() {
+        return Err(precondition(format!("this node is {RECOVERY_PENDING}")));
     }
     for share in shares.iter() {
         let now_ms = hosted.replica.own_clock_ms();

@@ -89,6 +89,19 @@ fn restore_recovery_and_promotion_prompt_for_shares() {
 
     for id in ["restored", "recovered"] {
         cluster.restart(id);
+        for command in ["status", "doctor"] {
+            let shown = wait_for("the advice to finish the recovery", LONG, || {
+                let output = cluster.cli_at(id).arg(command).output().unwrap();
+                let shown = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+                shown.contains("run `conclave recover finish").then_some(shown)
+            });
+            assert!(!shown.contains("operator unseal"), "{shown}");
+        }
+        let mut unseal = cluster.cli_at(id);
+        unseal.args(["operator", "unseal"]);
+        let refused = json(&mut with_shares(&cluster, unseal)).unwrap_err();
+        assert!(refused.contains("`conclave recover finish`"), "{refused}");
+
         let mut finish = cluster.cli_at(id);
         finish.args(["recover", "finish"]);
         run(&mut with_shares(&cluster, finish));

@@ -217,7 +217,7 @@ fn refuses_use(cluster: &Cluster, at: &str, key: &str) {
         .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(3), "{at}: {error}");
-    assert!(error.contains("sealed") && error.contains("operator unseal"), "{error}");
+    assert!(error.contains("sealed") && error.contains("`conclave status`"), "{error}");
     assert!(output.stdout.is_empty());
 }
 
