@@ -22,6 +22,7 @@ use conclave_proto::v1::{
 use conclave_seal::{DomainId, JoinToken, approval};
 use serde_json::{Value, json};
 
+use crate::commands::operator::shares::parse_share;
 use crate::{
     app::App,
     commands::operator::approvals::{self, ApprovalArgs, Hours, RegionArgs},
@@ -358,7 +359,7 @@ async fn create_join_token(
     let mut text = token.to_text();
     for share_file in share_files {
         let action = approvals::add_process(&name, &start_code);
-        let signed = approvals::sign(&action, share_file, valid_hours)?;
+        let signed = approvals::sign(&action, &parse_share(share_file)?, valid_hours);
         text.push('\n');
         text.push_str(&approval::to_text(&signed));
     }

@@ -90,8 +90,9 @@ pub(crate) struct RestoreArgs {
     /// The id of the backup. The default is the newest backup.
     #[arg(long, value_name = "ID")]
     pub(super) backup: Option<String>,
-    /// A file with an operator share; repeat for k shares. The shares stay on this machine.
-    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    /// A file with an operator share; repeat for k shares. By default, the command prompts. The
+    /// shares stay on this machine.
+    #[arg(long = "share-file", value_name = "FILE")]
     pub(super) share_files: Vec<PathBuf>,
     /// The region of this machine, for the audit log. Required if the domain has allowed regions.
     #[arg(long, value_name = "REGION")]

@@ -24,14 +24,14 @@ use super::canary::canary_alias;
 use super::publish::{Publisher, Signals, new_report};
 use super::sandbox::Sandbox;
 use crate::app::App;
-use crate::commands::operator::shares::read_shares;
+use crate::commands::operator::shares::read_or_prompt;
 use crate::error::CliError;
 use crate::time::{now_ms, utc};
 
 const RTO_TARGET_MS: u64 = 60_000;
 
 pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
-    let shares = read_shares(&args.share_files)?;
+    let shares = read_or_prompt(app, &args.share_files)?;
     let live = app.client_without_request_id()?;
     let mut publisher = Publisher::prepare(app, &live, &args.report).await?;
     let parsed = shares.iter().filter_map(|text| OperatorShare::from_text(text).ok());

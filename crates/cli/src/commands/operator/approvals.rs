@@ -30,10 +30,11 @@ use conclave_proto::seal::{
 };
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
 use conclave_seal::kms::KmsKeyArn;
+use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::{SealId, SealKind, StartCode};
 use serde_json::json;
 
-use super::shares::parse_share;
+use super::shares::{parse_or_prompt, parse_share};
 use crate::app::App;
 use crate::commands::pki::ca_terms::CaTermsArgs;
 use crate::error::CliError;
@@ -73,9 +74,8 @@ impl ApprovalArgs {
     pub(crate) fn collect_for(&self, actions: &[Action]) -> Result<Vec<SignedApproval>, CliError> {
         let mut approvals = Vec::new();
         for file in &self.share_files {
-            for action in actions {
-                approvals.push(sign(action, file, Hours::DEFAULT)?);
-            }
+            let share = parse_share(file)?;
+            approvals.extend(actions.iter().map(|action| sign(action, &share, Hours::DEFAULT)));
         }
         for file in &self.approvals {
             approvals.extend(read(file)?);
@@ -194,9 +194,10 @@ pub(crate) struct ApproveArgs {
     /// The validity period of the approval, 1 to 168 hours.
     #[arg(long, value_name = "HOURS", default_value = "1")]
     valid_hours: Hours,
-    /// The file with your operator share. The share stays on this machine.
+    /// The file with your operator share; by default, the command prompts. The share stays on this
+    /// machine.
     #[arg(long, value_name = "FILE")]
-    share_file: PathBuf,
+    share_file: Option<PathBuf>,
 }
 
 /// `conclave operator approve`.
@@ -265,7 +266,8 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
             return Err(CliError::Usage(problem.to_owned()));
         }
     };
-    let text = approval::to_text(&sign(&action, &args.share_file, args.valid_hours)?);
+    let share = parse_or_prompt(app, args.share_file.as_deref())?;
+    let text = approval::to_text(&sign(&action, &share, args.valid_hours));
     app.show(&json!({ "approval": text }), |out| writeln!(out, "{text}"))
 }
 
@@ -384,16 +386,11 @@ fn change_identity(app: &App, file: &Path) -> Result<Action, CliError> {
     Ok(change.to_action())
 }
 
-/// Approves an action with the operator share in this file.
-pub(crate) fn sign(
-    action: &Action,
-    share_file: &Path,
-    hours: Hours,
-) -> Result<SignedApproval, CliError> {
-    let share = parse_share(share_file)?;
+/// Approves an action with an operator share.
+pub(crate) fn sign(action: &Action, share: &OperatorShare, hours: Hours) -> SignedApproval {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let now_ms = u64::try_from(now).unwrap_or_default();
-    Ok(approval::sign(action, &share, now_ms, hours.0 * HOUR_MS))
+    approval::sign(action, share, now_ms, hours.0 * HOUR_MS)
 }
 
 /// Reads at least one approval.

@@ -35,7 +35,7 @@ use self::{
     approvals::{ApprovalArgs, ApproveArgs, SEALS, approve, change_seal, parse_seal},
     deal::DealArgs,
     init::InitArgs,
-    shares::read_shares,
+    shares::read_or_prompt,
 };
 use crate::{
     app::App,
@@ -55,15 +55,15 @@ pub(crate) enum OperatorCommand {
         #[arg(long = "share-file", value_name = "FILE")]
         share_files: Vec<PathBuf>,
         /// Unseal every sealed node among the endpoints whose start code is given.
-        #[arg(long, requires = "share_files")]
+        #[arg(long)]
         all: bool,
         #[command(flatten)]
         start_codes: StartCodes,
     },
     /// Prove that you still have your operator share. The share stays on this machine.
     Prove {
-        /// The file with your share; repeat if you hold several.
-        #[arg(long = "share-file", value_name = "FILE", required = true)]
+        /// The file with your share; repeat if you hold several. By default, the command prompts.
+        #[arg(long = "share-file", value_name = "FILE")]
         share_files: Vec<PathBuf>,
     },
     /// Approve an action with your operator share, for the person who runs the command.
@@ -104,8 +104,8 @@ pub(crate) enum OperatorCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// A file with one share; repeat for k shares.
-    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    /// A file with one share; repeat for k shares. By default, the command prompts for shares.
+    #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
     #[command(flatten)]
     start_codes: StartCodes,
@@ -150,7 +150,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
         OperatorCommand::Recover(RecoverArgs { share_files, start_codes }) => {
             let client = connect()?;
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
-            let shares = read_shares(&share_files)?;
+            let shares = read_or_prompt(app, &share_files)?;
             let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
             let RecoveredNode { state, share_epoch, alone, clients_held } = &reply.value;
             let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone, "clients_held": clients_held });

@@ -118,23 +118,40 @@ pub(crate) fn read_or_prompt(
     if !files.is_empty() {
         return read_shares(files);
     }
-    let mut texts = Vec::new();
-    let mut shares = Vec::new();
+    let typed = prompt_for_shares(app, None)?;
+    Ok(typed.into_iter().map(|it| it.text).collect())
+}
+
+/// Reads and decodes one share, to sign with it on this machine. Without a file, prompts for it.
+pub(crate) fn parse_or_prompt(app: &App, file: Option<&Path>) -> Result<OperatorShare, CliError> {
+    match file {
+        Some(file) => parse_share(file),
+        None => Ok(prompt_for_shares(app, Some(1))?.remove(0).share),
+    }
+}
+
+struct TypedShare {
+    text: Zeroizing<String>,
+    share: OperatorShare,
+}
+
+/// Prompts for `count` shares of one set, by default for its threshold. Returns at least one.
+fn prompt_for_shares(app: &App, count: Option<usize>) -> Result<Vec<TypedShare>, CliError> {
+    let mut typed = Vec::new();
     let mut errors = 0;
     loop {
-        let typed = prompt_for_share(texts.len() + 1)?;
-        if typed.is_empty() {
-            let message = format!("stopped after {} shares; nothing was changed", texts.len());
+        let text = prompt_for_share(typed.len() + 1)?;
+        if text.is_empty() {
+            let message = format!("stopped after {} shares; nothing was changed", typed.len());
             return Err(CliError::NotDone(message));
         }
-        match parse_next_share(&typed, &shares) {
+        match parse_next_share(&text, &typed) {
             Ok(share) => {
-                let threshold = usize::from(share.threshold);
-                shares.push(share);
-                texts.push(typed);
-                app.print_note(&format!("{} of {threshold} shares", texts.len()));
-                if texts.len() >= threshold {
-                    return Ok(texts);
+                let count = count.unwrap_or(usize::from(share.threshold));
+                typed.push(TypedShare { text, share });
+                app.print_note(&format!("{} of {count} shares", typed.len()));
+                if typed.len() >= count {
+                    return Ok(typed);
                 }
             }
             Err(problem) if errors < TYPING_ERRORS_MAX => {
@@ -147,12 +164,13 @@ pub(crate) fn read_or_prompt(
 }
 
 /// Decodes a typed share, which must be a further share of the same set as `earlier`.
-fn parse_next_share(text: &str, earlier: &[OperatorShare]) -> Result<OperatorShare, String> {
+fn parse_next_share(text: &str, earlier: &[TypedShare]) -> Result<OperatorShare, String> {
     let next = OperatorShare::from_text(text).map_err(|error| error.to_string())?;
-    if earlier.iter().any(|it| it.domain != next.domain || it.generation != next.generation) {
+    let earlier = || earlier.iter().map(|it| &it.share);
+    if earlier().any(|it| it.domain != next.domain || it.generation != next.generation) {
         return Err("this share is of another domain or generation than the first".to_owned());
     }
-    if earlier.iter().any(|it| it.share.x == next.share.x) {
+    if earlier().any(|it| it.share.x == next.share.x) {
         return Err("this share was given already".to_owned());
     }
     Ok(next)

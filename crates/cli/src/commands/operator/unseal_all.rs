@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::shares::read_shares;
+use super::shares::read_or_prompt;
 use crate::{
     app::App,
     error::CliError,
@@ -43,7 +43,8 @@ pub(super) async fn run(
         let problem = "no start code is known here; read the code on the machine of each node, and give --start-code NAME=CODE";
         return Err(CliError::Usage(problem.to_owned()));
     }
-    let (client, shares) = (app.client()?, read_shares(share_files)?);
+    let client = app.client()?;
+    let shares = read_or_prompt(app, share_files)?;
     let at = async |endpoint: &Endpoint| {
         let mut node = String::new();
         let unsealed = async {

@@ -10,7 +10,7 @@ use conclave_server::recovery::{Coverage, OldDisk};
 use serde_json::json;
 
 use crate::app::App;
-use crate::commands::operator::shares::read_shares;
+use crate::commands::operator::shares::read_or_prompt;
 use crate::error::CliError;
 use crate::time::utc;
 
@@ -19,9 +19,9 @@ pub(crate) struct LostChangesArgs {
     /// The data directory of a stopped node of the old group, or a copy. It is only read.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// A file with an operator share from the time of the disk; repeat for k shares. The shares
-    /// stay on this machine.
-    #[arg(long = "share-file", value_name = "FILE", required = true)]
+    /// A file with an operator share from the time of the disk; repeat for k shares. By default,
+    /// the command prompts. The shares stay on this machine.
+    #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
     /// Work without the cluster: list the changes after this log entry, which `standby promote`
     /// has printed as committed.
@@ -30,7 +30,7 @@ pub(crate) struct LostChangesArgs {
 }
 
 pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliError> {
-    let shares = read_shares(&args.share_files)?;
+    let shares = read_or_prompt(app, &args.share_files)?;
     let disk = app.wait("reading", OldDisk::open(&args.data_dir, &shares)).await?;
     let (mut changes, mut entries) = (ChangeList::default(), 0_u64);
     let take = |entry: &_| {

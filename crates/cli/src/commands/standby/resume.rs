@@ -16,7 +16,7 @@ use conclave_seal::operator::resume;
 use futures::future::join_all;
 use serde_json::json;
 
-use crate::commands::operator::shares::parse_share;
+use crate::commands::operator::shares::parse_or_prompt;
 use crate::{app::App, error::CliError, time::now_ms};
 
 /// A node waits up to 2 s for the other members.
@@ -26,13 +26,13 @@ const UNVERIFIED: &str = "the node answers with an error; see the log on its mac
 
 #[derive(Debug, Args)]
 pub(crate) struct ResumeArgs {
-    /// A file with one operator share. The share stays on this machine.
+    /// A file with one operator share; by default, the command prompts. The share stays on this machine.
     #[arg(long, value_name = "FILE")]
-    share_file: PathBuf,
+    share_file: Option<PathBuf>,
 }
 
 pub(super) async fn run(app: &App, args: &ResumeArgs) -> Result<(), CliError> {
-    let share = parse_share(&args.share_file)?;
+    let share = parse_or_prompt(app, args.share_file.as_deref())?;
     let (client, tls) = (app.client()?, app.tls()?);
     let (node, found) = app.wait("asking the nodes", find_majority(&client)).await?;
     let fenced = names(found.fences.iter().map(|fence| &fence.name));

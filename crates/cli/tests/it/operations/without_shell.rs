@@ -104,10 +104,23 @@ fn restore_recovery_and_promotion_prompt_for_shares() {
 
         let mut finish = cluster.cli_at(id);
         finish.args(["recover", "finish"]);
-        run(&mut with_shares(&cluster, finish));
+        type_shares(&with_variables(&finish), &[&two, &three, &one]).unwrap();
+        let mut prove = cluster.cli_at(id);
+        prove.args(["operator", "prove"]);
+        type_shares(&with_variables(&prove), &[&two]).unwrap();
         run(cluster.cli_at(id).args(["key", "describe", key["arn"].as_str().unwrap()]));
         cluster.kill(id);
     }
+}
+
+/// The same command with its variables as arguments, which [`type_shares`] passes on.
+fn with_variables(command: &Command) -> Command {
+    let mut wrapped = Command::new("env");
+    for (name, value) in command.get_envs() {
+        wrapped.args(value.map(|value| format!("{}={}", name.display(), value.display())));
+    }
+    wrapped.arg(command.get_program()).args(command.get_args());
+    wrapped
 }
 
 /// A terminal from `script`, which ends with the test.
