@@ -7,7 +7,12 @@
 mod error;
 pub(crate) mod server_certificate;
 
-use std::{fmt, path::PathBuf, sync::Arc, time::SystemTime};
+use std::{
+    fmt,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use conclave_input::pem_text;
 use rustls::{
@@ -293,6 +298,19 @@ impl TlsMaterial {
         let now = unix_time(now).ok_or(rustls::Error::FailedToGetCurrentTime)?;
         Ok(self.trust.verify(end_entity, intermediates, Usage::Client, now)?)
     }
+
+    /// Whether no trusted CA stands behind the certificate of `identity`, whatever its dates. The
+    /// intermediate CAs come from the PEM text `file`, and from the local certificate file.
+    pub fn is_foreign(&self, identity: &Identity, file: &[u8], now_secs: i64) -> bool {
+        let mut intermediates = certificates(file, TlsFileKind::Certificate).unwrap_or_default();
+        intermediates.extend(self.own.cert.iter().skip(1).cloned());
+        // A refusal for the dates would hide the issuer.
+        let valid_secs = now_secs.min(identity.not_after()).max(identity.not_before());
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(valid_secs.unsigned_abs()));
+        let leaf = CertificateDer::from(&identity.certificate()[..]);
+        let verified = self.trust.verify(&leaf, &intermediates, Usage::Client, time);
+        matches!(verified, Err(ChainError::UnknownIssuer { .. } | ChainError::BadSignature))
+    }
 }
 
 impl fmt::Debug for TlsMaterial {
@@ -364,7 +382,7 @@ fn certified_key(
 
 fn unix_time(now: SystemTime) -> Option<UnixTime> {
     let secs = unix_secs(now)?.unsigned_abs();
-    Some(UnixTime::since_unix_epoch(std::time::Duration::from_secs(secs)))
+    Some(UnixTime::since_unix_epoch(Duration::from_secs(secs)))
 }
 
 fn expiry_of(certificate: &CertificateDer<'_>) -> Result<Expiry, MaterialError> {

@@ -15,6 +15,7 @@ use crate::app::App;
 use crate::error::CliError;
 use crate::files;
 use crate::output::{printable, with_meta};
+use crate::time::now_secs;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("certificate").required(true)), group(ArgGroup::new("owner")))]
@@ -40,10 +41,16 @@ pub(crate) struct RevokeArgs {
 }
 
 pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
-    let (client, own) = (app.client()?, app.tls()?.identity().clone());
+    let client = app.client()?;
+    let tls = app.tls()?;
+    let own = tls.identity();
+    let mut warnings = Vec::new();
     let (kind, name, serial) = match (&args.file, args.serial) {
         (Some(file), _) => {
-            let found = read_certificate(file, &own)?;
+            let pem = files::read_pem_text(file)?;
+            let found = find_certificate(file, &pem, own)?;
+            let is_foreign = tls.is_foreign(&found, pem.as_bytes(), now_secs());
+            warnings.extend(doubt_issuer(app, &found, is_foreign).await);
             (found.kind().to_string(), found.name().to_owned(), found.serial().to_owned())
         }
         (None, serial) => {
@@ -57,7 +64,6 @@ pub(super) async fn run(app: &App, args: RevokeArgs) -> Result<(), CliError> {
         }
     };
     let owner = owner(&kind, &name);
-    let mut warnings = Vec::new();
     if args.unseen {
         warnings.extend(find_doubt(app, &serial, &owner).await);
     }
@@ -123,6 +129,30 @@ async fn find_doubt(app: &App, serial: &str, expected: &str) -> Option<String> {
     }
 }
 
+/// A warning if the certificate is from another CA with the same cluster name. `is_foreign` alone is
+/// no proof, because the file may lack an intermediate CA. Domains may also share their root CA, but
+/// a domain has a record of each certificate from its own issuing CA.
+async fn doubt_issuer(app: &App, found: &Identity, is_foreign: bool) -> Option<String> {
+    if !is_foreign && !found.is_from_issuing_ca() {
+        return None;
+    }
+    // A caller without the right to list may still revoke.
+    let is_doubtful = match fetch_inventory(app).await {
+        Ok(inventory) => !inventory.iter().any(|it| {
+            it.serial == found.serial() && it.name == found.name() && it.not_after_ms != 0
+        }),
+        Err(_) => is_foreign,
+    };
+    is_doubtful.then(|| {
+        format!(
+            "this certificate seems to be from another CA (\"{}\"), so the real certificate of {} \
+             may still work; compare with `conclave certificate list`",
+            found.issuer(),
+            found.name()
+        )
+    })
+}
+
 fn write_result(
     out: &mut dyn Write,
     owner: &str,
@@ -152,9 +182,9 @@ fn write_result(
     Ok(())
 }
 
-/// The first certificate of a client or a node in the file.
-fn read_certificate(path: &Path, own: &Identity) -> Result<Identity, CliError> {
-    let summaries = inspect(&files::read_pem_text(path)?);
+/// The first certificate of a client or a node in `pem`, the text of the file `path`.
+fn find_certificate(path: &Path, pem: &str, own: &Identity) -> Result<Identity, CliError> {
+    let summaries = inspect(pem);
     let summaries = summaries.map_err(|source| CliError::Inspect { path: path.into(), source })?;
     let problem = match summaries.into_iter().find_map(|summary| summary.identity) {
         Some(found) if found.cluster() == own.cluster() => return Ok(found),

@@ -38,6 +38,10 @@ fn a_revocation_stops_one_certificate_and_a_restore_says_how_to_repeat_it() {
         let revoked = succeed(&cluster, &format!("certificate revoke --unseen {line}"));
         assert!(revoked["warnings"][0].as_str().unwrap().contains(warning), "{revoked}");
     }
+    succeed(&cluster, "pki init --cluster dev --dir other");
+    succeed(&cluster, "pki issue client key-user --dir other --days 7 --out foreign");
+    let revoked = succeed(&cluster, "certificate revoke --file foreign/key-user.pem");
+    assert!(revoked["warnings"][0].as_str().unwrap().contains("another CA"), "{revoked}");
     succeed(&cluster, "backup create --to backups");
     let revoked = succeed(&cluster, &format!("certificate revoke {serial} --reason leak"));
     assert_eq!(revoked["revoked_serials"], json!([serial]));
@@ -51,7 +55,8 @@ fn a_revocation_stops_one_certificate_and_a_restore_says_how_to_repeat_it() {
     for out in ["spare", "unused"] {
         succeed(&cluster, &format!("pki issue client key-user --dir pki --days 7 --out {out}"));
     }
-    succeed(&cluster, "certificate revoke --file unused/key-user.pem");
+    let revoked = succeed(&cluster, "certificate revoke --file unused/key-user.pem");
+    assert_eq!(revoked["warnings"], json!([]));
     assert_fails(command_as(&cluster, "unused/key-user", "access-key list"), 1, "is revoked");
     json(&mut command_as(&cluster, "spare/key-user", "access-key list")).unwrap();
 
