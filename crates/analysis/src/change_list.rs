@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::is_annotation;
-use conclave_audit::parameters::{MATERIAL_STORED, Step, parameter};
+use conclave_audit::parameters::{MATERIAL_STORED, REPLACES, Step, parameter};
 use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::audit::{Entry, Outcome};
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ struct LostChange {
     principal: String,
     /// The resources and the parameters.
     details: String,
-    /// The command that repeats a revocation.
+    /// The command that repeats a revocation, or the replacement of a name's credentials.
     command: Option<String>,
 }
 
@@ -43,7 +43,7 @@ impl ChangeList {
             time_ms,
             principal,
             details: details.join(" "),
-            command: revoke_command(entry),
+            command: revoke_command(entry).or_else(|| replace_command(entry)),
         };
         self.by_action.entry(entry.action.clone()).or_default().push(change);
     }
@@ -133,6 +133,15 @@ fn revoke_command(entry: &Entry) -> Option<String> {
     Some(format!("conclave certificate revoke {serial} --{flag} {name} --unseen"))
 }
 
+/// The command that repeats the replacement of a principal's credentials in `entry`.
+fn replace_command(entry: &Entry) -> Option<String> {
+    parameter(entry, REPLACES)
+        .filter(|_| AuditAction::of(entry) == Some(AuditAction::EnrolClient))?;
+    let name = entry.resources.iter().find_map(|resource| resource.strip_prefix("principal/"))?;
+    let name: PrincipalName = name.parse().ok()?;
+    Some(format!("conclave certificate token {name} --replace"))
+}
+
 /// Most greetings and most steps of a synchronization change neither a link nor a copy.
 fn is_change_by_a_link(entry: &Entry) -> bool {
     const CHANGES: [&str; 8] = [
@@ -184,7 +193,9 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         A::RenewCertificate => {
             " (nodes refuse the new certificates; issue others with `conclave pki issue`)"
         }
-        A::EnrolClient => " (the principals and their certificates are lost; make new tokens)",
+        A::EnrolClient => {
+            " (new principals are lost, and replaced credentials work again; make new tokens)"
+        }
         A::CreateEnrolmentToken => " (the tokens stop working)",
         A::CreateIssuingCa | A::EnableIssuingCa => " (check `conclave certificate ca status`)",
         A::RetireIssuingCa => {

@@ -41,6 +41,8 @@ pub struct OpenToken {
     pub not_after_ms: u64,
     /// Whether its creator or an approver lacks the right at present.
     pub is_suspended: bool,
+    /// Whether it would replace the credentials of an existing principal.
+    pub replaces: bool,
 }
 
 impl Enrolments {
@@ -144,6 +146,7 @@ impl OpenToken {
             serial: certificate.serial.clone(),
             not_after_ms: certificate.not_after_ms,
             is_suspended,
+            replaces: certificate.token.as_ref().is_some_and(|token| token.replaces),
         })
     }
 
@@ -152,8 +155,9 @@ impl OpenToken {
         let serial = escaped(&self.serial);
         let state =
             if self.is_suspended { "suspended for lack of rights, but valid" } else { "open" };
+        let effect = if self.replaces { ", replaces its credentials" } else { "" };
         format!(
-            "{}; {state} until {}, serial {serial}",
+            "{}{effect}; {state} until {}, serial {serial}",
             self.enrolment.to_text(),
             utc(self.not_after_ms)
         )
@@ -163,6 +167,7 @@ impl OpenToken {
     pub fn to_json(&self) -> Value {
         let mut json = self.enrolment.to_json();
         json["is_suspended"] = json!(self.is_suspended);
+        json["replaces"] = json!(self.replaces);
         json["serial"] = json!(self.serial);
         json["not_after_ms"] = json!(self.not_after_ms);
         json

@@ -34,6 +34,8 @@ pub const ROLES: &str = "Roles";
 pub const TOKEN_CREATOR: &str = "TokenCreator";
 /// The other principals who have approved the token of an enrolment, joined by commas.
 pub const TOKEN_APPROVERS: &str = "TokenApprovers";
+/// `true` if an enrolment token replaces the credentials of an existing principal.
+pub const REPLACES: &str = "Replaces";
 /// `true` if the terms of an issuing CA require a second person for each enrolment.
 pub const TWO_PERSON_ENROLMENT: &str = "TwoPersonEnrolment";
 

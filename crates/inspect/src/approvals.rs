@@ -1,6 +1,7 @@
 //! Fetches approval requests, and checks them before a person signs.
 
 use conclave_analysis::text::{canonical, escaped, indented, or_dash, utc};
+use conclave_audit::parameters::REPLACES;
 use conclave_client::Client;
 use conclave_crypto::sha256;
 use conclave_kms::Action;
@@ -129,9 +130,14 @@ impl OpenRequest {
             return lines;
         }
         let requester = &self.statement.requester;
-        lines.push(format!(
-            "{requester} gets the token, and so can act as the new principal. An operator can change its roles later."
-        ));
+        lines.push(match self.statement.parameters.iter().any(|pair| pair.name == REPLACES) {
+            true => format!(
+                "{requester} gets the token, and so can act as this EXISTING principal. Its use revokes the principal's other certificates and access keys."
+            ),
+            false => format!(
+                "{requester} gets the token, and so can act as the new principal. An operator can change its roles later."
+            ),
+        });
         lines.push(
             match self.name_uses.as_deref() {
                 None => "The grants and key policies that already have this name are not shown.",

@@ -33,7 +33,8 @@ pub async fn fetch_inventory_if_any(client: &Client) -> Result<Vec<CertificateIn
     Ok(except(TOO_EARLY, fetch_inventory(client).await)?.unwrap_or_default())
 }
 
-async fn fetch_principals(client: &Client) -> Result<Vec<PrincipalInfo>, InspectError> {
+/// All principals.
+pub async fn fetch_principals(client: &Client) -> Result<Vec<PrincipalInfo>, InspectError> {
     all_pages(client, |marker| async move {
         let request = ListPrincipalsRequest { limit: Some(1000), marker };
         let page = client.list_principals(request).await?.value;

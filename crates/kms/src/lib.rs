@@ -85,7 +85,8 @@ pub mod certificates {
     pub use crate::model::certificate_family::CertificateStatus;
     pub use crate::model::refusal::certificate::CertificateRefusal;
     pub use crate::operations::certificates::{
-        certificate_status, find_expiring_certificates, read_certificates, read_issuing_ca,
+        certificate_status, find_expiring_certificates, find_principal_refusal, read_certificates,
+        read_issuing_ca,
     };
 }
 
@@ -94,8 +95,7 @@ pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;
 pub use engine::context::{Caller, RequestContext};
 pub use engine::decide::{
-    Decision, decide, decide_blocking, find_access_key, is_authorized, is_principal_removed,
-    may_refuse_credential,
+    Decision, decide, decide_blocking, find_access_key, is_authorized, may_refuse_credential,
 };
 pub use engine::plan::{DecideError, Plan};
 pub use engine::reads::{ALIASES_MAX, GRANTS_MAX, migrated_grant_suffix};

@@ -60,6 +60,8 @@ define_features! {
     EnrolmentRule: 8, "a rule for enrolment";
     /// The older versions of a transit key obey the key that has its name.
     TransitVersions: 8, "the binding of transit versions to their name";
+    /// An enrolment token for an existing name, whose use revokes the name's other certificates.
+    ReplacementTokens: 9, "a token for an existing name";
 }
 
 impl Feature {

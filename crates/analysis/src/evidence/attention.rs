@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::{
-    COMPROMISED, EFFECT, REPLICA_REGION, ROLES, Step, TOKEN_APPROVERS, TOKEN_CREATOR,
+    COMPROMISED, EFFECT, REPLACES, REPLICA_REGION, ROLES, Step, TOKEN_APPROVERS, TOKEN_CREATOR,
     TWO_PERSON_ENROLMENT, parameter,
 };
 use conclave_proto::audit::{Entry, Outcome};
@@ -33,6 +33,7 @@ pub enum Concern {
     OwnRoles,
     TemporaryRole,
     Revocation,
+    ReplacedCredentials,
     MaterialOutside,
     KeyDeletion,
     UnusualUse,
@@ -60,6 +61,9 @@ impl Concern {
             Self::OwnRoles => ("A principal has set its own roles", title::CHANGES),
             Self::TemporaryRole => ("A principal has taken a temporary role", title::CHANGES),
             Self::Revocation => ("A certificate was revoked", title::CHANGES),
+            Self::ReplacedCredentials => {
+                ("A token has replaced a principal's credentials", title::CHANGES)
+            }
             Self::MaterialOutside => ("Key material was imported or replicated", title::CUSTODY),
             Self::KeyDeletion => {
                 ("A key was scheduled for deletion, or has lost its material", title::KEYS)
@@ -93,6 +97,7 @@ impl Concern {
         Some(match action {
             _ if parameter(entry, COMPROMISED) == Some("true") => Self::StolenNode,
             A::RecoverDomain if Step::of(entry) == Some(Step::Commit) => Self::Recovery,
+            A::EnrolClient if parameter(entry, REPLACES).is_some() => Self::ReplacedCredentials,
             // The repetition of an enrolment has no roles, and creates no principal.
             A::EnrolClient
                 if parameter(entry, ROLES).is_some()

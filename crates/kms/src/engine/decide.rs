@@ -97,14 +97,6 @@ pub fn may_refuse_credential(
     }
 }
 
-/// Whether a principal of this name was removed, by the node's own records. A removal is final.
-///
-/// # Errors
-/// [`DecideError`] if the principal's record cannot be read.
-pub fn is_principal_removed(ctx: &mut RequestContext<'_>, name: &str) -> Result<bool, DecideError> {
-    TxnBuilder::new(ctx).reads.unguarded_is_removed(name)
-}
-
 /// Checks the caller's roles against the node's own records, for example before the server
 /// generates an RSA key for the caller. The result is only advisory: [`decide`] checks again, with
 /// guards.

@@ -42,6 +42,11 @@ pub(crate) trait Operation: Any + fmt::Debug + Send + Sync {
         Ok(false)
     }
 
+    /// Whether the request needs a second person even without that rule.
+    fn is_never_for_one_person(&self) -> bool {
+        false
+    }
+
     /// Refuses a request that would fail even with its approvals, so that nobody is asked in vain.
     fn check_before_approval(&self, _: &mut TxnBuilder<'_>) -> Result<(), Abort> {
         Ok(())

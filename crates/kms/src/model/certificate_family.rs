@@ -65,6 +65,19 @@ impl CertificateFamily {
         }
     }
 
+    /// Whether the replacement of the name's credentials at `replaced_ms` has revoked a certificate
+    /// of this family. The domain may never have seen a certificate of another CA, so only the start
+    /// of its validity can show that it is newer.
+    pub(crate) fn is_replaced(&self, serial: &str, not_before_ms: u64, replaced_ms: u64) -> bool {
+        if replaced_ms == 0 {
+            return false;
+        }
+        match self.member(serial).filter(|member| !member.tbs_sha256.is_empty()) {
+            Some(_) => self.0.replaced_ms != replaced_ms,
+            None => not_before_ms <= replaced_ms,
+        }
+    }
+
     /// Whether the family began with an enrolment token. Any other family keeps the certificate that
     /// it began with, which another CA has signed.
     pub(crate) fn began_with_token(&self) -> bool {

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
-use conclave_kms::certificates::{CertificateRefusal, CertificateStatus};
-use conclave_kms::{Caller, Refusal, is_principal_removed};
+use conclave_kms::certificates::{CertificateRefusal, CertificateStatus, find_principal_refusal};
+use conclave_kms::{Caller, Refusal};
 use conclave_pki::{Identity, IdentityKind};
 use conclave_transport::{Connection, RemoteAddress};
 use tokio::time::timeout;
@@ -75,7 +75,7 @@ pub(crate) fn local_status(
 pub(crate) fn is_refused_client(node: &Node, certificate: &Identity) -> bool {
     certificate.principal().is_some()
         && (local_status(node, certificate).is_ok_and(|status| status != CertificateStatus::Good)
-            || is_of_removed_principal(node, certificate))
+            || refusal_by_principal(node, certificate).is_some())
 }
 
 /// Whether this node now has all records that were acknowledged before the call.
@@ -86,11 +86,9 @@ pub(super) async fn catch_up(node: &Node) -> bool {
 
 /// Only an open node can read the principals. A node that cannot must still give its status to the
 /// operators.
-fn is_of_removed_principal(node: &Node, certificate: &Identity) -> bool {
-    let Some(hosted) = node.hosted().filter(|_| certificate.principal().is_some()) else {
-        return false;
-    };
-    look_up(&hosted, |ctx| is_principal_removed(ctx, certificate.name())).unwrap_or(false)
+fn refusal_by_principal(node: &Node, certificate: &Identity) -> Option<CertificateRefusal> {
+    let hosted = node.hosted().filter(|_| certificate.principal().is_some())?;
+    look_up(&hosted, |ctx| find_principal_refusal(ctx, certificate)).unwrap_or_default()
 }
 
 fn judge(
@@ -99,12 +97,9 @@ fn judge(
     listener: &'static str,
     status: CertificateStatus,
 ) -> Result<(), RequestError> {
-    let reason = match status.require_good(identity) {
-        Err(reason) => reason,
-        Ok(()) if is_of_removed_principal(node, identity) => {
-            CertificateRefusal::PrincipalRemoved { name: identity.name().to_owned() }
-        }
-        Ok(()) => return Ok(()),
+    let refusal = status.require_good(identity).err();
+    let Some(reason) = refusal.or_else(|| refusal_by_principal(node, identity)) else {
+        return Ok(());
     };
     note_refusal(node, Arc::clone(identity), reason.clone(), listener, *remote);
     Err(Refusal::from(reason).into())

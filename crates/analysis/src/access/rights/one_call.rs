@@ -293,7 +293,11 @@ impl<'a> Search<'a> {
     fn try_enrolling(&mut self, action: Action) {
         for token in self.model.open_tokens.iter().flatten() {
             let roles = token.roles.clone().unwrap_or_default();
-            let principal = PrincipalInfo { name: token.name.clone(), roles, ..Default::default() };
+            // A token for an existing name also gets the principal's tags.
+            let existing = self.model.principals.get(&token.name);
+            let tags = existing.map(|it| it.tags.clone()).unwrap_or_default();
+            let principal =
+                PrincipalInfo { name: token.name.clone(), roles, tags, ..Default::default() };
             let route =
                 Route { through: vec![format!("token:{}", token.serial)], ..Route::default() };
             let caller = Caller { principal: &principal, action, route };

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conclave_client::EnrolmentToken;
+use conclave_inspect::enrolments::fetch_principals;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::CreateEnrolmentTokenRequest;
 use serde_json::json;
@@ -18,11 +19,18 @@ use crate::time::{parse_seconds, utc};
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgs {
-    /// The name of the new principal. No principal or node has or had this name.
+    /// The name of the new principal. No principal or node has or had this name, unless you pass
+    /// --replace.
     name: PrincipalName,
     /// A role from `conclave role list`; repeat for several.
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
+    /// Replace the credentials of the existing principal NAME, which is no operator and no approver.
+    ///
+    /// Always needs a second person. The principal keeps its roles, its tags and its second factor.
+    /// The use of the token revokes its other certificates, and deletes its access keys.
+    #[arg(long, conflicts_with = "roles")]
+    replace: bool,
     /// The lifetime of the token, at most 7d.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = lifetime)]
     expires: u32,
@@ -48,8 +56,9 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
 
     let request = CreateEnrolmentTokenRequest {
         name: name.clone(),
-        roles: args.roles,
+        roles: if args.replace { fetch_roles(app, &name).await? } else { args.roles },
         lifetime_seconds: args.expires,
+        replace: args.replace,
     };
     let mut reply = app.wait("creating the token", client.create_enrolment_token(request)).await?;
     let key_pem = Zeroizing::new(std::mem::take(&mut reply.value.key_pem));
@@ -68,6 +77,7 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
     let json = json!({
         "token_file": path,
         "name": name,
+        "replaces": args.replace,
         "serial": serial,
         "not_after": end,
         "other_open_tokens": others.json,
@@ -75,6 +85,9 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
     app.show(&with_meta(json, &reply), |out| {
         let path = path.display();
         writeln!(out, "{path} makes its first user the principal {name}, until {end}.")?;
+        if args.replace {
+            writeln!(out, "Its use revokes all other certificates and access keys of {name}.")?;
+        }
         writeln!(
             out,
             "Keep the file secret. To withdraw it: conclave certificate revoke {serial}"
@@ -90,6 +103,20 @@ pub(super) async fn run(app: &App, args: TokenArgs) -> Result<(), CliError> {
         app.print_warning(others.text.trim_end());
     }
     Ok(())
+}
+
+/// The request has the principal's roles, so that the second person sees them. Older nodes would
+/// ignore `replace`, and make a token for a name that does not exist.
+async fn fetch_roles(app: &App, name: &str) -> Result<Vec<String>, CliError> {
+    let client = app.client_without_request_id()?;
+    let principals = app.wait("listing", fetch_principals(&client)).await?;
+    let found = principals.into_iter().find(|principal| principal.name == name);
+    found.map(|principal| principal.roles).ok_or_else(|| {
+        CliError::NotDone(format!(
+            "there is no principal {name}; see `conclave principal list`. For a new name, omit \
+             --replace. A removed name never works again"
+        ))
+    })
 }
 
 /// Only the certificates of the CA file, which may also have a key or private comments.

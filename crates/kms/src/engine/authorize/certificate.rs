@@ -24,7 +24,9 @@ pub(crate) fn check_certificate(txn: &mut TxnBuilder<'_>, request: &Request) -> 
     // An entry proves the level, which saves nearly every request a read and a guard.
     let has_level = entry.is_some() || txn.reads.has(Feature::Certificates)?;
     let family = if has_level { txn.reads.family(certificate.lineage())? } else { None };
-    let status = family.as_deref().unwrap_or(&CertificateFamily::default()).status(certificate);
+    let without_members = CertificateFamily::default();
+    let family = family.as_deref().unwrap_or(&without_members);
+    let status = txn.reads.certificate_status(certificate, family)?;
     let checked = match status {
         CertificateStatus::Token if request.action() == Action::EnrolClient => Ok(()),
         CertificateStatus::Good if certificate.kind() == IdentityKind::Node => {

@@ -52,6 +52,7 @@ pub(crate) fn own_consent(txn: &mut TxnBuilder<'_>) -> Result<record::Consent, A
         node_region: txn.entry.region.clone(),
         mfa_age_seconds: Subject::read(txn)?.and_then(|subject| subject.mfa_age_seconds),
         theft_ms: txn.reads.theft_ms()?,
+        replaced_ms: txn.reads.replaced_ms(&txn.caller.principal)?,
     };
     Ok(record::Consent {
         principal: txn.caller.principal.clone(),
@@ -69,7 +70,8 @@ pub(crate) fn recheck(
     let Some(mut subject) = Subject::read_other(txn, &consent.principal)? else {
         return Ok(Err(Lapse::PrincipalRemoved));
     };
-    if is_revoked(txn, consent)? {
+    let replaced_ms = consent.circumstances.as_ref().map_or(0, |known| known.replaced_ms);
+    if replaced_ms != subject.principal.replaced_ms || is_revoked(txn, consent)? {
         return Ok(Err(Lapse::CertificateRevoked));
     }
     let theft_ms = txn.reads.theft_ms()?;
@@ -82,6 +84,7 @@ pub(crate) fn recheck(
             node_region: txn.entry.region.clone(),
             mfa_age_seconds: Some(0),
             theft_ms,
+            replaced_ms,
         },
         _ => return Ok(Err(Lapse::Recovered)),
     };

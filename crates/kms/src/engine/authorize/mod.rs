@@ -111,6 +111,9 @@ fn needs_second_person(
 ) -> Result<bool, Abort> {
     let is_exempt = request.action() == Action::PutAccessSettings
         && subject.has_from_operators(BuiltInRole::Operator, txn.now_ms);
+    if request.operation().is_never_for_one_person() {
+        return Ok(true);
+    }
     Ok(!is_exempt
         && request.operation().is_for_two_people(txn)?
         && txn.reads.issuing_ca()?.enrolment == EnrolmentRule::TwoPerson.name())

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use conclave_pki::lineage::Lineage;
+use conclave_pki::{Identity, IdentityKind};
 use conclave_proto::Feature;
 use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
@@ -12,7 +13,7 @@ use prost::Message;
 use super::{Reads, misplaced};
 use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
-use crate::model::certificate_family::CertificateFamily;
+use crate::model::certificate_family::{CertificateFamily, CertificateStatus, unix_ms};
 
 pub(crate) const ISSUING_CA: RecordId = RecordId::singleton(Kind::IssuingCa);
 
@@ -52,6 +53,28 @@ impl Reads<'_> {
         record: RecordId,
     ) -> Result<record::CertificateEntry, DecideError> {
         self.unguarded_message(record)?.ok_or(DecideError::Vanished { record })
+    }
+
+    /// When a token has last replaced the credentials of this name; 0 if never.
+    pub(crate) fn replaced_ms(&mut self, name: &str) -> Result<u64, DecideError> {
+        Ok(self.principal(name)?.map_or(0, |principal| principal.replaced_ms))
+    }
+
+    /// The status of a certificate of `family`. A certificate that a token has replaced is revoked.
+    pub(crate) fn certificate_status(
+        &mut self,
+        certificate: &Identity,
+        family: &CertificateFamily,
+    ) -> Result<CertificateStatus, DecideError> {
+        let status = family.status(certificate);
+        let is_replaced = status == CertificateStatus::Good
+            && certificate.kind() == IdentityKind::Client
+            && family.is_replaced(
+                certificate.serial(),
+                unix_ms(certificate.not_before()),
+                self.replaced_ms(certificate.name())?,
+            );
+        Ok(if is_replaced { CertificateStatus::Revoked } else { status })
     }
 
     pub(crate) fn issuing_ca(&mut self) -> Result<record::IssuingCa, DecideError> {

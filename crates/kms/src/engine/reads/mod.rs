@@ -77,6 +77,8 @@ pub(crate) struct Reads<'a> {
     count_limits: CountLimits,
     /// The audit index of the last use of each key. `None`: the key must be unused.
     use_guards: BTreeMap<RecordId, Option<u64>>,
+    /// The first principal that was read, which is the caller. Each lookup by name costs an HMAC.
+    first_principal: Option<Arc<PrincipalRecord>>,
 }
 
 impl<'a> Reads<'a> {
@@ -86,8 +88,17 @@ impl<'a> Reads<'a> {
         cache: &'a Cache,
         account: &'a str,
     ) -> Self {
-        let (guards, child_set_guards, count_limits, use_guards) = Default::default();
-        Self { view, keyring, cache, account, guards, child_set_guards, count_limits, use_guards }
+        Self {
+            view,
+            keyring,
+            cache,
+            account,
+            guards: RecordGuards::default(),
+            child_set_guards: ChildSetGuards::default(),
+            count_limits: CountLimits::default(),
+            use_guards: BTreeMap::new(),
+            first_principal: None,
+        }
     }
 
     /// A reader of the same view, whose guards belong to no transaction.
@@ -120,10 +131,14 @@ impl<'a> Reads<'a> {
         &mut self,
         name: &str,
     ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
+        if let Some(first) = self.first_principal.as_ref().filter(|it| it.name == name) {
+            return Ok(Some(Arc::clone(first)));
+        }
         let record = self.principal_record_id(name);
         match self.read_cached(record)? {
             None | Some(CachedRecord::Deleted) => Ok(None),
             Some(CachedRecord::Principal(principal)) if principal.name == name => {
+                self.first_principal.get_or_insert_with(|| Arc::clone(&principal));
                 Ok(Some(principal))
             }
             Some(_) => Err(misplaced(record)),

@@ -20,6 +20,8 @@ pub(crate) struct PrincipalRecord {
     /// Grows with each change of the roles or the tags. A change voids the principal's approvals.
     pub(crate) rights_version: u64,
     pub(crate) created_ms: u64,
+    /// When a token has last replaced all credentials of the name; 0: never.
+    pub(crate) replaced_ms: u64,
     pub(crate) access_keys: Vec<AccessKey>,
     /// Includes expired and ended roles.
     temporary_roles: Vec<record::TemporaryRole>,
@@ -46,6 +48,7 @@ impl PrincipalRecord {
             tags: tag_pairs(stored.tags),
             rights_version: stored.rights_version,
             created_ms: stored.created_ms,
+            replaced_ms: stored.replaced_ms,
             access_keys,
             temporary_roles: stored.temporary_roles,
             totp: stored.totp.map(split),
@@ -70,6 +73,7 @@ impl PrincipalRecord {
             tags: stored_tags(&self.tags),
             rights_version: self.rights_version,
             created_ms: self.created_ms,
+            replaced_ms: self.replaced_ms,
             access_keys: self.access_keys.iter().map(stored_access_key).collect(),
             temporary_roles: self.temporary_roles.clone(),
             totp: self.totp.as_ref().map(join),

@@ -9,14 +9,20 @@ use super::exception::Exception;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum CertificateRefusal {
-    #[error("the certificate {serial} is revoked; get a new one with `conclave pki issue`")]
+    #[error(
+        "the certificate {serial} is revoked; get a new one with `conclave certificate token \
+         --replace`, or with `conclave pki issue`"
+    )]
     Revoked { serial: String },
     #[error(
         "this node has no record that the domain has issued the certificate {serial}; after a \
          restore, or for a sealed node, use a certificate from `conclave pki issue`"
     )]
     Unrecorded { serial: String },
-    #[error("the certificate {serial} has expired; get a new one with `conclave pki issue`")]
+    #[error(
+        "the certificate {serial} has expired; get a new one with `conclave certificate token \
+         --replace`, or with `conclave pki issue`"
+    )]
     Expired { serial: String },
     #[error(
         "the certificate of '{name}' no longer works, because the principal was removed. The name \
@@ -40,6 +46,13 @@ pub enum CertificateRefusal {
     TokenSuspended(&'static str),
     #[error("{name} is or was the name of {of}; an enrolment token needs a new name")]
     NameInUse { name: String, of: &'static str },
+    #[error(
+        "{name} is a principal already, so an enrolment token needs a new name. To replace the \
+         credentials of {name}, pass --replace"
+    )]
+    NameExists { name: String },
+    #[error("no token replaces the credentials of {name}, because {cause}")]
+    NotReplaceable { name: String, cause: &'static str },
     #[error("{given:?} is not a serial number, which has up to 40 hexadecimal digits")]
     Serial { given: String },
     #[error("{given:?} is not a kind of certificate; write client or node")]
@@ -92,6 +105,8 @@ impl CertificateRefusal {
             Self::NoCertificate
             | Self::NotToken
             | Self::NameInUse { .. }
+            | Self::NameExists { .. }
+            | Self::NotReplaceable { .. }
             | Self::Serial { .. }
             | Self::Kind { .. }
             | Self::Unseen { .. }
@@ -122,7 +137,8 @@ impl CertificateRefusal {
             | Self::NotApproved { .. }
             | Self::OutdatedApproval { .. }
             | Self::Issuing(IssuingError::OtherName { .. }) => Exception::AccessDenied,
-            Self::NameInUse { .. } => Exception::AlreadyExists,
+            Self::NameInUse { .. } | Self::NameExists { .. } => Exception::AlreadyExists,
+            Self::NotReplaceable { .. } => Exception::InvalidState,
             Self::Serial { .. } | Self::Kind { .. } | Self::OtherKey | Self::Issuing(_) => {
                 Exception::Validation
             }

@@ -49,11 +49,13 @@ impl ActiveCa {
     }
 
     /// Issues and records the successor of `present`, whose status the caller has checked.
+    /// `replaced_ms` is that of its principal.
     pub(super) fn issue_successor(
         &self,
         txn: &mut TxnBuilder<'_>,
         present: &Identity,
         request: &RenewalRequest,
+        replaced_ms: u64,
     ) -> Result<Issued, Abort> {
         let lifetime = match present.kind() {
             IdentityKind::Client => self.client_lifetime_seconds,
@@ -74,6 +76,7 @@ impl ActiveCa {
         let terms = Terms { serial, now: now_seconds(txn), lifetime };
         let issued = self.signer.renew(present, request, terms)?;
         family.add(&issued.identity, Some(present));
+        family.0.replaced_ms = replaced_ms;
         record_issuance(txn, &family, &issued.identity, None);
         txn.add_parameter("RenewedFrom", present.serial().to_owned());
         Ok(issued)

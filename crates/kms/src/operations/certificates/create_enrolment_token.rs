@@ -1,4 +1,4 @@
-//! CreateEnrolmentToken: makes the credential with which one new principal gets a certificate.
+//! CreateEnrolmentToken: makes the credential with which one principal gets a certificate.
 //!
 //! The token is a client certificate that nodes accept only for EnrolClient. So a new client needs
 //! no listener without mutual TLS. The domain generates the key of the token, because approvers
@@ -13,6 +13,7 @@ use conclave_pki::lineage::Lineage;
 use conclave_proto::record;
 
 use super::common::{ActiveCa, own_certificate, read_family, record_issuance};
+use super::token_name::{require_new_name, require_replaceable};
 use super::token_terms::{check_standing, describe_creation};
 use crate::engine::authorize::consent::own_consent;
 use crate::model::certificate_family::{CertificateFamily, CertificateStatus, end_ms};
@@ -34,6 +35,8 @@ pub(crate) struct CreateEnrolmentToken {
     name: PrincipalName,
     roles: Roles,
     lifetime_seconds: u32,
+    /// Whether the token is for an existing principal.
+    replaces: bool,
 }
 
 impl CreateEnrolmentToken {
@@ -48,6 +51,7 @@ impl CreateEnrolmentToken {
             name: PrincipalName::parse(&request.name)?,
             roles: Roles::parse(&request.roles)?,
             lifetime_seconds,
+            replaces: request.replace,
         })
     }
 }
@@ -58,7 +62,7 @@ impl Operation for CreateEnrolmentToken {
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        describe_creation(audit, self.name.as_str(), self.roles.names());
+        describe_creation(audit, self.name.as_str(), self.roles.names(), self.replaces);
         audit.put("LifetimeSeconds", &self.lifetime_seconds.to_string());
     }
 
@@ -66,9 +70,12 @@ impl Operation for CreateEnrolmentToken {
         Ok(true)
     }
 
+    fn is_never_for_one_person(&self) -> bool {
+        self.replaces
+    }
+
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
-        require_new_name(txn, self.name.as_str())?;
-        check_roles_exist(txn, &self.roles)
+        self.check_name(txn).map(drop)
     }
 
     fn approvals_of_first_attempt(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<u32>, Abort> {
@@ -85,7 +92,7 @@ impl ReadOperation for CreateEnrolmentToken {
         let name = self.name.as_str();
         let creator = own_certificate(txn)?;
         let ca = ActiveCa::read(txn)?;
-        self.check_before_approval(txn)?;
+        let replacement = self.check_name(txn)?;
 
         let mut seed = self.derive_seed(txn)?;
         let attempt = find_attempt(txn, &seed)?;
@@ -119,6 +126,7 @@ impl ReadOperation for CreateEnrolmentToken {
                 circumstances: own_consent(txn)?.circumstances,
                 approvers: std::mem::take(&mut txn.approvers),
                 token_epoch: ca.token_epoch,
+                replacement,
             };
             record_issuance(txn, &family, &issued.identity, Some(token));
         }
@@ -132,14 +140,24 @@ impl ReadOperation for CreateEnrolmentToken {
 }
 
 impl CreateEnrolmentToken {
+    fn check_name(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<record::Replacement>, Abort> {
+        if self.replaces {
+            return require_replaceable(txn, self.name.as_str(), self.roles.names()).map(Some);
+        }
+        require_new_name(txn, self.name.as_str())?;
+        check_roles_exist(txn, &self.roles)?;
+        Ok(None)
+    }
+
     fn derive_seed(&self, txn: &mut TxnBuilder<'_>) -> Result<TokenSeed, Abort> {
         let name = self.name.as_str();
         let of_ca = hkdf::extract(SEED_LABEL, &txn.reads.issuing_ca()?.key);
         let request = format!(
-            "{} {name} {} {}",
+            "{} {name} {} {}{}",
             txn.caller.certificate_serial,
             self.lifetime_seconds,
-            self.roles.names().join(",")
+            self.roles.names().join(","),
+            if self.replaces { " replace" } else { "" }
         );
         Ok(TokenSeed::new(
             name,
@@ -197,19 +215,4 @@ fn find_attempt(txn: &mut TxnBuilder<'_>, seed: &TokenSeed) -> Result<Attempt, A
     }
     let standing = check_standing(txn, &entry, terms)?;
     Ok(standing.map_or(Attempt::Late, |approvals| Attempt::Retry { first_ms, approvals }))
-}
-
-/// Refuses every name that has a meaning already. The settings can name an approver before the
-/// principal exists.
-pub(super) fn require_new_name(txn: &mut TxnBuilder<'_>, name: &str) -> Result<(), Abort> {
-    let of = if txn.reads.guard(txn.reads.principal_record_id(name)).is_some() {
-        "a principal"
-    } else if txn.reads.settings()?.is_approver(name) {
-        "an approver"
-    } else if txn.reads.has_member_named(name)? {
-        "a node"
-    } else {
-        return Ok(());
-    };
-    Err(CertificateRefusal::NameInUse { name: name.to_owned(), of }.into())
 }

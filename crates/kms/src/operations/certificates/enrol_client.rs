@@ -1,4 +1,5 @@
-//! EnrolClient: creates the principal of an enrolment token, and issues its first certificate.
+//! EnrolClient: creates the principal of an enrolment token, or replaces its credentials, and issues
+//! a certificate.
 //!
 //! The token authorizes the request, as long as its creator could still make it. It is used up for
 //! every key but the first, so a client that has lost the response can ask again.
@@ -9,7 +10,7 @@ use conclave_pki::issuing::RenewalRequest;
 use conclave_proto::record;
 
 use super::common::{ActiveCa, own_certificate, read_family, require_unexpired};
-use super::create_enrolment_token::require_new_name;
+use super::token_name::{find_replacement_fault, replace_credentials, require_new_name};
 use super::token_terms::{check_standing, enrolment_of};
 use crate::model::certificate_family::{CertificateStatus, end_ms};
 use crate::model::records::entry_record_id;
@@ -54,7 +55,9 @@ impl ReadOperation for EnrolClient {
         let key = sha256(&[&self.request.public_key()]);
         let is_repetition = !terms.enrolled_key_sha256.is_empty();
         // After a revocation, the first key may be in the hands of a thief.
-        let has_revoked = family.members().iter().any(|member| member.revoked_ms != 0);
+        let mut replaced_ms = txn.reads.replaced_ms(name)?;
+        let has_revoked = family.members().iter().any(|member| member.revoked_ms != 0)
+            || family.0.replaced_ms != replaced_ms;
         if is_repetition && (terms.enrolled_key_sha256 != key || has_revoked) {
             return Err(CertificateRefusal::TokenUsed.into());
         }
@@ -66,20 +69,27 @@ impl ReadOperation for EnrolClient {
             txn.add_parameter(TOKEN_APPROVERS, names.join(","));
         }
         if !is_repetition {
-            require_new_name(txn, name)?;
+            if let Some(fault) = find_replacement_fault(txn, name, terms)? {
+                return Err(CertificateRefusal::from(fault).into());
+            }
             txn.add_parameter(ROLES, terms.roles.join(","));
-            txn.put_principal(&record::Principal {
-                name: name.to_owned(),
-                roles: terms.roles.clone(),
-                created_ms: txn.now_ms,
-                enrolment: Some(enrolment_of(terms)),
-                ..Default::default()
-            });
+            if terms.replacement.is_some() {
+                replaced_ms = replace_credentials(txn, name, enrolment_of(terms))?;
+            } else {
+                require_new_name(txn, name)?;
+                txn.put_principal(&record::Principal {
+                    name: name.to_owned(),
+                    roles: terms.roles.clone(),
+                    created_ms: txn.now_ms,
+                    enrolment: Some(enrolment_of(terms)),
+                    ..Default::default()
+                });
+            }
             terms.enrolled_key_sha256 = key.to_vec();
             (entry.first_use_ms, entry.last_use_ms) = (txn.now_ms, txn.now_ms);
             txn.put_message(record, &entry);
         }
-        let issued = ca.issue_successor(txn, token, &self.request)?;
+        let issued = ca.issue_successor(txn, token, &self.request, replaced_ms)?;
         Ok(Response::EnrolClient(v1::EnrolClientResponse {
             serial: issued.identity.serial().to_owned(),
             not_after_ms: end_ms(&issued.identity),

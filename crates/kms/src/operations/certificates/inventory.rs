@@ -42,6 +42,25 @@ pub fn certificate_status(
     Ok(family.map_or(CertificateStatus::Unrecorded, |family| family.status(certificate)))
 }
 
+/// Why the principal of a client certificate refuses it, by the node's own records: the principal was
+/// removed, or a token has replaced the certificate. Unlike [`certificate_status`], this needs keys.
+///
+/// # Errors
+/// [`DecideError`] if a record cannot be read.
+pub fn find_principal_refusal(
+    ctx: &mut RequestContext<'_>,
+    certificate: &Identity,
+) -> Result<Option<CertificateRefusal>, DecideError> {
+    let reads = &mut TxnBuilder::new(ctx).reads;
+    if reads.unguarded_is_removed(certificate.name())? {
+        let name = certificate.name().to_owned();
+        return Ok(Some(CertificateRefusal::PrincipalRemoved { name }));
+    }
+    let family = reads.family(certificate.lineage())?.unwrap_or_default();
+    let is_revoked = reads.certificate_status(certificate, &family)? == CertificateStatus::Revoked;
+    Ok(is_revoked.then(|| CertificateRefusal::Revoked { serial: certificate.serial().to_owned() }))
+}
+
 /// `None` for a record that does not decode.
 pub(super) fn view_family(
     view: &dyn View,

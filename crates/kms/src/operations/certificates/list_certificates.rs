@@ -5,7 +5,7 @@ use conclave_proto::CertificateState;
 use conclave_proto::record;
 use conclave_store::{Kind, RecordId};
 
-use super::create_enrolment_token::require_new_name;
+use super::token_name::{find_replacement_fault, require_new_name};
 use super::token_terms::{TokenFault, check_standing, enrolment_of};
 use crate::engine::context::RequestContext;
 use crate::model::access::enrolment_info;
@@ -83,8 +83,15 @@ fn describe_entry(
     let member = family.member(&entry.serial).cloned().unwrap_or_default();
     let mut cause = "";
     let is_client = entry_kind(&entry) == IdentityKind::Client;
+    let mut revoked_ms = member.revoked_ms;
+    if revoked_ms == 0 && is_client && entry.token.is_none() {
+        let replaced_ms = txn.unguarded(|txn| txn.reads.replaced_ms(&entry.name))?;
+        if family.is_replaced(&entry.serial, entry.not_before_ms, replaced_ms) {
+            revoked_ms = replaced_ms;
+        }
+    }
     let state = match &entry.token {
-        _ if member.revoked_ms != 0 => CertificateState::Revoked,
+        _ if revoked_ms != 0 => CertificateState::Revoked,
         Some(token) if !token.enrolled_key_sha256.is_empty() => CertificateState::UsedToken,
         _ if entry.not_after_ms < txn.now_ms => CertificateState::Expired,
         Some(terms) => {
@@ -105,6 +112,7 @@ fn describe_entry(
         roles: terms.roles.clone(),
         enrolment: Some(enrolment_info(&enrolment_of(terms))),
         cause: cause.to_owned(),
+        replaces: terms.replacement.is_some(),
     });
     Ok(v1::CertificateInfo {
         descends_from_token: token.is_none() && family.began_with_token(),
@@ -120,7 +128,7 @@ fn describe_entry(
         not_after_ms: entry.not_after_ms,
         first_use_ms: entry.first_use_ms,
         last_use_ms: entry.last_use_ms,
-        revoked_ms: member.revoked_ms,
+        revoked_ms,
     })
 }
 
@@ -130,10 +138,15 @@ fn find_fault(
     entry: &record::CertificateEntry,
     terms: &record::EnrolmentTerms,
 ) -> Result<Option<TokenFault>, DecideError> {
-    let checked =
-        require_new_name(txn, &entry.name).and_then(|()| check_standing(txn, entry, terms));
-    match checked {
-        Ok(standing) => Ok(standing.err()),
+    let mut check = || {
+        if terms.replacement.is_none() {
+            require_new_name(txn, &entry.name)?;
+        }
+        let of_name = find_replacement_fault(txn, &entry.name, terms)?;
+        Ok(of_name.or(check_standing(txn, entry, terms)?.err()))
+    };
+    match check() {
+        Ok(fault) => Ok(fault),
         Err(Abort::Failed(error)) => Err(error),
         Err(_) => Ok(Some(TokenFault::Ended("its name is taken"))),
     }

@@ -9,11 +9,12 @@ mod issuing_ca;
 mod list_certificates;
 mod renew_certificate;
 mod revoke_certificate;
+mod token_name;
 mod token_terms;
 
 pub(crate) use create_enrolment_token::CreateEnrolmentToken;
 pub(crate) use enrol_client::EnrolClient;
-pub use inventory::{certificate_status, find_expiring_certificates};
+pub use inventory::{certificate_status, find_expiring_certificates, find_principal_refusal};
 pub use issuing_ca::read_issuing_ca;
 pub(crate) use issuing_ca::{CreateIssuingCa, EnableIssuingCa, GetIssuingCa, RetireIssuingCa};
 pub(crate) use list_certificates::ListCertificates;

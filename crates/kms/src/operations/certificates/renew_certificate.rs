@@ -64,7 +64,10 @@ impl ReadOperation for RenewCertificate {
         txn.require(Feature::Certificates)?;
         read_family(txn, present.lineage())?.status(present).require_good(present)?;
         require_unexpired(txn, present)?;
-        let issued = ActiveCa::read(txn)?.issue_successor(txn, present, &self.request)?;
+        let replaced_ms =
+            if self.own.is_some() { 0 } else { txn.reads.replaced_ms(present.name())? };
+        let issued =
+            ActiveCa::read(txn)?.issue_successor(txn, present, &self.request, replaced_ms)?;
         Ok(Response::RenewCertificate(v1::RenewCertificateResponse {
             serial: issued.identity.serial().to_owned(),
             not_after_ms: end_ms(&issued.identity),

@@ -1,7 +1,7 @@
 //! Whether an enrolment token still stands. A token is no better than its creator and its approvers
 //! are at the time of its use.
 
-use conclave_audit::parameters::ROLES;
+use conclave_audit::parameters::{REPLACES, ROLES};
 use conclave_crypto::sha256;
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::record;
@@ -28,12 +28,22 @@ impl From<TokenFault> for CertificateRefusal {
     }
 }
 
-/// Describes the creation of a token. The token creates a principal, so the rules for that action
-/// apply too.
-pub(super) fn describe_creation(audit: &mut AuditFields<'_>, name: &str, roles: &[String]) {
+/// Describes the creation of a token. The token creates a principal, and one that `replaces` also
+/// revokes certificates, so the rules for these actions apply too.
+pub(super) fn describe_creation(
+    audit: &mut AuditFields<'_>,
+    name: &str,
+    roles: &[String],
+    replaces: bool,
+) {
     audit.add_principal(name);
     audit.require_action(Action::CreatePrincipal.policy_name(), Target::Principal(name.to_owned()));
     audit.put(ROLES, &roles.join(","));
+    if replaces {
+        let target = Target::Principal(name.to_owned());
+        audit.require_action(Action::RevokeCertificate.policy_name(), target);
+        audit.put(REPLACES, "true");
+    }
 }
 
 /// The number of approvals that count for the token of `entry`, or why it does not enrol.
@@ -52,8 +62,9 @@ pub(super) fn check_standing(
     let is_recorded = terms.circumstances.is_some();
     let approvals = if is_recorded { approved.of_approvers } else { APPROVERS_MAX as u32 };
     let mut fields = AuditFields::new(Action::CreateEnrolmentToken, txn.domain);
-    describe_creation(&mut fields, &entry.name, &terms.roles);
-    let needs_second_person = ca.enrolment == EnrolmentRule::TwoPerson.name();
+    let replaces = terms.replacement.is_some();
+    describe_creation(&mut fields, &entry.name, &terms.roles, replaces);
+    let needs_second_person = replaces || ca.enrolment == EnrolmentRule::TwoPerson.name();
     let fault = match recheck(txn, &creator(terms), Act { fields, approvals, not_before_ms })? {
         Err(Lapse::PrincipalRemoved) => TokenFault::Ended("its creator was removed"),
         Err(Lapse::CertificateRevoked) => {

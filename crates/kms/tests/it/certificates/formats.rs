@@ -23,7 +23,7 @@ fn golden_certificate_records() {
         is_token: true,
     };
     check(
-        &record::CertificateFamily { members: vec![member] },
+        &record::CertificateFamily { members: vec![member], replaced_ms: 0 },
         "0a110a023062120230611a0103200428053001",
     );
     let token = record::EnrolmentTerms {
@@ -75,6 +75,7 @@ fn golden_records_of_the_rule_for_enrolment() {
         node_region: "r".into(),
         mfa_age_seconds: Some(0),
         theft_ms: 5,
+        replaced_ms: 0,
     };
     check(&circumstances, "08011201731a017220002805");
     let circumstances = Some(record::Circumstances::default());
@@ -111,4 +112,13 @@ fn golden_records_of_the_rule_for_enrolment() {
         ..Default::default()
     }));
     check(&seal::Approval { action, ..Default::default() }, "9a0803220165");
+}
+
+#[test]
+fn golden_records_of_replaced_credentials() {
+    let replacement = Some(record::Replacement { replaced_ms: 1, rights_version: 2 });
+    check(&record::EnrolmentTerms { replacement, ..Default::default() }, "4a0408011002");
+    check(&record::Principal { replaced_ms: 3, ..Default::default() }, "6003");
+    check(&record::CertificateFamily { replaced_ms: 4, ..Default::default() }, "1004");
+    check(&record::Circumstances { replaced_ms: 5, ..Default::default() }, "3005");
 }

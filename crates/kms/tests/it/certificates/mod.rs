@@ -6,6 +6,7 @@ mod inventory;
 mod issuing_ca;
 mod refused;
 mod renewal;
+mod replacement;
 mod revocation;
 mod token_lapse;
 mod two_people;
@@ -56,7 +57,12 @@ pub(crate) fn renewal() -> v1::RenewCertificateRequest {
 
 pub(crate) fn token_request(name: &str) -> v1::CreateEnrolmentTokenRequest {
     let roles = vec!["key-user".to_owned()];
-    v1::CreateEnrolmentTokenRequest { name: name.to_owned(), roles, lifetime_seconds: 0 }
+    v1::CreateEnrolmentTokenRequest { name: name.to_owned(), roles, ..Default::default() }
+}
+
+/// For a principal with the role `key-user`.
+pub(crate) fn replacement_request(name: &str) -> v1::CreateEnrolmentTokenRequest {
+    v1::CreateEnrolmentTokenRequest { replace: true, ..token_request(name) }
 }
 
 #[track_caller]

@@ -22,6 +22,7 @@ fn each_row_tests_the_credential_that_it_names() {
             WebIdentityToken | LinkedDomain => None,
             // A colleague's request carries the signatures.
             Approval | SecondPerson | ShareSignatures => Some(RootCertificate),
+            ReplacementToken => Some(EnrolmentToken),
             _ => Some(*kind),
         };
         assert_eq!(kind_in(&caller, &trial.service.store), expected);
@@ -73,7 +74,7 @@ fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
     use CredentialKind::*;
     match record {
         Kind::CertificateFamily => &[RootCertificate, IssuedCertificate, EnrolmentToken],
-        Kind::CertificateEntry | Kind::IssuingCa => &[EnrolmentToken],
+        Kind::CertificateEntry | Kind::IssuingCa => &[EnrolmentToken, ReplacementToken],
         Kind::Principal => &[AccessKey, XksAccessKey],
         Kind::Issuer | Kind::RoleTrusts => &[WebIdentityToken, Session],
         Kind::Approval => &[Approval, SecondPerson],

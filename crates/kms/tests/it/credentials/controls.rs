@@ -143,7 +143,8 @@ pub(super) fn judge_rate_limit(trial: &mut Trial) -> Limit {
     let presented = begin(trial);
     Control::Network.apply(trial);
     let caller = trial.authenticate(&presented).unwrap();
-    let is_token = trial.kind == CredentialKind::EnrolmentToken;
+    let is_token =
+        matches!(trial.kind, CredentialKind::EnrolmentToken | CredentialKind::ReplacementToken);
     let plan = decide(trial, &caller, &presented);
     assert_eq!(plan.refuses_credential, is_token, "{:?}", trial.kind);
     limit

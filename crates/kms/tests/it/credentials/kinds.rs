@@ -24,6 +24,8 @@ define_kinds! {
     Session,
     /// Its owner is its creator.
     EnrolmentToken,
+    /// An enrolment token for an existing name. Its owner is its creator.
+    ReplacementToken,
     /// The signature of an approver of the settings.
     Approval,
     /// The signature of another administrator, under the rule `two-person`.

@@ -42,6 +42,7 @@ fn expected_row(kind: CredentialKind) -> ([Verdict; COLUMNS.len()], Limit) {
         // Any approver could be behind a session.
         Session =>           ([Refused, Refused, Refused, Refused,      Refused,    AtUse,      Refused, Refused],  Apart),
         EnrolmentToken =>    ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused],  Apart),
+        ReplacementToken =>  ([Refused, Refused, Refused, AtCreation,   AtCreation, AtCreation, Refused, Refused],  Apart),
         // The settings name an approver, so it needs no role. An approval of an approval is not stored.
         Approval =>          ([Refused, Refused, Works,   Works,        AtCreation, AtCreation, Refused, Refused],  Ordinary),
         SecondPerson =>      ([Refused, Refused, Refused, Works,        AtCreation, AtCreation, Refused, Refused],  Ordinary),

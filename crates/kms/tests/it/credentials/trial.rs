@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::kinds::CredentialKind;
 use crate::authorization::identity::{token, trust};
-use crate::certificates::{enrolment, renewal, token_request};
+use crate::certificates::{enrolment, renewal, replacement_request, token_request};
 use crate::common::approvals::{Signer, approval_id};
 use crate::common::certificates::{client, identity};
 use crate::common::{CallResult, Service, encrypt, pairs};
@@ -139,6 +139,11 @@ impl Trial {
             CredentialKind::EnrolmentToken => {
                 let token: v1::CreateEnrolmentTokenResponse =
                     self.send_as_owner(token_request("shop"), condition).response();
+                Presented::of(&identity(&token.chain_pem), enrolment())
+            }
+            CredentialKind::ReplacementToken => {
+                let token: v1::CreateEnrolmentTokenResponse =
+                    self.send_as_owner(replacement_request("uma"), condition).response();
                 Presented::of(&identity(&token.chain_pem), enrolment())
             }
             CredentialKind::Approval => {

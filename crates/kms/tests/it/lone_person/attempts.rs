@@ -90,7 +90,7 @@ impl Attempt {
 
 pub(super) fn token_request(name: &str, role: &str) -> v1::CreateEnrolmentTokenRequest {
     let roles = strings(&[role]);
-    v1::CreateEnrolmentTokenRequest { name: name.to_owned(), roles, lifetime_seconds: 0 }
+    v1::CreateEnrolmentTokenRequest { name: name.to_owned(), roles, ..Default::default() }
 }
 
 pub(super) fn role_request(role: &str) -> v1::RequestRoleRequest {
@@ -157,6 +157,7 @@ impl Attempts {
         self.add_as(Meaning::Approved, token_request(SPARE, "operator"));
         self.add(token_request(SPARE, "key-user"));
         self.add(token_request("helper", "key-user"));
+        self.add(crate::certificates::replacement_request("uma"));
         let (subject, request) =
             service.assume_request(TRUSTING_ROLE, &token(1, json!({ "sub": PERSON })));
         self.all.push(Attempt { request, meaning: Meaning::LogIn(subject.into()) }.into());

@@ -75,6 +75,24 @@ fn after_the_switch_an_enrolment_takes_two_people_and_earlier_ones_are_listed() 
         ["early"]
     );
 
+    let replace = "certificate token shop --replace --out shop-2.token";
+    assert_fails(command_as(&cluster, "pki/olga", replace), 1, "needs a second person");
+    let request = &by("kim", "approval list").unwrap()["requests"][0];
+    assert!(request["parameters"].to_string().contains("auditor"), "{request}");
+    by("kim", &format!("approval approve {} --yes", request["id"].as_str().unwrap())).unwrap();
+    by("olga", replace).unwrap();
+    assert_eq!(succeed(&cluster, "principal list")["open_tokens"][0]["replaces"], true);
+    succeed(&cluster, "certificate enrol --in shop-2.token --dir shop-2");
+    json(&mut command_as(&cluster, "shop-2/client", "principal list")).unwrap();
+    for line in ["principal list", "status"] {
+        let output = command_as(&cluster, "shop/client", line).output().unwrap();
+        assert!(
+            !output.status.success() && format!("{output:?}").contains("is revoked"),
+            "{output:?}"
+        );
+    }
+    assert_fails(command(&cluster, "certificate token olga --replace"), 1, "is an operator");
+
     let revoked = succeed(&cluster, "certificate revoke --file pki/olga.pem");
     assert_eq!(names(&revoked["enrolled_principals"]), ["early", "shop"]);
     assert_eq!(names(&succeed(&cluster, "principal remove kim")["enrolled_principals"]), ["shop"]);
