@@ -62,6 +62,16 @@ impl Lineage {
         self.entry_id
     }
 
+    /// The number of renewals since the first certificate of the family.
+    pub fn generation(&self) -> u32 {
+        self.generation
+    }
+
+    /// Whether the owner is a client, and not a node.
+    pub fn is_of_client(&self) -> bool {
+        self.owner.starts_with("client/")
+    }
+
     /// Whether `other` is of this family and of a later generation. So are all descendants, but also
     /// the descendants of siblings.
     pub fn may_precede(&self, other: &Self) -> bool {

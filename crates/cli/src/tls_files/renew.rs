@@ -87,7 +87,9 @@ pub(crate) async fn renew(
     let (ca, generated) = (files::read_pem(&files.ca)?, create_request()?);
     let (key, request_pem) = (generated.key_pem, generated.request_pem);
     let (staged, key) = off_runtime(move || Ok((locked.stage(&key)?, key))).await?;
-    let reply = client.renew_certificate(RenewCertificateRequest { request_pem }).await?;
+    let reply = client
+        .renew_certificate(RenewCertificateRequest { request_pem, keeps_previous: false })
+        .await?;
     let chain_pem = reply.value.chain_pem;
     let present = check_issued(&ca, &chain_pem, key.expose().as_bytes(), &old)?;
     off_runtime(move || staged.install(&chain_pem)).await?;

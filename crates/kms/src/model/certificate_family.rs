@@ -87,13 +87,59 @@ impl CertificateFamily {
             || self.members().iter().any(is_live) && !self.members().iter().any(is_origin)
     }
 
-    /// A forgotten certificate counts as revoked if it may descend from a revoked member.
+    /// A forgotten certificate counts as revoked if it may descend from a revoked member. So does a
+    /// client's first certificate, if a restore has lost its renewal and the successor is revoked.
     pub(crate) fn is_revoked(&self, lineage: &Lineage, serial: &str) -> bool {
         if let Some(member) = self.member(serial) {
             return member.revoked_ms != 0;
         }
-        let mut revoked = self.members().iter().filter(|member| member.revoked_ms != 0);
-        revoked.any(|member| lineage.of_relative(&member.serial).may_precede(lineage))
+        let is_first_of_client = lineage.is_of_client() && lineage.generation() == 0;
+        self.members().iter().filter(|member| member.revoked_ms != 0).any(|member| {
+            let revoked = lineage.of_relative(&member.serial);
+            let is_lost_successor = member.tbs_sha256.is_empty() && revoked.generation() == 1;
+            revoked.may_precede(lineage) || is_first_of_client && is_lost_successor
+        })
+    }
+
+    /// Whether an attacker with the files of `leaked` can hold `serial` through the *previous pair*,
+    /// which a renewal leaves beside the new certificate. That is the predecessor of `leaked`, and
+    /// all that was renewed from the predecessor after `leaked`.
+    ///
+    /// `keeps_previous` is the flag in the entry of a client. A node keeps each predecessor that the
+    /// issuing CA has made.
+    pub(crate) fn leaks_with(
+        &self,
+        serial: &str,
+        leaked: &str,
+        lineage: &Lineage,
+        keeps_previous: bool,
+    ) -> bool {
+        let other = lineage.of_relative(serial);
+        let generation_min = if lineage.is_of_client() { 1 } else { 2 };
+        if other.family_id() != lineage.family_id() || lineage.generation() < generation_min {
+            return false;
+        }
+        let is_recent = other.generation() + 1 >= lineage.generation();
+        let is_issuance = |it: &FamilyMember| it.serial == leaked && !it.tbs_sha256.is_empty();
+        // Without the record of the renewal, any certificate of its time may be the predecessor.
+        let Some(position) = self.members().iter().position(is_issuance) else { return is_recent };
+        if lineage.is_of_client() && !keeps_previous {
+            return false;
+        }
+        let parent = &self.members()[position].parent;
+        let mut later = self.members()[position + 1..].iter().filter(|it| it.parent == *parent);
+        serial == parent && is_recent
+            || later
+                .any(|it| self.descends_from(serial, &it.serial, &lineage.of_relative(&it.serial)))
+    }
+
+    /// Revokes exactly the members with these `serials`.
+    pub(crate) fn revoke_members(&mut self, serials: &[String], now_ms: u64) {
+        for member in &mut self.0.members {
+            if member.revoked_ms == 0 && serials.contains(&member.serial) {
+                member.revoked_ms = now_ms;
+            }
+        }
     }
 
     /// Whether `serial` is the certificate `ancestor`, which has `lineage`, or a descendant. If the
@@ -125,11 +171,7 @@ impl CertificateFamily {
                 self.0.members.push(FamilyMember { serial, not_after_ms, ..Default::default() });
             }
         }
-        for member in &mut self.0.members {
-            if member.revoked_ms == 0 && revoked.contains(&member.serial) {
-                member.revoked_ms = now_ms;
-            }
-        }
+        self.revoke_members(&revoked, now_ms);
         revoked
     }
 

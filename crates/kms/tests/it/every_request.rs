@@ -246,7 +246,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
             serial: "0a".to_owned(),
             ..Default::default()
         },
-        v1::RenewCertificateRequest { request_pem: new_request() },
+        v1::RenewCertificateRequest { request_pem: new_request(), keeps_previous: false },
         v1::CreateEnrolmentTokenRequest { name: name(), ..Default::default() },
         v1::EnrolClientRequest { request_pem: new_request() },
         v1::CreateIssuingCaRequest {},

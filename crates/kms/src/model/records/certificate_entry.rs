@@ -39,6 +39,7 @@ pub(crate) fn entry_after_use(
         first_use_ms: used.map_or(now_ms, |used| used.first_use_ms),
         last_use_ms: now_ms,
         token: stored.and_then(|stored| stored.token.clone()),
+        keeps_previous: stored.is_some_and(|stored| stored.keeps_previous),
         ..new_certificate_entry(certificate)
     })
 }

@@ -21,6 +21,15 @@ pub(super) fn now_seconds(txn: &TxnBuilder<'_>) -> i64 {
     i64::try_from(txn.now_ms / 1000).unwrap_or(i64::MAX)
 }
 
+/// What an issuance records about the holder of the new certificate.
+#[derive(Clone, Copy)]
+pub(super) struct Holder {
+    /// That of its principal; 0 for a node.
+    pub(super) replaced_ms: u64,
+    /// Whether it keeps the key of the present certificate beside the new key.
+    pub(super) keeps_previous: bool,
+}
+
 /// The issuing CA, ready to sign.
 pub(super) struct ActiveCa {
     pub(super) signer: IssuingCa,
@@ -49,13 +58,12 @@ impl ActiveCa {
     }
 
     /// Issues and records the successor of `present`, whose status the caller has checked.
-    /// `replaced_ms` is that of its principal.
     pub(super) fn issue_successor(
         &self,
         txn: &mut TxnBuilder<'_>,
         present: &Identity,
         request: &RenewalRequest,
-        replaced_ms: u64,
+        holder: Holder,
     ) -> Result<Issued, Abort> {
         let lifetime = match present.kind() {
             IdentityKind::Client => self.client_lifetime_seconds,
@@ -76,8 +84,11 @@ impl ActiveCa {
         let terms = Terms { serial, now: now_seconds(txn), lifetime };
         let issued = self.signer.renew(present, request, terms)?;
         family.add(&issued.identity, Some(present));
+        let Holder { replaced_ms, keeps_previous } = holder;
         family.0.replaced_ms = replaced_ms;
-        record_issuance(txn, &family, &issued.identity, None);
+        let entry =
+            record::CertificateEntry { keeps_previous, ..new_certificate_entry(&issued.identity) };
+        record_entry(txn, &family, &issued.identity, &entry);
         txn.add_parameter("RenewedFrom", present.serial().to_owned());
         Ok(issued)
     }
@@ -116,9 +127,18 @@ pub(super) fn record_issuance(
     issued: &Identity,
     token: Option<record::EnrolmentTerms>,
 ) {
-    put_family(txn, issued.lineage(), family);
     let entry = record::CertificateEntry { token, ..new_certificate_entry(issued) };
-    txn.put_message(entry_record_id(issued.lineage()), &entry);
+    record_entry(txn, family, issued, &entry);
+}
+
+fn record_entry(
+    txn: &mut TxnBuilder<'_>,
+    family: &CertificateFamily,
+    issued: &Identity,
+    entry: &record::CertificateEntry,
+) {
+    put_family(txn, issued.lineage(), family);
+    txn.put_message(entry_record_id(issued.lineage()), entry);
     txn.add_resource(owner_resource(issued.kind(), issued.name()));
     txn.add_parameter("Serial", issued.serial().to_owned());
     txn.add_parameter("NotAfterMs", end_ms(issued).to_string());

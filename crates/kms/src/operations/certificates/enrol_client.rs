@@ -9,7 +9,7 @@ use conclave_crypto::sha256;
 use conclave_pki::issuing::RenewalRequest;
 use conclave_proto::record;
 
-use super::common::{ActiveCa, own_certificate, read_family, require_unexpired};
+use super::common::{ActiveCa, Holder, own_certificate, read_family, require_unexpired};
 use super::token_name::{find_replacement_fault, replace_credentials, require_new_name};
 use super::token_terms::{check_standing, enrolment_of};
 use crate::model::certificate_family::{CertificateStatus, end_ms};
@@ -89,7 +89,8 @@ impl ReadOperation for EnrolClient {
             (entry.first_use_ms, entry.last_use_ms) = (txn.now_ms, txn.now_ms);
             txn.put_message(record, &entry);
         }
-        let issued = ca.issue_successor(txn, token, &self.request, replaced_ms)?;
+        let holder = Holder { replaced_ms, keeps_previous: false };
+        let issued = ca.issue_successor(txn, token, &self.request, holder)?;
         Ok(Response::EnrolClient(v1::EnrolClientResponse {
             serial: issued.identity.serial().to_owned(),
             not_after_ms: end_ms(&issued.identity),

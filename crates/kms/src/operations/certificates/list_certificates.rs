@@ -91,7 +91,9 @@ fn describe_entry(
         }
     }
     let state = match &entry.token {
-        _ if revoked_ms != 0 => CertificateState::Revoked,
+        _ if revoked_ms != 0 || family.is_revoked(&entry_lineage(&entry), &entry.serial) => {
+            CertificateState::Revoked
+        }
         Some(token) if !token.enrolled_key_sha256.is_empty() => CertificateState::UsedToken,
         _ if entry.not_after_ms < txn.now_ms => CertificateState::Expired,
         Some(terms) => {

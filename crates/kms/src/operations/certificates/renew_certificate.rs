@@ -8,7 +8,9 @@ use std::sync::Arc;
 use conclave_pki::Identity;
 use conclave_pki::issuing::RenewalRequest;
 
-use super::common::{ActiveCa, own_certificate, owner_resource, read_family, require_unexpired};
+use super::common::{
+    ActiveCa, Holder, own_certificate, owner_resource, read_family, require_unexpired,
+};
 use crate::engine::request::{Request, RequestKind};
 use crate::model::certificate_family::end_ms;
 use crate::operations::prelude::*;
@@ -18,11 +20,17 @@ pub(crate) struct RenewCertificate {
     request: RenewalRequest,
     /// The certificate of this node. `None`: the certificate of the caller.
     own: Option<Arc<Identity>>,
+    keeps_previous: bool,
 }
 
 impl RenewCertificate {
     pub(crate) fn parse(request: v1::RenewCertificateRequest) -> Result<Self, Refusal> {
-        Ok(Self { request: RenewalRequest::parse(&request.request_pem)?, own: None })
+        let keeps_previous = request.keeps_previous;
+        Ok(Self {
+            request: RenewalRequest::parse(&request.request_pem)?,
+            own: None,
+            keeps_previous,
+        })
     }
 }
 
@@ -37,7 +45,7 @@ impl Request {
         request_pem: &str,
     ) -> Result<Self, Refusal> {
         let request = RenewalRequest::parse(request_pem)?;
-        let operation = RenewCertificate { request, own: Some(present) };
+        let operation = RenewCertificate { request, own: Some(present), keeps_previous: false };
         Ok(Self::internal(RequestKind::Scheduled(Box::new(operation))))
     }
 }
@@ -66,12 +74,13 @@ impl ReadOperation for RenewCertificate {
         require_unexpired(txn, present)?;
         let replaced_ms =
             if self.own.is_some() { 0 } else { txn.reads.replaced_ms(present.name())? };
-        let issued =
-            ActiveCa::read(txn)?.issue_successor(txn, present, &self.request, replaced_ms)?;
+        let holder = Holder { replaced_ms, keeps_previous: self.keeps_previous };
+        let issued = ActiveCa::read(txn)?.issue_successor(txn, present, &self.request, holder)?;
         Ok(Response::RenewCertificate(v1::RenewCertificateResponse {
             serial: issued.identity.serial().to_owned(),
             not_after_ms: end_ms(&issued.identity),
             chain_pem: issued.chain_pem,
+            keeps_previous: self.keeps_previous,
         }))
     }
 }

@@ -1,4 +1,5 @@
-//! RevokeCertificate: stops a certificate with its descendants, and deletes their access keys.
+//! RevokeCertificate: stops a certificate with its descendants and the previous pair that its
+//! holder keeps, and deletes their access keys.
 //!
 //! The operation has no idempotency record, because its lists do not fit into one. A repetition
 //! changes nothing.
@@ -50,8 +51,9 @@ impl RevokeCertificate {
         Ok(Self { kind, name, serial, lineage, reason, allow_unseen })
     }
 
-    fn covers(&self, family: &CertificateFamily, serial: &str) -> bool {
+    fn covers(&self, family: &CertificateFamily, serial: &str, keeps_previous: bool) -> bool {
         family.descends_from(serial, &self.serial, &self.lineage)
+            || family.leaks_with(serial, &self.serial, &self.lineage, keeps_previous)
     }
 
     /// Returns the deleted access keys, and the keys of unknown origin. The guard on the principal
@@ -60,6 +62,7 @@ impl RevokeCertificate {
         &self,
         txn: &mut TxnBuilder<'_>,
         family: &CertificateFamily,
+        keeps_previous: bool,
     ) -> Result<(Vec<String>, Vec<String>), Abort> {
         let (mut deleted, mut older) = (Vec::new(), Vec::new());
         let Some(principal) = txn.reads.principal(self.name.as_str())? else {
@@ -69,7 +72,7 @@ impl RevokeCertificate {
         for key in &principal.access_keys {
             if key.certificate_serial.is_empty() {
                 older.push(key.id.to_string());
-            } else if self.covers(family, &key.certificate_serial) {
+            } else if self.covers(family, &key.certificate_serial, keeps_previous) {
                 stored.access_keys.retain(|kept| kept.id != key.id.0);
                 deleted.push(key.id.to_string());
             }
@@ -108,7 +111,7 @@ impl Request {
         let Ok(revocation) = RevokeCertificate::parse(request.clone()) else { return Ok(false) };
         let is_relative = revocation.lineage.family_id() == certificate.lineage().family_id();
         let family = view_family(view, &revocation.lineage)?.unwrap_or_default();
-        Ok(is_relative && revocation.covers(&family, certificate.serial()))
+        Ok(is_relative && revocation.covers(&family, certificate.serial(), false))
     }
 }
 
@@ -150,12 +153,19 @@ impl ReadOperation for RevokeCertificate {
             };
             txn.put_message(record, &unseen);
         }
+        let keeps_previous = entry.as_ref().is_some_and(|entry| entry.keeps_previous);
         let (deleted_access_keys, older_access_keys) = match self.kind {
-            IdentityKind::Client => self.delete_access_keys(txn, &family)?,
+            IdentityKind::Client => self.delete_access_keys(txn, &family, keeps_previous)?,
             IdentityKind::Node => Default::default(),
         };
         let not_after_ms = entry.map_or(0, |entry| entry.not_after_ms);
-        let revoked_serials = family.revoke((serial, &self.lineage), not_after_ms, txn.now_ms);
+        let members = family.members().iter().map(|member| member.serial.clone());
+        let mut leaked: Vec<_> =
+            members.filter(|member| self.covers(&family, member, keeps_previous)).collect();
+        let mut revoked_serials = family.revoke((serial, &self.lineage), not_after_ms, txn.now_ms);
+        leaked.retain(|member| !revoked_serials.contains(member));
+        family.revoke_members(&leaked, txn.now_ms);
+        revoked_serials.append(&mut leaked);
         put_family(txn, &self.lineage, &family);
         let newest = revoked_serials.len().saturating_sub(AUDITED_SERIALS_MAX);
         txn.add_parameter("RevokedSerials", revoked_serials[newest..].join(","));

@@ -44,7 +44,9 @@ fn golden_certificate_records() {
         first_use_ms: 7,
         last_use_ms: 8,
         token: Some(token),
+        ..Default::default()
     };
+    check(&record::CertificateEntry { keeps_previous: true, ..Default::default() }, "5001");
     check(&entry, "080112016e1a02306222016928053006380740084a100a01721201631a0230612201042a0105");
     let ca = record::IssuingCa {
         key: vec![1],

@@ -4,6 +4,7 @@ mod enrolment;
 mod formats;
 mod inventory;
 mod issuing_ca;
+mod previous_pair;
 mod refused;
 mod renewal;
 mod replacement;
@@ -52,7 +53,7 @@ pub(crate) fn revoke(certificate: &Identity) -> v1::RevokeCertificateRequest {
 }
 
 pub(crate) fn renewal() -> v1::RenewCertificateRequest {
-    v1::RenewCertificateRequest { request_pem: new_request() }
+    v1::RenewCertificateRequest { request_pem: new_request(), keeps_previous: false }
 }
 
 pub(crate) fn token_request(name: &str) -> v1::CreateEnrolmentTokenRequest {

@@ -30,7 +30,8 @@ fn naming(uri: &'static str) -> String {
 fn a_client_gets_an_audited_successor_with_the_same_name() {
     let (mut service, first) = (with_ca(), client("uma"));
     let request_pem = naming("spiffe://test/client/uma");
-    let result = service.call_with(&first, v1::RenewCertificateRequest { request_pem });
+    let result = service
+        .call_with(&first, v1::RenewCertificateRequest { request_pem, keeps_previous: false });
     let entry = result.entry.clone();
     let renewed = identity(&result.response::<v1::RenewCertificateResponse>().chain_pem);
     assert_eq!(renewed.to_string(), "spiffe://test/client/uma");
@@ -53,7 +54,8 @@ fn a_renewal_is_denied_for_other_names_and_for_bad_credentials() {
         request_with(|it| it.distinguished_name.push(DnType::CommonName, "olga")),
         request_with(|it| it.distinguished_name.push(DnType::StateOrProvinceName, "us-east")),
     ] {
-        let result = service.call_with(&first, v1::RenewCertificateRequest { request_pem });
+        let result = service
+            .call_with(&first, v1::RenewCertificateRequest { request_pem, keeps_previous: false });
         assert_denied(result, "which the present certificate does not have");
     }
     assert_denied(service.call("uma", renewal()), "never an access key");

@@ -148,7 +148,10 @@ impl Attempts {
             let new = create_request().unwrap();
             let meaning = || Meaning::Certificate { key_pem: new.key_pem.expose().to_owned() };
             let request_pem = || new.request_pem.clone();
-            self.add_as(meaning(), v1::RenewCertificateRequest { request_pem: request_pem() });
+            self.add_as(
+                meaning(),
+                v1::RenewCertificateRequest { request_pem: request_pem(), keeps_previous: false },
+            );
             self.add_as(meaning(), v1::EnrolClientRequest { request_pem: request_pem() });
         }
         let access_key = |for_xks| v1::CreateAccessKeyRequest { nonce: vec![1; 16], for_xks };

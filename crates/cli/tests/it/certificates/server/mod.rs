@@ -59,7 +59,8 @@ async fn status(channel: Channel) -> Result<(), Status> {
 
 async fn renew(channel: Channel) -> Result<Certificate, Status> {
     let new = create_request().unwrap();
-    let request = v1::RenewCertificateRequest { request_pem: new.request_pem };
+    let request =
+        v1::RenewCertificateRequest { request_pem: new.request_pem, keeps_previous: false };
     let renewed = KmsClient::new(channel).renew_certificate(request).await?.into_inner();
     Ok(Certificate { cert_pem: renewed.chain_pem, key_pem: new.key_pem.expose().to_owned() })
 }

@@ -54,7 +54,10 @@ fn wrong_renewals_and_a_second_enrolment_are_refused_and_audited() {
     for params in [for_other_name, for_region] {
         let before = refusals(&cluster, "RenewCertificate").len();
         let request = params.serialize_request(&KeyPair::generate().unwrap()).unwrap();
-        let request = v1::RenewCertificateRequest { request_pem: request.pem().unwrap() };
+        let request = v1::RenewCertificateRequest {
+            request_pem: request.pem().unwrap(),
+            keeps_previous: false,
+        };
         let refusal = runtime.block_on(KmsClient::new(connect(&good)).renew_certificate(request));
         assert_eq!(refusal.unwrap_err().code(), PermissionDenied);
         assert_eq!(refusals(&cluster, "RenewCertificate").len(), before + 1);

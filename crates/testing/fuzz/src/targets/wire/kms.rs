@@ -80,7 +80,10 @@ fn certificate_requests() -> Vec<Vec<u8>> {
     let (name, serial) = ("alice".to_owned(), "serial=0A:1b:2c".to_owned());
     let revoke = v1::RevokeCertificateRequest { name, serial, ..Default::default() };
     vec![
-        kms_input("RenewCertificate", &v1::RenewCertificateRequest { request_pem }),
+        kms_input(
+            "RenewCertificate",
+            &v1::RenewCertificateRequest { request_pem, keeps_previous: false },
+        ),
         kms_input("EnableIssuingCa", &enable),
         kms_input("RevokeCertificate", &revoke),
     ]
