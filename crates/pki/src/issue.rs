@@ -426,7 +426,7 @@ pub enum IssueError {
 }
 
 /// Certificates are backdated to tolerate clock skew between machines.
-pub(crate) const BACKDATED_SECS: i64 = 5 * 60;
+pub const BACKDATED_SECS: i64 = 5 * 60;
 
 /// A validity period, in Unix seconds.
 pub(crate) struct Validity {

@@ -39,8 +39,9 @@ pub use inspect::{
     CertificateSummary, InspectError, PEM_ADVICE, count_unread_certificates, inspect,
 };
 pub use issue::{
-    CertificateAuthority, CertificateRequest, DAYS_MAX, GeneratedRequest, HOSTS_MAX, IssueError,
-    IssuedCertificate, PrivateKeyPem, create_ca, create_request, create_request_for,
+    BACKDATED_SECS, CertificateAuthority, CertificateRequest, DAYS_MAX, GeneratedRequest,
+    HOSTS_MAX, IssueError, IssuedCertificate, PrivateKeyPem, create_ca, create_request,
+    create_request_for,
 };
 pub use material::server_certificate::ServerCertificate;
 pub use material::{

@@ -5,6 +5,7 @@
 //! | `lock` | locked while the node runs |
 //! | `enrolment` | the HPKE enrolment key, generated once |
 //! | `renewed-tls.pem` | the certificate that the node has renewed itself, with its key |
+//! | `renewed-tls.previous.pem` | the same file from before the last renewal |
 //! | `domains/<hex id>/identity` | the domain id and the node's Raft id |
 //! | `domains/<hex id>/incomplete` | an empty directory, renamed to `shares` for the first share |
 //! | `domains/<hex id>/shares/<epoch>` | the node's wrapped shares |

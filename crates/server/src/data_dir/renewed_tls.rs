@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use conclave_pki::TlsFiles;
+use conclave_pki::{Identity, TlsFiles, TlsPem, read_private};
 use conclave_transport::{Certificates, NodeTlsError};
 
 use crate::data_dir::error::DataDirError;
@@ -21,14 +21,35 @@ pub(crate) fn load_certificates(
     Certificates::load_with_renewed(configured, &data_dir.join(NAME))
 }
 
-pub(crate) fn put(data_dir: &Path, contents: &[u8]) -> Result<(), DataDirError> {
-    write_atomically(&data_dir.join(NAME), contents)
+/// Stores the successor of `parent`. If the file has `parent`, it becomes the previous file.
+pub(crate) fn put(data_dir: &Path, contents: &[u8], parent: &Identity) -> Result<(), DataDirError> {
+    let path = data_dir.join(NAME);
+    if identity_in(&path).as_ref() == Some(parent)
+        && let Ok(previous) = read_private(&path)
+    {
+        write_atomically(&Certificates::previous_file(&path), &previous)?;
+    }
+    write_atomically(&path, contents)
+}
+
+/// The unverified certificates in the previous file and in the configured files, in this order.
+pub(crate) fn earlier_certificates(configured: &TlsFiles, data_dir: &Path) -> Vec<Identity> {
+    let previous = identity_in(&Certificates::previous_file(&data_dir.join(NAME)));
+    let configured = TlsPem::read(configured).ok().and_then(|pem| pem.identity().ok());
+    previous.into_iter().chain(configured).collect()
 }
 
 /// Also deletes the remains of an interrupted write.
 pub(crate) fn delete(data_dir: &Path) -> Result<(), DataDirError> {
-    let path = data_dir.join(NAME);
-    remove_if_present(&path.with_extension("new"))?;
-    remove_if_present(&path)?;
+    let renewed = data_dir.join(NAME);
+    for path in [Certificates::previous_file(&renewed), renewed] {
+        remove_if_present(&path.with_extension("new"))?;
+        remove_if_present(&path)?;
+    }
     sync_dir(data_dir)
+}
+
+fn identity_in(path: &Path) -> Option<Identity> {
+    let files = TlsFiles { ca: path.to_owned(), cert: path.to_owned(), key: path.to_owned() };
+    TlsPem::read(&files).ok()?.identity().ok()
 }

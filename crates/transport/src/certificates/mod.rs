@@ -9,7 +9,7 @@
 
 mod source;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -23,10 +23,14 @@ use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{error, info, warn};
 
-use self::source::{Chosen, Source, check_renewed, heading, is_ending, unix_secs};
+use self::source::{
+    Chosen, Source, check_renewed, heading, is_ending, is_premature, previous_path, unix_secs,
+};
 pub use self::source::{NodeTlsError, TlsLoadError};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Clients give up at once on a certificate that is not valid yet, so the clock is read more often.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often refused files are checked again, because a certificate may not have been valid yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Once a renewal is due, the log warns once at each of these numbers of days before the expiry.
@@ -83,6 +87,11 @@ impl Certificates {
         let source = Source { configured: files.clone(), renewed: Some(renewed.to_owned()) };
         let chosen = source.choose(SystemTime::now())?;
         Ok(Self::new(source, chosen)?)
+    }
+
+    /// The file that [`Self::load_with_renewed`] tries if `renewed` is unusable.
+    pub fn previous_file(renewed: &Path) -> PathBuf {
+        previous_path(renewed)
     }
 
     fn new(source: Source, chosen: Chosen) -> Result<Self, TlsLoadError> {
@@ -180,6 +189,7 @@ impl Certificates {
             warnings.check(&self.active().material, unix_secs(SystemTime::now()));
             let forced = tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => false,
+                () = self.until_premature(), if !self.is_premature() => false,
                 _ = hangup.recv() => true,
             };
             let source = self.source.clone();
@@ -190,8 +200,11 @@ impl Certificates {
                 ReloadAction::Try { report } => {
                     self.try_reload(digest, report, &mut schedule).await
                 }
-                // The configured certificate may last longer. If not, the expiry has its own warning.
-                ReloadAction::Skip if is_ending(&self.active().material, SystemTime::now()) => {
+                // Another certificate may be valid. If not, the expiry has its own warning.
+                ReloadAction::Skip
+                    if self.is_premature()
+                        || is_ending(&self.active().material, SystemTime::now()) =>
+                {
                     let _ = self.reload().await;
                 }
                 ReloadAction::Skip => {}
@@ -199,6 +212,16 @@ impl Certificates {
             if schedule.refused.is_none() {
                 self.set_refusal(None);
             }
+        }
+    }
+
+    fn is_premature(&self) -> bool {
+        is_premature(&self.active().material, SystemTime::now())
+    }
+
+    async fn until_premature(&self) {
+        while !self.is_premature() {
+            tokio::time::sleep(CLOCK_INTERVAL).await;
         }
     }
 
@@ -258,7 +281,7 @@ impl Certificates {
 
 fn warn_of_unused_renewal(problem: Option<&str>) {
     if let Some(reason) = problem {
-        warn!(reason, "using the configured certificate instead of the renewed certificate");
+        warn!(reason, "using an earlier certificate instead of the renewed certificate");
     }
 }
 

@@ -4,6 +4,9 @@
 //! The renewed file has a heading, the chain and the key. The heading names the configured
 //! certificate from which the renewals began, so another configured certificate ends the use of the
 //! file. The family in the serial is not enough for this, because a new CA may reuse a serial.
+//!
+//! The *previous* file is the renewed file from before the last renewal. It serves if the renewed
+//! file does not, for example after a renewal under a fast clock.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -79,17 +82,23 @@ impl Source {
         let read = TlsPem::read(&self.configured).map_err(MaterialError::from);
         let configured = Arc::new(read.map_err(TlsLoadError::from)?);
         let own = configured.check(&[IdentityKind::Node], now);
-        let renewed = match &self.renewed {
+        let mut renewed = match &self.renewed {
             Some(path) => read_renewed(path, &configured, now),
             None => Ok(None),
         };
+        let mut problem = None;
+        if let Some(path) = self.renewed.as_deref().filter(|_| renewed.is_err())
+            && let Ok(Some(previous)) = read_renewed(&previous_path(path), &configured, now)
+        {
+            problem = std::mem::replace(&mut renewed, Ok(Some(previous))).err();
+        }
         let (material, renewed_problem) = match (own, renewed) {
             (Ok(own), Ok(Some(renewed)))
                 if is_ending(&renewed, now) && own.expiry() > renewed.expiry() =>
             {
                 (own, Some("the renewed certificate is about to expire".to_owned()))
             }
-            (_, Ok(Some(renewed))) => (renewed, None),
+            (_, Ok(Some(renewed))) => (renewed, problem),
             (Ok(own), renewed) => (own, renewed.err()),
             (Err(error), Ok(None)) => return Err(TlsLoadError::from(error).into()),
             (Err(error), Err(renewed)) => {
@@ -98,6 +107,11 @@ impl Source {
         };
         Ok(Chosen { material, configured, renewed_problem })
     }
+}
+
+/// The place of the previous file.
+pub(super) fn previous_path(renewed: &Path) -> PathBuf {
+    renewed.with_extension("previous.pem")
 }
 
 /// The first line of the file of a certificate that descends from `configured`.
@@ -124,6 +138,11 @@ pub(super) fn check_renewed(
 pub(super) fn is_ending(material: &TlsMaterial, now: SystemTime) -> bool {
     material.identity().is_from_issuing_ca()
         && material.expiry().not_after <= unix_secs(now).saturating_add(ENDING_SECS)
+}
+
+/// Whether the clock was set back to before the validity of `material`.
+pub(super) fn is_premature(material: &TlsMaterial, now: SystemTime) -> bool {
+    unix_secs(now) < material.identity().not_before()
 }
 
 /// Unix time in seconds, for comparison with the dates of certificates.

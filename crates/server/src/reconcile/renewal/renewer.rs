@@ -3,19 +3,25 @@
 //! The renewal is a request of the node itself, which needs the keyring and a quorum. The node
 //! stores the new certificate before it uses the certificate. Peers close a connection when its
 //! certificate ends, so the node dials them again right after a renewal.
+//!
+//! A restore or a promotion may have lost the record of the node's certificate. The node then renews
+//! an earlier certificate that the domain knows.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_kms::{Caller, Request, Response};
+use conclave_kms::certificates::{CertificateRefusal, CertificateStatus};
+use conclave_kms::{Caller, Refusal, Request, Response};
 use conclave_pki::issuing::issue_time;
-use conclave_pki::{Identity, TlsMaterial, create_request};
+use conclave_pki::{BACKDATED_SECS, Identity, TlsMaterial, create_request};
 use conclave_proto::v1::SealedCause;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::issuing_ca::{CaReader, CaTerms, now_secs, utc};
 use super::schedule::{is_due, retry_pause};
+use crate::certificates::check::local_status;
 use crate::data_dir::renewed_tls;
 use crate::execute::request::commit_request;
 use crate::findings::FindingKind;
@@ -72,8 +78,9 @@ struct NewCertificate {
     /// The contents of the renewed file.
     contents: Arc<Zeroizing<String>>,
     serial: String,
-    /// The middle of the life and the end, in Unix seconds.
-    stale_at: i64,
+    parent: Arc<Identity>,
+    /// From the start of the validity to the middle of the life, in Unix seconds.
+    fresh: Range<i64>,
     not_after: i64,
 }
 
@@ -118,7 +125,12 @@ impl Attempts {
             return (is_late && is_expected).then(|| describe("only an open node renews"));
         }
         let life = issue_time(&self.present)..=end;
-        let ca = self.ca.filter(|ca| is_due(&life, ca, now))?;
+        // A node that is behind may lack the record too.
+        let is_lost = || {
+            matches!(local_status(node, &self.present), Ok(CertificateStatus::Unrecorded))
+                && hosted.replica.has_quorum()
+        };
+        let ca = self.ca.filter(|ca| is_due(&life, ca, now) || ca.renews_nodes() && is_lost())?;
         // Without a quorum, an attempt could only wait for its timeout.
         if !hosted.replica.has_quorum() && self.last_failure.as_ref().is_none_or(|it| it.may_pass) {
             return is_late.then(|| describe("this node has no quorum"));
@@ -149,13 +161,15 @@ impl Attempts {
     }
 
     async fn renew(&mut self, node: &Node, hosted: &HostedDomain, now: i64) -> Result<(), Failure> {
-        let new = match self.unused.take().filter(|unused| now < unused.stale_at) {
+        let new = match self.unused.take().filter(|unused| unused.fresh.contains(&now)) {
             Some(unused) => unused,
             None => request_certificate(node, hosted, &self.present).await?,
         };
-        let (data_dir, contents) = (node.config.data_dir.clone(), Arc::clone(&new.contents));
+        let data_dir = node.config.data_dir.clone();
+        let contents = Arc::clone(&new.contents);
+        let parent = Arc::clone(&new.parent);
         let store = async move {
-            let put = move || renewed_tls::put(&data_dir, contents.as_bytes());
+            let put = move || renewed_tls::put(&data_dir, contents.as_bytes(), &parent);
             let stored = tokio::task::spawn_blocking(put).await.map_err(|it| it.to_string())?;
             stored.map_err(|error| format!("cannot store the new certificate: {error}"))
         };
@@ -177,23 +191,54 @@ async fn request_certificate(
 ) -> Result<NewCertificate, Failure> {
     let heading = node.certificates.renewed_heading().await.map_err(Failure::lasting)?;
     let generated = create_request().map_err(Failure::lasting)?;
-    let request = Request::renew_own_certificate(Arc::clone(present), &generated.request_pem);
-    let request = request.map_err(Failure::lasting)?;
-    let (caller, counters) = (Caller::node(&hosted.name), &node.request_counters);
-    let committed = commit_request(hosted, counters, &caller, Duration::ZERO, &request, None).await;
-    let committed = committed.map_err(|it| Failure { reason: it.message, may_pass: true })?;
-    let Response::RenewCertificate(issued) = committed.reply.map_err(Failure::lasting)? else {
+    let mut parent = Arc::clone(present);
+    let mut reply = commit_renewal(node, hosted, &parent, &generated.request_pem).await?;
+    for earlier in earlier_certificates(node, present, now_secs(hosted)).await {
+        // Any other refusal is final, above all a revocation.
+        if !matches!(reply, Err(Refusal::Certificate(CertificateRefusal::Unrecorded { .. }))) {
+            break;
+        }
+        parent = Arc::new(earlier);
+        reply = commit_renewal(node, hosted, &parent, &generated.request_pem).await?;
+    }
+    let Response::RenewCertificate(issued) = reply.map_err(Failure::lasting)? else {
         return Err(Failure::lasting("the renewal has a response of another operation"));
     };
     let contents =
         [heading.as_str(), issued.chain_pem.as_str(), generated.key_pem.expose()].concat();
     let not_after = (issued.not_after_ms / 1000).cast_signed();
+    let now = now_secs(hosted);
     Ok(NewCertificate {
         contents: Arc::new(Zeroizing::new(contents)),
         serial: issued.serial,
-        stale_at: now_secs(hosted).midpoint(not_after),
+        parent,
+        fresh: now - BACKDATED_SECS..now.midpoint(not_after),
         not_after,
     })
+}
+
+async fn commit_renewal(
+    node: &Node,
+    hosted: &HostedDomain,
+    parent: &Arc<Identity>,
+    request_pem: &str,
+) -> Result<Result<Response, Refusal>, Failure> {
+    let request = Request::renew_own_certificate(Arc::clone(parent), request_pem);
+    let request = request.map_err(Failure::lasting)?;
+    let caller = Caller::node(&hosted.name);
+    let counters = &node.request_counters;
+    let committed = commit_request(hosted, counters, &caller, Duration::ZERO, &request, None).await;
+    Ok(committed.map_err(|it| Failure { reason: it.message, may_pass: true })?.reply)
+}
+
+/// The unexpired ancestors of `present` that the node still has, the newest first.
+async fn earlier_certificates(node: &Node, present: &Identity, now: i64) -> Vec<Identity> {
+    let configured = node.config.tls.clone();
+    let data_dir = node.config.data_dir.clone();
+    let read = move || renewed_tls::earlier_certificates(&configured, &data_dir);
+    let mut earlier = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+    earlier.retain(|it| it.lineage().may_precede(present.lineage()) && now <= it.not_after());
+    earlier
 }
 
 /// Whether the renewed file is gone.

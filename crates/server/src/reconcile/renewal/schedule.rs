@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use conclave_pki::BACKDATED_SECS;
+
 use super::issuing_ca::CaTerms;
 
 /// Each refusal is an audit entry, so a lasting failure is tried only this often.
@@ -12,12 +14,17 @@ const RETRY_SECS_MAX: i64 = 3_600;
 ///
 /// A node uses a certificate for at most half of its life, and half of the CA's lifetime for nodes.
 /// A change of the CA applies at once, so operators see a failure while they are watching.
+///
+/// A fast clock leaves dates in the future. Such a certificate is due. Such a change of the CA waits
+/// for its time, because it would otherwise be newer than every successor.
 pub(super) fn is_due(life: &RangeInclusive<i64>, ca: &CaTerms, now: i64) -> bool {
     let (issued, end) = (*life.start(), *life.end());
     // The CA would cut a successor short, and the present certificate lasts at least as long.
     let gains_nothing = ca.expiry.not_after < now + ca.node_lifetime && ca.expiry.not_after <= end;
     let due = issued.midpoint(end).min(issued + ca.node_lifetime / 2);
-    ca.renews_nodes() && !gains_nothing && (now >= due || ca.changed_at > issued)
+    let has_newer_ca = issued < ca.changed_at && ca.changed_at <= now;
+    let is_premature = now + BACKDATED_SECS < issued;
+    ca.renews_nodes() && (is_premature || !gains_nothing && (now >= due || has_newer_ca))
 }
 
 /// The pause after `failures` attempts in a row. The pause doubles, but leaves several more attempts
@@ -47,7 +54,15 @@ mod tests {
         assert_eq!(first_due(100..=160, ca(60, 100)), Some(130));
         assert_eq!(first_due(100..=120, ca(60, 100)), Some(110));
         assert_eq!(first_due(100..=20_000, ca(60, 100)), Some(130));
-        assert_eq!(first_due(100..=20_000, ca(60, 101)), Some(100), "the CA is newer");
+        assert_eq!(first_due(100..=20_000, ca(60, 101)), Some(101), "the CA is newer");
+    }
+
+    #[test]
+    fn the_dates_of_a_fast_clock_cause_one_renewal() {
+        let ca = ca(4_000, 1_000);
+        assert!(is_due(&(1_000..=5_000), &ca, 100));
+        assert!(!is_due(&(100..=4_100), &ca, 101));
+        assert!(!is_due(&(1_000..=5_000), &ca, 999), "a small difference of the clocks is normal");
     }
 
     #[test]
