@@ -30,6 +30,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     attempt::{AttemptError, attempt},
+    certificate::CertificateCare,
     channel::{AttemptChannel, SendGate},
     connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
     endpoint::Endpoint,
@@ -69,13 +70,14 @@ pub struct Client {
     nodes: Arc<Nodes>,
     /// The index of the only node to call, if any.
     pinned: Option<usize>,
-    request_id: Option<RequestId>,
+    pub(crate) request_id: Option<RequestId>,
     credentials: Option<SessionCredentials>,
     timeout: Duration,
-    allow_sealed: bool,
+    pub(crate) allow_sealed: bool,
     is_balanced: bool,
     pub(crate) only_open: bool,
     on_failure: Option<FailureObserver>,
+    pub(crate) care: CertificateCare,
 }
 
 type FailureObserver = Arc<dyn Fn(&EndpointFailure) + Send + Sync>;
@@ -164,7 +166,7 @@ impl Client {
         certificate.is_none().then(|| Self { credentials: Some(credentials), ..self.clone() })
     }
 
-    fn create(
+    pub(crate) fn create(
         endpoints: Vec<Endpoint>,
         domain: Option<DomainId>,
         tls: Tls,
@@ -204,6 +206,7 @@ impl Client {
             is_balanced: false,
             only_open: false,
             on_failure: None,
+            care: CertificateCare::default(),
         })
     }
 
@@ -225,6 +228,12 @@ impl Client {
             *certificate = Some(tls.identity().clone());
         }
         Ok(())
+    }
+
+    /// Identifies the certificate of new connections.
+    pub(crate) fn certificate_hash(&self) -> Option<[u8; 32]> {
+        let certificate = self.nodes.certificate.lock().unwrap_or_else(PoisonError::into_inner);
+        certificate.as_ref().map(|it| *it.tbs_sha256())
     }
 
     /// Lets the *recovery time* outlive this client. No node of a group from before `seen_ms` will
@@ -336,7 +345,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::Refused`] if the service refused the request, [`ClientError::OutcomeUnknown`]
     /// if the request may have been applied, and [`ClientError::Unreachable`] otherwise.
-    pub(crate) async fn call<Req, Res, Send, Sent>(
+    pub(crate) async fn call_nodes<Req, Res, Send, Sent>(
         &self,
         kind: CallKind,
         request: Req,

@@ -110,6 +110,11 @@ impl ClientError {
         self.name() == THROTTLED
     }
 
+    /// Whether the domain has no record that it has issued the client's certificate.
+    pub fn is_unrecorded(&self) -> bool {
+        self.cause() == Some(conclave_proto::Cause::CertificateUnrecorded)
+    }
+
     /// Whether no node has reported a decision within the timeout.
     pub fn is_outage(&self) -> bool {
         matches!(self, Self::OutcomeUnknown { .. } | Self::Unreachable { .. })

@@ -11,6 +11,7 @@
 mod attempt;
 mod batch;
 mod call;
+mod certificate;
 mod channel;
 mod connect;
 mod endpoint;

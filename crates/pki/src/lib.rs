@@ -51,8 +51,9 @@ pub use material::{
 pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
 pub use path::{CaChainError, ChainError, Flaw, check_ca_chain, mask_certificate};
 pub use tls::config::{
-    ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
-    peer_server_name, session_client_config, sigv4_server_config,
+    ConfigError, api_client_config, api_server_config, distrustful_client_config,
+    peer_client_config, peer_server_config, peer_server_name, session_client_config,
+    sigv4_server_config,
 };
 pub use tls::expired::watch_for_expired;
 pub use tls::verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

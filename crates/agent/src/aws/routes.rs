@@ -49,6 +49,13 @@ impl Routes {
         Self { list, unsigned_region: unsigned_region.map(str::to_owned), ignores_region: false }
     }
 
+    /// Replaces the clients, in the order in which the domains were given.
+    pub fn replace_clients(&mut self, clients: impl Iterator<Item = Client>) {
+        for (route, client) in self.list.iter_mut().zip(clients) {
+            route.client = client;
+        }
+    }
+
     /// The client for requests that name no region.
     pub fn default_client(&self) -> Option<&Client> {
         self.list

@@ -10,7 +10,10 @@ use futures::future::join_all;
 
 use crate::app::{ClientOptions, Profiles};
 use crate::error::CliError;
-use crate::tls_files::{RenewalPolicy, have_common_file, load_tls, reload_forever, renew_forever};
+use crate::tls_files::{
+    Fallback, RenewalPolicy, check_record_forever, have_common_file, load_tls, reload_forever,
+    renew_forever,
+};
 
 /// The domains of an agent.
 pub(crate) struct Domains {
@@ -57,6 +60,18 @@ impl Domains {
         let clients =
             list.iter().filter_map(|domain| Some((domain.region.clone()?, domain.client.clone())));
         Ok(Self { routes: Routes::by_region(clients.collect(), unsigned_region), list })
+    }
+
+    /// Lets each domain fall back on its previous pair. `may_renew` is false for `--renew never`.
+    pub(super) fn with_fallbacks(mut self, may_renew: bool) -> Self {
+        let shared: Vec<_> = self.list.iter().map(|domain| self.is_shared(domain)).collect();
+        for (domain, is_shared) in self.list.iter_mut().zip(shared) {
+            let files = domain.tls.clone();
+            let fallback = Fallback { files, may_renew: may_renew && !is_shared, is_quiet: false };
+            domain.client = fallback.attach(&domain.client);
+        }
+        self.routes.replace_clients(self.list.iter().map(|domain| domain.client.clone()));
+        self
     }
 
     /// The domain for the protocols whose requests name no region.
@@ -115,6 +130,6 @@ impl Domain {
             };
             renew_forever(&self.client, &self.tls, policy, log).await;
         };
-        tokio::join!(checking, reloading, renewing);
+        tokio::join!(checking, reloading, renewing, check_record_forever(&self.client, &self.tls));
     }
 }

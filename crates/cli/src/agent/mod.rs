@@ -22,7 +22,7 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
             "--allow-group cannot be used with ports alone; leave it out".to_owned(),
         ));
     }
-    let domains = load_domains(app)?;
+    let domains = load_domains(app)?.with_fallbacks(args.renew.policy().is_some());
     let stop = wait_for_signal()?.shared();
     let log = |line: &str| app.print_note(line);
     let mut endpoints = Vec::new();

@@ -24,7 +24,7 @@ pub(crate) use self::profiles::{Profile, Profiles};
 use self::progress::{SPINNER_AFTER, SPINNERS};
 use crate::global::{CONNECTION_FLAGS, GlobalOptions};
 use crate::output::{Format, stderr, stdout_for_json, stdout_for_text};
-use crate::tls_files::{have_common_file, load_tls, reload_forever};
+use crate::tls_files::{Fallback, has_previous, have_common_file, load_tls, reload_forever};
 use crate::{error::CliError, files::read_pem, recovery_file};
 
 /// Creates clients and prints results as the global options specify.
@@ -157,7 +157,10 @@ impl App {
     /// A client of other endpoints, with the configured certificate or temporary credentials.
     pub(crate) fn client_for(&self, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
         let client = match self.global.session_path() {
-            None => self.client_options().create(endpoints, self.domain(), self.tls()?)?,
+            None => {
+                let client = self.client_options().create(endpoints, self.domain(), self.tls()?)?;
+                self.fallback(self.tls_files()?).attach(&client)
+            }
             Some(path) => {
                 let client = self.client_without_certificate(endpoints)?;
                 client
@@ -166,6 +169,13 @@ impl App {
             }
         };
         Ok(self.with_warnings(client))
+    }
+
+    /// The fallback for a client with `files`. Profiles with common files would renew in turn.
+    pub(crate) fn fallback(&self, files: TlsFiles) -> Fallback {
+        let is_shared =
+            has_previous(&files) && self.profiles_using(&files).is_ok_and(|it| it.len() > 1);
+        Fallback { files, may_renew: !is_shared, is_quiet: self.output() == Format::Json }
     }
 
     /// A client that can only exchange a token for temporary credentials.

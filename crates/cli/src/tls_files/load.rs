@@ -1,23 +1,35 @@
 //! Loads the files of a client, also during a renewal and after its interruption.
+//!
+//! A renewal keeps the *previous pair* in `KEY.previous`. That pair takes the place of a certificate
+//! that the domain has no record of, or that a fast clock has dated in the future.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use conclave_pki::{IdentityKind, MaterialError, TlsFiles, TlsMaterial};
+use conclave_pki::{Identity, IdentityKind, MaterialError, TlsFiles, TlsMaterial};
 
 use crate::error::CliError;
 
+/// The certificates that this process knows to be unrecorded. Every reader of the files must agree,
+/// or a reload would undo the fallback.
+static UNRECORDED: Mutex<Vec<Identity>> = Mutex::new(Vec::new());
+
+/// The pair that a client uses.
+pub(super) struct UsablePair {
+    pub(super) tls: TlsMaterial,
+    /// The certificate in the files, if `tls` is the previous pair.
+    pub(super) set_aside: Option<Identity>,
+}
+
 /// Loads and checks the files. Needs no lock and no right to write.
-///
-/// A renewal replaces the certificate first, and the key second. In between, the matching key is in
-/// the staged file. The third attempt is for a renewal that has ended since the first attempt.
 pub(crate) fn load_tls(files: &TlsFiles) -> Result<TlsMaterial, CliError> {
-    match load_pair(files) {
-        Err(MaterialError::KeyMismatch) => {
-            Ok(load_with_staged_key(files).or_else(|_| load_pair(files))?)
-        }
-        loaded => Ok(loaded?),
-    }
+    Ok(load_usable(files)?.tls)
+}
+
+/// Whether a renewal has left a previous pair.
+pub(crate) fn has_previous(files: &TlsFiles) -> bool {
+    previous_path(&files.key).exists()
 }
 
 /// Whether a renewal of one set of files would change the other set.
@@ -34,9 +46,51 @@ pub(super) fn load_with_staged_key(files: &TlsFiles) -> Result<TlsMaterial, Mate
     load_pair(&TlsFiles { key: staged_path(&files.key), ..files.clone() })
 }
 
-/// The place of the next version of a file. For a symbolic link, the place is beside the target.
+/// A renewal replaces the certificate first, and the key second. In between, the matching key is in
+/// the staged file. The third attempt is for a renewal that has ended since the first attempt.
+pub(super) fn load_usable(files: &TlsFiles) -> Result<UsablePair, MaterialError> {
+    let loaded = match load_pair(files) {
+        Err(MaterialError::KeyMismatch) => {
+            load_with_staged_key(files).or_else(|_| load_pair(files))
+        }
+        loaded => loaded,
+    };
+    let unusable = match &loaded {
+        Ok(tls) => Some(tls.identity()).filter(|it| unrecorded().contains(it)),
+        Err(MaterialError::NotYetValid { identity, .. }) => Some(&**identity),
+        Err(_) => None,
+    };
+    match unusable.and_then(|successor| load_previous(files, successor)) {
+        Some(previous) => Ok(previous),
+        None => Ok(UsablePair { tls: loaded?, set_aside: None }),
+    }
+}
+
+/// `None` unless the previous pair is valid, and an ancestor of `successor`.
+pub(super) fn load_previous(files: &TlsFiles, successor: &Identity) -> Option<UsablePair> {
+    let path = previous_path(&files.key);
+    let tls = load_pair(&TlsFiles { ca: files.ca.clone(), cert: path.clone(), key: path }).ok()?;
+    let is_ancestor = tls.identity().lineage().may_precede(successor.lineage());
+    is_ancestor.then(|| UsablePair { tls, set_aside: Some(successor.clone()) })
+}
+
+pub(super) fn unrecorded() -> MutexGuard<'static, Vec<Identity>> {
+    UNRECORDED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The place of the next version of a file.
 pub(super) fn staged_path(path: &Path) -> PathBuf {
-    let mut staged = path.canonicalize().unwrap_or_else(|_| path.to_owned()).into_os_string();
-    staged.push(".renewing");
-    staged.into()
+    beside(path, ".renewing")
+}
+
+/// The file with the key and the chain of the previous pair.
+pub(super) fn previous_path(key: &Path) -> PathBuf {
+    beside(key, ".previous")
+}
+
+/// For a symbolic link, the place is beside the target.
+fn beside(path: &Path, ending: &str) -> PathBuf {
+    let mut name = path.canonicalize().unwrap_or_else(|_| path.to_owned()).into_os_string();
+    name.push(ending);
+    name.into()
 }

@@ -1,12 +1,14 @@
 //! The certificate and the key of a client on disk: loading, reloading and renewal.
 
+mod fallback;
 mod load;
 mod reload;
 mod renew;
 mod replace;
 mod schedule;
 
-pub(crate) use self::load::{have_common_file, load_tls};
+pub(crate) use self::fallback::{Fallback, check_record_forever};
+pub(crate) use self::load::{has_previous, have_common_file, load_tls};
 pub(crate) use self::reload::reload_forever;
-pub(crate) use self::renew::{Issuers, check_issued, renew};
+pub(crate) use self::renew::{Issuers, Occasion, check_issued, renew};
 pub(crate) use self::schedule::{RenewalPolicy, renew_forever};

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use conclave_client::Client;
+use conclave_client::{Client, ClientError};
 use conclave_pki::issuing::renewal_time;
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial, create_request};
 use conclave_proto::v1::RenewCertificateRequest;
 
+use super::load::{UsablePair, load_previous, load_usable, unrecorded};
 use super::replace::LockedFiles;
 use crate::error::CliError;
 use crate::files;
@@ -24,7 +25,13 @@ pub(crate) enum Issuers {
 }
 
 impl Issuers {
-    pub(crate) fn require(self, certificate: &Identity) -> Result<(), CliError> {
+    /// Checks the certificate in `files`, whichever CA the previous pair is from.
+    pub(crate) fn require_for(self, files: &TlsFiles) -> Result<(), CliError> {
+        let UsablePair { tls, set_aside } = load_usable(files)?;
+        self.require(set_aside.as_ref().unwrap_or(tls.identity()))
+    }
+
+    pub(super) fn require(self, certificate: &Identity) -> Result<(), CliError> {
         let own_root = format!("CN={} Conclave CA", certificate.cluster());
         if self == Self::Any || certificate.is_from_issuing_ca() || certificate.issuer() == own_root
         {
@@ -38,12 +45,26 @@ impl Issuers {
     }
 }
 
+/// When [`renew`] asks for a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    Always,
+    /// In the second half of the certificate's life, and after a fallback.
+    Due,
+    /// Only after a fallback on the previous pair.
+    Fallback,
+    /// The client may use the previous pair, but the files stay as they are.
+    Never,
+}
+
 /// The result of [`renew`].
 pub(crate) struct Renewal {
     /// The contents of the files afterwards.
     pub(crate) present: TlsMaterial,
     /// `None` if no renewal was due.
     pub(crate) replaced: Option<Identity>,
+    /// Whether the previous pair has taken the place of the certificate in the files.
+    pub(crate) has_fallen_back: bool,
 }
 
 impl Renewal {
@@ -57,7 +78,13 @@ impl Renewal {
                 "the certificate ends with its CA at {end}; an operator must replace the issuing CA"
             ));
         }
-        if !replaced.is_from_issuing_ca() {
+        if self.has_fallen_back {
+            warnings.push(
+                "renewed from the previous pair, because the last certificate was unknown to the \
+                 domain or not valid yet"
+                    .to_owned(),
+            );
+        } else if !replaced.is_from_issuing_ca() {
             warnings.push(
                 "the certificate now comes from the issuing CA, so a sealed or restored node may \
                  not know it; an operator needs a certificate of the offline root too"
@@ -70,31 +97,75 @@ impl Renewal {
 
 /// Renews the certificate in `files`, and moves `client` to the new certificate. Waits for another
 /// renewer up to the client's timeout. The files stay usable after every error.
+///
+/// If the domain has no record of the certificate, `client` moves to the previous pair first, and
+/// stays there if the renewal fails.
 pub(crate) async fn renew(
     client: &Client,
     files: &TlsFiles,
     issuers: Issuers,
-    only_if_due: bool,
+    occasion: Occasion,
 ) -> Result<Renewal, CliError> {
-    let locked = lock(files, client.timeout()).await?;
-    let old = locked.present.clone();
+    // The client's own fallback would wait for the lock.
+    let client = &client.without_fallback();
+    let mut locked = lock(files, client.timeout()).await?;
     // The certificate of the connection is the one that the domain renews.
-    client.replace_tls(&old)?;
-    issuers.require(old.identity())?;
-    if only_if_due && now_secs() < renewal_time(old.identity()) {
-        return Ok(Renewal { present: old, replaced: None });
+    client.replace_tls(&locked.present.tls)?;
+    let checked = fall_back_if_unrecorded(client, files, &mut locked.present).await;
+    let old = locked.present.tls.clone();
+    let has_fallen_back = locked.present.set_aside.is_some();
+    if !has_fallen_back {
+        issuers.require(old.identity())?;
     }
-    let (ca, generated) = (files::read_pem(&files.ca)?, create_request()?);
-    let (key, request_pem) = (generated.key_pem, generated.request_pem);
+    let is_wanted = match occasion {
+        Occasion::Always => true,
+        Occasion::Due => has_fallen_back || now_secs() >= renewal_time(old.identity()),
+        Occasion::Fallback => has_fallen_back,
+        Occasion::Never => false,
+    };
+    if !is_wanted {
+        return Ok(Renewal { present: old, replaced: None, has_fallen_back });
+    }
+    checked?;
+    let ca = files::read_pem(&files.ca)?;
+    let generated = create_request()?;
+    let key = generated.key_pem;
     let (staged, key) = off_runtime(move || Ok((locked.stage(&key)?, key))).await?;
-    let reply = client
-        .renew_certificate(RenewCertificateRequest { request_pem, keeps_previous: false })
-        .await?;
-    let chain_pem = reply.value.chain_pem;
-    let present = check_issued(&ca, &chain_pem, key.expose().as_bytes(), &old)?;
-    off_runtime(move || staged.install(&chain_pem)).await?;
+    let request =
+        RenewCertificateRequest { request_pem: generated.request_pem, keeps_previous: true };
+    let issued = client.renew_certificate(request).await?.value;
+    let present = check_issued(&ca, &issued.chain_pem, key.expose().as_bytes(), &old)?;
+    // An older node has not noted the previous pair, which would then outlive a revocation.
+    off_runtime(move || staged.install(&issued.chain_pem, issued.keeps_previous)).await?;
     client.replace_tls(&present)?;
-    Ok(Renewal { present, replaced: Some(old.identity().clone()) })
+    Ok(Renewal { present, replaced: Some(old.identity().clone()), has_fallen_back })
+}
+
+/// Replaces `present` by the previous pair, if the domain has no record of `present` and accepts
+/// that pair. Any other refusal, above all a revocation, leaves `present` as it is.
+///
+/// # Errors
+/// If no node answers.
+async fn fall_back_if_unrecorded(
+    client: &Client,
+    files: &TlsFiles,
+    present: &mut UsablePair,
+) -> Result<(), ClientError> {
+    let certificate = present.tls.identity().clone();
+    let Some(previous) = load_previous(files, &certificate) else { return Ok(()) };
+    match client.check_certificate().await {
+        Err(error) if error.is_unrecorded() => {}
+        Err(error) if error.is_outage() => return Err(error),
+        _ => return Ok(()),
+    }
+    unrecorded().push(certificate.clone());
+    client.replace_tls(&previous.tls)?;
+    if client.check_certificate().await.is_ok() {
+        *present = previous;
+        return Ok(());
+    }
+    unrecorded().retain(|it| *it != certificate);
+    client.replace_tls(&present.tls)
 }
 
 /// Checks that an issued chain leads to `ca`, belongs to `key`, and has the name of `old`.

@@ -4,31 +4,38 @@
 //! point, and the rename of the key follows. After a crash in between, readers use the staged key,
 //! and the next renewer moves that key into place.
 //!
+//! Everything that is likely to fail happens before the domain issues the certificate: the staged
+//! files exist and have their space, and the old files are known to allow a rename.
+//!
 //! The lock is on the key file itself, which strangers cannot open. The key is renamed last, so a
 //! renewer that locks the new key file finds a finished renewal.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use conclave_pki::{MaterialError, PrivateKeyPem, TlsFiles, TlsMaterial};
-use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
+use conclave_pki::{MaterialError, PrivateKeyPem, TlsFiles, read_private};
+use rustix::fs::{IFlags, XattrFlags, fremovexattr, fsetxattr, getxattr, ioctl_getflags};
 use rustix::io::Errno;
 
-use super::load::{load_pair, load_with_staged_key, staged_path};
+use super::load::{
+    UsablePair, load_pair, load_usable, load_with_staged_key, previous_path, staged_path,
+};
 use crate::error::CliError;
-use crate::files::SECRET;
+use crate::files::{SECRET, read_pem_text};
 
 const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
 /// The limit of Linux for an extended attribute.
 const ACL_BYTES_MAX: usize = 64 << 10;
+/// The space that is reserved for the new chain. Enough for five certificates with RSA keys.
+const CHAIN_BYTES: usize = 12 << 10;
 
 /// The files of a client, locked against other renewers.
 pub(super) struct LockedFiles {
     /// Without symbolic links, so that a rename replaces the target of a link.
     paths: TlsFiles,
-    pub(super) present: TlsMaterial,
+    pub(super) present: UsablePair,
     _lock: File,
 }
 
@@ -52,14 +59,13 @@ impl LockedFiles {
         if inode(lock.metadata()) != inode(fs::metadata(&paths.key)) {
             return Ok(None);
         }
-        let present = match load_pair(&paths) {
-            Err(MaterialError::KeyMismatch) if load_with_staged_key(&paths).is_ok() => {
-                return commit(&paths.key).map(|()| None);
-            }
-            loaded => loaded?,
-        };
-        discard(&paths.cert);
-        discard(&paths.key);
+        if matches!(load_pair(&paths), Err(MaterialError::KeyMismatch))
+            && load_with_staged_key(&paths).is_ok()
+        {
+            return commit(&paths.key).map(|()| None);
+        }
+        let present = load_usable(&paths)?;
+        discard_all(&paths);
         Ok(Some(Self { paths, present, _lock: lock }))
     }
 
@@ -74,11 +80,19 @@ impl LockedFiles {
             )));
         }
         let mut staged = StagedFiles { locked: self, certificate: None, is_committed: false };
-        let mut key_file = create_like(&key_path)?;
-        append(&mut key_file, key.expose()).map_err(failed("write", &staged_path(&key_path)))?;
+        require_replaceable(&cert)?;
+        require_replaceable(&key_path)?;
+        if staged.locked.present.set_aside.is_none() {
+            stage_previous(&staged.locked.paths)?;
+        }
+        let mut key_file = create_like(&key_path, &key_path)?;
+        let written = append(&mut key_file, key.expose().as_bytes());
+        written.map_err(failed("write", &staged_path(&key_path)))?;
         sync_parent(&key_path)?;
         // One file may hold both the key and the certificate.
-        staged.certificate = Some(if cert == key_path { key_file } else { create_like(&cert)? });
+        let mut file = if cert == key_path { key_file } else { create_like(&cert, &cert)? };
+        reserve_chain(&mut file).map_err(failed("write", &staged_path(&cert)))?;
+        staged.certificate = Some(file);
         Ok(staged)
     }
 }
@@ -91,14 +105,19 @@ pub(super) struct StagedFiles {
 }
 
 impl StagedFiles {
-    /// Replaces both files.
-    pub(super) fn install(mut self, chain_pem: &str) -> Result<(), CliError> {
+    /// Replaces both files. Without `keeps_previous`, no previous pair stays.
+    pub(super) fn install(mut self, chain_pem: &str, keeps_previous: bool) -> Result<(), CliError> {
         let TlsFiles { cert, key, .. } = &self.locked.paths;
         // People and other tools take no lock.
-        let found = load_pair(&self.locked.paths);
-        let is_unchanged = match &found {
-            Ok(found) => found.identity() == self.locked.present.identity(),
-            Err(error) => matches!(error, MaterialError::Expired { .. }),
+        let UsablePair { tls, set_aside } = &self.locked.present;
+        let expected = set_aside.as_ref().unwrap_or(tls.identity());
+        let is_unchanged = match load_pair(&self.locked.paths) {
+            Ok(found) => found.identity() == expected,
+            Err(
+                MaterialError::Expired { identity, .. }
+                | MaterialError::NotYetValid { identity, .. },
+            ) => *identity == *expected,
+            Err(_) => false,
         };
         if !is_unchanged {
             return Err(CliError::NotDone(format!(
@@ -107,7 +126,16 @@ impl StagedFiles {
             )));
         }
         let file = self.certificate.as_mut().expect("`stage` has created the file");
-        append(file, chain_pem).map_err(failed("write", &staged_path(cert)))?;
+        write_chain(file, chain_pem).map_err(failed("write", &staged_path(cert)))?;
+        let previous = previous_path(key);
+        if !keeps_previous {
+            discard(&previous);
+            if previous.exists() {
+                fs::remove_file(&previous).map_err(failed("delete", &previous))?;
+            }
+        } else if set_aside.is_none() {
+            commit(&previous)?;
+        }
         fs::rename(staged_path(cert), cert).map_err(failed("replace", cert))?;
         self.is_committed = true;
         sync_parent(cert)?;
@@ -118,15 +146,59 @@ impl StagedFiles {
 impl Drop for StagedFiles {
     fn drop(&mut self) {
         if !self.is_committed {
-            discard(&self.locked.paths.cert);
-            discard(&self.locked.paths.key);
+            discard_all(&self.locked.paths);
         }
     }
 }
 
-/// Creates the empty staged file for `path`, with the owner, the mode and the ACL of `path`.
-fn create_like(path: &Path) -> Result<File, CliError> {
-    let (model, staged) = (fs::metadata(path).map_err(failed("read", path))?, staged_path(path));
+/// Refuses a file that no rename can replace, although its directory is writable.
+fn require_replaceable(path: &Path) -> Result<(), CliError> {
+    // A hard link cannot leave its mount. Other errors say nothing about a rename.
+    let linked = fs::hard_link(path, staged_path(path));
+    discard(path);
+    let flags = File::open(path).ok().and_then(|file| ioctl_getflags(file).ok());
+    let obstacle = if linked.is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices) {
+        "the file is a mount point, so mount its directory instead, or renew outside the container"
+    } else if flags.is_some_and(|flags| flags.intersects(IFlags::IMMUTABLE | IFlags::APPEND)) {
+        "the file is immutable or append-only"
+    } else {
+        return Ok(());
+    };
+    Err(failed("replace", path)(io::Error::other(obstacle)))
+}
+
+/// Stages a copy of the present key and chain as the previous pair.
+fn stage_previous(paths: &TlsFiles) -> Result<(), CliError> {
+    let previous = previous_path(&paths.key);
+    let key = read_private(&paths.key)?;
+    let chain = (paths.cert != paths.key).then(|| read_pem_text(&paths.cert)).transpose()?;
+    let mut file = create_like(&previous, &paths.key)?;
+    let mut write = || {
+        file.write_all(&key)?;
+        file.write_all(b"\n")?;
+        append(&mut file, chain.as_ref().map_or("", |chain| chain.as_str()).as_bytes())
+    };
+    write().map_err(failed("write", &staged_path(&previous)))
+}
+
+/// Takes the space for [`write_chain`], so that a full disk stops a renewal early.
+fn reserve_chain(file: &mut File) -> io::Result<()> {
+    let start = file.stream_position()?;
+    append(file, &[b'\n'; CHAIN_BYTES])?;
+    file.seek(SeekFrom::Start(start)).map(drop)
+}
+
+fn write_chain(file: &mut File, chain_pem: &str) -> io::Result<()> {
+    file.write_all(chain_pem.as_bytes())?;
+    let end = file.stream_position()?;
+    file.set_len(end)?;
+    file.sync_all()
+}
+
+/// Creates the empty staged file for `target`, with the owner, the mode and the ACL of `path`.
+fn create_like(target: &Path, path: &Path) -> Result<File, CliError> {
+    let model = fs::metadata(path).map_err(failed("read", path))?;
+    let staged = staged_path(target);
     let file = OpenOptions::new().write(true).create_new(true).mode(SECRET).open(&staged);
     let file = file.map_err(failed("create", &staged))?;
     let copy_access = || {
@@ -150,14 +222,20 @@ fn copy_acl(path: &Path, file: &File) -> Result<(), Errno> {
     if let Err(Errno::NODATA | Errno::NOTSUP) = copied { Ok(()) } else { copied }
 }
 
-fn append(file: &mut File, text: &str) -> io::Result<()> {
-    file.write_all(text.as_bytes())?;
+fn append(file: &mut File, bytes: &[u8]) -> io::Result<()> {
+    file.write_all(bytes)?;
     file.sync_all()
 }
 
 fn commit(path: &Path) -> Result<(), CliError> {
     fs::rename(staged_path(path), path).map_err(failed("replace", path))?;
     sync_parent(path)
+}
+
+fn discard_all(paths: &TlsFiles) {
+    discard(&paths.cert);
+    discard(&paths.key);
+    discard(&previous_path(&paths.key));
 }
 
 /// A file that stays makes the next `stage` fail, with the file's name.

@@ -9,9 +9,9 @@ use conclave_pki::{Identity, TlsFiles};
 use conclave_proto::{Exception, RefusalCause};
 use tonic::Code;
 
-use super::load::{load_tls, staged_path};
+use super::load::{UsablePair, load_usable, staged_path};
 use super::reload::POLL_INTERVAL;
-use super::renew::{Issuers, renew, try_lock};
+use super::renew::{Issuers, Occasion, renew, try_lock};
 use crate::error::CliError;
 use crate::time::{now_secs, utc_secs};
 
@@ -38,13 +38,12 @@ pub(crate) async fn renew_forever(
             let _ = try_lock(files).await;
         }
         // `reload_forever` reports unusable files.
-        if let Ok(tls) = load_tls(files) {
+        if let Ok(UsablePair { tls, set_aside }) = load_usable(files) {
             let present = tls.identity();
             let is_paused = |(of, until): &(Identity, _)| of == present && Instant::now() < *until;
-            if now_secs() >= renewal_time(present)
-                && policy.issuers.require(present).is_ok()
-                && !pause.as_ref().is_some_and(is_paused)
-            {
+            let is_due =
+                now_secs() >= renewal_time(present) && policy.issuers.require(present).is_ok();
+            if (is_due || set_aside.is_some()) && !pause.as_ref().is_some_and(is_paused) {
                 let (certificate, seconds) = attempt(client, files, present, policy, &log).await;
                 let length = Duration::from_secs(seconds.max(0).unsigned_abs());
                 pause = Some((certificate, Instant::now() + length));
@@ -63,7 +62,7 @@ async fn attempt(
     log: impl Fn(&str),
 ) -> (Identity, i64) {
     let (name, end) = (present.name(), utc_secs(present.not_after()));
-    let error = match renew(client, files, policy.issuers, true).await {
+    let error = match renew(client, files, policy.issuers, Occasion::Due).await {
         Ok(renewal) => {
             let new = renewal.present.identity();
             if renewal.replaced.is_some() {

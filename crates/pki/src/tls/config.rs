@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use rustls::{
-    ClientConfig, ConfigBuilder, ServerConfig,
+    ClientConfig, ConfigBuilder, RootCertStore, ServerConfig,
     client::{Resumption, WantsClientCert},
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::SingleCertAndKey,
@@ -112,6 +112,16 @@ pub fn api_client_config(material: &TlsMaterial) -> Result<Arc<ClientConfig>, Co
 pub fn session_client_config(cas: &TrustedCas) -> Result<Arc<ClientConfig>, ConfigError> {
     let verifier = ServerVerifier::new(cas.0.clone(), HostCheck::Dialed, None);
     Ok(Arc::new(client_config_with(verifier, |builder| builder.with_no_client_auth())?))
+}
+
+/// The configuration of a client whose files are unusable. Every handshake fails.
+///
+/// # Errors
+/// If rustls lacks TLS 1.3.
+pub fn distrustful_client_config() -> Result<Arc<ClientConfig>, ConfigError> {
+    let builder =
+        ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
+    Ok(Arc::new(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth()))
 }
 
 /// A placeholder server name for dialing peers. The name is never sent or compared.

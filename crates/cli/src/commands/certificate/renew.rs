@@ -9,7 +9,9 @@ use crate::app::App;
 use crate::error::CliError;
 use crate::output::lines;
 use crate::time::utc_secs;
-use crate::tls_files::{Issuers, RenewalPolicy, reload_forever, renew, renew_forever};
+use crate::tls_files::{
+    Issuers, Occasion, RenewalPolicy, check_record_forever, reload_forever, renew, renew_forever,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct RenewArgs {
@@ -37,7 +39,8 @@ pub(super) async fn run(app: &App, args: &RenewArgs) -> Result<(), CliError> {
         return watch(app, issuers).await;
     }
     let (client, files) = (app.client()?, app.tls_files()?);
-    let renewal = app.wait("renewing", renew(&client, &files, issuers, args.if_due)).await?;
+    let occasion = if args.if_due { Occasion::Due } else { Occasion::Always };
+    let renewal = app.wait("renewing", renew(&client, &files, issuers, occasion)).await?;
     let (present, warnings) = (renewal.present.identity(), renewal.warnings());
     let (end, due) = (utc_secs(present.not_after()), utc_secs(renewal_time(present)));
     let json = json!({
@@ -66,7 +69,7 @@ pub(super) async fn run(app: &App, args: &RenewArgs) -> Result<(), CliError> {
 async fn watch(app: &App, issuers: Issuers) -> Result<(), CliError> {
     let client = app.client_without_request_id()?.on_retryable_failure(|_| ());
     let (files, present) = (app.tls_files()?, app.tls()?.identity().clone());
-    issuers.require(&present)?;
+    issuers.require_for(&files)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let due = utc_secs(renewal_time(&present));
@@ -74,11 +77,15 @@ async fn watch(app: &App, issuers: Issuers) -> Result<(), CliError> {
         writeln!(out, "watching {}; the renewal is due at {due}", files.cert.display())
     })?;
     let policy = RenewalPolicy { issuers, is_demanded: true };
-    let check = |tls: &conclave_pki::TlsMaterial| issuers.require(tls.identity());
+    let check = |tls: &conclave_pki::TlsMaterial| {
+        client.replace_tls(tls)?;
+        issuers.require_for(&files)
+    };
     let warn = |error: &CliError| app.print_note(&format!("warning: cannot renew: {error}"));
     tokio::select! {
         _ = renew_forever(&client, &files, policy, |line| app.print_note(line)) => {}
         _ = reload_forever(&files, check, warn) => {}
+        _ = check_record_forever(&client, &files) => {}
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }

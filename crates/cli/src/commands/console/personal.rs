@@ -75,7 +75,9 @@ fn connect_domains(app: &App) -> Result<Vec<(Domain, TlsFiles)>, CliError> {
         let missing = || format!("add audit_key to the profile {}", profile.name);
         let domain = Domain {
             name: profile.name.clone(),
-            client: app.client_options().client_of(profile)?,
+            client: app
+                .fallback(profile.tls.clone())
+                .attach(&app.client_options().client_of(profile)?),
             id: Some(profile.domain_id),
             audit_key: profile.audit_key.clone().ok_or_else(missing),
             certificate: None,

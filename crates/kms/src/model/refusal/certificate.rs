@@ -16,7 +16,8 @@ pub enum CertificateRefusal {
     Revoked { serial: String },
     #[error(
         "this node has no record that the domain has issued the certificate {serial}; after a \
-         restore, or for a sealed node, use a certificate from `conclave pki issue`"
+         restore, ask an operator for `conclave certificate token NAME --replace`; for a sealed \
+         node, use the pair in KEY.previous, or a certificate from `conclave pki issue`"
     )]
     Unrecorded { serial: String },
     #[error(

@@ -1,0 +1,157 @@
+//! Calls of a client whose certificate is missing, or unknown to the domain.
+//!
+//! A restore or a promotion can lose the record of a renewal, and nodes then refuse the certificate
+//! as *unrecorded*. The owner of the client may know a remedy, the *fallback*. The client runs the
+//! fallback, and repeats the refused call with the same request id.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use conclave_pki::{distrustful_client_config, domain::DomainId};
+use futures::{FutureExt, future::BoxFuture};
+use http::uri::PathAndQuery;
+use tokio::sync::Mutex;
+use tonic::{Request, Response, Status};
+
+use crate::{
+    call::Client,
+    channel::AttemptChannel,
+    connect::Tls,
+    endpoint::Endpoint,
+    error::{ClientError, EndpointFailure},
+    reply::Reply,
+    retry::CallKind,
+};
+
+/// The pause after a fallback that has not changed the certificate.
+const FALLBACK_PAUSE: Duration = Duration::from_secs(10);
+
+/// What a client does about its certificate.
+#[derive(Clone, Default)]
+pub(crate) struct CertificateCare {
+    /// Why the client was created without a certificate.
+    absence: Option<Arc<str>>,
+    fallback: Option<Arc<Fallback>>,
+}
+
+struct Fallback {
+    run: Box<dyn Fn(Client) -> BoxFuture<'static, ()> + Send + Sync>,
+    /// The end of the pause. Locked while the fallback runs.
+    not_before: Mutex<Option<Instant>>,
+}
+
+impl Client {
+    /// Creates a client whose certificate is unusable for now. Every call fails at once with
+    /// `reason`, until [`Client::replace_tls`] gives the client a certificate.
+    ///
+    /// # Errors
+    /// If there are no endpoints, or an endpoint is invalid.
+    pub fn awaiting_certificate(
+        endpoints: Vec<Endpoint>,
+        domain: DomainId,
+        timeout: Duration,
+        reason: &str,
+    ) -> Result<Self, ClientError> {
+        let tls = Tls::new(distrustful_client_config()?);
+        let mut client = Self::create(endpoints, Some(domain), tls, None, timeout)?;
+        client.care.absence = Some(reason.into());
+        Ok(client)
+    }
+
+    /// Returns a client that runs `fallback` when the domain has no record of the certificate. If
+    /// `fallback` calls [`Client::replace_tls`], the refused call is repeated.
+    pub fn with_fallback(
+        &self,
+        fallback: impl Fn(Client) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) -> Self {
+        let fallback = Fallback { run: Box::new(fallback), not_before: Mutex::new(None) };
+        let mut client = self.clone();
+        client.care.fallback = Some(Arc::new(fallback));
+        client
+    }
+
+    /// Returns a client that reports an unrecorded certificate like any other refusal.
+    pub fn without_fallback(&self) -> Self {
+        let mut client = self.clone();
+        client.care.fallback = None;
+        client
+    }
+
+    /// Asks an open node whether it accepts the certificate. The call needs no role, and a success
+    /// writes no audit entry of its own.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub fn check_certificate(&self) -> BoxFuture<'_, Result<(), ClientError>> {
+        let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
+        async move {
+            let send = |_: &Endpoint, channel: AttemptChannel, message| {
+                channel.unary(path.clone(), message)
+            };
+            self.call(CallKind::Read, Bytes::new(), send).await.map(drop)
+        }
+        .boxed()
+    }
+
+    /// Like [`Client::call_nodes`], with the care for the certificate.
+    pub(crate) async fn call<Req, Res, Sender, Sent>(
+        &self,
+        kind: CallKind,
+        request: Req,
+        send: Sender,
+    ) -> Result<Reply<Res>, ClientError>
+    where
+        Req: Clone,
+        Sender: Fn(&Endpoint, AttemptChannel, Request<Req>) -> Sent,
+        Sent: Future<Output = Result<Response<Res>, Status>>,
+    {
+        let mut certificate = self.certificate_hash();
+        if let (Some(reason), None) = (&self.care.absence, certificate) {
+            return Err(self.absence_error(reason));
+        }
+        let mut repetition: Option<Self> = None;
+        loop {
+            let client = repetition.as_ref().unwrap_or(self);
+            let error = match client.call_nodes(kind, request.clone(), &send).await {
+                Err(error) if error.is_unrecorded() => error,
+                result => return result,
+            };
+            let Some(refused) = certificate.take() else { return Err(error) };
+            if !self.fall_back(refused).await {
+                return Err(error);
+            }
+            // An earlier attempt of the same call may have taken effect.
+            repetition = error.request_id().map(|id| self.with_request_id(id.clone()));
+        }
+    }
+
+    /// Returns whether the client now has another certificate than `refused`.
+    async fn fall_back(&self, refused: [u8; 32]) -> bool {
+        let Some(fallback) = &self.care.fallback else { return false };
+        let mut not_before = fallback.not_before.lock().await;
+        let is_replaced = || self.certificate_hash() != Some(refused);
+        if !is_replaced() && not_before.is_none_or(|at| Instant::now() >= at) {
+            let mut client = self.without_fallback();
+            client.request_id = None;
+            // An impostor must not cause a renewal.
+            client.allow_sealed = false;
+            (fallback.run)(client).await;
+            *not_before = (!is_replaced()).then(|| Instant::now() + FALLBACK_PAUSE);
+        }
+        is_replaced()
+    }
+
+    fn absence_error(&self, reason: &str) -> ClientError {
+        let failure = |endpoint: &Endpoint| EndpointFailure {
+            endpoint: endpoint.clone(),
+            name: None,
+            message: reason.to_owned(),
+        };
+        ClientError::Unreachable {
+            request_id: self.next_request_id(),
+            after: Duration::ZERO,
+            failures: self.endpoints().take(1).map(failure).collect(),
+        }
+    }
+}
