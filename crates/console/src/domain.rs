@@ -27,8 +27,8 @@ pub struct Domain {
 /// The abilities that need a principal's certificate.
 #[derive(Clone)]
 pub struct CertificateAccess {
-    /// The present certificate, whose key signs approvals.
-    pub tls: watch::Receiver<TlsMaterial>,
+    /// The present certificate, whose key signs approvals. `None` until the files are usable.
+    pub tls: watch::Receiver<Option<TlsMaterial>>,
     /// Runs drills with the certificate.
     pub drills: Arc<DrillRunner>,
 }

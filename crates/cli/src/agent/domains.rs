@@ -11,7 +11,7 @@ use futures::future::join_all;
 use crate::app::{ClientOptions, Profiles};
 use crate::error::CliError;
 use crate::tls_files::{
-    Fallback, RenewalPolicy, check_record_forever, have_common_file, load_tls, reload_forever,
+    Fallback, RenewalPolicy, await_usable, check_record_forever, have_common_file, reload_forever,
     renew_forever,
 };
 
@@ -50,10 +50,7 @@ impl Domains {
         options: &ClientOptions<'_>,
     ) -> Result<Self, CliError> {
         let mut list = Vec::new();
-        for profile in profiles.iter() {
-            let client = options.client_of(profile).map_err(|error| {
-                CliError::Usage(format!("the profile {} is unusable: {error}", profile.name))
-            })?;
+        for (profile, client) in profiles.iter().zip(options.clients_of(profiles)?) {
             let region = Some(profile.name.clone());
             list.push(Domain { region, client: client.balanced(), tls: profile.tls.clone() });
         }
@@ -107,11 +104,12 @@ impl Domains {
 impl Domain {
     async fn maintain(&self, renewal: Option<RenewalPolicy>, log: &dyn Fn(&str)) {
         let place = self.region.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
-        // Without profiles, `App::tls` has given this warning.
-        if self.region.is_some()
-            && let Some(text) = load_tls(&self.tls).ok().and_then(|tls| tls.warning())
-        {
-            log(&format!("warning{place}: {text}"));
+        // Without profiles, `App::tls` has checked the files.
+        if let Some(name) = &self.region {
+            let tls = await_usable(&self.client, &self.tls, name, log).await;
+            if let Some(text) = tls.warning() {
+                log(&format!("warning{place}: {text}"));
+            }
         }
         let checking = self.client.check_health(|endpoint, problem| match problem {
             Some(problem) => log(&format!("warning: avoiding {endpoint}{place}: {problem}")),

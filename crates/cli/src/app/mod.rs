@@ -402,9 +402,35 @@ pub(crate) struct ClientOptions<'a> {
 }
 
 impl ClientOptions<'_> {
-    /// A client of the profile's domain, with a recovery time of its own.
-    pub(crate) fn client_of(&self, profile: &Profile) -> Result<Client, CliError> {
-        self.create(profile.endpoints.clone(), Some(profile.domain_id), load_tls(&profile.tls)?)
+    /// A client for each profile, in order, with a recovery time of its own. A profile with unusable
+    /// TLS files fails only its own calls, until a reload finds good files.
+    ///
+    /// # Errors
+    /// If no profile is usable.
+    pub(crate) fn clients_of(&self, profiles: &Profiles) -> Result<Vec<Client>, CliError> {
+        let mut clients = Vec::new();
+        let mut problems = Vec::new();
+        for Profile { name, endpoints, domain_id, tls, .. } in profiles.iter() {
+            clients.push(match load_tls(tls) {
+                Ok(tls) => self.create(endpoints.clone(), Some(*domain_id), tls)?,
+                Err(error) => {
+                    let problem = format!("the profile {name} is unusable: {error}");
+                    let endpoints = endpoints.clone();
+                    let client = Client::awaiting_certificate(
+                        endpoints,
+                        *domain_id,
+                        self.timeout,
+                        &problem,
+                    )?;
+                    problems.push(problem);
+                    self.with_recovery_file(client, Some(*domain_id))?
+                }
+            });
+        }
+        if !problems.is_empty() && problems.len() == clients.len() {
+            return Err(CliError::Usage(problems.join("; ")));
+        }
+        Ok(clients)
     }
 
     /// A client with exactly these settings, whatever the variables and the profiles say.
@@ -415,6 +441,14 @@ impl ClientOptions<'_> {
         tls: TlsMaterial,
     ) -> Result<Client, CliError> {
         let client = Client::new(ClientConfig { endpoints, domain, tls, timeout: self.timeout })?;
+        self.with_recovery_file(client, domain)
+    }
+
+    fn with_recovery_file(
+        &self,
+        client: Client,
+        domain: Option<DomainId>,
+    ) -> Result<Client, CliError> {
         if let Some(path) = self.recovery_file {
             recovery_file::attach(&client, path, domain)?;
         }

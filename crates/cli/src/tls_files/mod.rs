@@ -9,6 +9,6 @@ mod schedule;
 
 pub(crate) use self::fallback::{Fallback, check_record_forever};
 pub(crate) use self::load::{has_previous, have_common_file, load_tls};
-pub(crate) use self::reload::reload_forever;
+pub(crate) use self::reload::{await_usable, reload_forever};
 pub(crate) use self::renew::{Issuers, Occasion, check_issued, renew};
 pub(crate) use self::schedule::{RenewalPolicy, renew_forever};

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use conclave_client::Client;
 use conclave_pki::{TlsFiles, TlsMaterial};
 
 use super::load::load_tls;
@@ -10,6 +11,31 @@ use crate::error::CliError;
 
 /// Shorter than half of the shortest lifetime of a renewed certificate.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Waits until the files of the profile `name` are usable, and gives them to `client`.
+pub(crate) async fn await_usable(
+    client: &Client,
+    files: &TlsFiles,
+    name: &str,
+    log: impl Fn(&str),
+) -> TlsMaterial {
+    let mut has_warned = false;
+    loop {
+        match load_tls(files).and_then(|tls| Ok(client.replace_tls(&tls).map(|()| tls)?)) {
+            Ok(tls) if has_warned => {
+                log(&format!("the profile {name} is usable now"));
+                return tls;
+            }
+            Ok(tls) => return tls,
+            Err(_) if has_warned => {}
+            Err(error) => {
+                log(&format!("warning: the profile {name} is unusable for now: {error}"));
+                has_warned = true;
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
 
 /// Gives `apply` the present files at each interval. `warn` gets the second failure in a row,
 /// because people replace the files one by one.

@@ -42,7 +42,9 @@ pub(super) async fn approve(call: Call, request: SignRequest) -> CallResult {
             "The request differs from the one that you have read. Nothing was signed; reload the page.",
         ));
     }
-    let signature = certificate.tls.borrow().sign(&open.message()).map_err(CallError::not_done)?;
+    let tls = certificate.tls.borrow().clone();
+    let tls = tls.ok_or_else(|| CallError::not_done("The files of this profile are unusable."))?;
+    let signature = tls.sign(&open.message()).map_err(CallError::not_done)?;
     call.client().approve(ApproveRequest { id: request.id, signature }).await?;
     Ok(Value::Null)
 }

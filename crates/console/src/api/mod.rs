@@ -74,7 +74,10 @@ pub(crate) async fn respond(
 
 fn describe_session(session: &Session, call: &Call) -> CallResult {
     let principal = match &call.domain.certificate {
-        Some(certificate) => certificate.tls.borrow().identity().name().to_owned(),
+        Some(certificate) => {
+            let tls = certificate.tls.borrow();
+            tls.as_ref().map(|tls| tls.identity().name().to_owned()).unwrap_or_default()
+        }
         None => session.principal.clone(),
     };
     Ok(json!({

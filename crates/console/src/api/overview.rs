@@ -35,9 +35,9 @@ pub(super) async fn health(call: Call) -> CallResult {
         }
         fetched => fetched?,
     };
-    let client_expiry = call.domain.certificate.as_ref().map(|certificate| {
+    let client_expiry = call.domain.certificate.as_ref().and_then(|certificate| {
         let tls = certificate.tls.borrow();
-        tls.expiry().and(tls.issuer_expiry())
+        tls.as_ref().map(|tls| tls.expiry().and(tls.issuer_expiry()))
     });
     let is_unproven = call.domain.id.is_some() && !is_open;
     let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_expiry };

@@ -87,6 +87,6 @@ fn domain() -> Domain {
         client: Client::new(config).unwrap(),
         id: None,
         audit_key: Err("no audit key".to_owned()),
-        certificate: Some(CertificateAccess { tls: watch::channel(tls).1, drills }),
+        certificate: Some(CertificateAccess { tls: watch::channel(Some(tls)).1, drills }),
     }
 }

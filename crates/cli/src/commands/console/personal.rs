@@ -11,7 +11,7 @@ use futures::future::select_all;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::watch};
 
-use crate::tls_files::{load_tls, reload_forever};
+use crate::tls_files::{await_usable, load_tls, reload_forever};
 use crate::{app::App, error::CliError};
 
 pub(super) async fn serve(
@@ -23,15 +23,18 @@ pub(super) async fn serve(
     let mut domains = Vec::new();
     let mut reloads = Vec::new();
     for (mut domain, files) in connect_domains(app)? {
-        let (renewed, tls) = watch::channel(load_tls(&files)?);
+        let (renewed, tls) = watch::channel(load_tls(&files).ok());
         let drills =
             DrillRunner::new(program.clone(), drill_flags(app, &domain, &files, report_dir));
         domain.certificate = Some(CertificateAccess { tls, drills: Arc::new(drills) });
         let client = domain.client.clone();
+        let name = domain.name.clone();
         reloads.push(Box::pin(async move {
+            let log = |line: &str| app.print_warning(line);
+            renewed.send_replace(Some(await_usable(&client, &files, &name, log).await));
             let apply = |tls: &TlsMaterial| {
                 client.replace_tls(tls)?;
-                renewed.send_replace(tls.clone());
+                renewed.send_replace(Some(tls.clone()));
                 Ok(())
             };
             let warn = |error: &_| {
@@ -71,13 +74,11 @@ fn connect_domains(app: &App) -> Result<Vec<(Domain, TlsFiles)>, CliError> {
         return Ok(vec![(domain, app.tls_files()?)]);
     };
     let mut domains = Vec::new();
-    for profile in profiles.iter() {
+    for (profile, client) in profiles.iter().zip(app.client_options().clients_of(&profiles)?) {
         let missing = || format!("add audit_key to the profile {}", profile.name);
         let domain = Domain {
             name: profile.name.clone(),
-            client: app
-                .fallback(profile.tls.clone())
-                .attach(&app.client_options().client_of(profile)?),
+            client: app.fallback(profile.tls.clone()).attach(&client),
             id: Some(profile.domain_id),
             audit_key: profile.audit_key.clone().ok_or_else(missing),
             certificate: None,

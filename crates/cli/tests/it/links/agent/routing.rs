@@ -130,6 +130,25 @@ fn no_byte_of_a_request_for_eu_reaches_us_even_while_eu_is_down() {
         |flags: &str| usage_error(&mut domains.cli(&format!("agent --socket c {flags}")));
     assert!(error_of("--profile ap").contains("only for eu, us"));
     assert!(error_of("--endpoints 127.0.0.1:1").contains("conflicts with the profiles"));
-    fs::remove_file(domains.path("us/pki/dev.key")).unwrap();
+
+    // A profile with unusable files fails only its own requests, until the files are repaired.
+    let hide = |name: &str| {
+        let key = domains.path(&format!("{name}/pki/dev.key"));
+        let hidden = key.with_extension("hidden");
+        fs::rename(&key, &hidden).unwrap();
+        move || fs::rename(&hidden, &key).unwrap()
+    };
+    let start = |name: &str| {
+        Agent::start(&mut domains.cli(&format!("agent --socket {}", domains.path(name).display())))
+    };
+    let repair_eu = hide("eu");
+    assert_eq!(domain_of(signed("us").send(&start("d").endpoint)), "us");
+    let repair_us = hide("us");
     assert!(error_of("--profile eu").contains("the profile us is unusable"));
+    repair_eu();
+    let waiting = start("e");
+    let refusal = signed("us").send(&waiting.endpoint).unwrap_err();
+    assert!(refusal.to_string().contains("the profile us is unusable"), "{refusal}");
+    repair_us();
+    wait_for("the repaired profile", LONG, || signed("us").send(&waiting.endpoint).ok());
 }
