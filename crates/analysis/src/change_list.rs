@@ -191,7 +191,7 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
              clients return)"
         }
         A::RenewCertificate => {
-            " (nodes refuse the new certificates; issue others with `conclave pki issue`)"
+            " (nodes refuse the new certificates; clients renew again from their previous pair)"
         }
         A::EnrolClient => {
             " (new principals are lost, and replaced credentials work again; make new tokens)"

@@ -12,6 +12,7 @@ pub mod evidence;
 pub mod health;
 pub mod inventory;
 pub mod key_scope;
+pub mod locked_out;
 pub mod table;
 pub mod text;
 pub mod unused;

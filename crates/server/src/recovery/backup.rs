@@ -1,6 +1,11 @@
 //! Opens a backup with operator shares, before `begin` builds a data directory from the backup.
 
 use conclave_backup::{DownloadedBackup, SignedManifest};
+use conclave_crypto::SystemEntropy;
+use conclave_kms::certificates::read_certificates;
+use conclave_kms::{Cache, Caller, DomainInfo, RequestContext};
+use conclave_proto::v1::CertificateInfo;
+use conclave_replica::recovery::{Source, read_keeping};
 use conclave_seal::{Keyring, OperatorKeyRecord};
 use conclave_store::{Kind, RecordId, View};
 use zeroize::Zeroizing;
@@ -29,4 +34,47 @@ pub fn open_backup(
     signed.authenticate(operator.domain()).map_err(|defect| defect.of(&manifest.id))?;
     let mut keyrings = roots.iter().rev().map(|(_, root)| Keyring::open(root, &backup.keys));
     keyrings.find_map(Result::ok).ok_or(RecoverError::NoRoot)
+}
+
+/// The inventory of certificates in a backup, with their states at `time_ms`.
+///
+/// # Errors
+/// If the snapshot or a record is unreadable.
+pub async fn read_inventory(
+    backup: &DownloadedBackup,
+    keyring: &Keyring,
+    time_ms: u64,
+) -> Result<Vec<CertificateInfo>, RecoverError> {
+    let source = Source::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
+    // The state of a token depends on the rights of its creator.
+    let is_kept = |kind| {
+        kind < Kind::Key
+            || matches!(kind, Kind::CertificateEntry | Kind::IssuingCa | Kind::Principal)
+            || matches!(kind, Kind::Role | Kind::AccessSettings)
+    };
+    let contents = read_keeping(&source, is_kept).await?;
+    let mut ctx = RequestContext {
+        view: &contents.keys,
+        keyring,
+        cache: &Cache::default(),
+        entropy: &mut SystemEntropy,
+        now_ms: time_ms,
+        node: "",
+        region: "",
+        member_region: None,
+        domain: &DomainInfo { name: String::new(), account: String::new() },
+        keys_max: 0,
+        caller: &Caller::node(""),
+    };
+    let mut inventory = Vec::new();
+    let mut after = None;
+    loop {
+        let (page, next) = read_certificates(&mut ctx, after.as_ref())
+            .map_err(|_| RecoverError::NotInitialized("a readable inventory of certificates"))?;
+        inventory.extend(page);
+        after = next;
+        if after.is_none() {
+            return Ok(inventory);
+        }
+    }
 }

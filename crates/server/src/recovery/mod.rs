@@ -20,7 +20,7 @@ mod survey;
 mod target;
 mod verdict;
 
-pub use backup::open_backup;
+pub use backup::{open_backup, read_inventory};
 pub use begin::{RecoveredDataDir, begin};
 pub use conclave_replica::recovery::RecoveryError;
 pub use empty_node::EmptyNode;

@@ -9,6 +9,7 @@ use std::{
 };
 
 use conclave_analysis::change_list::{ChangeList, is_change};
+use conclave_analysis::locked_out::LockedOutClients;
 use conclave_audit::{
     Expectation, Hash, Verifier,
     export::{DecryptedEntry, Line},
@@ -34,6 +35,7 @@ pub(super) struct LostChanges {
     /// The chain hashes of the listed changes.
     listed: BTreeSet<Hash>,
     changes: ChangeList,
+    pub(super) clients: LockedOutClients,
 }
 
 impl LostChanges {
@@ -45,6 +47,7 @@ impl LostChanges {
             uncovered: newer.iter().map(|it| it.unauthenticated().checkpoint.head).collect(),
             listed: BTreeSet::new(),
             changes: ChangeList::default(),
+            clients: LockedOutClients::default(),
         }
     }
 
@@ -73,6 +76,7 @@ impl LostChanges {
         self.uncovered.remove(&hash);
         if is_change(entry) && self.listed.insert(hash) {
             self.changes.add(entry);
+            self.clients.add_entry(entry);
         }
     }
 
@@ -126,6 +130,7 @@ impl LostChanges {
         } else {
             text.insert_str(0, "\nThe restore undoes these changes:\n");
         }
+        text += &self.clients.to_text();
         if self.tips.len() > 1 {
             text += "\nAn earlier restore has split the history. The list covers all known histories.\n";
         }
@@ -139,7 +144,12 @@ impl LostChanges {
 
     pub(super) fn to_json(&self) -> Value {
         let changes = self.changes.to_json();
-        json!({ "known_until": self.known_until(), "histories": self.tips.len(), "changes": changes })
+        json!({
+            "known_until": self.known_until(),
+            "histories": self.tips.len(),
+            "changes": changes,
+            "locked_out": self.clients.to_json(),
+        })
     }
 }
 

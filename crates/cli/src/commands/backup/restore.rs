@@ -26,6 +26,7 @@ use crate::{
     },
     error::CliError,
     output::printable,
+    time::now_ms,
 };
 
 #[derive(Debug, Args)]
@@ -77,7 +78,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     if let Some(config) = &args.config {
         recovery::check_target(config, &DomainTerms::read(&backup.keys), &options)?;
     }
-    recovery::open_backup(&signed, &backup, &shares)?;
+    let keyring = recovery::open_backup(&signed, &backup, &shares)?;
     let manifest = signed.unauthenticated();
 
     let (mut report, mut newer) = (to_text(manifest), Vec::new());
@@ -108,6 +109,13 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
             skip(id, &error);
         }
     }
+    // The list is advice, and its failure must not stop a restore.
+    let inventory = recovery::read_inventory(&backup, &keyring, manifest.checkpoint.time_ms);
+    match app.wait("reading", inventory).await {
+        Ok(inventory) => lost.clients.add_inventory(&inventory, now_ms()),
+        Err(error) => report += &format!("\nExpired certificates are not listed: {error}\n"),
+    }
+    drop(keyring);
     report += &lost.to_text();
     let describe = |mut json: Value| {
         (json["backup"], json["undone"]) = (to_json(manifest), lost.to_json());
