@@ -30,11 +30,11 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     attempt::{AttemptError, attempt},
-    certificate::CertificateCare,
     channel::{AttemptChannel, SendGate},
     connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
     endpoint::Endpoint,
     error::{ClientError, EndpointFailure},
+    fallback::CertificateCare,
     recovery_time::RecoveryTime,
     reply::Reply,
     request_id::RequestId,
@@ -71,13 +71,13 @@ pub struct Client {
     /// The index of the only node to call, if any.
     pinned: Option<usize>,
     pub(crate) request_id: Option<RequestId>,
-    credentials: Option<SessionCredentials>,
+    pub(crate) credentials: Option<SessionCredentials>,
     timeout: Duration,
     pub(crate) allow_sealed: bool,
     is_balanced: bool,
     pub(crate) only_open: bool,
     on_failure: Option<FailureObserver>,
-    pub(crate) care: CertificateCare,
+    pub(crate) care: CertificateCare<Client>,
 }
 
 type FailureObserver = Arc<dyn Fn(&EndpointFailure) + Send + Sync>;
@@ -159,13 +159,6 @@ impl Client {
         Ok(Self::create(endpoints, Some(domain), tls, None, timeout)?.only_open())
     }
 
-    /// Returns a client that acts with `credentials`, over the same connections. `None` for a client
-    /// with a certificate, because a node would take the certificate's name.
-    pub fn with_credentials(&self, credentials: SessionCredentials) -> Option<Self> {
-        let certificate = self.nodes.certificate.lock().unwrap_or_else(PoisonError::into_inner);
-        certificate.is_none().then(|| Self { credentials: Some(credentials), ..self.clone() })
-    }
-
     pub(crate) fn create(
         endpoints: Vec<Endpoint>,
         domain: Option<DomainId>,
@@ -206,7 +199,7 @@ impl Client {
             is_balanced: false,
             only_open: false,
             on_failure: None,
-            care: CertificateCare::default(),
+            care: CertificateCare { absence: None, fallback: None },
         })
     }
 

@@ -20,26 +20,14 @@ use crate::{
     connect::Tls,
     endpoint::Endpoint,
     error::{ClientError, EndpointFailure},
+    fallback::Fallback,
     reply::Reply,
     retry::CallKind,
+    session::SessionCredentials,
 };
 
 /// The pause after a fallback that has not changed the certificate.
 const FALLBACK_PAUSE: Duration = Duration::from_secs(10);
-
-/// What a client does about its certificate.
-#[derive(Clone, Default)]
-pub(crate) struct CertificateCare {
-    /// Why the client was created without a certificate.
-    absence: Option<Arc<str>>,
-    fallback: Option<Arc<Fallback>>,
-}
-
-struct Fallback {
-    run: Box<dyn Fn(Client) -> BoxFuture<'static, ()> + Send + Sync>,
-    /// The end of the pause. Locked while the fallback runs.
-    not_before: Mutex<Option<Instant>>,
-}
 
 impl Client {
     /// Creates a client whose certificate is unusable for now. Every call fails at once with
@@ -57,6 +45,14 @@ impl Client {
         let mut client = Self::create(endpoints, Some(domain), tls, None, timeout)?;
         client.care.absence = Some(reason.into());
         Ok(client)
+    }
+
+    /// Returns a client that acts with `credentials`, over the same connections. `None` for a client
+    /// with a certificate, because a node would take the certificate's name.
+    pub fn with_credentials(&self, credentials: SessionCredentials) -> Option<Self> {
+        let mut client = self.clone();
+        client.credentials = Some(credentials);
+        (self.certificate_hash().is_none() && self.care.absence.is_none()).then_some(client)
     }
 
     /// Returns a client that runs `fallback` when the domain has no record of the certificate. If

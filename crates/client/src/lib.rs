@@ -17,6 +17,7 @@ mod connect;
 mod endpoint;
 mod enrolment;
 mod error;
+mod fallback;
 mod limits;
 mod methods;
 mod recovery_time;
