@@ -4,7 +4,7 @@ pub mod audit;
 mod backup;
 mod drill;
 pub mod monitoring;
-mod restore;
+pub mod restore;
 mod rolling_upgrade;
 #[cfg(feature = "s3")]
 mod s3;

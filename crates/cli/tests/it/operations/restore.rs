@@ -250,7 +250,7 @@ pub(super) fn restore_command(cluster: &Cluster, dir: &Path, made: &Value) -> Co
 }
 
 /// Restores a backup into the running, empty node `id`. Returns the time until the node is open.
-pub(super) fn restore_into(cluster: &mut Cluster, id: &str, dir: &Path, made: &Value) -> Duration {
+pub fn restore_into(cluster: &mut Cluster, id: &str, dir: &Path, made: &Value) -> Duration {
     cluster.kill(id);
     let mut restore = restore_command(cluster, dir, made);
     restore.arg("--config").arg(&cluster.node(id).config);

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::{command_as, enable_ca, path, succeed};
 use crate::harness::{Cluster, LONG, json, wait_for};
 
-struct Process(Child);
+pub(super) struct Process(pub(super) Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
@@ -18,10 +18,18 @@ impl Drop for Process {
     }
 }
 
-#[test]
-fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
+/// Returns the HTTP response of an agent to GenerateRandom.
+pub(super) fn ask_agent(mut stream: UnixStream) -> String {
     const REQUEST: &str = "POST / HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\
         X-Amz-Target: TrentService.GenerateRandom\r\nContent-Length: 19\r\n\r\n{\"NumberOfBytes\":1}";
+    let mut response = String::new();
+    stream.write_all(REQUEST.as_bytes()).unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[test]
+fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
     let cluster = Cluster::start(1);
     enable_ca(&cluster, "10s");
     let start = |stem, line, log| {
@@ -43,10 +51,9 @@ fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
     wait_for("the agent", LONG, || connect().ok());
 
     wait_for("the end of the first certificates", LONG, || {
-        let (mut stream, mut response) = (connect().unwrap(), String::new());
+        let stream = connect().unwrap();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-        stream.write_all(REQUEST.as_bytes()).unwrap();
-        stream.read_to_string(&mut response).unwrap();
+        let response = ask_agent(stream);
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}\n{}", read("agent.log"));
         (now > first_end.unsigned_abs()).then_some(())
     });

@@ -2,6 +2,7 @@
 
 mod company_ca;
 mod enrolment;
+mod fallback;
 mod long_commands;
 mod renewal;
 mod revocation;

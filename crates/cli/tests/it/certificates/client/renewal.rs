@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use serde_json::json;
 
@@ -10,6 +10,28 @@ use super::{assert_fails, command_as, enable_ca, path, serial_in, succeed};
 use crate::common::mode;
 use crate::harness::files::read_tree;
 use crate::harness::{Cluster, json};
+
+/// Runs `command` in a private mount namespace, after the shell command `setup`.
+fn after(setup: &str, command: &Command) -> Command {
+    let mut outer = Command::new("unshare");
+    outer.args([
+        "--map-root-user",
+        "--mount",
+        "sh",
+        "-c",
+        &format!("{setup} && exec \"$@\""),
+        "sh",
+    ]);
+    outer.arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => outer.env(name, value),
+            None => outer.env_remove(name),
+        };
+    }
+    outer.current_dir(command.get_current_dir().unwrap());
+    outer
+}
 
 #[test]
 fn a_renewal_always_leaves_a_usable_pair() {
@@ -33,12 +55,24 @@ fn a_renewal_always_leaves_a_usable_pair() {
     lock.lock().unwrap();
     assert_fails(app("certificate renew --timeout 1"), 1, "another process");
     drop(lock);
+    // Each obstacle stops the renewal before the issuance, as the list below shows.
+    for (setup, cause) in [
+        ("mount --bind app/key-user.key app/key-user.key", "is a mount point"),
+        ("mount --bind app/key-user.pem app/key-user.pem", "is a mount point"),
+        ("mount --bind app app && mount -o remount,bind,ro app", "Read-only"),
+        ("ulimit -f 8", "cannot write"),
+    ] {
+        let output = after(setup, &app("certificate renew")).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{setup}: {output:?}");
+    }
     assert_eq!(read_tree(&dir), first.1);
 
     let old_key = fs::read(&key).unwrap();
     assert!(renew("certificate renew"));
     assert_ne!(fs::read(&key).unwrap(), old_key);
     assert!(path(&cluster, "link.key").is_symlink() && mode(&key) == 0o640);
+    assert_eq!(serial_in(&cluster, "app/key-user.key.previous"), first.0);
+    assert_eq!(mode(&dir.join("key-user.key.previous")), 0o640);
     let listed = succeed(&cluster, "certificate list --principal key-user")["certificates"].clone();
     assert_eq!((&listed[0]["renewed_from"], &listed[1]), (&json!(first.0), &json!(null)));
 
@@ -63,7 +97,7 @@ fn a_renewal_always_leaves_a_usable_pair() {
     for mut process in running {
         assert!(process.wait().unwrap().success());
     }
-    assert_eq!(read_tree(&dir).len(), 2);
+    assert_eq!(read_tree(&dir).len(), 3);
 
     let both = [&cert, &key].map(|file| fs::read(file).unwrap()).concat();
     fs::write(&key, both).unwrap();

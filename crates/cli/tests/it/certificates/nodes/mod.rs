@@ -1,5 +1,6 @@
 //! Nodes renew their own certificates.
 
+mod fallback;
 mod files;
 mod links;
 mod unattended;

@@ -1,0 +1,87 @@
+//! After a restore, clients fall back on the pair from before their last renewal.
+
+use std::fs;
+use std::os::unix::net::UnixStream;
+use std::process::Stdio;
+
+use serde_json::json;
+
+use super::long_commands::{Process, ask_agent};
+use super::{assert_fails, command_as, enable_ca, path, serial_in, succeed};
+use crate::harness::{Cluster, LONG, json, wait_for};
+use crate::operations::restore::restore_into;
+
+#[test]
+fn clients_that_renewed_after_the_backup_recover_without_an_operator() {
+    let mut cluster = Cluster::start(1);
+    enable_ca(&cluster, "1d");
+    let dirs = ["command", "timer", "watch", "agent", "passive", "leaked"];
+    for dir in dirs {
+        succeed(&cluster, &format!("pki issue client key-user --dir pki --days 7 --out {dir}"));
+    }
+    let client =
+        |cluster: &Cluster, dir: &str, line| command_as(cluster, &format!("{dir}/key-user"), line);
+    let serial = |cluster: &Cluster, dir: &str| serial_in(cluster, &format!("{dir}/key-user.pem"));
+    // This client's previous pair is from the issuing CA too.
+    json(&mut client(&cluster, "command", "certificate renew")).unwrap();
+    let made = succeed(&cluster, "backup create --to backups");
+    for dir in dirs {
+        json(&mut client(&cluster, dir, "certificate renew")).unwrap();
+    }
+    for _ in 0..2 {
+        json(&mut client(&cluster, "pki", "certificate renew")).unwrap();
+    }
+    let [command, _, watch, agent, passive, leaked] = dirs.map(|dir| serial(&cluster, dir));
+
+    succeed(&cluster, "audit export --out history.jsonl");
+    let line = "backup restore backups --dry-run --history history.jsonl";
+    let report = json(cluster.command(line, &[1, 2, 3]).current_dir(cluster.dir.path())).unwrap();
+    let token = "conclave certificate token key-user --replace";
+    let listed = json!([{ "name": "key-user", "cause": "renewed-twice", "command": token }]);
+    assert_eq!(report["undone"]["locked_out"], listed);
+    let mut text = cluster.cli();
+    text.args(["backup", "restore", "--dry-run"]).arg(path(&cluster, "backups"));
+    for number in 1..=3 {
+        text.arg("--share-file").arg(cluster.share_file(number));
+    }
+    let text = String::from_utf8(text.output().unwrap().stdout).unwrap();
+    assert!(text.contains("The first of these certificates expires at"), "{text}");
+
+    cluster.add_spare_node("n2");
+    cluster.kill("n1");
+    let backups = path(&cluster, "backups");
+    restore_into(&mut cluster, "n2", &backups, &made);
+    succeed(&cluster, &format!("certificate revoke {leaked} --principal key-user --unseen"));
+    let start =
+        |dir, line| Process(client(&cluster, dir, line).stdout(Stdio::null()).spawn().unwrap());
+    let _running = [
+        start("watch", "certificate renew --watch"),
+        start("agent", "agent --socket agent.sock"),
+        start("passive", "agent --socket passive.sock --renew never"),
+    ];
+
+    json(&mut client(&cluster, "command", "access-key list")).unwrap();
+    assert_ne!(serial(&cluster, "command"), command);
+    let renewal = json(&mut client(&cluster, "timer", "certificate renew --if-due")).unwrap();
+    assert_eq!(renewal["renewed"], true);
+    for socket in ["agent.sock", "passive.sock"] {
+        let stream = wait_for(socket, LONG, || UnixStream::connect(path(&cluster, socket)).ok());
+        let response = ask_agent(stream);
+        assert!(response.starts_with("HTTP/1.1 200 "), "{socket}: {response}");
+    }
+    for (dir, lost) in [("watch", watch), ("agent", agent)] {
+        wait_for(dir, LONG, || (serial(&cluster, dir) != lost).then_some(()));
+    }
+    assert_eq!(serial(&cluster, "passive"), passive);
+
+    // The files hold a recorded pair again.
+    fs::remove_file(path(&cluster, "command/key-user.key.previous")).unwrap();
+    json(&mut client(&cluster, "command", "access-key list")).unwrap();
+
+    assert_fails(client(&cluster, "pki", "access-key list"), 1, "has no record");
+    assert_fails(client(&cluster, "leaked", "certificate renew"), 1, "is revoked");
+    let previous = "leaked/key-user.key.previous";
+    let mut attacker = client(&cluster, "leaked", "access-key list");
+    attacker.env("CONCLAVE_CLIENT_CERT", previous).env("CONCLAVE_CLIENT_KEY", previous);
+    assert_fails(attacker, 1, "is revoked");
+}

@@ -1,0 +1,59 @@
+//! A node falls back on an earlier certificate if the newest one is of no use.
+
+use std::fs;
+
+use conclave_faults::Clock;
+
+use super::{configure_ending, enable_ca, identity_in, renewed_file, served, wait_successor};
+use crate::harness::{Cluster, LONG, json, wait_for};
+use crate::operations::restore::restore_into;
+
+const HOUR: u64 = 3_600;
+
+#[test]
+fn a_node_and_a_client_that_renewed_under_a_fast_clock_work_once_it_is_right() {
+    let mut cluster = Cluster::start(1);
+    enable_ca(&cluster, 8 * HOUR);
+    let configured = configure_ending(&cluster, "n1", 50);
+    let good = wait_successor(&cluster, "n1", &configured);
+    let clock = Clock::create(cluster.dir.path().join("clock")).unwrap();
+    cluster.node_mut("n1").env.extend(clock.env());
+    cluster.kill("n1");
+    cluster.restart("n1");
+    cluster.unseal("n1");
+    let client = |line: &str| {
+        let mut command = cluster.cli_as("key-user");
+        command.args(["--output", "json"]).args(line.split(' ')).envs(clock.env());
+        json(&mut command)
+    };
+
+    clock.shift(5 * HOUR.cast_signed()).unwrap();
+    let file = renewed_file(&cluster, "n1");
+    wait_for("the early renewal", LONG, || (identity_in(&file) != good).then_some(()));
+    client("certificate renew").unwrap();
+
+    clock.shift(0).unwrap();
+    wait_for("a valid certificate", LONG, || served(&cluster, "n1").filter(|it| *it == good));
+    client("access-key list").unwrap();
+    assert_eq!(client("certificate renew --if-due").unwrap()["renewed"], true);
+    assert_eq!(client("certificate renew --if-due").unwrap()["renewed"], false);
+}
+
+#[test]
+fn a_node_whose_renewal_a_restore_has_lost_renews_an_earlier_certificate() {
+    let mut cluster = Cluster::start(1);
+    enable_ca(&cluster, HOUR);
+    let backups = cluster.dir.path().join("backups");
+    let made = json(cluster.command("backup create --to", &[]).arg(&backups)).unwrap();
+    let configured = configure_ending(&cluster, "n1", 59);
+    let lost = wait_successor(&cluster, "n1", &configured);
+
+    // As in a promotion, the renewed file stays.
+    cluster.kill("n1");
+    fs::remove_dir_all(cluster.node("n1").data_dir.join("domains")).unwrap();
+    cluster.restart("n1");
+    restore_into(&mut cluster, "n1", &backups, &made);
+    let renewed = wait_for("the renewal", LONG, || served(&cluster, "n1").filter(|it| *it != lost));
+    assert!(renewed.is_from_issuing_ca());
+    assert_eq!(renewed.lineage().generation(), lost.lineage().generation());
+}
