@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::parameter;
 use conclave_pki::PrincipalName;
+use conclave_proto::CertificateState;
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_proto::v1::CertificateInfo;
 use serde_json::{Value, json};
@@ -58,9 +59,11 @@ impl LockedOutClients {
         let mut newest: BTreeMap<&str, &CertificateInfo> = BTreeMap::new();
         for it in inventory.iter().filter(|it| it.kind == "client" && it.token.is_none()) {
             self.known.insert(it.name.clone());
-            if it.state == "valid" {
+            if it.is_in(CertificateState::Valid) {
                 let other = newest.entry(&it.name).or_insert(it);
-                if it.not_before_ms > other.not_before_ms {
+                // Dates have whole seconds, so a renewal can share the date of its predecessor.
+                let order = |it: &CertificateInfo| (it.not_before_ms, it.issued_by_domain);
+                if order(it) > order(other) {
                     *other = it;
                 }
             }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use conclave_pki::{distrustful_client_config, domain::DomainId};
+use conclave_transport::Resolver;
 use futures::{FutureExt, future::BoxFuture};
 use http::uri::PathAndQuery;
 use tokio::sync::Mutex;
@@ -42,7 +43,8 @@ impl Client {
         reason: &str,
     ) -> Result<Self, ClientError> {
         let tls = Tls::new(distrustful_client_config()?);
-        let mut client = Self::create(endpoints, Some(domain), tls, None, timeout)?;
+        let mut client =
+            Self::create(endpoints, &Resolver::system(), Some(domain), tls, None, timeout)?;
         client.care.absence = Some(reason.into());
         Ok(client)
     }
@@ -142,6 +144,7 @@ impl Client {
         let failure = |endpoint: &Endpoint| EndpointFailure {
             endpoint: endpoint.clone(),
             name: None,
+            cause: None,
             message: reason.to_owned(),
         };
         ClientError::Unreachable {

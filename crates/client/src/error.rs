@@ -112,7 +112,7 @@ impl ClientError {
 
     /// Whether the domain has no record that it has issued the client's certificate.
     pub fn is_unrecorded(&self) -> bool {
-        self.cause() == Some(conclave_proto::Cause::CertificateUnrecorded)
+        matches!(self, Self::Refused(it) if it.cause == Some(RefusalCause::UnrecordedCertificate))
     }
 
     /// Whether no node has reported a decision within the timeout.

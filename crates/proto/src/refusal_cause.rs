@@ -21,6 +21,8 @@ text_enum! {
         PrimaryNotLost = "primary-not-lost",
         /// The domain has no active issuing CA.
         NoIssuingCa = "no-issuing-ca",
+        /// The domain has no record that it has issued the caller's certificate.
+        UnrecordedCertificate = "unrecorded-certificate",
         /// After a recovery, only operators get through.
         ClientsHeld = "clients-held",
         /// The node waits for `conclave recover finish`.

@@ -412,6 +412,9 @@ impl Refusal {
             Self::NotPrimary { .. } => RefusalCause::NotPrimary,
             Self::Link(LinkRefusal::PrimaryNotLost { .. }) => RefusalCause::PrimaryNotLost,
             Self::Certificate(CertificateRefusal::NoCa) => RefusalCause::NoIssuingCa,
+            Self::Certificate(CertificateRefusal::Unrecorded { .. }) => {
+                RefusalCause::UnrecordedCertificate
+            }
             Self::ClientsHeld => RefusalCause::ClientsHeld,
             Self::Replayed { cause, .. } => return *cause,
             _ => return None,
