@@ -16,7 +16,7 @@
 use std::{
     future::Future,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -25,21 +25,23 @@ use std::{
 use conclave_pki::{
     Identity, TlsMaterial, api_client_config, domain::DomainId, session_client_config,
 };
+use conclave_transport::Resolver;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tonic::{Request, Response, Status};
 
 use crate::{
     attempt::{AttemptError, attempt},
     channel::{AttemptChannel, SendGate},
-    connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
+    connect::{ConnectError, Dialer, Tls, node_name},
     endpoint::Endpoint,
     error::{ClientError, EndpointFailure},
     fallback::CertificateCare,
     recovery_time::RecoveryTime,
     reply::Reply,
     request_id::RequestId,
-    retry::{CallKind, RetryState},
+    retry::{CallKind, Repetition, RetryState},
     routing::balance::{Health, order_nodes},
+    routing::node::{Links, Node},
     routing::survey::{SurveyTimer, find_faster_node},
     session::{SessionConfig, SessionCredentials},
 };
@@ -70,9 +72,12 @@ pub struct Client {
     nodes: Arc<Nodes>,
     /// The index of the only node to call, if any.
     pinned: Option<usize>,
+    repetition: Repetition,
     pub(crate) request_id: Option<RequestId>,
     pub(crate) credentials: Option<SessionCredentials>,
     timeout: Duration,
+    /// See [`Client::with_probe_timeout`].
+    probe_timeout: Option<Duration>,
     pub(crate) allow_sealed: bool,
     is_balanced: bool,
     pub(crate) only_open: bool,
@@ -81,47 +86,6 @@ pub struct Client {
 }
 
 type FailureObserver = Arc<dyn Fn(&EndpointFailure) + Send + Sync>;
-
-struct Node {
-    endpoint: Endpoint,
-    /// Replaced with the certificate. A running attempt keeps its old connection.
-    links: RwLock<Links>,
-    /// The results of [`Client::check_health`].
-    health: Mutex<Health>,
-}
-
-struct Links {
-    /// The link for calls that require an open node.
-    open: Arc<Link>,
-    /// The link for calls that sealed nodes also serve.
-    allowing_sealed: Arc<Link>,
-}
-
-impl Links {
-    fn new(
-        endpoint: &Endpoint,
-        tls: &Tls,
-        domain: Option<DomainId>,
-        recovery_time: &Arc<RecoveryTime>,
-    ) -> Result<Self, ClientError> {
-        let create = |allow_sealed| {
-            link(endpoint, tls, NodeRequirements { domain, allow_sealed }, recovery_time)
-                .map(Arc::new)
-        };
-        Ok(Self { open: create(false)?, allowing_sealed: create(true)? })
-    }
-}
-
-impl Node {
-    fn link(&self, allow_sealed: bool) -> Arc<Link> {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(if allow_sealed { &links.allowing_sealed } else { &links.open })
-    }
-
-    fn health(&self) -> MutexGuard<'_, Health> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 struct Nodes {
     list: Vec<Node>,
@@ -143,9 +107,16 @@ impl Client {
     /// # Errors
     /// If there are no endpoints, an endpoint is invalid, or the TLS material is unusable.
     pub fn new(config: ClientConfig) -> Result<Self, ClientError> {
+        Self::with_resolver(config, &Resolver::system())
+    }
+
+    /// Like [`Client::new`], with another source of addresses. Not part of the stable interface.
+    #[doc(hidden)]
+    pub fn with_resolver(config: ClientConfig, resolver: &Resolver) -> Result<Self, ClientError> {
         let ClientConfig { endpoints, domain, tls, timeout } = config;
         let certificate = Some(tls.identity().clone());
-        Self::create(endpoints, domain, Tls::new(api_client_config(&tls)?), certificate, timeout)
+        let tls = Tls::new(api_client_config(&tls)?);
+        Self::create(endpoints, resolver, domain, tls, certificate, timeout)
     }
 
     /// Creates a client of the SigV4 listeners. The client can exchange a token, and needs
@@ -156,11 +127,13 @@ impl Client {
     pub fn without_certificate(config: SessionConfig) -> Result<Self, ClientError> {
         let SessionConfig { endpoints, domain, cas, timeout } = config;
         let tls = Tls::new(session_client_config(&cas)?);
-        Ok(Self::create(endpoints, Some(domain), tls, None, timeout)?.only_open())
+        Ok(Self::create(endpoints, &Resolver::system(), Some(domain), tls, None, timeout)?
+            .only_open())
     }
 
     pub(crate) fn create(
         endpoints: Vec<Endpoint>,
+        resolver: &Resolver,
         domain: Option<DomainId>,
         tls: Tls,
         certificate: Option<Identity>,
@@ -173,10 +146,11 @@ impl Client {
         let list = endpoints
             .into_iter()
             .map(|endpoint| {
+                let dialer = Arc::new(Dialer::new(endpoint, resolver.clone()));
                 Ok(Node {
-                    links: Links::new(&endpoint, &tls, domain, &recovery_time)?.into(),
+                    links: Links::new(&dialer, &tls, domain, &recovery_time)?.into(),
                     health: Mutex::new(Health::new()),
-                    endpoint,
+                    dialer,
                 })
             })
             .collect::<Result<_, ClientError>>()?;
@@ -192,9 +166,11 @@ impl Client {
                 survey: Mutex::default(),
             }),
             pinned: None,
+            repetition: Repetition::Failover,
             request_id: None,
             credentials: None,
             timeout,
+            probe_timeout: None,
             allow_sealed: false,
             is_balanced: false,
             only_open: false,
@@ -215,7 +191,7 @@ impl Client {
         shared.replace(api_client_config(tls)?);
         if certificate.as_ref() != Some(tls.identity()) {
             for node in list {
-                let links = Links::new(&node.endpoint, shared, *domain, recovery_time)?;
+                let links = Links::new(&node.dialer, shared, *domain, recovery_time)?;
                 *node.links.write().unwrap_or_else(PoisonError::into_inner) = links;
             }
             *certificate = Some(tls.identity().clone());
@@ -246,12 +222,24 @@ impl Client {
     /// # Errors
     /// If the connection fails.
     pub async fn node_name(&self) -> Result<String, ConnectError> {
-        node_name(&self.nodes.list[self.pinned.unwrap_or(0)].endpoint, &self.nodes.tls).await
+        node_name(&self.nodes.list[self.pinned.unwrap_or(0)].dialer, &self.nodes.tls).await
+    }
+
+    /// Like [`Client::node_name`], with the retries and the timeout of a call.
+    ///
+    /// # Errors
+    /// [`ClientError::Unreachable`].
+    pub async fn fetch_node_name(&self) -> Result<String, ClientError> {
+        let node = Self { pinned: Some(self.pinned.unwrap_or(0)), ..self.clone() };
+        let named = node.call(CallKind::Read, (), |_, _, _| async {
+            self.node_name().await.map(Response::new).map_err(ConnectError::into_status)
+        });
+        Ok(named.await?.value)
     }
 
     /// The endpoints, in the order given.
     pub fn endpoints(&self) -> impl ExactSizeIterator<Item = &Endpoint> {
-        self.nodes.list.iter().map(|node| &node.endpoint)
+        self.nodes.list.iter().map(|node| &node.dialer.endpoint)
     }
 
     /// Returns a client pinned to `endpoint`. A pinned client makes a single attempt per call.
@@ -261,12 +249,23 @@ impl Client {
     pub fn at(&self, endpoint: &Endpoint) -> Result<Self, ClientError> {
         let found = self.endpoints().position(|known| known == endpoint);
         let pinned = Some(found.ok_or_else(|| ClientError::Endpoint(endpoint.clone()))?);
-        Ok(Self { pinned, ..self.clone() })
+        Ok(Self { pinned, repetition: Repetition::Never, ..self.clone() })
     }
 
     /// Returns a client pinned to the first endpoint; see [`Client::at`].
     pub fn at_first(&self) -> Self {
-        Self { pinned: Some(0), ..self.clone() }
+        Self { pinned: Some(0), repetition: Repetition::Never, ..self.clone() }
+    }
+
+    /// Returns a client that retries until the timeout, or makes a single attempt. A pinned client
+    /// does not repeat a change that its node may have executed.
+    pub fn with_retries(&self, has_retries: bool) -> Self {
+        let repetition = match self.pinned {
+            _ if !has_retries => Repetition::Never,
+            Some(_) => Repetition::SameNode,
+            None => Repetition::Failover,
+        };
+        Self { repetition, ..self.clone() }
     }
 
     /// Returns a client that sends `request_id` with every call, instead of a random id.
@@ -301,7 +300,7 @@ impl Client {
                 }
                 let checked = link.check_ready().await;
                 if node.health().record(checked.as_ref().ok().copied()) {
-                    on_change(&node.endpoint, checked.err().as_deref());
+                    on_change(&node.dialer.endpoint, checked.err().as_deref());
                 }
                 tokio::time::sleep(HEALTH_INTERVAL).await;
             }
@@ -326,6 +325,13 @@ impl Client {
     /// Returns a client with a different timeout.
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
+    }
+
+    /// Returns a client for calls that should not wait long for a silent node. A call gives up
+    /// `limit` after the nodes' names are looked up, and at the latest after the timeout. A timeout
+    /// above [`TIMEOUT_DEFAULT`] stretches `limit` in proportion.
+    pub fn with_probe_timeout(&self, limit: Duration) -> Self {
+        Self { probe_timeout: Some(limit), ..self.clone() }
     }
 
     /// The timeout of a call, including retries.
@@ -353,15 +359,23 @@ impl Client {
             kind,
             self.next_request_id(),
             self.node_order(),
-            self.pinned.is_some(),
+            self.repetition,
             self.timeout,
         );
+        if let Some(limit) = self.probe_timeout {
+            let dialers = retries.order.iter().map(|node| &self.nodes.list[*node].dialer);
+            let lookups: Vec<_> = dialers.map(|it| it.await_first_lookup(self.timeout)).collect();
+            // The attempts report a failed lookup.
+            join_all(lookups).await;
+            retries.end_within(limit, TIMEOUT_DEFAULT);
+        }
         let mut open = FuturesUnordered::new();
         loop {
             let node = retries.node();
             // Skip a node whose attempt from an earlier round is still running.
             if !retries.open.contains(&node) {
-                let endpoint = &self.nodes.list[node].endpoint;
+                let dialer = &self.nodes.list[node].dialer;
+                let endpoint = &dialer.endpoint;
                 let link = self.nodes.list[node].link(self.allow_sealed);
                 let gate = SendGate::default();
                 let mut request = retries.begin_attempt(link.request(request.clone()));
@@ -370,7 +384,14 @@ impl Client {
                 }
                 let channel = AttemptChannel(link.channel.clone(), gate.clone());
                 let response = send(endpoint, channel, request);
-                let (timeout, id) = (retries.attempt_timeout(), retries.request_id.clone());
+                let lookup_wait = retries.lookup_wait(dialer.lookup_head_start());
+                let response = async move {
+                    let looked_up = dialer.await_first_lookup(lookup_wait).await;
+                    looked_up.map_err(|error| ConnectError::of_lookup(error).into_status())?;
+                    response.await
+                };
+                let timeout = retries.attempt_timeout();
+                let id = retries.request_id.clone();
                 open.push(
                     async move { (node, attempt(response, &gate, timeout, endpoint, &id).await) },
                 );
@@ -453,7 +474,7 @@ impl Client {
             let (node, result) = open.next().await?;
             retries.open.retain(|other| *other != node);
             if let (Some(observer), Err(AttemptError::Retry(failed))) = (&self.on_failure, &result)
-                && self.pinned.is_none()
+                && self.repetition != Repetition::Never
                 && !failed.permanent
             {
                 let mut failure = failed.failure.clone();
@@ -463,7 +484,7 @@ impl Client {
                 }
                 observer(&failure);
             }
-            if let Some(decided) = retries.decide(&self.nodes.list[node].endpoint, result) {
+            if let Some(decided) = retries.decide(&self.nodes.list[node].dialer.endpoint, result) {
                 self.record_response(node, retries);
                 return Some(decided);
             }

@@ -36,6 +36,23 @@ const ATTEMPTS_PER_CALL: u32 = 3;
 const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
 const LAST_ATTEMPT_DIVISOR: u32 = 20;
 
+/// The pause after the only node has declined a request. The node audits a declined attempt to
+/// unseal, and allows one such attempt a second.
+const DECLINED_PAUSE: Duration = Duration::from_secs(1);
+/// The wait for a lookup ends this long before its attempt, so that the failure names DNS.
+const LOOKUP_MARGIN: Duration = Duration::from_millis(10);
+
+/// What follows a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repetition {
+    /// An attempt at the next node.
+    Failover,
+    /// Another attempt at the only node, unless the node may have executed a change.
+    SameNode,
+    /// The end of the call.
+    Never,
+}
+
 /// Determines how a call is retried, and whether a lost response leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallKind {
@@ -70,7 +87,7 @@ pub(crate) struct RetryState {
     /// The attempts of this round that failed on a certificate. If all attempts of a round did, the
     /// call gives up.
     permanent_in_round: usize,
-    is_pinned: bool,
+    repetition: Repetition,
     /// The last failure at each endpoint.
     failures: Vec<EndpointFailure>,
 }
@@ -80,7 +97,7 @@ impl RetryState {
         kind: CallKind,
         request_id: RequestId,
         order: Vec<usize>,
-        is_pinned: bool,
+        repetition: Repetition,
         timeout: Duration,
     ) -> Self {
         let now = Instant::now();
@@ -97,7 +114,7 @@ impl RetryState {
             attempt_began: now,
             possibly_applied: false,
             permanent_in_round: 0,
-            is_pinned,
+            repetition,
             failures: Vec::new(),
         }
     }
@@ -105,6 +122,20 @@ impl RetryState {
     /// The time since the call began.
     pub(crate) fn elapsed(&self) -> Duration {
         self.started.elapsed()
+    }
+
+    /// Ends the call at most `limit` from now. A timeout above `usual` stretches `limit`.
+    pub(crate) fn end_within(&mut self, limit: Duration, usual: Duration) {
+        let factor = self.timeout.div_duration_f64(usual).max(1.0);
+        let limit = Duration::try_from_secs_f64(limit.as_secs_f64() * factor);
+        let end = limit.map_or(Duration::MAX, |limit| limit.saturating_add(self.elapsed()));
+        self.timeout = self.timeout.min(end);
+    }
+
+    /// How long the next attempt waits for the first lookup of its node's name.
+    pub(crate) fn lookup_wait(&self, head_start: Duration) -> Duration {
+        let longest = self.attempt_timeout().saturating_sub(LOOKUP_MARGIN);
+        if self.repetition == Repetition::Never { longest } else { longest.min(head_start) }
     }
 
     pub(crate) fn node(&self) -> usize {
@@ -216,8 +247,18 @@ impl RetryState {
     /// Returns the delay before the next attempt, or `None` to give up.
     pub(crate) fn next_delay(&mut self) -> Option<Duration> {
         let latest = self.timeout - LAST_ATTEMPT_MIN.min(self.timeout / LAST_ATTEMPT_DIVISOR);
-        if self.is_pinned || self.started.elapsed() >= latest {
+        if self.repetition == Repetition::Never || self.started.elapsed() >= latest {
             return None;
+        }
+        if self.repetition == Repetition::SameNode {
+            if self.possibly_applied && self.kind != CallKind::Read {
+                return None;
+            }
+            if self.failures.iter().any(|failure| failure.name.is_some()) {
+                // The next attempt needs time for its answer too.
+                let end = self.started.elapsed() + DECLINED_PAUSE * 2;
+                return (end < self.timeout).then_some(DECLINED_PAUSE);
+            }
         }
         // Pause only between rounds.
         if !self.attempts.is_multiple_of(self.order.len()) {
@@ -262,7 +303,7 @@ mod tests {
                 attempt_began: now,
                 possibly_applied: false,
                 permanent_in_round: 0,
-                is_pinned: false,
+                repetition: Repetition::Failover,
                 failures: Vec::new(),
             };
             retries.next_delay()

@@ -46,7 +46,7 @@ use crate::app::App;
 use crate::certificates::ActiveTls;
 use crate::connection::{AnonymousConnection, Connection, DelayCheck, RemoteAddress, quota_name};
 use crate::counters::ListenerCounters;
-use crate::dialer::explain;
+use crate::dial::peer::explain;
 use crate::fair_share::FairShare;
 use crate::isolation::{IsolatableStream, wait_while_isolated};
 use crate::permits::{ConnectionPermit, Permits};

@@ -5,7 +5,8 @@
 //!   request. The SigV4 listener asks for no certificate, and adds an [`AnonymousConnection`].
 //! - Behind a listed load balancer, a [`ProxyHeader`] gives the client's address.
 //! - [`Certificates`] holds the TLS files and reloads them at run time.
-//! - [`lazy_channel`], [`connect_tls`] and [`call`] are the outgoing side.
+//! - [`lazy_channel`], [`connect_tls`] and [`call`] are the outgoing side between nodes.
+//! - Every outgoing connection of the program gets its addresses from a [`Resolver`].
 //! - [`Isolation`] cuts the process off from the network during a drill.
 
 mod app;
@@ -30,7 +31,12 @@ pub use certificates::{ActiveTls, Certificates, NodeTlsError, TlsLoadError};
 pub use connection::{AnonymousConnection, Connection, RemoteAddress, refused_quota_name};
 pub use counters::ListenerCounters;
 pub use descriptors::reserve_descriptors;
-pub use dial::peer::{CallError, OptionalInterceptor, call, connect_tls, lazy_channel};
+pub use dial::peer::{
+    CONNECT_TIMEOUT, CallError, OptionalInterceptor, call, connect_tls, lazy_channel, split_address,
+};
+pub use dial::race::{DialError, TcpConnection};
+pub use dial::resolver::Resolver;
+pub use dial::{FailingName, LookupError};
 pub use isolation::{IsolatableStream, Isolation, wait_while_isolated};
 pub use listener::{Listener, bind, serve};
 pub use permits::Quota;

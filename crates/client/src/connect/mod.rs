@@ -10,6 +10,8 @@
 //! A [`ConnectError`] means that no byte of a request was sent. The retry loop relies on this type
 //! to rule out an unknown outcome.
 
+mod dialer;
+
 use std::{
     io,
     sync::{Arc, PoisonError, RwLock},
@@ -23,6 +25,7 @@ use conclave_pki::{
     peer_identity,
 };
 use conclave_proto::{LEADER_DISTANCE_HEADER, v1::kms_server};
+use conclave_transport::{DialError, LookupError, Resolver, TcpConnection};
 use http::{Uri, uri::PathAndQuery};
 use hyper_util::rt::TokioIo;
 use thiserror::Error;
@@ -32,21 +35,20 @@ use tokio_rustls::{
     client::TlsStream,
     rustls::{self, ClientConfig, pki_types::ServerName},
 };
-use tonic::{Request, metadata::AsciiMetadataValue, transport::Endpoint as Target};
+use tonic::{Request, Status, metadata::AsciiMetadataValue, transport::Endpoint as Target};
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 use tower::service_fn;
 
+use self::dialer::CONNECT_TIMEOUT;
+pub(crate) use self::dialer::Dialer;
 use crate::{
     channel::{AttemptChannel, SendGate},
     endpoint::Endpoint,
     error::{ClientError, root_cause},
     recovery_time::{NodeChannel, RecoveryTime},
 };
-
-/// Covers TCP, TLS and the domain proof together.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The silence after which a connection with a pending request gets an HTTP/2 ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -122,6 +124,7 @@ const USER_AGENT: &str = concat!("conclave/", env!("CARGO_PKG_VERSION"));
 /// A channel to one node that connects on first use and reconnects after a failure.
 pub(crate) struct Link {
     pub(crate) channel: NodeChannel,
+    pub(crate) dialer: Arc<Dialer>,
     newest: Arc<RwLock<Option<ConnectionTimes>>>,
 }
 
@@ -170,6 +173,8 @@ impl Link {
 
     /// Asks whether the node is open and has a quorum. The error is the reason for people.
     pub(crate) async fn check_ready(&self) -> Result<Distance, String> {
+        let looked_up = self.dialer.await_first_lookup(self.dialer.lookup_head_start()).await;
+        looked_up.map_err(|error| ConnectError::of_lookup(error).to_string())?;
         let began = Instant::now();
         let request =
             self.request(HealthCheckRequest { service: kms_server::SERVICE_NAME.to_owned() });
@@ -192,11 +197,12 @@ impl Link {
 
 /// Creates the link to a node, without connecting.
 pub(crate) fn link(
-    endpoint: &Endpoint,
+    dialer: &Arc<Dialer>,
     tls: &Tls,
     requirements: NodeRequirements,
     recovery_time: &Arc<RecoveryTime>,
 ) -> Result<Link, ClientError> {
+    let endpoint = &dialer.endpoint;
     let unusable = || ClientError::Endpoint(endpoint.clone());
     // The connector handles TLS, so tonic dials plain http. Requests still use the https scheme.
     let dialled = endpoint.uri("http").map_err(|_| unusable())?;
@@ -208,29 +214,31 @@ pub(crate) fn link(
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
     let server_name = ServerName::try_from(endpoint.host().to_owned()).map_err(|_| unusable())?;
     let tls = tls.clone();
-    let endpoint = endpoint.clone();
+    let shared_dialer = Arc::clone(dialer);
     let newest = Arc::new(RwLock::new(None));
     let shared = Arc::clone(&newest);
     let target = target.user_agent(USER_AGENT).expect("the version is a valid header value");
     let channel = target.connect_with_connector_lazy(service_fn(move |_: Uri| {
-        let (endpoint, name, connector) = (endpoint.clone(), server_name.clone(), tls.connector());
+        let dialer = Arc::clone(&shared_dialer);
+        let name = server_name.clone();
+        let connector = tls.connector();
         let newest = Arc::clone(&shared);
         async move {
-            let (stream, times) = connect(&endpoint, name, &connector, requirements).await?;
+            let (stream, times) = connect(&dialer, name, &connector, requirements).await?;
             *newest.write().unwrap_or_else(PoisonError::into_inner) = Some(times);
             Ok::<_, ConnectError>(TokioIo::new(stream))
         }
     }));
     let is_proven = requirements.domain.is_some() && !requirements.allow_sealed;
     let recovery_time = is_proven.then(|| Arc::clone(recovery_time));
-    Ok(Link { channel: NodeChannel { channel, recovery_time }, newest })
+    Ok(Link { channel: NodeChannel { channel, recovery_time }, dialer: Arc::clone(dialer), newest })
 }
 
 /// A failure to connect to a node. No request was sent.
 #[derive(Debug, Error)]
 pub enum ConnectError {
-    /// The TCP connection failed.
-    #[error("cannot connect ({0}); check that the node runs and that its address is right")]
+    /// The lookup of the name, or the TCP connection, failed.
+    #[error("cannot connect ({0}); {advice}", advice = advise(.0))]
     Tcp(#[source] io::Error),
     /// The TLS handshake failed.
     #[error("TLS was refused: {0}")]
@@ -248,21 +256,49 @@ pub enum ConnectError {
     Timeout,
 }
 
+impl ConnectError {
+    /// A new variant would break the `match` of a program that uses this crate.
+    pub(crate) fn of_lookup(error: LookupError) -> Self {
+        Self::Tcp(error.into())
+    }
+
+    /// The status with which a channel reports this error.
+    pub(crate) fn into_status(self) -> Status {
+        Status::from_error(Box::new(self))
+    }
+}
+
+fn advise(error: &io::Error) -> &'static str {
+    match error.get_ref().is_some_and(|inner| inner.is::<LookupError>()) {
+        true => "check the name, and the name servers in /etc/resolv.conf",
+        false => "check that the node runs and that its address is right",
+    }
+}
+
 async fn connect(
-    endpoint: &Endpoint,
+    dialer: &Dialer,
     name: ServerName<'static>,
     connector: &TlsConnector,
     requirements: NodeRequirements,
 ) -> Result<(TlsStream<TcpStream>, ConnectionTimes), ConnectError> {
-    let (ProofStream { stream, exporter, proof }, tcp_handshake) =
-        open_stream(endpoint, name, connector, domain::ALPN).await?;
-    let times = ConnectionTimes { clock: ConnectionClock::start(&exporter), tcp_handshake };
     let NodeRequirements { domain, allow_sealed } = requirements;
-    let (proof, message) = (proof.unwrap_or_default(), domain::proof_message(&exporter));
-    match domain.map_or(Ok(()), |domain| domain.verify_proof(&proof, &message)) {
-        Err(ProofError::Sealed) if allow_sealed => Ok((stream, times)),
-        checked => checked.map(|()| (stream, times)).map_err(ConnectError::Domain),
-    }
+    // The check belongs to the handshake, so a sealed node does not hide the name's other addresses.
+    let handshake = |tcp: TcpConnection| {
+        let name = name.clone();
+        async move {
+            let ProofStream { stream, exporter, proof } =
+                open_stream(tcp.stream, name, connector, domain::ALPN).await?;
+            let clock = ConnectionClock::start(&exporter);
+            let times = ConnectionTimes { clock, tcp_handshake: tcp.round_trip };
+            let proof = proof.unwrap_or_default();
+            let message = domain::proof_message(&exporter);
+            match domain.map_or(Ok(()), |domain| domain.verify_proof(&proof, &message)) {
+                Err(ProofError::Sealed) if allow_sealed => Ok((stream, times)),
+                checked => checked.map(|()| (stream, times)).map_err(ConnectError::Domain),
+            }
+        }
+    };
+    dialer.connect(handshake).await.map_err(dial_error)
 }
 
 /// A TLS connection before its first HTTP byte.
@@ -287,36 +323,29 @@ pub async fn connect_for_proof(
 ) -> Result<ProofStream, ConnectError> {
     let name = ServerName::try_from(endpoint.host().to_owned());
     let name = name.map_err(|error| ConnectError::Tls(error.to_string()))?;
-    Ok(open_stream(endpoint, name, &with_protocol(config, protocol).into(), protocol).await?.0)
+    let dialer = Dialer::new(endpoint.clone(), Resolver::system());
+    let connector = TlsConnector::from(with_protocol(config, protocol));
+    let handshake =
+        |tcp: TcpConnection| open_stream(tcp.stream, name.clone(), &connector, protocol);
+    dialer.connect(handshake).await.map_err(dial_error)
 }
 
-/// Also returns the duration of the TCP handshake.
 async fn open_stream(
-    endpoint: &Endpoint,
+    stream: TcpStream,
     name: ServerName<'static>,
     connector: &TlsConnector,
     protocol: &[u8],
-) -> Result<(ProofStream, Duration), ConnectError> {
-    let connecting = async {
-        let began = Instant::now();
-        let stream = TcpStream::connect((endpoint.host(), endpoint.port()))
-            .await
-            .map_err(ConnectError::Tcp)?;
-        let tcp_handshake = began.elapsed();
-        stream.set_nodelay(true).map_err(ConnectError::Tcp)?;
-        let stream = connector.connect(name, stream).await.map_err(tls_error)?;
-        Ok((read_proof(stream, protocol).await?, tcp_handshake))
-    };
-    tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(ConnectError::Timeout))
+) -> Result<ProofStream, ConnectError> {
+    read_proof(connector.connect(name, stream).await.map_err(tls_error)?, protocol).await
 }
 
 /// The name in the certificate of the node at `endpoint`.
-pub(crate) async fn node_name(endpoint: &Endpoint, tls: &Tls) -> Result<String, ConnectError> {
+pub(crate) async fn node_name(dialer: &Dialer, tls: &Tls) -> Result<String, ConnectError> {
     let refused = |error: String| ConnectError::Tls(error);
-    let name = endpoint.host().trim_matches(['[', ']']).to_owned();
+    let name = dialer.endpoint.host().to_owned();
     let name = ServerName::try_from(name).map_err(|error| refused(error.to_string()))?;
     let any = NodeRequirements { domain: None, allow_sealed: true };
-    let (stream, _) = connect(endpoint, name, &tls.connector(), any).await?;
+    let (stream, _) = connect(dialer, name, &tls.connector(), any).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
     let identity = peer_identity(&chain).map_err(|error| refused(error.to_string()))?;
     Ok(identity.name().to_owned())
@@ -340,6 +369,15 @@ async fn read_proof(
     let mut proof = vec![0; usize::from(keys) * domain::SIGNED_KEY_LEN];
     stream.read_exact(&mut proof).await.map_err(ConnectError::Tcp)?;
     Ok(ProofStream { stream, exporter, proof: Some(proof) })
+}
+
+fn dial_error(error: DialError<ConnectError>) -> ConnectError {
+    match error {
+        DialError::Lookup(error) => ConnectError::of_lookup(error),
+        DialError::Tcp(error) => ConnectError::Tcp(error),
+        DialError::TcpTimeout(_) | DialError::HandshakeTimeout(_) => ConnectError::Timeout,
+        DialError::Handshake(error) => error,
+    }
 }
 
 /// The error of the first read, in which the node's verdict on the client arrives.

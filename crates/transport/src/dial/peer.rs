@@ -7,6 +7,7 @@ use std::time::Duration;
 use conclave_pki::{
     ExpectedPeer, NodeName, explain_handshake_error, peer_client_config, peer_server_name,
 };
+use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -15,15 +16,16 @@ use tonic::service::Interceptor;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Response, Status};
 
+use super::resolver::Resolver;
 use crate::certificates::Certificates;
 
-/// After this time, the peer counts as unreachable.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this time for TCP and TLS, an address counts as unreachable.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// HTTP/2 pings detect a dead peer.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns a gRPC channel to `addr`. The channel calls `connect` at its first use, and again after
-/// each disconnect.
+/// each disconnect. `connect` needs a time limit of its own.
 ///
 /// # Errors
 /// If `addr` is not a valid host and port.
@@ -38,7 +40,6 @@ where
     // The scheme is http for tonic, which would otherwise bring TLS of its own.
     let endpoint = Endpoint::from_shared(format!("http://{addr}"))
         .map_err(invalid_input)?
-        .connect_timeout(CONNECT_TIMEOUT)
         .initial_connection_window_size(8 * 1024 * 1024)
         .initial_stream_window_size(4 * 1024 * 1024)
         .http2_keep_alive_interval(PING_INTERVAL)
@@ -60,14 +61,26 @@ pub async fn connect_tls(
     name: &NodeName,
     addr: &str,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let stream = TcpStream::connect(addr).await?;
-    stream.set_nodelay(true)?;
+    let (host, port) = split_address(addr)?;
     let active = certificates.active();
     let expected = ExpectedPeer::Named(name.clone());
     let tls = peer_client_config(&active.material, &certificates.cluster, expected)
         .map_err(invalid_input)?;
-    let stream = TlsConnector::from(tls).connect(peer_server_name(), stream).await;
-    Ok(TlsStream::Client(stream.map_err(explain)?))
+    let connector = TlsConnector::from(tls);
+    let resolver = Resolver::system();
+    let connecting = resolver.connect(host, port, CONNECT_TIMEOUT, |tcp| {
+        connector.connect(peer_server_name(), tcp.stream).map_err(explain)
+    });
+    Ok(TlsStream::Client(connecting.await?))
+}
+
+/// Splits `HOST:PORT`. An IPv6 address loses its brackets.
+///
+/// # Errors
+/// If there is no valid port.
+pub fn split_address(addr: &str) -> io::Result<(&str, u16)> {
+    let (host, port) = addr.rsplit_once(':').unwrap_or((addr, ""));
+    Ok((host.trim_matches(['[', ']']), port.parse().map_err(invalid_input)?))
 }
 
 /// Replaces the text of a TLS error with the cause and the next step.
