@@ -134,6 +134,13 @@ groups:
         annotations:
           summary: "Client certificates of {{ $labels.job }} are in use and expire soon"
           description: "`conclave certificate list` names them. Renew or replace them."
+      - alert: ConclaveNameUnresolved
+        expr: conclave_findings{kind="name-unresolved"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot look up a name in DNS"
+          description: "Do not restart the node, which may depend on a kept address. `conclave doctor` shows the name."
       - alert: ConclaveRenewalFailing
         expr: conclave_findings{kind="renewal-failing"} > 0
         for: 5m

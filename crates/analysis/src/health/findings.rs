@@ -105,6 +105,11 @@ fn meaning(kind: FindingKind) -> Meaning {
             "has a partial audit history, and answers no search and makes no backup",
             "wait, and keep the disks of the other nodes. The number falls after each 16 MiB, at the pace of audit.fetch_kib_per_second; a failing fetch is a separate problem",
         ),
+        FindingKind::NameUnresolved => warning(
+            "nodes",
+            "cannot look up a name",
+            "keep the node running, and repair the DNS record or the name servers in its /etc/resolv.conf",
+        ),
         FindingKind::CacheDiskNearlyFull => warning(
             "disks",
             "has little space for its cache_dir",

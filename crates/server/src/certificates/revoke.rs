@@ -25,7 +25,7 @@ use crate::execute::request::execute_request;
 use crate::execute::system_events::{SystemEvent, record_event};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
-use crate::peer::client::STATUS_TIMEOUT;
+use crate::peer::client::{STATUS_TIMEOUT, look_up_peer};
 use crate::peer::dialer::RequiredProof;
 
 /// Counts from the client's first attempt, and leaves the client time to get the response.
@@ -78,6 +78,7 @@ async fn refuse_certificate_in_use(
     let in_use = if *name == node.name {
         node.certificates.active().material.identity().clone()
     } else {
+        let _ = look_up_peer(&member.peer).await;
         let fetched = timeout(STATUS_TIMEOUT, node.dialer.fetch_identity(name, &member.peer)).await;
         let Ok(Ok(identity)) = fetched else { return Ok(()) };
         identity

@@ -14,7 +14,7 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::drill::request::LEASE_MS;
-use crate::peer::client::{PeerClient, STATUS_TIMEOUT};
+use crate::peer::client::{PeerClient, STATUS_TIMEOUT, look_up_peer};
 use crate::peer::dialer::{Dialer, RequiredProof};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -101,9 +101,10 @@ impl FaultLease {
     /// The status of a survivor that serves and confirms the drill.
     async fn ask(
         &self,
-        Survivor { name, .. }: &Survivor,
+        Survivor { name, peer, .. }: &Survivor,
         client: &mut PeerClient,
     ) -> Result<NodeStatusResponse, String> {
+        look_up_peer(peer).await.map_err(|error| format!("second fault: {error}"))?;
         let status = client.node_status(NodeStatusRequest { requester: self.raft_id });
         match call(STATUS_TIMEOUT, status).await {
             Err(_) => Err(format!("second fault: {name} does not answer as an open node")),

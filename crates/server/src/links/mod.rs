@@ -9,12 +9,14 @@
 //! | `question` | the dry run of a client's request, on any node |
 //! | `callee` | the side of the callee |
 //! | `connect`, `dial` | the side of the caller: failover, and a single connection |
+//! | `hosts` | the names that the node keeps looked up |
 //! | `steps` | the lookups and commits that both sides share |
 
 pub(crate) mod callee;
 mod connect;
 mod dial;
 mod greeter;
+pub(crate) mod hosts;
 pub(crate) mod leader;
 pub(crate) mod question;
 mod schedule;

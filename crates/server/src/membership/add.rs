@@ -47,6 +47,7 @@ use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::membership::admission::add_node_action;
 use crate::membership::verify::{check_nodes, member_record, unverified_reason, verify_node};
 use crate::node::Node;
+use crate::peer::client::start_lookups;
 use crate::peer::dialer::RequiredProof;
 
 /// The limit on new nodes in a single change.
@@ -71,6 +72,7 @@ pub(crate) async fn add_nodes(
     if !procedure.is_approved || caller.retry_of.is_none() {
         procedure.begin(&names).await?;
     }
+    start_lookups(new_nodes.iter().map(|new| new.peer.as_str()));
     let current = procedure.roster()?;
     if caller.retry_of.is_some() && !replace && are_members(node, new_nodes, &current).await? {
         return Ok(());

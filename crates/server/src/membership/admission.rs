@@ -22,7 +22,7 @@ use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::execute::commit::wait_applied;
 use crate::hosted::records::Guards;
 use crate::membership::verify::{VerifiedNode, member_record};
-use crate::peer::client::STATUS_TIMEOUT;
+use crate::peer::client::{STATUS_TIMEOUT, look_up_peer};
 use crate::peer::dialer::RequiredProof;
 
 /// How far a node's estimate of the cluster time may lag behind a correct clock.
@@ -43,6 +43,7 @@ impl AdminProcedure<'_> {
 
     /// Whether `member` answers and proves to be open.
     pub(super) async fn is_open(&self, member: &Member) -> bool {
+        let _ = look_up_peer(&member.peer).await;
         let Ok(mut client) = self.client(member, RequiredProof::Open) else { return false };
         call(STATUS_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await.is_ok()
     }

@@ -36,6 +36,7 @@ use crate::execute::system_events::SystemEvent;
 use crate::membership::verify::{check_nodes, member_record, unverified_reason, verify_node};
 use crate::node::Node;
 use crate::node::pending::{InitialMember, PendingInit};
+use crate::peer::client::start_lookups;
 use crate::peer::dialer::RequiredProof;
 
 /// More nodes can be added after init.
@@ -63,6 +64,7 @@ pub(crate) async fn prepare_init(
     let placement = placement.as_ref().map(Placement::parse).transpose();
     let placement = placement.map_err(|error| invalid(error.to_string()))?;
 
+    start_lookups(named.iter().map(|member| member.peer.as_str()));
     let mut initial_members = Vec::new();
     let mut members = Vec::new();
     let mut unfinished = Vec::new();

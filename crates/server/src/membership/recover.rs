@@ -48,9 +48,12 @@ use crate::recovery::admit_region;
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
 
-/// How long a node with the root key may take to open. Without a quorum, the node waits for other
+/// How long the response waits for the node to open. Without a quorum, the node waits for other
 /// nodes to open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// A sole member that does not open fails the recovery, so a slow disk gets more time. Below the
+/// default timeout of a client, which should get the reason.
+const OPEN_ALONE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Opens this node with the operator key alone. The operator shares authorize the call. A recovered
 /// node also becomes the only member, under a new root key.
@@ -103,7 +106,8 @@ pub(crate) async fn recover_with_shares(
     node.is_seal_approved.store(true, Ordering::Relaxed);
     hosted.shares_changed.notify_one();
     let alone = hosted.is_recovery_pending();
-    let is_open = tokio::time::timeout(OPEN_TIMEOUT, hosted.wait_until_open()).await.is_ok();
+    let limit = if alone { OPEN_ALONE_TIMEOUT } else { OPEN_TIMEOUT };
+    let is_open = tokio::time::timeout(limit, hosted.wait_until_open()).await.is_ok();
     if !is_open && alone {
         return Err(unavailable(format!("the recovered node does not open: {}", hosted.detail())));
     }

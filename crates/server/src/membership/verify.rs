@@ -23,6 +23,7 @@ use prost::Message;
 
 use crate::config::is_host_port;
 use crate::node::Node;
+use crate::peer::client::{KMS_TEST_TIMEOUT, look_up_peer};
 use crate::peer::dialer::RequiredProof;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,6 +49,8 @@ pub(crate) async fn verify_node(
     if let Some(hosted) = node.hosted() {
         hosted.refresh_allowed_regions();
     }
+    let looked_up = look_up_peer(addr).await;
+    looked_up.map_err(|error| unavailable(format!("{name} at {addr} does not answer: {error}")))?;
     let mut client = node.dialer.any_region().client(name, addr, None, RequiredProof::None)?;
     let info = call(CALL_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await;
     let info = info.map_err(|error| unverified_call_failed(new, error))?;
@@ -65,7 +68,7 @@ pub(crate) async fn verify_node(
     let (encrypted, reply_key) =
         encrypt_request(Method::Describe, &[], &start_key, &mut SystemEntropy).map_err(refused)?;
     let described = client.describe(DescribeRequest { encrypted });
-    let described = call(CALL_TIMEOUT, described).await;
+    let described = call(KMS_TEST_TIMEOUT + CALL_TIMEOUT, described).await;
     let described = described.map_err(|error| unverified_call_failed(new, error))?;
     let description = reply_key.decrypt(&described.encrypted).map_err(refused)?;
     let description = NodeDescription::decode(description.expose())

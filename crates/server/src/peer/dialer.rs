@@ -16,9 +16,10 @@ use conclave_pki::{ClusterName, Identity, NodeName, peer_identity};
 use conclave_replica::PeerDialer;
 use conclave_seal::{DomainId, EpochNumber};
 use conclave_transport::{
-    Certificates, IsolatableStream, connect_tls, lazy_channel, wait_while_isolated,
+    CONNECT_TIMEOUT, Certificates, IsolatableStream, connect_tls, lazy_channel, wait_while_isolated,
 };
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
@@ -114,7 +115,7 @@ impl Dialer {
     ) -> io::Result<ProvenStream<IsolatableStream<TlsStream<TcpStream>>>> {
         let Self { certificates, credentials, is_exempt, checks_region, .. } = self;
         if !is_exempt {
-            wait_while_isolated().await;
+            timeout(CONNECT_TIMEOUT, wait_while_isolated()).await?;
         }
         if required == RequiredProof::Open && credentials.roots().is_empty() {
             return Err(io::Error::other("this node is sealed"));
@@ -128,7 +129,8 @@ impl Dialer {
         if checks_region {
             credentials.regions.check_peer(&peer).map_err(io::Error::other)?;
         }
-        let (proof, sealed) = credentials.exchange_proofs(&mut stream, name.as_ref()).await?;
+        let exchange = credentials.exchange_proofs(&mut stream, name.as_ref());
+        let (proof, sealed) = timeout(CONNECT_TIMEOUT, exchange).await??;
         let is_accepted = match required {
             RequiredProof::None => true,
             RequiredProof::Open => credentials.accepts(&proof),

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use crate::data_dir::{DataDir, renewed_tls};
+use crate::peer::client::look_up_peer;
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::recovery::begin::{RecoveredDataDir, stage};
@@ -51,6 +52,8 @@ pub struct Survey {
     pub own_log: LogPosition,
     /// All other voters.
     pub members: Vec<MemberAnswer>,
+    /// The errors for the members that could not be asked, because their names have no address.
+    pub lookup_errors: Vec<String>,
     /// Whether the promotion may go ahead.
     pub verdict: Result<Verdict, Obstacle>,
 }
@@ -131,11 +134,15 @@ impl Promotion {
             operators: operator_record(contents)?,
         };
         tokio::time::sleep_until(self.locked_at + QUIET_PERIOD).await;
+        // A slow name server must not make a living member silent.
+        let lookups = join_all(self.others.iter().map(|member| look_up_peer(&member.peer))).await;
+        let lookup_errors =
+            lookups.into_iter().filter_map(|it| Some(it.err()?.to_string())).collect();
         let members = join_all(self.others.iter().map(|member| surveyor.ask(member))).await;
         let (leader, index) = (contents.last.leader_id, contents.last.index);
         let own_log = LogPosition { term: leader.term, leader: leader.node_id, index };
         let verdict = judge((summary.raft_id, own_log), &members, &contents.voter_sets);
-        Ok(Survey { own_log, members, verdict })
+        Ok(Survey { own_log, members, lookup_errors, verdict })
     }
 
     /// Promotes the standby. Call this method only after a [`Verdict`], and after the operators

@@ -30,13 +30,12 @@ use crate::hosted::HostedDomain;
 use crate::hosted::auto_seal::AutoSealError;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
+use crate::peer::client::KMS_TEST_TIMEOUT;
 use crate::unseal::effects::{apply_effects, apply_effects_for_request};
 
 /// How long the recipient of a share may lag behind the leader.
 const LAG_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Less than the 5 s that a member waits for the description of a node.
-const KMS_TEST_TIMEOUT: Duration = Duration::from_millis(4_500);
 
 /// Fails if the sender of a share is not allowed to deal.
 type DealerCheck<'a> = &'a (dyn Fn() -> Result<(), RequestError> + Send + Sync);

@@ -95,6 +95,9 @@ fn describe(survey: &Survey, summary: &SourceSummary) -> String {
         let answer = describe_answer(*answer, survey.own_log);
         text += &format!("{:width$}  {answer}\n", printable(name));
     }
+    for error in &survey.lookup_errors {
+        text += &format!("{}. That member was not asked, and may be running.\n", printable(error));
+    }
     text.extend(recover::describe_lost_audit(summary));
     match &survey.verdict {
         Ok(Verdict::Lossless) => {

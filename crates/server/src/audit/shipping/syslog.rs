@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use conclave_audit::Utc;
 use conclave_input::read_pem;
+use conclave_transport::{Resolver, TcpConnection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
@@ -101,12 +101,10 @@ impl SyslogSender {
         let SyslogSettings { host, port, accept_tcp_close, .. } = &self.settings;
         let settings = self.settings.clone();
         let tls = tokio::task::spawn_blocking(move || load_tls(&settings)).await??;
-        let connect = async {
-            let stream = TcpStream::connect((host.to_str().into_owned(), *port)).await?;
-            stream.set_nodelay(true)?;
-            TlsConnector::from(Arc::new(tls)).connect(host.clone(), stream).await
-        };
-        let mut stream = timeout(STEP_TIMEOUT, connect).await??;
+        let connector = TlsConnector::from(Arc::new(tls));
+        let name = host.to_str();
+        let handshake = |tcp: TcpConnection| connector.connect(host.clone(), tcp.stream);
+        let mut stream = Resolver::system().connect(&name, *port, STEP_TIMEOUT, handshake).await?;
         for chunk in frames.chunks(WRITE_BYTES) {
             timeout(STEP_TIMEOUT, stream.write_all(chunk)).await??;
         }
