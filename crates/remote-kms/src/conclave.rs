@@ -10,6 +10,7 @@ use conclave_pki::{Expiry, IdentityKind, TlsMaterial};
 use conclave_proto::v1::{DecryptRequest, EncryptRequest, StatusRequest, StatusResponse};
 use conclave_seal::DomainId;
 use conclave_seal::kms::{KmsContext, KmsKeyArn};
+use conclave_transport::Resolver;
 
 use crate::error::KmsError;
 use crate::files::blocking;
@@ -31,6 +32,7 @@ impl ConclaveSession {
     pub(crate) async fn open(
         key: &KmsKeyArn,
         settings: &ConclaveSettings,
+        resolver: &Resolver,
     ) -> Result<Self, KmsError> {
         // A node's certificate is refused: the thief of a node's TLS key and disk must get no share.
         let files = settings.tls.clone();
@@ -47,7 +49,7 @@ impl ConclaveSession {
         endpoints.rotate_left(first.unwrap_or(0));
         let domain = Some(settings.domain);
         let config = ClientConfig { endpoints, domain, tls: tls.clone(), timeout: CALL_TIMEOUT };
-        let client = Client::new(config).map_err(KmsError::new)?.only_open();
+        let client = Client::with_resolver(config, resolver).map_err(KmsError::new)?.only_open();
         Ok(Self { key: key.clone(), client, tls })
     }
 

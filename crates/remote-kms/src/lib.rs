@@ -2,8 +2,9 @@
 //! node's share. The KMS is an AWS KMS endpoint, or another Conclave domain, the *sealing domain*.
 //!
 //! A node calls its KMS a few times an hour. So [`RemoteKms`] keeps no connection and no
-//! credentials: every operation begins like the first operation after a start. A successful check
-//! then proves that a restart would work, and replaced files take effect at once.
+//! credentials: every operation begins like the first operation after a start. A check also uses no
+//! address from an earlier DNS lookup. A successful check then proves that a restart would work, and
+//! replaced files take effect at once.
 //!
 //! Credentials come only from the one source in [`KmsSettings`].
 
@@ -13,6 +14,8 @@ mod error;
 mod files;
 mod remote;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 pub use aws::credentials::AwsCredentials;
 pub use conclave::needed_domains;

@@ -6,19 +6,22 @@ use std::time::Duration;
 use conclave_crypto::{Key, Secret, SystemEntropy, sha256};
 use conclave_proto::v1::KmsSealStatus;
 use conclave_seal::kms::{EncryptedDataKey, KMS_CIPHERTEXT_LEN_MAX, KmsContext};
+use conclave_transport::Resolver;
 
 use crate::aws::AwsSession;
 use crate::conclave::ConclaveSession;
 use crate::error::KmsError;
 use crate::settings::{KmsSettings, Provider};
 
-/// Covers the credentials and all calls of an operation. A dealer waits 20 s for a member.
+/// Covers the credentials and all calls of an operation, and begins again after a slow DNS lookup. A
+/// dealer waits 20 s for a member.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A key in another KMS, as one node uses the key.
 pub struct RemoteKms {
     settings: KmsSettings,
     node: String,
+    resolver: Resolver,
     status: Mutex<KmsSealStatus>,
 }
 
@@ -30,12 +33,16 @@ enum Session {
 impl RemoteKms {
     /// Reads no file, and calls nobody.
     pub fn new(settings: KmsSettings, node: &str) -> Self {
+        Self::with_resolver(settings, node, Resolver::system())
+    }
+
+    pub(crate) fn with_resolver(settings: KmsSettings, node: &str, resolver: Resolver) -> Self {
         let status = KmsSealStatus {
             key_arn: settings.key.to_string(),
             needed_domains: settings.sealing_domain().iter().map(|id| id.0.to_vec()).collect(),
             ..KmsSealStatus::default()
         };
-        Self { settings, node: node.to_owned(), status: Mutex::new(status) }
+        Self { settings, node: node.to_owned(), resolver, status: Mutex::new(status) }
     }
 
     /// The key, and the way to its KMS.
@@ -57,49 +64,39 @@ impl RemoteKms {
         &self,
         context: &KmsContext,
     ) -> Result<(Key, EncryptedDataKey), KmsError> {
-        let data_key = Key::generate(&mut SystemEntropy);
-        let encrypted = self.record(async {
-            let session = self.open().await?;
-            let ciphertext = session.encrypt(&data_key, context).await?;
-            let fits = (1..=KMS_CIPHERTEXT_LEN_MAX).contains(&ciphertext.len());
-            if !fits || !session.decrypt(&ciphertext, context).await?.ct_eq(data_key.expose()) {
-                return Err(KmsError::new(
-                    "the KMS does not return what it has encrypted; check the endpoint",
-                ));
-            }
-            Ok(EncryptedDataKey { key: self.settings.key.clone(), ciphertext })
-        });
-        let encrypted = encrypted.await?;
-        Ok((data_key, encrypted))
+        self.record(&self.resolver, |resolver| self.make_data_key(resolver, context)).await
     }
 
-    /// Decrypts a data key with the configured key, and with no other key.
+    /// Decrypts a data key with the configured key, and with no other key. Uses no kept address,
+    /// because the share check predicts a restart with this call.
     ///
     /// # Errors
     /// If the credentials or the KMS fail, or the ciphertext is for another key or context.
     pub async fn decrypt(&self, ciphertext: &[u8], context: &KmsContext) -> Result<Key, KmsError> {
-        self.record(async {
-            let plaintext = self.open().await?.decrypt(ciphertext, context).await?;
+        self.record(&self.resolver.without_kept_addresses(), |resolver| async move {
+            let plaintext = self.open(&resolver).await?.decrypt(ciphertext, context).await?;
             Key::from_slice(plaintext.expose())
                 .map_err(|_| KmsError::new("the KMS returned no data key; check the share file"))
         })
         .await
     }
 
-    /// Tests the credentials, the network and the rights on the key.
+    /// Tests the credentials, DNS, the network and the rights on the key.
     ///
     /// # Errors
     /// If the node could not wrap or unwrap a share now.
     pub async fn test(&self) -> Result<(), KmsError> {
-        self.new_data_key(&KmsContext::of_test(&self.node)).await.map(drop)
+        let context = KmsContext::of_test(&self.node);
+        let resolver = self.resolver.without_kept_addresses();
+        self.record(&resolver, |resolver| self.make_data_key(resolver, &context)).await.map(drop)
     }
 
     /// Asks a sealing domain which domains it needs to open, for [`Self::status`]. A success ends no
     /// problem, because the call does not use the key.
     pub async fn refresh_needed_domains(&self) {
         let Provider::Conclave(settings) = &self.settings.provider else { return };
-        let needed = with_timeout(async {
-            let session = ConclaveSession::open(&self.settings.key, settings).await?;
+        let needed = run(&self.resolver, |resolver| async move {
+            let session = ConclaveSession::open(&self.settings.key, settings, &resolver).await?;
             self.note_expiry(&session);
             session.needed_domains().await
         });
@@ -109,15 +106,32 @@ impl RemoteKms {
         }
     }
 
-    async fn open(&self) -> Result<Session, KmsError> {
+    async fn make_data_key(
+        &self,
+        resolver: Resolver,
+        context: &KmsContext,
+    ) -> Result<(Key, EncryptedDataKey), KmsError> {
+        let data_key = Key::generate(&mut SystemEntropy);
+        let session = self.open(&resolver).await?;
+        let ciphertext = session.encrypt(&data_key, context).await?;
+        let fits = (1..=KMS_CIPHERTEXT_LEN_MAX).contains(&ciphertext.len());
+        if !fits || !session.decrypt(&ciphertext, context).await?.ct_eq(data_key.expose()) {
+            return Err(KmsError::new(
+                "the KMS does not return what it has encrypted; check the endpoint",
+            ));
+        }
+        Ok((data_key, EncryptedDataKey { key: self.settings.key.clone(), ciphertext }))
+    }
+
+    async fn open(&self, resolver: &Resolver) -> Result<Session, KmsError> {
         let key = &self.settings.key;
         let (names, session) = match &self.settings.provider {
             Provider::Aws(settings) => {
-                let session = AwsSession::open(key, settings, &self.node).await?;
+                let session = AwsSession::open(key, settings, &self.node, resolver).await?;
                 (session.credential_names(), Session::Aws(session))
             }
             Provider::Conclave(settings) => {
-                let session = ConclaveSession::open(key, settings).await?;
+                let session = ConclaveSession::open(key, settings, resolver).await?;
                 self.note_expiry(&session);
                 (session.credential_names(), Session::Conclave(session))
             }
@@ -135,11 +149,12 @@ impl RemoteKms {
     }
 
     /// Runs an operation with the key, and keeps its outcome for the status.
-    async fn record<T>(
+    async fn record<T, F: Future<Output = Result<T, KmsError>>>(
         &self,
-        operation: impl Future<Output = Result<T, KmsError>>,
+        resolver: &Resolver,
+        operation: impl Fn(Resolver) -> F,
     ) -> Result<T, KmsError> {
-        let outcome = with_timeout(operation).await;
+        let outcome = run(resolver, operation).await;
         self.lock().problem = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
         outcome
     }
@@ -165,11 +180,19 @@ impl Session {
     }
 }
 
+async fn run<T, F: Future<Output = Result<T, KmsError>>>(
+    resolver: &Resolver,
+    operation: impl Fn(Resolver) -> F,
+) -> Result<T, KmsError> {
+    let scope = resolver.scope();
+    // The box keeps the futures of the callers small.
+    scope.repeat_after_slow_lookups(|| with_timeout(Box::pin(operation(scope.clone())))).await
+}
+
 async fn with_timeout<T>(
     operation: impl Future<Output = Result<T, KmsError>>,
 ) -> Result<T, KmsError> {
-    // The box keeps the futures of the callers small.
-    tokio::time::timeout(OPERATION_TIMEOUT, Box::pin(operation)).await.unwrap_or_else(|_| {
+    tokio::time::timeout(OPERATION_TIMEOUT, operation).await.unwrap_or_else(|_| {
         let seconds = OPERATION_TIMEOUT.as_secs();
         Err(KmsError::new(format!("no answer within {seconds} s; check the KMS and the network")))
     })

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_transport::Resolver;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Uri};
 use http_body_util::BodyExt;
@@ -39,6 +40,7 @@ const DRAINED_BYTES_PER_LIMIT: usize = 512 << 10;
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
     client: reqwest::Client,
+    resolver: Resolver,
     allows_http: bool,
     stall_limit: Duration,
     request_limit: Option<Duration>,
@@ -47,11 +49,18 @@ pub(super) struct Transport {
 
 impl Transport {
     pub(super) fn new(settings: &HttpSettings) -> io::Result<Self> {
+        let mut resolver = Resolver::system();
+        if settings.allows_http || settings.accepts_any_certificate {
+            // Nothing would expose a stranger that has taken over an old address.
+            resolver = resolver.without_kept_addresses();
+        }
+        let resolver = resolver.scope();
         // A redirect would take a session token to a host that no variable names.
         let mut builder = reqwest::Client::builder()
             .redirect(reqwest::redirect::Policy::none())
             .http1_only()
             .user_agent(&settings.user_agent)
+            .dns_resolver(resolver.clone())
             .connect_timeout(settings.connect_limit)
             // The kernel sees the acknowledgements, and so notices a dead link during an upload.
             .tcp_user_timeout(settings.stall_limit.max(Duration::from_secs(30)));
@@ -73,6 +82,7 @@ impl Transport {
         })?;
         Ok(Self {
             client,
+            resolver,
             allows_http: settings.allows_http,
             stall_limit: settings.stall_limit,
             request_limit: settings.request_limit,
@@ -90,6 +100,16 @@ impl Transport {
             return Ok(());
         }
         Err(Failure::plain_http(&host_of(url)))
+    }
+
+    async fn send_in_time(
+        &self,
+        request: HttpRequest,
+        host: &str,
+    ) -> Result<HttpResponse, Failure> {
+        let response = self.send(request, host);
+        let Some(limit) = self.request_limit else { return response.await };
+        timeout(limit, response).await.unwrap_or_else(|_| Err(Failure::too_slow(host, limit)))
     }
 
     async fn send(&self, request: HttpRequest, host: &str) -> Result<HttpResponse, Failure> {
@@ -154,13 +174,8 @@ impl Transport {
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = host_of(request.uri());
-        let response = self.send(request, &host);
-        let response = match self.request_limit {
-            None => response.await,
-            Some(limit) => timeout(limit, response)
-                .await
-                .unwrap_or_else(|_| Err(Failure::too_slow(&host, limit))),
-        };
+        let send = || self.send_in_time(request.clone(), &host);
+        let response = self.resolver.repeat_after_slow_lookups(send).await;
         // The library does not repeat a request after this kind of error.
         response.map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure))
     }

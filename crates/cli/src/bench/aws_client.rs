@@ -1,16 +1,17 @@
 //! A minimal client of the AWS API. Like the AWS SDKs, the client uses HTTP/1.1 with one request at
 //! a time.
 
+use std::io;
 use std::sync::Arc;
 
-use conclave_client::Endpoint;
+use conclave_client::{Endpoint, TIMEOUT_DEFAULT};
 use conclave_pki::{TlsMaterial, api_client_config};
+use conclave_transport::{Resolver, TcpConnection};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -74,11 +75,12 @@ impl AwsClient {
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, String> {
-        let (host, port) = (self.endpoint.host(), self.endpoint.port());
-        let stream = TcpStream::connect((host, port)).await.map_err(|error| error.to_string())?;
-        stream.set_nodelay(true).map_err(|error| error.to_string())?;
+        let host = self.endpoint.host();
         let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
-        let stream = self.connector.connect(name, stream).await.map_err(|e| e.to_string())?;
+        let start_tls = |tcp: TcpConnection| self.connector.connect(name.clone(), tcp.stream);
+        let port = self.endpoint.port();
+        let stream = Resolver::system().connect(host, port, TIMEOUT_DEFAULT, start_tls).await;
+        let stream = stream.map_err(|error| io::Error::from(error).to_string())?;
         let opened = handshake(TokioIo::new(stream)).await;
         let (sender, connection) = opened.map_err(|error| error.to_string())?;
         // Connection errors also fail the request in flight, which reports them.

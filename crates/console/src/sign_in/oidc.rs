@@ -8,6 +8,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_client::SessionCredentials;
 use conclave_crypto::{Key, SystemEntropy, sha256};
 use conclave_proto::v1::AssumeRoleWithWebIdentityRequest;
+use conclave_transport::Resolver;
 use reqwest::{Certificate, RequestBuilder, redirect::Policy};
 use tokio::sync::Semaphore;
 use url::{Url, form_urlencoded};
@@ -19,6 +20,8 @@ use crate::domain::Domain;
 use crate::error::{CallError, SetupError};
 use crate::web::{Origin, is_loopback, parse_secure_url};
 
+/// Covers TCP and TLS. The addresses of a name share this time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// Strangers can make the console call the provider, so further sign-ins wait.
@@ -45,6 +48,8 @@ pub struct Provider {
     config: ProviderConfig,
     endpoints: ProviderEndpoints,
     http: reqwest::Client,
+    /// The resolver of `http`.
+    resolver: Resolver,
     ticket_key: Key,
     exchanges: Semaphore,
 }
@@ -52,10 +57,13 @@ pub struct Provider {
 impl Provider {
     /// Fetches the provider's discovery document.
     pub async fn discover(config: ProviderConfig) -> Result<Self, SetupError> {
-        let http = http_client(&parse_secure_url(&config.issuer)?, config.ca_pem.as_deref())?;
+        let resolver = Resolver::system().scope();
+        let http =
+            http_client(&parse_secure_url(&config.issuer)?, config.ca_pem.as_deref(), &resolver)?;
         let url =
             format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
-        let document = fetch(http.get(&url)).await.map_err(|cause| {
+        let document = resolver.repeat_after_slow_lookups(|| fetch(http.get(&url))).await;
+        let document = document.map_err(|cause| {
             SetupError(format!(
                 "cannot read {url}: {cause}; check the issuer, its CA and the network"
             ))
@@ -64,6 +72,7 @@ impl Provider {
             endpoints: ProviderEndpoints::parse(&document, &config.issuer)?,
             config,
             http,
+            resolver,
             ticket_key: Key::generate(&mut SystemEntropy),
             exchanges: Semaphore::new(CONCURRENT_EXCHANGES_MAX),
         })
@@ -118,8 +127,9 @@ impl Provider {
         };
         let code = expected.parse_callback(query.as_bytes())?;
         let _permit = self.exchanges.acquire().await;
+        let exchange = || fetch(self.token_request(origin, &ticket, &code));
         let response =
-            fetch(self.token_request(origin, &ticket, &code)).await.map_err(|cause| {
+            self.resolver.repeat_after_slow_lookups(exchange).await.map_err(|cause| {
                 CallError::sign_in_failed(format!("The console cannot reach the provider: {cause}"))
             })?;
         assume_role(domain, ticket.role, expected.parse_token_response(&response)?).await
@@ -168,9 +178,17 @@ async fn assume_role(domain: &Domain, role: String, token: String) -> Result<Ses
     })
 }
 
-fn http_client(issuer: &Url, ca_pem: Option<&str>) -> Result<reqwest::Client, SetupError> {
+fn http_client(
+    issuer: &Url,
+    ca_pem: Option<&str>,
+    resolver: &Resolver,
+) -> Result<reqwest::Client, SetupError> {
     // A redirect would take the code to a host that the provider's document does not name.
-    let mut builder = reqwest::Client::builder().redirect(Policy::none()).timeout(REQUEST_TIMEOUT);
+    let mut builder = reqwest::Client::builder()
+        .redirect(Policy::none())
+        .dns_resolver(resolver.clone())
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(REQUEST_TIMEOUT);
     if is_loopback(issuer) {
         builder = builder.no_proxy();
     }

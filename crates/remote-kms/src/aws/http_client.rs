@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
+use conclave_transport::Resolver;
 use http::StatusCode;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client};
@@ -13,8 +14,10 @@ use crate::error::KmsError;
 use crate::files::{blocking, read_pem};
 use crate::settings::ServiceUrl;
 
-/// Covers a whole request, with DNS, TLS and the body of the response.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Covers TCP and TLS. The addresses of a name share this time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Covers a whole request, with the body of the response. Two attempts fit into an operation.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// The largest response, in bytes. Temporary credentials have a few KiB.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
@@ -23,19 +26,32 @@ pub(super) struct HttpResponse {
     pub(super) body: Zeroizing<Vec<u8>>,
 }
 
+/// What all HTTP clients of an operation share.
+#[derive(Clone, Copy)]
+pub(super) struct HttpOptions<'a> {
+    /// Replaces the CAs of the system.
+    pub(super) ca: Option<&'a Path>,
+    pub(super) resolver: &'a Resolver,
+}
+
 pub(super) struct HttpClient {
     client: Client,
     url: ServiceUrl,
 }
 
 impl HttpClient {
-    /// `ca` replaces the CAs of the system.
-    pub(super) async fn new(url: &ServiceUrl, ca: Option<&Path>) -> Result<Self, KmsError> {
-        let (url, ca) = (url.clone(), ca.map(Path::to_owned));
+    pub(super) async fn new(url: &ServiceUrl, options: HttpOptions<'_>) -> Result<Self, KmsError> {
+        let url = url.clone();
+        let ca = options.ca.map(Path::to_owned);
+        let resolver = options.resolver.clone();
         blocking(move || {
             // A redirect would take a secret to a host that the configuration does not name.
-            let mut builder =
-                Client::builder().redirect(Policy::none()).http1_only().timeout(REQUEST_TIMEOUT);
+            let mut builder = Client::builder()
+                .redirect(Policy::none())
+                .http1_only()
+                .dns_resolver(resolver)
+                .connect_timeout(CONNECT_TIMEOUT)
+                .timeout(REQUEST_TIMEOUT);
             // A proxy may carry TLS to a remote host, but must never see plain HTTP.
             if !url.is_https() || url.is_loopback() {
                 builder = builder.no_proxy();

@@ -11,11 +11,12 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_aws::sigv4::Signer;
 use conclave_crypto::{Key, Secret};
 use conclave_seal::kms::{KmsContext, KmsKeyArn};
+use conclave_transport::Resolver;
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use self::credentials::AwsCredentials;
-use self::http_client::{HttpClient, HttpResponse};
+use self::http_client::{HttpClient, HttpOptions, HttpResponse};
 use self::sources::fetch_credentials;
 use crate::error::KmsError;
 use crate::settings::{AwsSettings, ServiceUrl};
@@ -36,9 +37,11 @@ impl AwsSession {
         key: &KmsKeyArn,
         settings: &AwsSettings,
         node: &str,
+        resolver: &Resolver,
     ) -> Result<Self, KmsError> {
-        let credentials = fetch_credentials(settings, node).await?;
-        let client = HttpClient::new(&settings.endpoint, settings.ca.as_deref()).await?;
+        let options = HttpOptions { ca: settings.ca.as_deref(), resolver };
+        let credentials = fetch_credentials(settings, node, options).await?;
+        let client = HttpClient::new(&settings.endpoint, options).await?;
         Ok(Self { key: key.clone(), endpoint: settings.endpoint.clone(), client, credentials })
     }
 

@@ -8,7 +8,7 @@ use url::form_urlencoded::Serializer;
 use zeroize::Zeroizing;
 
 use super::credentials::{AwsCredentials, check_token, xml_text};
-use super::http_client::{HttpClient, HttpResponse};
+use super::http_client::{HttpClient, HttpOptions, HttpResponse};
 use crate::error::KmsError;
 use crate::files::{blocking, read_private_text, read_text};
 use crate::settings::{AwsSettings, CredentialSource, ServiceUrl};
@@ -24,19 +24,20 @@ const SESSION_NAME_LEN_MAX: usize = 64;
 pub(super) async fn fetch_credentials(
     settings: &AwsSettings,
     node: &str,
+    options: HttpOptions<'_>,
 ) -> Result<AwsCredentials, KmsError> {
-    let ca = settings.ca.as_deref();
     let (source, fetched) = match &settings.credentials {
         CredentialSource::File { path, profile } => ("the file", from_file(path, profile).await),
         CredentialSource::Environment => ("the environment", from_environment()),
         CredentialSource::WebIdentity { role_arn, token_file, endpoint } => {
-            ("the web identity", from_sts((endpoint, ca), role_arn, token_file, node).await)
+            ("the web identity", from_sts(endpoint, options, role_arn, token_file, node).await)
         }
-        CredentialSource::Container { endpoint, token_file } => {
-            ("the container", from_container(endpoint.as_ref(), ca, token_file.as_deref()).await)
-        }
+        CredentialSource::Container { endpoint, token_file } => (
+            "the container",
+            from_container(endpoint.as_ref(), options, token_file.as_deref()).await,
+        ),
         CredentialSource::InstanceMetadata { endpoint } => {
-            ("the instance metadata", from_instance(endpoint.as_ref(), ca).await)
+            ("the instance metadata", from_instance(endpoint.as_ref(), options).await)
         }
     };
     fetched.map_err(|error| KmsError::new(format!("no credentials from {source}: {error}")))
@@ -56,7 +57,8 @@ fn from_environment() -> Result<AwsCredentials, KmsError> {
 }
 
 async fn from_sts(
-    (endpoint, ca): (&ServiceUrl, Option<&Path>),
+    endpoint: &ServiceUrl,
+    options: HttpOptions<'_>,
     role_arn: &str,
     token_file: &Path,
     node: &str,
@@ -77,7 +79,8 @@ async fn from_sts(
     let request = Request::post(endpoint.as_str())
         .header("content-type", "application/x-www-form-urlencoded")
         .body(form.into_bytes());
-    let HttpResponse { status, body } = HttpClient::new(endpoint, ca).await?.send(request).await?;
+    let HttpResponse { status, body } =
+        HttpClient::new(endpoint, options).await?.send(request).await?;
     let xml = String::from_utf8_lossy(&body);
     if status != StatusCode::OK {
         // The message of STS may quote the token.
@@ -91,7 +94,7 @@ async fn from_sts(
 
 async fn from_container(
     endpoint: Option<&ServiceUrl>,
-    ca: Option<&Path>,
+    options: HttpOptions<'_>,
     token_file: Option<&Path>,
 ) -> Result<AwsCredentials, KmsError> {
     let of_ecs = || {
@@ -107,21 +110,21 @@ async fn from_container(
     if let Some(path) = token_file {
         request = request.header("authorization", read_token(path).await?.as_str());
     }
-    let client = HttpClient::new(&url, ca).await?;
+    let client = HttpClient::new(&url, options).await?;
     AwsCredentials::from_json(&fetch(&client, &url, request).await?)
 }
 
 /// Uses only IMDSv2, whose session token protects against forged requests.
 async fn from_instance(
     endpoint: Option<&ServiceUrl>,
-    ca: Option<&Path>,
+    options: HttpOptions<'_>,
 ) -> Result<AwsCredentials, KmsError> {
     let is_off = env::var(EC2_OFF_VARIABLE).is_ok_and(|value| value.eq_ignore_ascii_case("true"));
     let of_ec2 = || ServiceUrl::of_agent(EC2_METADATA).filter(|_| !is_off);
     let base = endpoint.cloned().or_else(of_ec2).ok_or_else(|| {
         KmsError::new(format!("{EC2_OFF_VARIABLE} is true; remove the variable, or set `endpoint`"))
     })?;
-    let client = HttpClient::new(&base, ca).await?;
+    let client = HttpClient::new(&base, options).await?;
     let request = Request::put(base.with_path("/latest/api/token").as_str())
         .header("content-length", "0")
         .header("x-aws-ec2-metadata-token-ttl-seconds", "60");

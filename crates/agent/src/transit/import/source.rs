@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use conclave_input::{Input, read_pem};
+use conclave_transport::Resolver;
 use futures::future::BoxFuture;
 use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
@@ -17,6 +18,8 @@ use super::error::ImportError;
 use crate::error::SetupError;
 use crate::transit::token::TOKEN_FILE;
 
+/// Covers a slow DNS lookup, TCP and TLS. The addresses of a name share this time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(40);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Far more than 100 versions of the largest key.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -66,6 +69,8 @@ impl VaultClient {
         // A redirect would take the token to a host that the user has not named.
         let mut builder = Client::builder()
             .redirect(Policy::none())
+            .dns_resolver(Resolver::system())
+            .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT)
             .default_headers(headers);
         if is_loopback(&url) {
