@@ -209,7 +209,7 @@ impl StartCodes {
     pub(crate) async fn check(&self, client: &Client) -> Result<StartKey, CliError> {
         // Take the name from the certificate. In a response, an impostor could claim the name of
         // another node whose start key was stolen.
-        let name = client.node_name().await.map_err(|error| CliError::Server(error.to_string()))?;
+        let name = client.fetch_node_name().await?;
         let code = self.get(&name)?;
         let keys = client.get_start_keys(GetStartKeysRequest {}).await;
         let keys = keys
@@ -254,6 +254,8 @@ impl StartKey {
         client: &Client,
         id: &[u8],
     ) -> Result<Reply<()>, CliError> {
+        // An attempt uses up the prepared domain, so a second error would hide the cause.
+        let client = client.with_retries(false);
         let call = async |encrypted| {
             Ok(client.commit_init(CommitInitRequest { encrypted }).await?.map(|it| it.encrypted))
         };
@@ -282,6 +284,8 @@ impl StartKey {
         client: &Client,
         id: &[u8],
     ) -> Result<DealtOperatorShares, CliError> {
+        // An attempt uses up the prepared shares, so a second error would hide the cause.
+        let client = client.with_retries(false);
         let call = async |encrypted| {
             let request = CommitOperatorSharesRequest { encrypted };
             Ok(client.commit_operator_shares(request).await?.map(|it| it.encrypted))

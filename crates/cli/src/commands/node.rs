@@ -9,6 +9,7 @@
 //! on the node's machine.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
 use conclave_client::Client;
@@ -20,6 +21,7 @@ use conclave_proto::v1::{
     SetNodeLocationRequest, StatusRequest,
 };
 use conclave_seal::{DomainId, JoinToken, approval};
+use futures::{StreamExt, stream::FuturesUnordered};
 use serde_json::{Value, json};
 
 use crate::commands::operator::shares::parse_share;
@@ -293,11 +295,28 @@ fn require_compromised(arg: Arg) -> Arg {
 
 /// Pins the client to the first reachable endpoint that does not belong to the node `name`.
 async fn pin_to_other_node(client: &Client, name: &NodeName) -> Result<Client, CliError> {
-    for endpoint in client.endpoints() {
-        let client = client.at(endpoint)?;
-        if client.node_name().await.is_ok_and(|found| found != name.as_ref()) {
-            return Ok(client);
+    /// The head start of an endpoint over the next endpoint.
+    const HEAD_START: Duration = Duration::from_millis(300);
+    let mut calls = FuturesUnordered::new();
+    for (position, endpoint) in (0..).zip(client.endpoints()) {
+        let node = client.at(endpoint)?.with_retries(true);
+        calls.push(async move {
+            tokio::time::sleep(HEAD_START * position).await;
+            // The stolen node may well be switched off, which needs no warning.
+            let found = node.on_retryable_failure(|_| {}).fetch_node_name().await;
+            found.map(|found| (node, found))
+        });
+    }
+    let mut failure = None;
+    while let Some(called) = calls.next().await {
+        match called {
+            Ok((node, found)) if found != name.as_ref() => return Ok(node),
+            Ok(_) => {}
+            Err(error) => failure = Some(error),
         }
+    }
+    if let Some(error) = failure {
+        return Err(error.into());
     }
     Err(CliError::Server(format!(
         "no endpoint leads to another node, and {name} cannot carry out its own removal; give --endpoints"

@@ -77,7 +77,7 @@ pub(super) async fn review_policies(call: Call) -> CallResult {
 /// Like [`fetch_status`], but stays with one node while that node has a quorum. Status calls queue
 /// while a member is silent, so a poll of all nodes would delay all other callers, such as a drill.
 async fn poll_status(client: &Client) -> Result<(StatusResponse, bool), ClientError> {
-    let client = client.with_timeout(STATUS_TIMEOUT);
+    let client = client.with_probe_timeout(STATUS_TIMEOUT);
     let open = client.only_open();
     let probe = open.with_timeout(PROBE_TIMEOUT).status(StatusRequest { local_only: true }).await;
     if probe.is_ok_and(|reply| is_current(&reply.value))

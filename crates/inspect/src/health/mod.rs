@@ -2,7 +2,7 @@
 
 mod policies;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conclave_analysis::health::{Baseline, Problem, has_quorum, is_current};
 use conclave_client::{Client, ClientError};
@@ -15,6 +15,9 @@ pub use self::policies::check_policies;
 /// The timeout for the status of an open node. The node itself waits up to 2 s for the other nodes,
 /// and up to 2 s for an earlier caller.
 const OPEN_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time for a sealed node to answer, even if the search for an open node has used up the timeout.
+const SEALED_NODE_TIME_MIN: Duration = Duration::from_secs(2);
 
 /// The delay before the next endpoint is tried. A healthy cluster usually responds sooner.
 const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
@@ -32,20 +35,32 @@ pub async fn fetch_status(
     local_only: bool,
 ) -> Result<(StatusResponse, bool), ClientError> {
     let request = StatusRequest { local_only };
+    let began = Instant::now();
     if let Some(status) = query_open_nodes(client, request).await {
         return Ok((status, true));
     }
     let explain = |name: &str, _: &str| {
         (name == Exception::AccessDenied.name()).then(|| CERTIFICATE_REFUSED.to_owned())
     };
-    let reply = client.status(request).await;
-    Ok((reply.map_err(|error| error.keep_verified(explain, NO_STATUS))?.value, false))
+    let left = client.timeout().saturating_sub(began.elapsed()).max(SEALED_NODE_TIME_MIN);
+    let mut reply = client.with_timeout(left.min(client.timeout())).status(request).await;
+    if let Err(ClientError::Unreachable { after, .. }) = &mut reply {
+        *after = began.elapsed();
+    }
+    let status = reply.map_err(|error| error.keep_verified(explain, NO_STATUS))?.value;
+    // The node may have been too slow for the first attempt, and must not pass for an impostor.
+    if is_current(&status)
+        && let Some(proven) = query_open_nodes(client, request).await
+    {
+        return Ok((proven, true));
+    }
+    Ok((status, false))
 }
 
 /// Returns the first response from a node with a quorum, or else the best other response. An
 /// isolated node knows nothing about the majority, so its response is the last resort.
 pub async fn query_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
-    let open = client.only_open().with_timeout(client.timeout().min(OPEN_NODE_TIMEOUT));
+    let open = client.only_open().with_probe_timeout(OPEN_NODE_TIMEOUT);
     let endpoints = client.endpoints().take(if request.local_only { 1 } else { usize::MAX });
     let mut requests = JoinSet::new();
     for (position, endpoint) in (0..).zip(endpoints) {

@@ -11,19 +11,22 @@ use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse};
 
 use crate::access::{Review, review};
 
-/// Keeps `doctor` fast in a large or throttled domain.
+/// Keeps `doctor` fast in a large or throttled domain. A long timeout of the client raises it.
 const TIME_MAX: Duration = Duration::from_secs(20);
 const NEXT_STEP: &str = "follow the advice for each statement; `conclave policy check --stored` checks all policies again";
 
 /// Returns the problems, and a sentence about the policies that were not checked.
 pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
     let failed = |reason: String| Review { gaps: vec![reason], ..Review::default() };
-    let Review { policies, mut gaps } = match tokio::time::timeout(TIME_MAX, review(client, true))
+    let limit = TIME_MAX.max(client.timeout() / 3 * 2);
+    let Review { policies, mut gaps } = match tokio::time::timeout(limit, review(client, true))
         .await
     {
         Ok(Ok(review)) => review,
         Ok(Err(error)) => failed(format!("all policies, because a read ended in {}", error.name())),
-        Err(_) => failed("all policies, because reading takes too long".to_owned()),
+        Err(_) => {
+            failed("all policies, because reading takes too long; raise --timeout".to_owned())
+        }
     };
     let mut problems = Vec::new();
     for policy in policies {

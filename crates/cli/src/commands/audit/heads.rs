@@ -54,7 +54,8 @@ pub(super) async fn fetch_heads(
             error: "unknown API address; the node is down or isolated".to_owned(),
         };
         if let Ok(endpoint) = node.api.parse::<Endpoint>() {
-            let client = app.client_for(vec![endpoint])?.at_first().with_timeout(HEAD_TIMEOUT);
+            let client =
+                app.client_for(vec![endpoint])?.at_first().with_probe_timeout(HEAD_TIMEOUT);
             let name = node.id.clone();
             node_head.error = "the request was aborted".to_owned();
             requests.spawn(async move { (number, fetch_head(&client, &name, size).await) });

@@ -181,6 +181,7 @@ impl Canary {
 /// Requires an answer of a node through the load balancer.
 pub(super) async fn check_balancer(app: &App, balancer: &Endpoint) -> Result<(), CliError> {
     let client = quiet_client(app, vec![balancer.clone()])?.only_open();
+    let client = client.with_timeout(app.client_options().timeout).with_probe_timeout(CALL_TIMEOUT);
     match client.status(v1::StatusRequest { local_only: true }).await {
         Ok(_) => Ok(()),
         Err(error) => Err(CliError::NotDone(format!(

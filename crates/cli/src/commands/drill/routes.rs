@@ -110,5 +110,5 @@ async fn identify(client: &Client, status: &StatusResponse) -> Result<String, Cl
 
 fn asking_client(app: &App, endpoint: &Endpoint) -> Result<Client, CliError> {
     let client = app.client_for(vec![endpoint.clone()])?.on_retryable_failure(|_| {});
-    Ok(client.only_open().with_timeout(ANSWER_TIMEOUT))
+    Ok(client.only_open().with_probe_timeout(ANSWER_TIMEOUT))
 }

@@ -113,7 +113,7 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliError> {
     // `approve` works offline, without endpoints and certificates.
-    let connect = || app.client().map(|client| client.at_first());
+    let connect = || app.client().map(|client| client.at_first().with_retries(true));
     match command {
         OperatorCommand::Init(args) => init::run(app, &connect()?, args).await,
         OperatorCommand::Prove { share_files } => prove::run(app, &share_files).await,

@@ -48,8 +48,8 @@ pub(super) async fn run(
     let at = async |endpoint: &Endpoint| {
         let mut node = String::new();
         let unsealed = async {
-            let client = client.at(endpoint)?;
-            node = client.node_name().await.map_err(|error| CliError::Server(error.to_string()))?;
+            let client = client.at(endpoint)?.with_retries(true);
+            node = client.fetch_node_name().await?;
             match names.contains(&node) {
                 true => unseal(&client, start_codes, &shares).await,
                 false => Ok(("skipped".to_owned(), "no start code was given".to_owned())),
@@ -96,7 +96,8 @@ async fn unseal(
     start_codes: &StartCodes,
     shares: &[Zeroizing<String>],
 ) -> Result<(String, String), CliError> {
-    let status = client.only_open().status(StatusRequest { local_only: true }).await;
+    let status =
+        client.only_open().with_retries(false).status(StatusRequest { local_only: true }).await;
     if status.is_ok_and(|reply| reply.value.nodes.iter().any(|node| node.is_open())) {
         return Ok(("open".to_owned(), "was open; no share was sent".to_owned()));
     }

@@ -59,10 +59,23 @@ pub(super) async fn run(app: &App, args: &ResumeArgs) -> Result<(), CliError> {
 /// The first endpoint that reaches a majority of the voters, with its fences. Fails if the nodes
 /// could not serve after all, so that no fence is lifted in vain.
 async fn find_majority(client: &Client) -> Result<(Client, ListFencesResponse), CliError> {
-    let client = client.with_timeout(client.timeout().min(CALL_TIMEOUT));
+    let deadline = Instant::now() + client.timeout();
+    loop {
+        match ask_for_fences(client).await {
+            Err(CliError::Client(error)) if error.is_outage() && Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            found => return found,
+        }
+    }
+}
+
+/// One round of [`find_majority`].
+async fn ask_for_fences(client: &Client) -> Result<(Client, ListFencesResponse), CliError> {
+    let probe = client.with_probe_timeout(CALL_TIMEOUT);
     let calls = client.endpoints().map(async |endpoint| {
+        let found = probe.at(endpoint)?.list_fences(ListFencesRequest {}).await?.value;
         let node = client.at(endpoint)?;
-        let found = node.list_fences(ListFencesRequest {}).await?.value;
         Ok::<_, ClientError>((node, found))
     });
     let (mut answers, mut errors) = (Vec::new(), Vec::new());
@@ -91,7 +104,7 @@ async fn find_majority(client: &Client) -> Result<(Client, ListFencesResponse), 
 /// Fails if an endpoint serves, or waits for the end of its promotion. A client may reach a promoted
 /// node that the old nodes do not reach. A refusal is safe, so the answers need no proof.
 async fn refuse_second_group(client: &Client) -> Result<(), CliError> {
-    let client = client.with_timeout(client.timeout().min(CALL_TIMEOUT));
+    let client = client.with_probe_timeout(CALL_TIMEOUT);
     let calls = client.endpoints().map(async |endpoint| {
         let status = client.at(endpoint).ok()?.status(StatusRequest { local_only: true }).await;
         let mut nodes = status.ok()?.value.nodes.into_iter();
@@ -109,7 +122,7 @@ async fn refuse_second_group(client: &Client) -> Result<(), CliError> {
 
 async fn wait_for_quorum(client: &Client) -> Result<(), CliError> {
     let deadline = Instant::now() + client.timeout();
-    let open = client.only_open().with_timeout(client.timeout().min(CALL_TIMEOUT));
+    let open = client.only_open().with_probe_timeout(CALL_TIMEOUT);
     while Instant::now() < deadline {
         for endpoint in open.endpoints() {
             let status = open.at(endpoint)?.status(StatusRequest { local_only: true }).await;
