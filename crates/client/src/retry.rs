@@ -287,6 +287,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_limit_of_a_probe_follows_a_short_or_a_long_timeout() {
+        let seconds = Duration::from_secs;
+        let limit_with = |timeout| {
+            let id = RequestId::random();
+            let mut retries =
+                RetryState::new(CallKind::Read, id, vec![0], Repetition::Never, timeout);
+            retries.end_within(seconds(5), seconds(30));
+            retries.timeout
+        };
+        assert_eq!(limit_with(seconds(3)), seconds(3));
+        assert!((seconds(5)..seconds(30)).contains(&limit_with(seconds(30))));
+        assert!((seconds(150)..seconds(900)).contains(&limit_with(seconds(900))));
+    }
+
+    #[test]
     fn no_attempt_begins_that_has_no_time_to_be_answered() {
         let pause = |limit_ms, ago_ms, attempts| {
             let now = Instant::now();

@@ -5,3 +5,4 @@
 mod batch;
 mod calls;
 mod common;
+mod lookups;

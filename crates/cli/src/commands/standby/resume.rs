@@ -59,14 +59,14 @@ pub(super) async fn run(app: &App, args: &ResumeArgs) -> Result<(), CliError> {
 /// The first endpoint that reaches a majority of the voters, with its fences. Fails if the nodes
 /// could not serve after all, so that no fence is lifted in vain.
 async fn find_majority(client: &Client) -> Result<(Client, ListFencesResponse), CliError> {
-    let deadline = Instant::now() + client.timeout();
-    loop {
-        match ask_for_fences(client).await {
-            Err(CliError::Client(error)) if error.is_outage() && Instant::now() < deadline => {
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-            found => return found,
+    match ask_for_fences(client).await {
+        Err(CliError::Client(error)) if error.is_outage() => {
+            // An ordinary call waits until a node answers.
+            let answered = client.list_fences(ListFencesRequest {}).await;
+            answered.map_err(|error| error.keep_verified(explain_refusal, UNVERIFIED))?;
+            ask_for_fences(client).await
         }
+        found => found,
     }
 }
 

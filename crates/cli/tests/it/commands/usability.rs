@@ -222,6 +222,28 @@ fn the_first_failure_appears_while_the_command_still_retries() {
 }
 
 #[test]
+fn commands_for_a_single_node_retry_and_report_a_timeout() {
+    let world = CliFixture::without_node();
+    let lines = [
+        "operator unseal",
+        "operator seal",
+        "operator status",
+        "recover finish --share-file share",
+    ];
+    let children = lines.map(|line| {
+        let mut command = world.command(&["--timeout", "1"]);
+        command.args(line.split(' ')).stderr(Stdio::piped()).spawn().unwrap()
+    });
+    for (line, child) in lines.into_iter().zip(children) {
+        let output = child.wait_with_output().unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(3), "{line}: {stderr}");
+        assert!(stderr.contains("Retrying for up to 1 s"), "{line}: {stderr}");
+        assert!(stderr.contains("no node accepted the request within"), "{line}: {stderr}");
+    }
+}
+
+#[test]
 fn hints_name_the_command_that_helps() {
     let cluster = Cluster::start(1);
     for (principal, line, right, wrong) in [

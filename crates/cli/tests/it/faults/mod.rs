@@ -5,5 +5,6 @@ mod catch_up;
 mod clocks;
 mod dealing_crashes;
 mod hanging;
+mod name_server;
 mod recovery;
 mod rotten_disk;

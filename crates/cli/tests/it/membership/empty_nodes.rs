@@ -17,6 +17,8 @@ pub struct EmptyNodes {
     pub dir: tempfile::TempDir,
     nodes: Vec<NodeInfo>,
     pub running: BTreeMap<String, Child>,
+    /// The `--timeout` of `operator init`.
+    init_seconds: u64,
 }
 
 impl EmptyNodes {
@@ -30,7 +32,7 @@ impl EmptyNodes {
                 .arg(&pki));
         }
         let nodes = ids.iter().map(|id| spare_node(&pki, &dir.path().join(id), id)).collect();
-        let mut nodes = Self { dir, nodes, running: BTreeMap::new() };
+        let mut nodes = Self { dir, nodes, running: BTreeMap::new(), init_seconds: LONG.as_secs() };
         ids.iter().for_each(|id| nodes.run(id));
         nodes
     }
@@ -115,10 +117,25 @@ impl EmptyNodes {
     pub fn init_with(&self, at: &str, members: &[String], shares: &str) -> (Output, PathBuf) {
         let dir = self.dir.path().join(format!("shares-{}", uuid::Uuid::new_v4()));
         let mut command = self.cli_at(at);
-        command.args(["--timeout", "60", "--output", "json", "operator", "init"]);
+        command.args([
+            "--timeout",
+            &self.init_seconds.to_string(),
+            "--output",
+            "json",
+            "operator",
+            "init",
+        ]);
         command.args(members.iter().flat_map(|member| ["--member", member]));
         command.args(["--shares", shares, "--shares-out"]).arg(&dir);
         (command.output().unwrap(), dir)
+    }
+
+    /// Runs `init` with a short timeout, because the command keeps trying while a member is away.
+    pub fn briefly<T>(&mut self, init: impl FnOnce(&Self) -> T) -> T {
+        let usual = std::mem::replace(&mut self.init_seconds, 3);
+        let outcome = init(self);
+        self.init_seconds = usual;
+        outcome
     }
 
     /// Initializes a domain and unseals every member with two operator shares.

@@ -42,14 +42,14 @@ fn init_works_once_and_only_on_empty_nodes() {
         refused(&nodes.init("n1", &THREE, shares).0, 2, "3-of-5");
     }
     refused(&nodes.init("n1", &THREE, "3-of-17").0, 2, "at most 16");
-    let (output, _) = nodes.init("n1", &["n1", "n5"], "2-of-3");
+    let (output, _) = nodes.briefly(|nodes| nodes.init("n1", &["n1", "n5"], "2-of-3"));
     refused(&output, 3, &format!("n5 at {} does not answer", nodes.node("n5").peer));
     let (output, _) = nodes.init("n1", &["n2", "n3"], "2-of-3");
     refused(&output, 1, "must be among the members");
     // The address given for n2 belongs to n3.
     let members =
         [("n1", "n1"), ("n2", "n3")].map(|(id, at)| format!("{id}={}", nodes.node(at).peer));
-    refused(&nodes.init_with("n1", &members, "2-of-3").0, 3, "n2 at");
+    refused(&nodes.briefly(|nodes| nodes.init_with("n1", &members, "2-of-3")).0, 3, "n2 at");
     for id in ["n1", "n2", "n3", "n4"] {
         assert_eq!(nodes.status(id).unwrap()["initialized"], false);
     }
@@ -347,7 +347,7 @@ fn an_interrupted_init_can_be_repeated() {
     // An init with all three nodes keeps failing while n3 is down.
     nodes.restart("n1");
     nodes.restart("n2");
-    refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "n3");
+    refused(&nodes.briefly(|nodes| nodes.init("n1", &THREE, "2-of-3")).0, 3, "n3");
     nodes.run("n3");
     nodes.init_and_unseal("n2", &THREE);
     nodes.wait_open(&THREE);

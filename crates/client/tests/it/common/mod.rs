@@ -63,7 +63,7 @@ impl Cluster {
         &self,
         respond: impl Fn(usize, &Call) -> ScriptedResponse + Send + Sync + 'static,
     ) -> (Endpoint, Arc<Mutex<Vec<ReceivedRequest>>>) {
-        let hosts = ["127.0.0.1".to_owned()];
+        let hosts = ["127.0.0.1", "good.test", "slow.test"].map(str::to_owned);
         let issued = self
             .authority()
             .issue_node(&"n1".parse().unwrap(), None, &hosts, 1, SystemTime::now())
@@ -98,15 +98,24 @@ impl Cluster {
         endpoints: &[&Endpoint],
         timeout_ms: u64,
     ) -> Client {
+        Client::new(self.config(other, endpoints, timeout_ms)).unwrap()
+    }
+
+    /// The settings of [`Cluster::client_trusting`].
+    pub(crate) fn config(
+        &self,
+        other: &Cluster,
+        endpoints: &[&Endpoint],
+        timeout_ms: u64,
+    ) -> ClientConfig {
         let ca = format!("{}{}", self.ca.certificate_pem, other.ca.certificate_pem);
         let issued =
             self.authority().issue_client(&"ops".parse().unwrap(), 1, SystemTime::now()).unwrap();
-        Client::new(ClientConfig {
+        ClientConfig {
             domain: None,
             endpoints: endpoints.iter().map(|endpoint| (*endpoint).clone()).collect(),
             tls: self.material(&ca, &issued, IdentityKind::Client),
             timeout: Duration::from_millis(timeout_ms),
-        })
-        .unwrap()
+        }
     }
 }

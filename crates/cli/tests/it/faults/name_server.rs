@@ -1,0 +1,166 @@
+//! A cluster with DNS names, and the system's resolver with a silent first name server.
+
+use std::net::UdpSocket;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{env, fs, thread};
+
+use crate::harness::faults::{self, tool};
+use crate::harness::{LONG, conclave, json, run, spare_node, wait_for};
+use crate::membership::empty_nodes::{EmptyNodes, succeeded};
+use crate::operations::monitoring::observer::{doctor, problems};
+
+const INSIDE_VARIABLE: &str = "CONCLAVE_TEST_IN_NAMESPACES";
+const THREE: [&str; 3] = ["n1", "n2", "n3"];
+const SILENT_SERVER: &str = "127.0.0.53";
+const WORKING_SERVER: &str = "127.0.0.54";
+
+/// Whether the working name server knows any name.
+static HAS_NAMES: AtomicBool = AtomicBool::new(true);
+
+/// Returns whether this process has a network and mounts of its own. If not, runs the test in such
+/// a process.
+fn enter_namespaces() -> bool {
+    if env::var_os(INSIDE_VARIABLE).is_some() {
+        tool("ip", &["link", "set", "lo", "up"]);
+        return true;
+    }
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--net", "--mount"]).arg(env::current_exe().unwrap()).env(INSIDE_VARIABLE, "1");
+    let output = run(unshare.args(["--exact", thread::current().name().unwrap(), "--nocapture"]));
+    assert!(String::from_utf8_lossy(&output).contains("1 passed"));
+    false
+}
+
+/// Answers every query for an IPv4 address with 127.0.0.1, as in RFC 1035.
+fn serve_names(socket: &UdpSocket) {
+    const HEADER_LEN: usize = 12;
+    const RECORD: [u8; 16] = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1];
+    const NO_SUCH_NAME: u8 = 3;
+    let mut query = [0; 512];
+    while let Ok((_, sender)) = socket.recv_from(&mut query) {
+        let name_len = query[HEADER_LEN..].iter().position(|byte| *byte == 0).unwrap() + 1;
+        let question = &query[HEADER_LEN..][..name_len + 4];
+        let has_names = HAS_NAMES.load(Ordering::SeqCst);
+        let has_record = has_names && question[name_len..][..2] == [0, 1];
+        let code = if has_names { 0 } else { NO_SUCH_NAME };
+        let header = [0x81, 0x80 | code, 0, 1, 0, has_record.into(), 0, 0, 0, 0];
+        let record: &[u8] = if has_record { &RECORD } else { &[] };
+        socket.send_to(&[&query[..2], &header, question, record].concat(), sender).unwrap();
+    }
+}
+
+/// `address` with the DNS name of node `id` as its host.
+fn named(id: &str, address: &str) -> String {
+    address.replace("127.0.0.1", &format!("{id}.example.test"))
+}
+
+/// Restarts a node with its DNS name in its certificate and in its configuration.
+fn give_name(nodes: &mut EmptyNodes, id: &str) {
+    nodes.kill(id);
+    let dir = nodes.dir.path().join(id);
+    for suffix in ["pem", "key"] {
+        fs::remove_file(dir.join(format!("{id}.{suffix}"))).unwrap();
+    }
+    let mut issue = conclave();
+    issue.args(["pki", "issue", "node", id, "--region", "local", "--days", "1"]);
+    issue.args(["--host", "127.0.0.1", "--host", &named(id, "127.0.0.1")]);
+    run(issue.arg("--dir").arg(nodes.dir.path().join("pki")).arg("--out").arg(&dir));
+    let node = nodes.node(id);
+    let section = format!("[peer]\nadvertise = {:?}\n", named(id, &node.peer));
+    let settings = fs::read_to_string(&node.config).unwrap();
+    fs::write(&node.config, settings.replace("[peer]\n", &section)).unwrap();
+    nodes.run(id);
+}
+
+fn cli_by_name(nodes: &EmptyNodes, ids: &[&str]) -> Command {
+    let endpoints: Vec<_> = ids.iter().map(|id| named(id, &nodes.node(id).api)).collect();
+    let mut command = nodes.cli_at("n1");
+    command.env("CONCLAVE_ENDPOINTS", endpoints.join(",")).args(["--output", "json"]);
+    command
+}
+
+/// The command that checks a further node, whose seal is a missing key in the cluster of `nodes`.
+fn check_of_seal(nodes: &EmptyNodes, domain: &str) -> Command {
+    let node = spare_node(&nodes.dir.path().join("pki"), &nodes.dir.path().join("n4"), "n4");
+    let files = nodes.files();
+    let settings = format!(
+        "domain_id = \"{}\"\n{}\n[seal]\ntype = \"kms\"\n[seal.kms]\nprovider = \"conclave\"\n\
+         key_arn = \"arn:aws:kms:local:000000000000:key/{}\"\nendpoints = [\"https://{}\"]\n\
+         domain_id = {domain:?}\nca = {:?}\ncert = {:?}\nkey = {:?}\n",
+        "0".repeat(32),
+        fs::read_to_string(&node.config).unwrap(),
+        uuid::Uuid::new_v4(),
+        named("n1", &nodes.node("n1").api),
+        files.ca,
+        files.cert,
+        files.key,
+    );
+    fs::write(&node.config, settings).unwrap();
+    let mut check = conclave();
+    check.args(["--output", "json", "server", "--check", "--config"]).arg(&node.config);
+    check
+}
+
+#[test]
+fn a_silent_name_server_only_slows_and_a_lost_name_is_reported() {
+    if !faults::ready() || !enter_namespaces() {
+        return;
+    }
+    let _silent = UdpSocket::bind((SILENT_SERVER, 53)).unwrap();
+    let working = UdpSocket::bind((WORKING_SERVER, 53)).unwrap();
+    thread::spawn(move || serve_names(&working));
+    let mut nodes = EmptyNodes::start(&THREE);
+    let resolv_conf = nodes.dir.path().join("resolv.conf");
+    fs::write(&resolv_conf, format!("nameserver {SILENT_SERVER}\nnameserver {WORKING_SERVER}\n"))
+        .unwrap();
+    tool("mount", &["--bind", resolv_conf.to_str().unwrap(), "/etc/resolv.conf"]);
+    THREE.iter().for_each(|id| give_name(&mut nodes, id));
+
+    // Every lookup takes 5 s.
+    let shares = nodes.dir.path().join("shares");
+    let mut init = cli_by_name(&nodes, &["n1"]);
+    init.args(["--timeout", "60", "operator", "init", "--shares", "2-of-3"]);
+    for id in THREE {
+        init.args(["--member", &format!("{id}={}", named(id, &nodes.node(id).peer))]);
+    }
+    let initialized = succeeded(&init.arg("--shares-out").arg(&shares).output().unwrap());
+    let domain = initialized["domain_id"].as_str().unwrap();
+    nodes.wait_open(&THREE);
+
+    nodes.restart("n3");
+    let mut unseal = cli_by_name(&nodes, &["n3"]);
+    unseal.args(["operator", "unseal"]);
+    for number in [1, 2] {
+        unseal.arg("--share-file").arg(shares.join(format!("operator-share-{number}")));
+    }
+    run(&mut unseal);
+    nodes.wait_open(&THREE);
+    run(cli_by_name(&nodes, &THREE).args(["--domain-id", domain, "status"]));
+
+    // A refusal shows that the seal has reached its domain.
+    let mut check = check_of_seal(&nodes, domain);
+    let warnings = json(&mut check).unwrap()["warnings"].to_string();
+    assert!(warnings.contains("the sealing domain refused Encrypt"), "{warnings}");
+
+    let error = json(cli_by_name(&nodes, &THREE).args(["--timeout", "2", "principal", "list"]));
+    let error = error.unwrap_err();
+    assert!(error.contains("Unreachable") && error.contains("the DNS lookup of n1"), "{error}");
+
+    // The names disappear. A status opens new connections, with the kept addresses.
+    fs::write(&resolv_conf, format!("nameserver {WORKING_SERVER}\n")).unwrap();
+    HAS_NAMES.store(false, Ordering::SeqCst);
+    let list_problems = || problems(&doctor(nodes.cli_at("n1"), &[]).1);
+    wait_for("the finding of a reachable member", LONG, || {
+        list_problems().take("name-unresolved n2 n3.example.test")
+    });
+    let status = nodes.status("n1").unwrap();
+    assert!(status["nodes"].as_array().unwrap().iter().all(|it| it["state"] == "open"), "{status}");
+    let warnings = json(&mut check).unwrap()["warnings"].to_string();
+    assert!(warnings.contains("DNS gives no address for n1.example.test"), "{warnings}");
+
+    HAS_NAMES.store(true, Ordering::SeqCst);
+    wait_for("the findings to end", LONG, || {
+        list_problems().iter().all(|it| !it.starts_with("name-unresolved")).then_some(())
+    });
+}
