@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `hsm` | as many working HSMs or KMS keys as node shares are needed, on a majority of the voters |
 //! | `operators` | k proved operator shares, and the disk of one node |
-//! | `backup` | k proved operator shares, and a recent verified backup of the same generation |
+//! | `backup` | k proved operator shares, and a recent verified backup of the same generation and history |
 //!
 //! Only recent evidence counts: a share that nobody has proved counts as lost. Two ways depend on
 //! the same operators, so the number of ways is no safety margin. [`assess`] therefore also tries
@@ -18,6 +18,7 @@ use conclave_store::LogIndex;
 
 use crate::approval::CLOCK_SKEW_MS;
 use crate::ids::{OperatorGeneration, RaftId};
+use crate::membership::LastRecovery;
 use crate::operator::share::OperatorSplit;
 use crate::shares::seal_kind::SealKind;
 
@@ -47,6 +48,8 @@ pub struct Evidence {
     pub proofs: ShareProofs,
     /// The record with the verified backups.
     pub backups: Backups,
+    /// Only the backups after this recovery count.
+    pub last_recovery: LastRecovery,
     /// A backup up to this index lacks the newest key version.
     pub key_version_after: Option<LogIndex>,
 }
@@ -97,6 +100,7 @@ pub fn assess(evidence: &Evidence) -> RestartReadiness {
         backup_lacks_key_version: newest
             .zip(evidence.key_version_after)
             .is_some_and(|(newest, after)| newest.log_index <= after.0),
+        recovery_ms: Some(evidence.last_recovery.time_ms),
     }
 }
 
@@ -141,12 +145,17 @@ impl Evidence {
     }
 
     /// Operators destroy their old shares after a new dealing, so older generations do not count.
+    /// The restore of an earlier history would undo the recovery, so such backups do not count either.
     fn newest_backup(&self) -> Option<&VerifiedBackup> {
-        self.backups.backups.iter().max_by_key(|it| (it.operator_generation, it.time_ms))
+        self.backups.backups.iter().max_by_key(|it| {
+            (self.last_recovery.precedes(it.log_index), it.operator_generation, it.time_ms)
+        })
     }
 
     fn backup_state(&self, newest: &VerifiedBackup) -> BackupState {
-        if newest.operator_generation != self.generation.0 {
+        if !self.last_recovery.precedes(newest.log_index) {
+            BackupState::BeforeRecovery
+        } else if newest.operator_generation != self.generation.0 {
             BackupState::SharesReplaced
         } else if self.is_recent(newest.time_ms, self.backup_age_ms_max) {
             BackupState::Fresh

@@ -265,6 +265,11 @@ fn check_backup(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
                 "the newest verified backup, from {time}, needs operator shares that were replaced"
             ),
         ),
+        BackupState::BeforeRecovery => (
+            "backup-old",
+            "the domain has no verified backup since its last recovery, restore or promotion"
+                .to_owned(),
+        ),
         _ => ("backup-missing", "the domain has no verified backup".to_owned()),
     };
     let next = "run `conclave backup create --to DIR`, and check `[backup]` in the configuration";

@@ -10,5 +10,5 @@ pub use conclave_proto::{MemberRole, NodeState};
 pub use placement::{
     ForeignRegion, Placement, PlacementError, REGIONS_MAX, SurvivalGoal, members_parameter,
 };
-pub use roster::Roster;
+pub use roster::{LastRecovery, Roster};
 pub use survival::{GoalBroken, describe_fatal_zones};

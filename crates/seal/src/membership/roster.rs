@@ -2,7 +2,8 @@
 
 use conclave_proto::MemberRole;
 use conclave_proto::record::{Admissions, FormerMember, Member, Members, RecoveryPoint};
-use conclave_proto::seal::SignedApproval;
+use conclave_proto::seal::approval::Action;
+use conclave_proto::seal::{Approval, SignedApproval};
 use conclave_store::{Kind, RecordId, View, Write};
 use prost::Message;
 
@@ -13,6 +14,25 @@ const FORMER_MAX: usize = 256;
 /// The record `Members`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Roster(Members);
+
+/// The recovery, restore or promotion that began the present *history* of a domain. The old group
+/// may go on with a history of its own. Both values are 0 if the domain was never recovered.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LastRecovery {
+    /// The recovery time, as Unix time. Of two histories, the one with the later time counts.
+    pub time_ms: u64,
+    /// The first log index of the history. A recovery skips ahead by a large random number, so the
+    /// log indexes of two histories do not overlap.
+    pub log_index: u64,
+}
+
+impl LastRecovery {
+    /// Whether `log_index` belongs to this recovery's history, and not to an earlier history.
+    /// Also true for the indexes beyond the end of the log.
+    pub fn precedes(self, log_index: u64) -> bool {
+        self.log_index <= log_index
+    }
+}
 
 impl From<Vec<Member>> for Roster {
     fn from(voters: Vec<Member>) -> Self {
@@ -94,6 +114,17 @@ impl Roster {
     /// The operators' signatures of the last recovery.
     pub fn recovery(&self) -> &[SignedApproval] {
         &self.0.recovery
+    }
+
+    /// What the operators have signed in [`Self::recovery`].
+    pub fn last_recovery(&self) -> LastRecovery {
+        let first = self.recovery().first().and_then(|it| Approval::decode(&*it.approval).ok());
+        match first {
+            Some(Approval { action: Some(Action::RecoverDomain(recovery)), signed_ms, .. }) => {
+                LastRecovery { time_ms: signed_ms, log_index: recovery.raft_id }
+            }
+            _ => LastRecovery::default(),
+        }
     }
 
     /// The end of the source of the last recovery.

@@ -4,6 +4,8 @@ use conclave_proto::record::ShareCheckResult::{self, Damaged, HsmFailed, Unwrapp
 use conclave_proto::record::{
     Backups, NodeShareCheck, OperatorShareProof, ShareProofs, VerifiedBackup,
 };
+use conclave_proto::v1::BackupState;
+use conclave_seal::membership::LastRecovery;
 use conclave_seal::restart_readiness::{Evidence, assess};
 use conclave_seal::{OperatorGeneration, OperatorSplit, RaftId, SealKind};
 
@@ -32,6 +34,7 @@ fn evidence(proved: u32, nodes: &[Option<ShareCheckResult>]) -> Evidence {
         nodes_needed: nodes.len() / 2 + 1,
         proofs,
         backups: Backups::default(),
+        last_recovery: LastRecovery::default(),
         key_version_after: None,
     }
 }
@@ -92,6 +95,21 @@ fn new_operator_shares_void_the_proofs_and_the_backups() {
     assert_eq!(answer(&dealt), " / ");
     dealt.proofs.operators.iter_mut().for_each(|proof| proof.generation = 3);
     assert_eq!(answer(&dealt), "operators / ");
+}
+
+#[test]
+fn after_a_recovery_only_a_backup_of_the_new_history_counts() {
+    let mut recovered = with_backup(evidence(5, &[None; 3]));
+    recovered.last_recovery = LastRecovery { time_ms: NOW_MS - 9, log_index: 1_000 };
+    assert_eq!(assess(&recovered).backup(), BackupState::BeforeRecovery);
+    assert_eq!(answer(&recovered), "operators / ");
+
+    // The backup of the old group is the later one.
+    let old_group = recovered.backups.backups[0].clone();
+    let own = VerifiedBackup { time_ms: NOW_MS - 5, log_index: 1_003, ..old_group };
+    recovered.backups.backups.push(own);
+    let readiness = assess(&recovered);
+    assert_eq!((readiness.backup(), readiness.backup_ms), (BackupState::Fresh, NOW_MS - 5));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use conclave_audit::{Checkpoint, Head, VerifierKey};
 use conclave_proto::audit::{AuditCursor, TargetSettings};
 use conclave_proto::record::{Backups, PublicKeys};
 use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
+use conclave_seal::membership::LastRecovery;
 use conclave_store::{AuditStart, Kind, RecordId, View, Write};
 
 use crate::admin::procedure::AdminProcedure;
@@ -139,8 +140,8 @@ async fn find_removable(
     let has_backups = hosted.replica.view().digest(&RecordId::singleton(Kind::Backups)).is_some();
     let backups = hosted.public_record(Kind::Backups).or((!has_backups).then(Backups::default));
     let backups = backups.ok_or_else(|| unavailable("the list of backups cannot be read here"))?;
-    if let Some(size) = backups.backups.iter().map(|backup| backup.audit_size).max() {
-        removable.limit_to(size, format!("the newest backup ends before entry {size}"));
+    if let Some((end, reason)) = backup_limit(&backups, hosted.roster().last_recovery()) {
+        removable.limit_to(end, reason);
     }
 
     let days = config.retention_days_min;
@@ -150,6 +151,17 @@ async fn find_removable(
         removable.limit_to(end - 1, reason);
     }
     Ok((removable, export_size))
+}
+
+/// The first entry that the backups keep on the nodes, and the reason. `None` for a domain without
+/// backups. The old group may have deleted the backups from before a recovery, so they do not count.
+fn backup_limit(list: &Backups, recovery: LastRecovery) -> Option<(u64, String)> {
+    let own = list.backups.iter().filter(|backup| recovery.precedes(backup.log_index));
+    match own.map(|backup| backup.audit_size).max() {
+        Some(size) => Some((size, format!("the newest backup ends before entry {size}"))),
+        None if list.backups.is_empty() => None,
+        None => Some((0, "no backup was made since the last recovery; make a backup".to_owned())),
+    }
 }
 
 /// The first entry that a target keeps on the nodes, and the reason.
@@ -237,8 +249,24 @@ async fn extend_head(
 mod tests {
     use std::path::Path;
 
+    use conclave_proto::record::VerifiedBackup;
+
     use super::*;
     use crate::config::audit::Audit;
+
+    #[test]
+    fn only_a_backup_since_the_last_recovery_permits_archiving() {
+        let recovery = LastRecovery { time_ms: 1, log_index: 1_000 };
+        let end = |list: &Backups| backup_limit(list, recovery).map(|(end, _)| end);
+        let backup =
+            |log_index, audit_size| VerifiedBackup { log_index, audit_size, ..Default::default() };
+        let mut list = Backups::default();
+        assert_eq!(end(&list), None);
+        list.backups.push(backup(900, 800));
+        assert_eq!(end(&list), Some(0));
+        list.backups.push(backup(1_005, 70));
+        assert_eq!(end(&list), Some(70));
+    }
 
     #[test]
     fn a_syslog_cursor_permits_archiving_only_by_choice() {

@@ -24,14 +24,20 @@ pub(crate) struct ListUpdate {
 /// Adds a backup to the list.
 ///
 /// # Errors
-/// If the backup claims a state that the domain has not reached. A backup from the future would
-/// silence the alert for old backups.
+/// If the backup claims a state that the domain has not reached, or is of another history. Such a
+/// backup would silence the alert for old backups.
 pub(crate) fn add_backup(
     hosted: &HostedDomain,
     mut backup: VerifiedBackup,
 ) -> Result<ListUpdate, RequestError> {
     let generation = hosted.operator_key().map_or(0, |operator| operator.generation.0);
-    let (id, view) = (RecordId::singleton(Kind::Backups), hosted.replica.view());
+    if !hosted.roster().last_recovery().precedes(backup.log_index) {
+        return Err(invalid(
+            "the backup is not of the history that began with the last recovery, restore or promotion; remove the old nodes from the endpoints, and make a new backup",
+        ));
+    }
+    let id = RecordId::singleton(Kind::Backups);
+    let view = hosted.replica.view();
     let state = view.state();
     if backup.time_ms > state.time().0
         || backup.log_index > state.applied().0

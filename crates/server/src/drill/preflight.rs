@@ -65,7 +65,10 @@ impl<'a> Preflight<'a> {
             None
         };
         let backups = hosted.public_record::<Backups>(Kind::Backups).unwrap_or_default().backups;
-        let backups = backups.iter().filter(|it| it.operator_generation == operators.generation.0);
+        let backups = backups.iter().filter(|it| {
+            it.operator_generation == operators.generation.0
+                && hosted.is_in_own_history(it.log_index)
+        });
         Ok(Self {
             settings,
             now_ms,

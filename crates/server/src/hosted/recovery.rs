@@ -20,6 +20,13 @@ impl HostedDomain {
         !is_member
     }
 
+    /// Whether this node has applied `log_index` since the last recovery. False for the log indexes
+    /// of the old group, and of any other recovery.
+    pub(crate) fn is_in_own_history(&self, log_index: u64) -> bool {
+        let applied = self.replica.view().state().applied().0;
+        self.roster().last_recovery().precedes(log_index) && log_index <= applied
+    }
+
     /// The start of the client hold, as Unix time in milliseconds. `None` without a hold.
     pub(crate) fn clients_held_since_ms(&self) -> Option<u64> {
         self.public_record::<ClientHold>(Kind::ClientHold).map(|hold| hold.since_ms)

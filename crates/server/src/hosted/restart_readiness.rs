@@ -56,6 +56,7 @@ impl HostedDomain {
             nodes_needed: usize::from(dealing.threshold).max(members.len() / 2 + 1),
             proofs,
             backups: self.public_record(Kind::Backups).unwrap_or_default(),
+            last_recovery: roster.last_recovery(),
             key_version_after,
         }))
     }

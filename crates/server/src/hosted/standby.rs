@@ -1,8 +1,6 @@
 //! What the records say about fences and recoveries.
 
-use conclave_proto::seal::Approval;
 use conclave_seal::membership::{Placement, SurvivalGoal};
-use prost::Message;
 
 use crate::hosted::HostedDomain;
 
@@ -27,9 +25,7 @@ impl HostedDomain {
         }
         // An open node has caught up, and only a node's own recovery changes the time.
         let is_final = self.is_open() && !self.is_recovery_pending();
-        let roster = self.roster();
-        let first = roster.recovery().first().and_then(|it| Approval::decode(&*it.approval).ok());
-        let recovery_ms = first.map_or(0, |approval| approval.signed_ms);
+        let recovery_ms = self.roster().last_recovery().time_ms;
         if is_final { *self.final_recovery_ms.get_or_init(|| recovery_ms) } else { recovery_ms }
     }
 }
