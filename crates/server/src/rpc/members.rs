@@ -39,6 +39,7 @@ use crate::membership::add::add_node_with_token;
 use crate::membership::enter::{enter_as_initial_member, enter_as_learner};
 use crate::node::Node;
 use crate::peer::credentials::PeerProof;
+use crate::rpc::standby::revoked_node::RecoveryNotice;
 use crate::status::local_status;
 use crate::unseal::exchange::{issue_challenge, release_own_share};
 use crate::unseal::own_share::{find_seal_problem, store_own_share};
@@ -80,8 +81,11 @@ impl MembersApi {
 impl Members for MembersApi {
     async fn get_node_info(
         &self,
-        _: Request<GetNodeInfoRequest>,
+        mut request: Request<GetNodeInfoRequest>,
     ) -> Result<Response<GetNodeInfoResponse>, Status> {
+        if let Some(RecoveryNotice(response)) = request.extensions_mut().remove() {
+            return Ok(Response::new(response));
+        }
         let node = self.node()?;
         let roster = node.hosted().map(|hosted| hosted.roster()).unwrap_or_default();
         let start_keys = node.start_keys();

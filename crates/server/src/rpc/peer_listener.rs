@@ -8,6 +8,7 @@
 //! The caller's certificate must also name an allowed region, and must not be revoked. A certificate
 //! of the issuing CA without a record here gives nothing by itself: the caller may be a thief of the
 //! CA's key, or a member whose renewal this node has missed. Only the member has a proof.
+//! A revoked caller is refused, except for a notice of recoveries: see `revoked_node`.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -34,6 +35,7 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::peer::credentials::{Credentials, PeerProof};
 use crate::rpc::members::MembersApi;
+use crate::rpc::standby::revoked_node::RecoveryNotices;
 
 /// The methods without a proof of being open. `Initialize` and `Admit` require a start code, `Join`
 /// requires the approvals of k operators, and `ReleaseShare` requires a signature by the caller's
@@ -122,18 +124,24 @@ pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) 
     }
     let (credentials, hosted) = (Arc::clone(&node.credentials), hosted.map(Arc::downgrade));
     let node = Arc::downgrade(node);
+    let notices = Arc::new(RecoveryNotices::new());
     let check = move |mut request: HttpRequest, next: Next| {
         let checked = check_proof(&mut request, &credentials, hosted.as_ref());
         let node = node.upgrade();
+        let notices = Arc::clone(&notices);
         async move {
-            let (_permit, (head, body)) = match checked {
+            let (_permit, (mut head, body)) = match checked {
                 Ok(permit) => (permit, request.into_parts()),
                 Err(status) => return status.into_http(),
             };
-            match check_certificate(node, &head).await {
-                Ok(()) => next.run(HttpRequest::from_parts(head, body)).await,
-                Err(error) => Status::from(error).into_http(),
+            let asked = node.clone().filter(|_| head.uri.path() == GET_NODE_INFO);
+            if let Err(error) = check_certificate(node, &head).await {
+                let Some(notice) = asked.and_then(|node| notices.take(&node, &head)) else {
+                    return Status::from(error).into_http();
+                };
+                head.extensions.insert(notice);
             }
+            next.run(HttpRequest::from_parts(head, body)).await
         }
     };
     routes.into_axum_router().layer(from_fn(check))

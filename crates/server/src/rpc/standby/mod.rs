@@ -1,6 +1,8 @@
-//! The `Standby` service, and the header that keeps clients away from an old group.
+//! The `Standby` service, the header that keeps clients away from an old group, and the notice
+//! that stops the revoked nodes of such a group.
 
 pub(super) mod recovery_time;
+pub(super) mod revoked_node;
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -162,6 +162,7 @@ fn revoke_a_node(cluster: &mut Cluster, runtime: &Runtime) {
     cluster.set_endpoints(&["n1", "n2"]);
     assert_eq!(command(cluster, &line).unwrap()["unconfirmed_nodes"], serde_json::json!(["n3"]));
     runtime.block_on(async {
+        // Without a recovery, there is nothing to tell a revoked node.
         for id in ["n1", "n2"] {
             assert_refused(
                 node_info(cluster, id, &stolen).await,
