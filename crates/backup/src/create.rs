@@ -12,6 +12,8 @@ use crate::error::{BackupError, Defect};
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
+use crate::storage::blocking;
+use crate::verify::read_segment;
 
 /// An open node: in this process for a scheduled backup, or behind the gRPC API.
 pub trait BackupSource: Sync {
@@ -63,7 +65,7 @@ impl Repository {
                 Err(BackupError::Invalid { defect, .. }) => repaired.push(defect),
                 Err(error) => return Err(error.into()),
             }
-            let file = source.segment(segment).await?;
+            let file = fetch_segment(source, manifest, segment).await?;
             self.write(&segment.object(), Cursor::new(&file)).await?;
             self.segment_file(manifest, segment).await?;
             written_bytes += file.len() as u64;
@@ -83,6 +85,20 @@ impl Repository {
         let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();
         Ok(CreatedBackup { manifest, written_bytes, repaired })
     }
+}
+
+/// Verifies a segment before it gets a name that other backups share. After a failover, the node
+/// that sends the segment may be of another history than the manifest.
+async fn fetch_segment<S: BackupSource>(
+    source: &S,
+    manifest: &Manifest,
+    segment: &Segment,
+) -> Result<Vec<u8>, S::Error> {
+    let file = source.segment(segment).await?;
+    let domain = manifest.domain.0;
+    let segment = segment.clone();
+    let file = blocking(move || read_segment(domain, &segment, &file, drop).map(|()| file)).await;
+    Ok(file.map_err(BackupError::InvalidSource)?)
 }
 
 /// Receives the snapshot into a temporary file, and the manifest into memory.

@@ -31,6 +31,12 @@ pub enum BackupError {
     UnknownId { location: String, id: String },
     #[error("the node sent an invalid backup: {0}; try again, with another node")]
     InvalidSource(Defect),
+    #[error(
+        "backup {later} in {location} is from a later recovery, restore or promotion of the domain, \
+         so this cluster is an old group, and deletes no backups; stop its nodes. If you have given \
+         up the later history instead, move the manifests of that history out of the repository"
+    )]
+    Superseded { location: String, later: String },
     #[error("backup {id} cannot be restored: {defect}")]
     Invalid { id: String, defect: Defect },
 }

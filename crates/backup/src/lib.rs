@@ -17,8 +17,11 @@
 //! - `repository`: opens a location, and finds manifests. `storage`, `local` and `s3` do the I/O.
 //! - `root`: the second prefix under which a bucket can have older backups.
 //! - `verify`: checks a backup against its manifest, and downloads a backup.
+//! - `catalog`: tells the *history* of each backup. Each recovery, restore or promotion begins a
+//!   history, and the old group may go on writing backups of its own.
 //! - `create` and `retention`: add and remove backups.
 
+mod catalog;
 mod create;
 mod error;
 mod local;
@@ -31,6 +34,7 @@ mod s3;
 mod storage;
 mod verify;
 
+pub use catalog::{Catalog, ListedBackup};
 pub use create::{BackupSource, CreatedBackup};
 pub use error::{BackupError, Defect};
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};

@@ -6,6 +6,7 @@ use conclave_audit::{Checkpoint, Hash, VerifierKey};
 use conclave_pki::domain::{DomainId, ProofError};
 use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::{BackupManifest, SignedBackupManifest};
+use conclave_replica::recovery::INDEX_GAP;
 use prost::Message;
 use time::OffsetDateTime;
 
@@ -43,6 +44,8 @@ pub struct Manifest {
     /// The length of the snapshot file.
     pub snapshot_bytes: u64,
     pub(crate) snapshot_sha256: Hash,
+    /// The recovery time, which names the history. `None` if only the snapshot tells it.
+    pub(crate) recovery_ms: Option<u64>,
     /// Where the manifest was found. Not a part of the signed content.
     root: Root,
 }
@@ -172,7 +175,10 @@ impl Manifest {
         {
             return Err(Defect::Malformed("the segments do not lead to the audit checkpoint"));
         }
+        // Older versions write no recovery time, but every recovery skips this far in the log.
+        let is_original = manifest.log_index < INDEX_GAP;
         Ok(Self {
+            recovery_ms: manifest.recovery_ms.or(is_original.then_some(0)),
             id: backup_id(checkpoint.time_ms, manifest.log_index),
             domain: DomainId(array(&manifest.domain_id)?),
             node: manifest.node,

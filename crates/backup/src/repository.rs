@@ -131,23 +131,15 @@ impl Repository {
         Ok(ids)
     }
 
-    /// The ids of all backups, oldest first, or only `wanted`. Never empty.
-    ///
-    /// # Errors
-    /// If no backup matches.
-    pub async fn select(&self, wanted: Option<&str>) -> Result<Vec<String>, BackupError> {
-        let location = self.location.to_string();
-        // An id needs no listing, so a restore works even if the listing fails.
-        let Some(id) = wanted.map(str::to_owned) else {
-            let ids = self.ids().await?;
-            return if ids.is_empty() { Err(BackupError::NoBackup(location)) } else { Ok(ids) };
-        };
-        if parse_id(&id).is_none()
-            || matches!(self.manifest(&id).await, Err(Defect::Missing { .. }))
+    /// Checks that the backup `id` exists. This needs no listing, so a restore works even if the
+    /// listing fails.
+    pub(crate) async fn require(&self, id: &str) -> Result<(), BackupError> {
+        if parse_id(id).is_none() || matches!(self.manifest(id).await, Err(Defect::Missing { .. }))
         {
-            return Err(BackupError::UnknownId { location, id });
+            let location = self.location.to_string();
+            return Err(BackupError::UnknownId { location, id: id.to_owned() });
         }
-        Ok(vec![id])
+        Ok(())
     }
 
     /// Reads the manifest of a backup.
@@ -259,7 +251,7 @@ impl Repository {
 }
 
 /// Splits an id into the time and the log index, which give the order of backups.
-fn parse_id(id: &str) -> Option<(&str, u64)> {
+pub(crate) fn parse_id(id: &str) -> Option<(&str, u64)> {
     let (time, digits) = id.split_once("Z-")?;
     let log_index = digits.parse().ok().filter(|index: &u64| index.to_string() == digits)?;
     time.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T').then_some((time, log_index))

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::num::NonZero;
 use std::time::Duration;
 
+use crate::catalog::Catalog;
 use crate::create::CreatedBackup;
 use crate::error::{BackupError, Defect};
 use crate::local::PARTIAL;
@@ -45,19 +46,23 @@ impl Repository {
     /// Keeps `new` and the newest other valid backups, `keep` in total.
     ///
     /// Damaged or planted backups do not count, so they cannot displace valid backups. Backups of
-    /// another cluster stay, and so do backups of a history that a restore has abandoned.
+    /// another cluster, and backups that `new` does not continue, stay and do not count either.
     ///
     /// # Errors
     /// If the store fails or refuses a deletion, or a manifest is unreadable. The remaining backups
-    /// are complete.
+    /// are complete. If a later history has a backup here, nothing is deleted.
     pub async fn prune(
         &self,
         new: &CreatedBackup,
         keep: NonZero<usize>,
     ) -> Result<Pruned, BackupError> {
+        let catalog = self.catalog().await?;
+        if let Some(later) = catalog.get(&new.manifest.id).and_then(|it| it.superseded_by.clone()) {
+            return Err(BackupError::Superseded { location: self.location.to_string(), later });
+        }
         let roots = self.roots().await?;
         let RetentionPlan { expired, staying, released, mut needed } =
-            self.plan_retention(roots, &new.manifest, keep).await?;
+            self.plan_retention(&catalog, roots, &new.manifest, keep).await?;
         let mut objects = Vec::new();
         for &root in roots {
             objects.extend(self.list(root, "snapshots").await?);
@@ -97,11 +102,14 @@ impl Repository {
 
     async fn plan_retention(
         &self,
+        catalog: &Catalog,
         roots: &[Root],
         new: &Manifest,
         keep: NonZero<usize>,
     ) -> Result<RetentionPlan, BackupError> {
         let mut verified = VerifiedSegments::from_iter(new.segments.iter().cloned());
+        let recovery_ms = |id: &str| catalog.get(id).and_then(|backup| backup.recovery_ms);
+        let own_ms = recovery_ms(&new.id);
         let mut plan = RetentionPlan::default();
         plan.staying.insert((new.id.clone(), Root::Given));
         plan.needed.extend(new.objects());
@@ -111,15 +119,17 @@ impl Repository {
                 continue;
             }
             let Some(signed) = self.usable_manifest(root, &id).await? else { continue };
+            let is_same_history = own_ms.is_some() && recovery_ms(&id) == own_ms;
             // The copy of a kept backup under the other root stays too, and does not count.
             if let Ok(old) = signed.authenticate(new.domain)
                 && !valid_ids.contains(&id)
+                && (is_same_history || self.extends(new, old).await? == Some(true))
             {
                 if valid_ids.len() < keep.get() {
                     if self.verify_hashes(old, &mut verified).await.is_ok() {
                         valid_ids.insert(id.clone());
                     }
-                } else if self.extends(new, old).await? {
+                } else if !is_same_history || self.extends(new, old).await? != Some(false) {
                     plan.released.extend(old.objects());
                     plan.expired.push((id, root));
                     continue;
@@ -163,18 +173,18 @@ impl Repository {
         }
     }
 
-    /// Whether the audit log of `new` continues the audit log of `old`. Also true if `old` ends in
-    /// the archived part of the log.
-    async fn extends(&self, new: &Manifest, old: &Manifest) -> Result<bool, BackupError> {
+    /// Whether the audit log of `new` continues the audit log of `old`. `None` if `old` ends in the
+    /// archived part of the log.
+    async fn extends(&self, new: &Manifest, old: &Manifest) -> Result<Option<bool>, BackupError> {
         let last = old.checkpoint.size.saturating_sub(1);
         let Some(segment) = new.segments.iter().find(|it| it.entries.contains(&last)) else {
-            return Ok(last < new.checkpoint.size);
+            return Ok((last >= new.checkpoint.size).then_some(false));
         };
         let (file, mut is_found) = (self.segment_file(new, segment).await?, false);
         let (domain, segment, head) = (new.domain.0, segment.clone(), old.checkpoint.head);
         Ok(blocking(move || {
             let read = read_segment(domain, &segment, &file, |it| is_found |= it.hash == head);
-            read.is_ok() && is_found
+            Some(read.is_ok() && is_found)
         })
         .await)
     }

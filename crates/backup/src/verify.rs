@@ -10,6 +10,7 @@ use conclave_audit::check_chain_entry;
 use conclave_audit::segment::{FrameError, Header, HeaderError, Reader};
 use conclave_proto::audit::ChainEntry;
 use conclave_replica::recovery::read_keys;
+use conclave_seal::membership::{LastRecovery, Roster};
 use conclave_store::limits::SEGMENT_BYTES;
 use conclave_store::{AuditStart, MemoryStore};
 use tempfile::TempDir;
@@ -38,6 +39,11 @@ impl DownloadedBackup {
     /// The snapshot file.
     pub fn snapshot(&self) -> PathBuf {
         self.dir.path().join("snapshot")
+    }
+
+    /// The recovery that began the history of the backup.
+    pub fn last_recovery(&self) -> LastRecovery {
+        Roster::read(&self.keys).unwrap_or_default().last_recovery()
     }
 
     /// The folder with the segments, named as on a node's disk.

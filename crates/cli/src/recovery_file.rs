@@ -31,13 +31,8 @@ pub(crate) fn attach(
     let failed = |source| CliError::File { verb: "open", path: path.to_owned(), source };
     let file = OpenOptions::new().read(true).append(true).create(true).open(path);
     let file = file.map_err(failed)?;
-    let bytes = Input::from_reader(path, &file).bytes(FILE)?;
+    let seen_ms = read_open(path, &file, domain)?;
     let shown = path.display().to_string();
-    let seen_ms = parse(&bytes, domain).map_err(|problem| {
-        CliError::Usage(format!(
-            "{shown} is no recovery file: {problem}; correct the file or the path"
-        ))
-    })?;
     client.remember_recovery_time(seen_ms, move |ms| {
         if let Err(error) = append(&file, domain, ms) {
             // A failure of stderr cannot be reported anywhere.
@@ -48,6 +43,25 @@ pub(crate) fn attach(
         }
     });
     Ok(())
+}
+
+/// The highest time of `domain`. 0 if the file is missing.
+pub(crate) fn read(path: &Path, domain: DomainId) -> Result<u64, CliError> {
+    match File::open(path) {
+        Ok(file) => read_open(path, &file, domain),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+        Err(source) => Err(CliError::File { verb: "open", path: path.to_owned(), source }),
+    }
+}
+
+fn read_open(path: &Path, file: &File, domain: DomainId) -> Result<u64, CliError> {
+    let bytes = Input::from_reader(path, file).bytes(FILE)?;
+    parse(&bytes, domain).map_err(|problem| {
+        CliError::Usage(format!(
+            "{} is no recovery file: {problem}; correct the file or the path",
+            path.display()
+        ))
+    })
 }
 
 /// The line break comes first too, because an editor may have dropped the last line break.

@@ -1,8 +1,8 @@
 //! The node's own backup job, from `[backup]` in the configuration.
 //!
-//! A backup is due when the repository has no recent backup for the current operator shares. So
-//! nodes need no coordination: with a common repository, the first open node does the work, and
-//! with a folder on each machine, each node fills its own folder.
+//! A backup is due when the repository has no recent backup of this history for the current
+//! operator shares. So nodes need no coordination: with a common repository, the first open node
+//! does the work, and with a folder on each machine, each node fills its own folder.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,8 @@ use conclave_api::error::RequestError;
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{
-    BackupError, BackupSource, Location, Manifest, Pruned, Repository, Segment, VerifiedSegments,
+    BackupError, BackupSource, Catalog, Location, Manifest, Pruned, Repository, Segment,
+    VerifiedSegments,
 };
 use conclave_proto::v1::create_backup_response::Chunk;
 use futures::StreamExt;
@@ -89,9 +90,8 @@ impl BackupJob<'_> {
     async fn run(&self, newest: &mut Option<Manifest>) -> Result<(), JobError> {
         let (hosted, location) = (&self.hosted, &self.schedule.to);
         let repository = Repository::open_or_create(location)?;
-        if let Some(id) = repository.ids().await.unwrap_or_default().last()
-            && let Ok(signed) = repository.manifest(id).await
-            && let Ok(found) = signed.authenticate(hosted.known_id())
+        let catalog = repository.catalog().await.unwrap_or_default();
+        if let Some(found) = self.find_newest(&catalog)
             && !self.is_due(Some(found))
             && repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_ok()
         {
@@ -115,6 +115,13 @@ impl BackupJob<'_> {
             info!(%location, "the bucket keeps versions, so deleted backups stay until a lifecycle rule expires them");
         }
         Ok(())
+    }
+
+    /// The newest backup of this history. An old group may have written later backups.
+    fn find_newest<'c>(&self, catalog: &'c Catalog) -> Option<&'c Manifest> {
+        let signed = catalog.backups().iter().rev().filter_map(|it| it.manifest.as_ref().ok());
+        let mut authentic = signed.filter_map(|it| it.authenticate(self.hosted.known_id()).ok());
+        authentic.find(|manifest| self.hosted.is_in_own_history(manifest.log_index))
     }
 
     /// Tries several times, because other nodes may record their backups at the same moment.

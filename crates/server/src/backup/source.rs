@@ -91,6 +91,7 @@ async fn send_backup(
     let origin = origin.ok_or_else(|| internal("the record of the audit key is unreadable"))?;
     manifest.audit_verifier_key = keys.audit_verifier;
     manifest.operator_generation = operator.generation.0;
+    manifest.recovery_ms = Some(hosted.recovery_ms());
     let is_current = hosted.operator_key().is_some_and(|now| now.generation == operator.generation);
     let file = hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;

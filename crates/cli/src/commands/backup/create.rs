@@ -13,6 +13,7 @@ use conclave_proto::v1::{
 use futures::{StreamExt, stream::BoxStream};
 use serde_json::json;
 
+use super::histories::{describe_superseded, with_history};
 use super::summary::{require_domain, to_json, to_text};
 use crate::{app::App, error::CliError, output::printable};
 
@@ -68,7 +69,14 @@ pub(super) async fn run(app: &App, args: &CreateArgs) -> Result<(), CliError> {
         None => Pruned::default(),
     };
 
-    let mut json = to_json(&created.manifest);
+    // Credentials that may only write are enough for a backup.
+    let catalog = repository.catalog().await.unwrap_or_default();
+    if let Some(superseded) = describe_superseded(&catalog, &created.manifest.id) {
+        app.print_warning(&format!(
+            "warning: {superseded} The called nodes are an old group; stop them, and back up the recovered domain."
+        ));
+    }
+    let mut json = with_history(to_json(&created.manifest), catalog.get(&created.manifest.id));
     json["written_bytes"] = json!(created.written_bytes);
     json["repaired"] = created.repaired.iter().map(ToString::to_string).collect();
     json["deleted"] = json!(deleted);

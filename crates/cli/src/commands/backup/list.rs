@@ -1,9 +1,10 @@
 //! `conclave backup list`: shows the manifests in a repository.
 
 use clap::Args;
-use conclave_backup::{Defect, Location, Repository};
+use conclave_backup::{BackupError, Defect, Location, Repository};
 use serde_json::json;
 
+use super::histories::{describe_split, label, with_history};
 use super::summary::to_json;
 use crate::{
     app::App,
@@ -21,14 +22,19 @@ pub(crate) struct ListArgs {
 pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
     let repository = Repository::open(&args.location)?;
     let (mut backups, mut rows) = (Vec::new(), Vec::new());
-    for id in repository.select(None).await? {
-        let signed = match repository.manifest(&id).await {
+    let catalog = repository.catalog().await?;
+    if catalog.backups().is_empty() {
+        return Err(BackupError::NoBackup(args.location.to_string()).into());
+    }
+    for listed in catalog.backups() {
+        let id = listed.id.as_str();
+        let signed = match &listed.manifest {
             Ok(signed) => signed,
             Err(defect) => {
                 let cause = defect.to_string();
                 app.print_warning(&format!("warning: backup {id}: {}", printable(&cause)));
                 backups.push(json!({ "id": id, "signature": "unreadable", "cause": cause }));
-                rows.push([&id, "-", "-", "-", "-", "unreadable"].map(str::to_owned));
+                rows.push([id, "-", "-", "-", "-", "unreadable", "-"].map(str::to_owned));
                 continue;
             }
         };
@@ -39,18 +45,22 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
             Some(Err(_)) => "invalid",
         };
         let manifest = signed.unauthenticated();
-        let mut backup = to_json(manifest);
+        let mut backup = with_history(to_json(manifest), Some(listed));
         backup["signature"] = json!(signature);
         backups.push(backup);
         rows.push([
-            id,
+            id.to_owned(),
             utc(manifest.checkpoint.time_ms),
             manifest.checkpoint.size.to_string(),
             manifest.operator_generation.to_string(),
             manifest.version.clone(),
             signature.to_owned(),
+            label(listed),
         ]);
     }
-    let header = ["BACKUP", "TIME", "AUDIT ENTRIES", "SHARE GENERATION", "VERSION", "SIGNATURE"];
-    app.show(&json!({ "backups": backups }), |out| writeln!(out, "{}", table(header, rows)))
+    let header =
+        ["BACKUP", "TIME", "AUDIT ENTRIES", "SHARE GENERATION", "VERSION", "SIGNATURE", "HISTORY"];
+    app.show(&json!({ "backups": backups }), |out| {
+        write!(out, "{}\n{}", table(header, rows), describe_split(&catalog))
+    })
 }

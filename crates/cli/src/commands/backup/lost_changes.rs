@@ -23,7 +23,7 @@ use crate::{commands::audit::history::HistoryReader, error::CliError, time::utc}
 
 /// The successful changes after a backup.
 ///
-/// An earlier restore can have split the history. So entries are identified by their chain hash,
+/// An earlier recovery can have split the history. So entries are identified by their chain hash,
 /// and the changes of all histories are listed.
 pub(super) struct LostChanges {
     /// The number of audit entries in the backup.
@@ -80,10 +80,11 @@ impl LostChanges {
         }
     }
 
-    /// Takes the entries of the `newer` backup, whose keyring is `keyring`.
+    /// Takes the entries of the `newer` backup that `backup` lacks. `newer` has the keyring
+    /// `keyring`, and may be of a history that has split off before `backup`.
     ///
     /// # Errors
-    /// If `newer` is invalid, or does not continue the history of `backup`.
+    /// If `newer` is invalid, or the kept audit logs of the two backups do not meet.
     pub(super) async fn add_backup(
         &mut self,
         repository: &Repository,
@@ -91,15 +92,26 @@ impl LostChanges {
         newer: &Manifest,
         keyring: &Keyring,
     ) -> Result<(), CliError> {
-        let (size, head) = (backup.checkpoint.size, backup.checkpoint.head);
         let mut is_continued = false;
-        for segment in newer.segments.iter().filter(|segment| segment.entries.end > size) {
+        for segment in &newer.segments {
+            // All histories cut their common entries into the same segments.
+            let own = backup.segments.iter().find(|own| own.number == segment.number);
+            is_continued |=
+                segment.hash_before == own.map_or(backup.checkpoint.head, |own| own.hash_before);
+            if !is_continued || own.is_some_and(|own| own.hash == segment.hash) {
+                continue;
+            }
+            let mut common = BTreeSet::new();
+            if let Some(own) = own.filter(|own| own.hash_before == segment.hash_before) {
+                let file = repository.segment_file(backup, own).await?;
+                read_segment(backup.domain.0, own, &file, |entry| _ = common.insert(entry.hash))
+                    .map_err(|defect| defect.of(&backup.id))?;
+            }
             let file = repository.segment_file(newer, segment).await?;
             let (mut before, mut is_readable) = (segment.hash_before, true);
             let read = read_segment(newer.domain.0, segment, &file, |entry| {
                 let hash = entry.hash.as_slice().try_into().unwrap_or_default();
-                is_continued |= entry.index == size && before == head;
-                if is_continued && is_readable {
+                if is_readable && !common.contains(&entry.hash) {
                     match keyring.decrypt_entry(&entry.entry.unwrap_or_default()) {
                         Ok(decrypted) => self.add(before, hash, &decrypted.entry),
                         Err(_) => is_readable = false,
@@ -132,7 +144,7 @@ impl LostChanges {
         }
         text += &self.clients.to_text();
         if self.tips.len() > 1 {
-            text += "\nAn earlier restore has split the history. The list covers all known histories.\n";
+            text += "\nA recovery has split the history. The list covers all known histories.\n";
         }
         format!(
             "{text}\nAll changes after {until} are undone too, and cannot be listed. An export of \

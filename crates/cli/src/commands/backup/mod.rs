@@ -1,6 +1,7 @@
 //! `conclave backup`: creates, lists, verifies and restores backups. Only `create` needs a cluster.
 
 mod create;
+mod histories;
 mod list;
 mod lost_changes;
 mod restore;

@@ -6,7 +6,7 @@ use std::{fmt::Display, path::PathBuf};
 
 use clap::Args;
 use conclave_backup::{
-    BackupError, DownloadedBackup, Location, Manifest, Repository, SignedManifest,
+    BackupError, Catalog, DownloadedBackup, Location, Manifest, Repository, SignedManifest,
 };
 use conclave_pki::domain::DomainId;
 use conclave_seal::operator_share::OperatorShare;
@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::{
+    histories::{describe_split, describe_superseded, with_history},
     lost_changes::LostChanges,
     summary::{to_json, to_text},
 };
@@ -26,14 +27,16 @@ use crate::{
     },
     error::CliError,
     output::printable,
-    time::now_ms,
+    recovery_file,
+    time::{now_ms, utc},
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
     /// A folder, or s3://BUCKET/PREFIX.
     location: Location,
-    /// The id of the backup. The default is the newest backup.
+    /// The id of the backup. The default is the newest backup of the latest history; each recovery,
+    /// restore or promotion begins a history.
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
     /// The configuration of the new node. The command creates the configured data_dir.
@@ -82,18 +85,34 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let manifest = signed.unauthenticated();
 
     let (mut report, mut newer) = (to_text(manifest), Vec::new());
-    let ids = repository.ids().await.unwrap_or_else(|error| {
+    let catalog = repository.catalog().await.unwrap_or_else(|error| {
         report += &format!("\nNewer backups were not used: {}\n", printable(&error.to_string()));
-        Vec::new()
+        Catalog::default()
     });
+    report += &match describe_superseded(&catalog, id) {
+        Some(superseded) => {
+            format!("\nWARNING: {superseded} This restore abandons that history.\n")
+        }
+        None => describe_split(&catalog),
+    };
+    if let Some(path) = app.client_options().recovery_file {
+        let seen_ms = recovery_file::read(path, app.domain().unwrap_or(domain))?;
+        if seen_ms > backup.last_recovery().time_ms {
+            report += &format!(
+                "\nWARNING: {} shows a recovery, restore or promotion at {}, and backup {id} is of an earlier history.\n",
+                path.display(),
+                utc(seen_ms)
+            );
+        }
+    }
     let mut skip = |id: &str, reason: &dyn Display| {
         report +=
             &format!("\nThe newer backup {id} was not used: {}\n", printable(&reason.to_string()));
     };
-    for other in ids.iter().rev().take_while(|other| *other != id) {
-        match repository.manifest(other).await {
-            Ok(signed) => newer.push(signed),
-            Err(defect) => skip(other, &defect),
+    for other in catalog.after(id).into_iter().rev() {
+        match &other.manifest {
+            Ok(signed) => newer.push(signed.clone()),
+            Err(defect) => skip(&other.id, defect),
         }
     }
     let mut lost = LostChanges::after(manifest, &newer);
@@ -118,7 +137,8 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     drop(keyring);
     report += &lost.to_text();
     let describe = |mut json: Value| {
-        (json["backup"], json["undone"]) = (to_json(manifest), lost.to_json());
+        json["backup"] = with_history(to_json(manifest), catalog.get(id));
+        json["undone"] = lost.to_json();
         json
     };
     let (Some(config), false) = (&args.config, args.dry_run) else {

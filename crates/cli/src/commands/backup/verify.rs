@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_backup::{BackupError, Location, Manifest, Repository, VerifiedSegments};
+use conclave_backup::{BackupError, Catalog, Location, Manifest, Repository, VerifiedSegments};
 use conclave_pki::domain::DomainId;
 use serde_json::json;
 
 use super::{
+    histories::{describe_split, describe_superseded, with_history},
     lost_changes::read_history,
     summary::{require_domain, to_json},
 };
@@ -30,7 +31,9 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let (domain, repository) = (require_domain(app)?, Repository::open(&args.location)?);
     let (mut valid, mut earlier, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     let mut segments = VerifiedSegments::new();
-    let first_id = find_first_domain_id(&repository, domain).await;
+    // A single backup can be verified without a listing.
+    let catalog = repository.catalog().await.unwrap_or_default();
+    let first_id = find_first_domain_id(&catalog, domain);
     for id in repository.select(args.backup.as_deref()).await? {
         match app
             .wait("verifying", verify(&repository, &id, (domain, first_id), &mut segments))
@@ -51,6 +54,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             Some(newest) => format!("The newest valid backup is {}.", newest.id),
             None => "No valid backup was found. Make a new backup.".to_owned(),
         });
+        failures.extend(valid.last().and_then(|newest| describe_superseded(&catalog, &newest.id)));
         return Err(CliError::Unproven(failures.join("\n")));
     }
     if !args.history.is_empty() {
@@ -61,12 +65,16 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             error => error,
         })?;
     }
-    let backups: Vec<_> = valid.iter().map(to_json).collect();
+    let backups: Vec<_> =
+        valid.iter().map(|it| with_history(to_json(it), catalog.get(&it.id))).collect();
     app.show(
         &json!({ "verified": true, "backups": backups, "signed_before_domain_id": earlier }),
         |out| {
             for Manifest { id, checkpoint, .. } in &valid {
                 writeln!(out, "{id} is valid, with {} audit entries.", checkpoint.size)?;
+                if catalog.get(id).is_some_and(|listed| listed.superseded_by.is_some()) {
+                    writeln!(out, "  Superseded by a later recovery, restore or promotion.")?;
+                }
                 if earlier.contains(id) {
                     writeln!(
                         out,
@@ -74,6 +82,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
                     )?;
                 }
             }
+            write!(out, "{}", describe_split(&catalog))?;
             match args.history.last() {
                 Some(path) => {
                     writeln!(out, "The history in {} extends each backup.", path.display())
@@ -86,9 +95,9 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
 
 /// The first id of the domain, according to a backup that `domain` has signed. New operator shares
 /// change the domain id, and the first id still authenticates the older backups.
-async fn find_first_domain_id(repository: &Repository, domain: DomainId) -> DomainId {
-    for id in repository.ids().await.unwrap_or_default().iter().rev() {
-        if let Ok(signed) = repository.manifest(id).await
+fn find_first_domain_id(catalog: &Catalog, domain: DomainId) -> DomainId {
+    for listed in catalog.backups().iter().rev() {
+        if let Ok(signed) = &listed.manifest
             && let Ok(manifest) = signed.authenticate(domain)
         {
             return manifest.domain;

@@ -87,7 +87,7 @@ pub(crate) struct RestoreArgs {
     /// The backups: a folder, or s3://BUCKET/PREFIX.
     #[arg(long, value_name = "LOCATION")]
     pub(super) from: Location,
-    /// The id of the backup. The default is the newest backup.
+    /// The id of the backup. The default is the backup that `backup restore` would take.
     #[arg(long, value_name = "ID")]
     pub(super) backup: Option<String>,
     /// A file with an operator share; repeat for k shares. By default, the command prompts. The

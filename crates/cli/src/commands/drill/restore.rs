@@ -41,12 +41,15 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     }
     let first_region = || publisher.status.nodes.first()?.region.parse().ok();
     let region = args.region.clone().or_else(first_region);
+    let readiness = publisher.status.restart_readiness.as_ref();
+    let live_recovery_ms = readiness.and_then(|readiness| readiness.recovery_ms);
     let mut signals = Signals::listen()?;
     let mut drill = RestoreDrill {
         args,
         shares,
         share_numbers: publisher.shares.clone(),
         live: &live,
+        live_recovery_ms,
         sandbox: Sandbox::create(app.tls()?.identity(), region)?,
         report: new_report("restore", args.report.rto_ms.unwrap_or(RTO_TARGET_MS)),
         began: Instant::now(),
@@ -102,6 +105,8 @@ struct RestoreDrill<'a> {
     shares: Vec<Zeroizing<String>>,
     share_numbers: Vec<u32>,
     live: &'a Client,
+    /// `None` if the node is of an older version.
+    live_recovery_ms: Option<u64>,
     sandbox: Sandbox,
     report: Report,
     began: Instant,
@@ -122,7 +127,16 @@ impl RestoreDrill<'_> {
         let backup = repository.download(manifest).await?;
         let backup_ms = manifest.checkpoint.time_ms;
         self.report.backup_age_ms = Some(now_ms().saturating_sub(backup_ms));
-        self.add_check("backup", true, format!("complete and signed, from {}", utc(backup_ms)));
+        let mut detail = format!("complete and signed, from {}", utc(backup_ms));
+        if self.live_recovery_ms.is_some_and(|live_ms| live_ms != backup.last_recovery().time_ms) {
+            if self.args.backup.is_none() {
+                return Err(CliError::NotDone(format!(
+                    "a restore would take backup {id}, which is of another history than the live cluster; make a backup, and check `conclave backup list`"
+                )).into());
+            }
+            detail += ", but of another history than the live cluster";
+        }
+        self.add_check("backup", true, detail);
         self.audit_region(manifest, &backup).await.map_err(EarlyEnd::Refused)?;
         recovery::open_backup(&signed, &backup, &self.shares)?;
         self.add_check("shares", true, "the operator shares open the backup".to_owned());

@@ -124,29 +124,6 @@ fn planted_files_stop_no_backup_and_displace_no_valid_backup() {
 }
 
 #[test]
-fn a_split_history_stays_in_the_repository_and_in_the_list_of_losses() {
-    let mut cluster = Cluster::start(1);
-    let dir = cluster.dir.path().join("backups");
-    let new_key = |cluster: &Cluster| keys::key(cluster, &["create"]).unwrap()["arn"].to_string();
-    let common = create(cluster.cli(), &dir);
-    let (abandoned_key, abandoned) = (new_key(&cluster), create(cluster.cli(), &dir));
-    cluster.kill("n1");
-    cluster.add_spare_node("r1");
-    restore_into(&mut cluster, "r1", &dir, &common);
-    let later_key = new_key(&cluster);
-    create(cluster.cli(), &dir);
-
-    let report = json(restore_command(&cluster, &dir, &common).arg("--dry-run")).unwrap();
-    let changes = report["undone"]["changes"].to_string();
-    let is_listed = |key: &String| changes.contains(key.trim_matches('"'));
-    assert!([abandoned_key, later_key].iter().all(is_listed), "{report}");
-    assert_eq!(report["undone"]["histories"], 2);
-    let pruned = json(backup(cluster.cli(), "create", &dir).args(["--keep", "1"])).unwrap();
-    assert_eq!(pruned["deleted"].as_array().unwrap().len(), 2);
-    run(restore_command(&cluster, &dir, &abandoned).arg("--dry-run"));
-}
-
-#[test]
 fn only_an_operator_reads_or_records_backups() {
     let cluster = Cluster::start(1);
     tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -2,6 +2,7 @@
 
 pub mod audit;
 mod backup;
+mod backup_histories;
 mod drill;
 pub mod monitoring;
 pub mod restore;
