@@ -3,6 +3,7 @@
 
 pub mod admission;
 mod placement;
+mod recovery;
 mod roster;
 mod survival;
 
@@ -10,5 +11,6 @@ pub use conclave_proto::{MemberRole, NodeState};
 pub use placement::{
     ForeignRegion, Placement, PlacementError, REGIONS_MAX, SurvivalGoal, members_parameter,
 };
+pub use recovery::RecoveryCheck;
 pub use roster::{LastRecovery, Roster};
 pub use survival::{GoalBroken, describe_fatal_zones};

@@ -1,7 +1,9 @@
 //! The members of a domain, and the memory of its former members.
 
 use conclave_proto::MemberRole;
-use conclave_proto::record::{Admissions, FormerMember, Member, Members, RecoveryPoint};
+use conclave_proto::record::{
+    Admissions, FormerMember, Member, Members, RecoveryPoint, SilentVoter,
+};
 use conclave_proto::seal::approval::Action;
 use conclave_proto::seal::{Approval, SignedApproval};
 use conclave_store::{Kind, RecordId, View, Write};
@@ -10,6 +12,12 @@ use prost::Message;
 /// How many removed nodes are kept. The oldest are dropped first. With the longest names, the
 /// record stays below its limit of 64 KiB.
 const FORMER_MAX: usize = 256;
+/// How many approvals of recoveries are kept: four recoveries at the highest threshold.
+pub(super) const RECOVERY_APPROVALS_MAX: usize = 64;
+/// How many silent voters are kept: more than a second site has.
+const SILENT_VOTERS_MAX: usize = 4;
+/// How long the members call a silent voter after its removal. Its address may get another owner.
+const SILENT_VOTER_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 
 /// The record `Members`.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -111,7 +119,7 @@ impl Roster {
         self.0.former_members.iter().any(|it| it.name == name && it.known_epoch >= epoch)
     }
 
-    /// The operators' signatures of the last recovery.
+    /// The operators' signatures of the last recoveries, the newest first.
     pub fn recovery(&self) -> &[SignedApproval] {
         &self.0.recovery
     }
@@ -125,6 +133,29 @@ impl Roster {
             }
             _ => LastRecovery::default(),
         }
+    }
+
+    /// The Unix time in milliseconds at which operators signed the last recovery.
+    pub fn recovery_ms(&self) -> Option<u64> {
+        let signed = self.recovery().first()?;
+        Some(Approval::decode(&signed.approval[..]).ok()?.signed_ms)
+    }
+
+    /// The removed voters that may have been promoted, unless a voter has their name and address.
+    pub fn silent_voters(&self, now_ms: u64) -> impl Iterator<Item = &SilentVoter> {
+        self.0.silent_voters.iter().filter(move |silent| {
+            let is_voter = self.voter_named(&silent.name).is_some_and(|it| it.peer == silent.peer);
+            !is_voter && now_ms < silent.removed_ms.saturating_add(SILENT_VOTER_MS)
+        })
+    }
+
+    /// Keeps the address of a voter that is removed without an answer.
+    pub fn add_silent_voter(&mut self, leaving: &Member, removed_ms: u64) {
+        let silent = &mut self.0.silent_voters;
+        silent.retain(|it| it.name != leaving.name || it.peer != leaving.peer);
+        let Member { name, peer, .. } = leaving.clone();
+        silent.push(SilentVoter { name, peer, removed_ms });
+        silent.drain(..silent.len().saturating_sub(SILENT_VOTERS_MAX));
     }
 
     /// The end of the source of the last recovery.
@@ -195,12 +226,15 @@ impl Roster {
         self.0.theft_ms = theft_ms;
     }
 
-    /// The roster after a recovery: `survivor` alone. All others become former members.
-    pub fn recovered(mut self, survivor: Member, recovery: Vec<SignedApproval>) -> Self {
+    /// The roster after a recovery: `survivor` alone. All others become former members. The
+    /// approvals of earlier recoveries stay, because an old group may not know today's operators.
+    pub fn recovered(mut self, survivor: Member, mut recovery: Vec<SignedApproval>) -> Self {
         let lost = std::mem::replace(&mut self.0.members, vec![survivor.clone()]);
         lost.into_iter().for_each(|member| self.add_former(member, 0, 0));
         self.0.former.retain(|name| *name != survivor.name);
-        Self(Members { recovery, ..self.0 })
+        recovery.append(&mut self.0.recovery);
+        recovery.truncate(RECOVERY_APPROVALS_MAX);
+        Self(Members { recovery, silent_voters: Vec::new(), ..self.0 })
     }
 }
 

@@ -13,7 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_proto::seal::{self, SignedApproval};
 use prost::Message;
 
-use crate::ids::{DomainId, RaftId};
+use crate::ids::DomainId;
 use crate::labels;
 use crate::operator::OperatorKeyRecord;
 use crate::operator::share::OperatorShare;
@@ -141,28 +141,6 @@ pub(super) fn check_one(
         return Err(ApprovalError::Outdated { operator });
     }
     Ok(Some(operator))
-}
-
-/// The Raft id of the node that k operators allowed to continue alone after a loss of quorum.
-/// Returns 0 if the approvals are missing or invalid. Recovery approvals do not expire.
-pub fn recovered_raft_id(
-    approvals: &[SignedApproval],
-    domain: DomainId,
-    record: &OperatorKeyRecord,
-) -> RaftId {
-    let first = approvals.first().map(|signed| seal::Approval::decode(&signed.approval[..]));
-    let Some(Ok(seal::Approval { signed_ms, action: Some(action), .. })) = first else {
-        return RaftId(0);
-    };
-    match &action {
-        // Check as of the first approval's signing time, so the passing of time has no effect.
-        Action::RecoverDomain(node)
-            if check(&action, approvals, domain, record, (0, signed_ms)).is_ok() =>
-        {
-            RaftId(node.raft_id)
-        }
-        _ => RaftId(0),
-    }
 }
 
 /// The maximum number of approvals in a request: every operator approves 8 new nodes.

@@ -12,6 +12,7 @@ mod joining;
 mod keyring;
 mod operators;
 mod placement;
+mod recovery;
 mod restart_readiness;
 mod rotation;
 mod theft;

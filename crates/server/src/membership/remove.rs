@@ -105,6 +105,10 @@ impl AdminProcedure<'_> {
             return Err(precondition("the last member cannot be removed"));
         }
         self.check_audit_copies(name, next.voters(), accepts_audit_loss).await?;
+        // A standby that is cut off looks lost from here, while its own site promotes it.
+        if theft.is_none() && self.hosted.needs_fence() && !self.is_open(&leaving).await {
+            next.add_silent_voter(&leaving, self.change_time_ms());
+        }
         self.transfer_leadership_from(&leaving, next.voters()).await?;
         let change = DealingChange::members_change(newest, next, members_guard, Vec::new());
         // Fewer members can mean a lower Shamir threshold. A replacement keeps the threshold: an

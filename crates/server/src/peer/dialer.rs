@@ -5,7 +5,7 @@
 //! `RequiredProof`. Raft always requires an open node.
 //!
 //! The certificate must also name an allowed region, unless the caller chooses `any_region`. A node
-//! with a revoked certificate is never called.
+//! with a revoked certificate is called only to ask for a recovery.
 
 use std::io;
 use std::sync::Arc;
@@ -47,6 +47,7 @@ pub(crate) struct Dialer {
     /// Whether the connections ignore the isolation of a drill.
     is_exempt: bool,
     checks_region: bool,
+    checks_revocation: bool,
 }
 
 impl Dialer {
@@ -55,7 +56,14 @@ impl Dialer {
         cluster: ClusterName,
         credentials: Arc<Credentials>,
     ) -> Self {
-        Self { certificates, cluster, credentials, is_exempt: false, checks_region: true }
+        Self {
+            certificates,
+            cluster,
+            credentials,
+            is_exempt: false,
+            checks_region: true,
+            checks_revocation: true,
+        }
     }
 
     /// Returns a dialer whose connections work during a drill. The dialer has no root key, so the
@@ -78,6 +86,12 @@ impl Dialer {
     /// ask for public facts.
     pub(crate) fn any_region(&self) -> Self {
         Self { checks_region: false, ..self.clone() }
+    }
+
+    /// Like [`Self::any_region`], and also reaches revoked nodes. Use the dialer only to ask for
+    /// statements that operators have signed.
+    pub(crate) fn any_certificate(&self) -> Self {
+        Self { checks_revocation: false, ..self.any_region() }
     }
 
     /// Returns a lazy channel to the node `name`. Each connection uses the currently active
@@ -113,7 +127,8 @@ impl Dialer {
         addr: String,
         required: RequiredProof,
     ) -> io::Result<ProvenStream<IsolatableStream<TlsStream<TcpStream>>>> {
-        let Self { certificates, credentials, is_exempt, checks_region, .. } = self;
+        let Self { certificates, credentials, is_exempt, checks_region, checks_revocation, .. } =
+            self;
         if !is_exempt {
             timeout(CONNECT_TIMEOUT, wait_while_isolated()).await?;
         }
@@ -123,7 +138,7 @@ impl Dialer {
         let mut stream = connect_tls(&certificates, &name, &addr).await?;
         let peer = peer_identity(stream.get_ref().1.peer_certificates().unwrap_or_default());
         let peer = peer.map_err(io::Error::other)?;
-        if credentials.statuses.is_revoked(&peer) {
+        if checks_revocation && credentials.statuses.is_revoked(&peer) {
             CertificateStatus::Revoked.require_good(&peer).map_err(io::Error::other)?;
         }
         if checks_region {

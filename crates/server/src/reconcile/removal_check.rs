@@ -3,16 +3,19 @@
 //!
 //! `reconcile::keyring` starts the check periodically, unless the node is sealed (has no keys). In
 //! a *recovery*, operators continue the domain on a single node after a loss of quorum. The
-//! recovered node has a higher Raft id, and shows the operators' signed approvals as evidence.
+//! nodes of the new group show the operators' signed approvals as evidence.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::error::{ErrorKind, RequestError};
 use conclave_proto::peer::{GetNodeInfoRequest, NodeStatusRequest};
+use conclave_proto::record::Member;
 use conclave_proto::v1::SealedCause;
-use conclave_seal::{RaftId, SealState, approval};
+use conclave_seal::membership::RecoveryCheck;
+use conclave_seal::{RaftId, SealState};
 use conclave_transport::call;
+use futures::future::join_all;
 use tracing::warn;
 
 use crate::hosted::HostedDomain;
@@ -46,30 +49,71 @@ pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>
 /// open nodes of the domain count: a thief of TLS keys must not be able to trigger a wipe.
 async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<SealedCause> {
     let roster = hosted.known_roster().filter(|_| !hosted.is_recovery_pending())?;
-    let operators = hosted.operator_key()?;
-    let (mut others, mut refusing) = (0, 0);
-    for member in roster.voters().iter().filter(|m| m.raft_id != hosted.raft_id().0) {
-        others += 1;
-        let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
-        let required = RequiredProof::Domain(hosted.known_id());
-        // A recovery may have added the region of the recovered node.
-        let dialer = node.dialer.any_region();
-        let Ok(mut client) = dialer.client(&member.name, &member.peer, to, required) else {
-            continue;
-        };
-        let response = call(
-            STATUS_TIMEOUT,
-            client.node_status(NodeStatusRequest { requester: hosted.raft_id().0 }),
-        )
-        .await;
-        let Err(error) = response else { continue };
-        refusing += usize::from(RequestError::from(error).kind == ErrorKind::PermissionDenied);
-        if let Ok(info) = call(STATUS_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await
-            && approval::recovered_raft_id(&info.recovery, hosted.domain_id(), &operators)
-                > hosted.raft_id()
-        {
-            return Some(SealedCause::LeftBehind);
-        }
+    let recoveries =
+        RecoveryCheck::new(hosted.domain_id(), hosted.raft_id(), &roster, hosted.operator_key()?);
+    let mut voters = Vec::new();
+    for member in roster.voters().iter().filter(|it| it.raft_id != hosted.raft_id().0) {
+        voters.push(ask_voter(node, hosted, &recoveries, member));
     }
-    (refusing * 2 > others).then_some(SealedCause::Removed)
+    let mut removed = Vec::new();
+    for silent in roster.silent_voters(hosted.replica.own_clock_ms()) {
+        removed.push(shows_later_recovery(node, &recoveries, &silent.name, &silent.peer));
+    }
+    let (answers, recovered) = tokio::join!(join_all(voters), join_all(removed));
+    if answers.contains(&MembershipReport::LeftBehind) || recovered.contains(&true) {
+        return Some(SealedCause::LeftBehind);
+    }
+    let refusing = answers.iter().filter(|answer| **answer == MembershipReport::Refused).count();
+    (refusing * 2 > answers.len()).then_some(SealedCause::Removed)
+}
+
+/// What another voter says about this node's membership.
+#[derive(PartialEq, Eq)]
+enum MembershipReport {
+    /// The voter accepts this node, or is silent.
+    NoObjection,
+    Refused,
+    LeftBehind,
+}
+
+async fn ask_voter(
+    node: &Node,
+    hosted: &HostedDomain,
+    recoveries: &RecoveryCheck,
+    member: &Member,
+) -> MembershipReport {
+    let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
+    let required = RequiredProof::Domain(hosted.known_id());
+    let dialer = node.dialer.any_region();
+    let Ok(mut client) = dialer.client(&member.name, &member.peer, to, required) else {
+        return MembershipReport::NoObjection;
+    };
+    let request = NodeStatusRequest { requester: hosted.raft_id().0 };
+    // A node of a later group has another Raft id, and so refuses the call.
+    let Err(error) = call(STATUS_TIMEOUT, client.node_status(request)).await else {
+        return MembershipReport::NoObjection;
+    };
+    if shows_later_recovery(node, recoveries, &member.name, &member.peer).await {
+        MembershipReport::LeftBehind
+    } else if RequestError::from(error).kind == ErrorKind::PermissionDenied {
+        MembershipReport::Refused
+    } else {
+        MembershipReport::NoObjection
+    }
+}
+
+/// A recovery may have added the region of the asked node, and this group may have revoked its
+/// certificate during a cut. The operators' signatures outrank both.
+async fn shows_later_recovery(
+    node: &Node,
+    recoveries: &RecoveryCheck,
+    name: &str,
+    peer: &str,
+) -> bool {
+    let required = RequiredProof::Domain(recoveries.oldest_valid_id());
+    let Ok(mut client) = node.dialer.any_certificate().client(name, peer, None, required) else {
+        return false;
+    };
+    let info = call(STATUS_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await;
+    info.is_ok_and(|info| recoveries.is_left_behind(&info.recovery))
 }

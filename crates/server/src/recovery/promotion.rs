@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use conclave_proto::record::Member;
 use conclave_replica::recovery::SourceContents;
-use conclave_seal::membership::SurvivalGoal;
+use conclave_seal::membership::{RecoveryCheck, SurvivalGoal};
 use conclave_seal::{DomainId, RaftId};
 use futures::future::join_all;
 use tokio::time::Instant;
@@ -127,11 +127,14 @@ impl Promotion {
         let config = &self.target.config;
         let certificates = renewed_tls::load_certificates(&config.tls, &config.data_dir)?;
         let cluster = self.target.cluster.clone();
+        let domain = DomainId(summary.domain_id);
+        let raft_id = RaftId(summary.raft_id);
+        let operators = operator_record(contents)?;
         let surveyor = Surveyor {
             dialer: Dialer::new(Arc::new(certificates), cluster, Arc::new(credentials)),
-            domain: DomainId(summary.domain_id),
-            raft_id: RaftId(summary.raft_id),
-            operators: operator_record(contents)?,
+            domain,
+            raft_id,
+            recoveries: RecoveryCheck::new(domain, raft_id, &roster(contents)?, operators),
         };
         tokio::time::sleep_until(self.locked_at + QUIET_PERIOD).await;
         // A slow name server must not make a living member silent.

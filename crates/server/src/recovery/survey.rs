@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use conclave_proto::peer::{GetNodeInfoRequest, NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::Member;
-use conclave_seal::{DomainId, OperatorKeyRecord, RaftId, approval};
+use conclave_seal::membership::RecoveryCheck;
+use conclave_seal::{DomainId, RaftId};
 use conclave_transport::call;
 
 use crate::peer::client::STATUS_TIMEOUT;
@@ -16,7 +17,7 @@ pub(super) struct Surveyor {
     pub(super) dialer: Dialer,
     pub(super) domain: DomainId,
     pub(super) raft_id: RaftId,
-    pub(super) operators: OperatorKeyRecord,
+    pub(super) recoveries: RecoveryCheck,
 }
 
 impl Surveyor {
@@ -55,8 +56,7 @@ impl Surveyor {
     async fn shows_later_recovery(&self, member: &Member) -> Option<bool> {
         let client = self.dialer.client(&member.name, &member.peer, None, RequiredProof::None);
         let info = call(STATUS_TIMEOUT, client.ok()?.get_node_info(GetNodeInfoRequest {})).await;
-        let recovery = info.ok()?.recovery;
-        Some(approval::recovered_raft_id(&recovery, self.domain, &self.operators) > self.raft_id)
+        Some(self.recoveries.is_left_behind(&info.ok()?.recovery))
     }
 }
 

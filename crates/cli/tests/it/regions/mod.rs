@@ -3,6 +3,7 @@
 mod drill;
 mod evidence;
 mod fence;
+mod old_group;
 mod placement;
 mod promote;
 mod rules;

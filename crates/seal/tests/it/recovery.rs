@@ -1,0 +1,153 @@
+//! Which approvals of a recovery stop a node, and whom the node asks for them.
+
+use conclave_crypto::entropy::SeededEntropy;
+use conclave_proto::record::Member;
+use conclave_proto::seal::{RecoverDomain, SignedApproval};
+use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
+use conclave_seal::dealing::NewOperators;
+use conclave_seal::membership::RecoveryCheck;
+use conclave_seal::operator_share::OperatorShare;
+use conclave_seal::{IdentityKey, OperatorKeyRecord, RaftId, Roster};
+use conclave_store::WriteOp;
+
+use crate::fixture::{DOMAIN, TestDomain, member};
+
+const DAY_MS: u64 = 86_400_000;
+
+/// A generation of operators, of whom 2 of 3 must sign.
+struct Operators {
+    record: OperatorKeyRecord,
+    shares: Vec<OperatorShare>,
+}
+
+impl Operators {
+    fn first() -> Self {
+        let domain = TestDomain::new(3, 2, 3);
+        let shares = (0..3).map(|nth| OperatorShare::from_text(domain.share_text(nth)).unwrap());
+        Self { record: domain.operator_record(), shares: shares.collect() }
+    }
+
+    fn next(&self) -> Self {
+        let entropy = &mut SeededEntropy::from_number(9);
+        let (new, texts) =
+            NewOperators::generate_next(&self.record, DOMAIN, self.record.split, entropy).unwrap();
+        let identity = IdentityKey::first(new.key.identity_seed()).keys().clone();
+        let shares = texts.iter().map(|text| OperatorShare::from_text(text.expose()).unwrap());
+        Self {
+            record: new.key.record(DOMAIN, new.split, new.signing_keys, identity),
+            shares: shares.collect(),
+        }
+    }
+
+    fn sign(&self, raft_id: u64, now_ms: u64) -> Vec<SignedApproval> {
+        let action = Action::RecoverDomain(RecoverDomain { raft_id });
+        let sign = |share| approval::sign(&action, share, now_ms, VALID_MS_DEFAULT);
+        self.shares[..2].iter().map(sign).collect()
+    }
+
+    fn recover(&self, roster: Roster, raft_id: u64, now_ms: u64) -> Roster {
+        roster.recovered(member(raft_id), self.sign(raft_id, now_ms))
+    }
+
+    fn check_at(&self, raft_id: u64, roster: &Roster) -> RecoveryCheck {
+        RecoveryCheck::new(DOMAIN, RaftId(raft_id), roster, self.record.clone())
+    }
+}
+
+fn first_group() -> Roster {
+    Roster::from(vec![member(1), member(2), member(3)])
+}
+
+#[test]
+fn only_k_signatures_of_valid_shares_leave_a_node_behind() {
+    let old = Operators::first();
+    let signed = old.sign(100, DAY_MS);
+    let check = old.check_at(1, &first_group());
+    assert!(check.is_left_behind(&signed));
+    assert!(!check.is_left_behind(&[]));
+    assert!(!check.is_left_behind(&signed[..1]));
+    assert!(!check.is_left_behind(&[signed[0].clone(), signed[0].clone()]));
+
+    // New shares end the old ones once no member needs them any more.
+    let mut new = old.next();
+    assert!(!check.is_left_behind(&new.sign(100, DAY_MS)));
+    assert!(!new.check_at(1, &first_group()).is_left_behind(&signed));
+    new.record.previous = Some(Box::new(old.record.clone()));
+    let check = new.check_at(1, &first_group());
+    assert!(check.is_left_behind(&signed));
+    assert_eq!(check.oldest_valid_id(), old.record.identity.domain());
+}
+
+#[test]
+fn a_second_recovery_under_new_shares_still_stops_the_first_group() {
+    let old = Operators::first();
+    let new = old.next();
+    let second_group = old.recover(first_group(), 100, DAY_MS);
+    let third_group = new.recover(second_group.clone(), 200, 2 * DAY_MS);
+    assert_eq!(third_group.recovery_ms(), Some(2 * DAY_MS));
+    let shown = third_group.recovery();
+    assert!(old.check_at(1, &first_group()).is_left_behind(shown));
+    assert!(new.check_at(100, &second_group).is_left_behind(shown));
+    assert!(!new.check_at(200, &third_group).is_left_behind(shown));
+}
+
+#[test]
+fn of_two_recoveries_from_the_same_state_the_later_one_goes_on() {
+    let operators = Operators::first();
+    let earlier = operators.recover(first_group(), 200, DAY_MS);
+    let later = operators.recover(first_group(), 100, 2 * DAY_MS);
+    assert!(operators.check_at(200, &earlier).is_left_behind(later.recovery()));
+    let check = operators.check_at(100, &later);
+    assert!(!check.is_left_behind(earlier.recovery()));
+
+    // One operator cannot make the group's own recovery look later.
+    let redated = operators.sign(100, 2 * DAY_MS + 1);
+    assert!(!check.is_left_behind(&[&redated[..1], later.recovery()].concat()));
+    // A new member replays the log from before the recovery of its own group.
+    let next = operators.recover(later.clone(), 300, 3 * DAY_MS);
+    assert!(!operators.check_at(301, &later).is_left_behind(next.recovery()));
+}
+
+#[test]
+fn a_silent_voter_is_asked_for_a_month_unless_it_returns_or_the_domain_is_recovered() {
+    let asked = |roster: &Roster, now_ms| -> Vec<String> {
+        roster.silent_voters(now_ms).map(|silent| silent.peer.clone()).collect()
+    };
+    let mut roster = first_group();
+    let leaving = roster.remove_voter("node-3", 0).unwrap();
+    roster.add_silent_voter(&leaving, DAY_MS);
+    assert_eq!(asked(&roster, 30 * DAY_MS), ["node-3:7401"]);
+    assert!(asked(&roster, 31 * DAY_MS).is_empty());
+    assert!(asked(&roster.clone().recovered(member(100), Vec::new()), DAY_MS).is_empty());
+
+    let mut replaced = roster.clone();
+    replaced.add_voters(vec![Member { peer: "spare:7401".to_owned(), ..member(3) }]);
+    assert_eq!(asked(&replaced, DAY_MS), ["node-3:7401"]);
+    roster.add_voters(vec![member(3)]);
+    assert!(asked(&roster, DAY_MS).is_empty());
+}
+
+#[test]
+fn the_record_stays_within_its_limit_after_many_removals_and_recoveries() {
+    let longest = |number: u64| Member {
+        raft_id: u64::MAX - number,
+        name: format!("{number:063}"),
+        peer: "p".repeat(259),
+        api: "a".repeat(259),
+        region: "r".repeat(63),
+        zone: "z".repeat(63),
+        enrolment_key: vec![1; 32],
+        added_ms: 20_000 * DAY_MS,
+    };
+    let signed = Operators::first().sign(u64::MAX, 20_000 * DAY_MS);
+    let mut roster = first_group();
+    for number in 0..300 {
+        roster = roster.recovered(longest(number), signed.clone());
+    }
+    for number in 300..308 {
+        roster.add_silent_voter(&longest(number), 20_000 * DAY_MS);
+        roster.add_voters(vec![longest(number)]);
+    }
+    let WriteOp::Put { blob, .. } = roster.to_write().op else { panic!("no put") };
+    assert!(blob.len() < 64 << 10, "{} bytes", blob.len());
+}
