@@ -112,7 +112,7 @@ pub use model::algorithm::{
 pub use model::aws_enum::AwsEnum;
 pub use model::key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
 pub use model::key_state::KeyState;
-pub use model::records::{RecordError, check_record, encode_principal};
+pub use model::records::{RecordError, canary, check_record, encode_principal};
 pub use model::refusal::Refusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::integration::IntegrationRefusal;

@@ -36,7 +36,7 @@ use crate::model::key_ref::{AliasName, DomainInfo, KeyId, KeyName, KeyRef};
 use crate::model::key_state::check_usable;
 use crate::model::material::{KeyPair, Material};
 use crate::model::period::Days;
-use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord, StoredKey};
+use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord, StoredKey, canary};
 use crate::model::refusal::Refusal;
 use crate::model::refusal::integration::IntegrationRefusal;
 use crate::model::spec::KeyUsage;
@@ -306,6 +306,13 @@ impl<'a> TxnBuilder<'a> {
     /// Lets operators see that the backups so far lack key material.
     fn mark_new_version(&mut self, key: &StoredKey) {
         if key.versions() > key.stored_versions || key.has_new_material {
+            self.writes.push(newest_key_version::write(self.reads.unguarded_applied()));
+        }
+    }
+
+    /// Lets a canary key count for backups from now on, because it gets a new name or purpose.
+    pub(crate) fn mark_if_canary(&mut self, description: &str) {
+        if description == canary::DESCRIPTION {
             self.writes.push(newest_key_version::write(self.reads.unguarded_applied()));
         }
     }

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use conclave_analysis::drill::{Call, CanaryLog};
 use conclave_client::{Client, ClientError, Endpoint, Reply};
-use conclave_proto::Exception;
-use conclave_proto::v1;
+use conclave_kms::canary::{ALIAS_PREFIX, DESCRIPTION};
+use conclave_proto::{Exception, v1};
 use futures::future::join_all;
 
 use super::routes::Route;
@@ -197,14 +197,14 @@ fn quiet_client(app: &App, endpoints: Vec<Endpoint>) -> Result<Client, CliError>
 
 /// The alias of the key of worker `number`, from 1.
 pub(super) fn canary_alias(number: usize) -> String {
-    format!("alias/conclave-drill-{number}")
+    format!("{ALIAS_PREFIX}{number}")
 }
 
 async fn find_or_create_key(client: &Client, alias: String) -> Result<String, CliError> {
     let request = v1::DescribeKeyRequest { key_id: alias.clone(), ..Default::default() };
     let metadata = match client.describe_key(request).await {
         Err(error) if error.name() == Exception::NotFound.name() => {
-            let description = "The canary of `conclave drill`. Protects no data.".to_owned();
+            let description = DESCRIPTION.to_owned();
             let request = v1::CreateKeyRequest { alias, description, ..Default::default() };
             client.create_key(request).await?.value.key_metadata
         }

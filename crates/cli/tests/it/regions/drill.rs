@@ -85,6 +85,7 @@ fn a_drill_takes_a_region_away_unless_the_domain_would_stop() {
     let report = json(&mut drill("region b --baseline 1s --duration 4s --rto 10s")).unwrap();
     assert_eq!((&report["verdict"], &report["lost_writes"]), (&"succeeded".into(), &0.into()));
     assert_eq!(report["targets"], serde_json::json!([{ "name": "n3", "fault": "isolate" }]));
+    assert_eq!(cluster.status().unwrap()["restart_readiness"]["backup_lacks_key_version"], false);
     let domain_id = &cluster.env()["CONCLAVE_DOMAIN"];
     let fields = ["kind", "scope", "principal", "domain", "domain_id", "version"];
     let expected = ["region", "b", "dev", "local", domain_id, VERSION];

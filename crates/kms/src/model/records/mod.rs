@@ -5,6 +5,7 @@
 
 mod alias;
 mod approval;
+pub mod canary;
 mod certificate_entry;
 mod check;
 mod encoding;

@@ -33,6 +33,7 @@ impl WriteOperation for CreateAlias {
         let key = txn.find_key(key)?;
         check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
         create_alias(txn, alias, key.id)?;
+        txn.mark_if_canary(&key.description);
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 

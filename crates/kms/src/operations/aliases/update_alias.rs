@@ -52,6 +52,7 @@ impl WriteOperation for UpdateAlias {
                 updated_ms: txn.now_ms,
             };
             txn.put_child(key_record_id(key.id), record, &moved.encode());
+            txn.mark_if_canary(&key.description);
         }
         Ok(WriteOutcome::empty(txn.now_ms))
     }

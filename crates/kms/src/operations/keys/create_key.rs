@@ -5,7 +5,7 @@ use conclave_proto::record;
 
 use crate::model::key_ref::AliasName;
 use crate::model::material::LazyMaterial;
-use crate::model::records::{StoredKey, new_version, stored_tags};
+use crate::model::records::{StoredKey, canary, new_version, stored_tags};
 use crate::model::spec::Origin;
 use crate::operations::access::unknown_names::Names;
 use crate::operations::aliases::create_alias;
@@ -158,6 +158,10 @@ impl WriteOperation for CreateKey {
             (KeyState::Enabled, 1)
         };
         key.set_state(state);
+        if self.is_canary() {
+            // The backups so far lack nothing that protects data.
+            key.stored_versions = versions;
+        }
         txn.put_new_key(id, &key);
         let outcome = WriteOutcome::for_key(txn.now_ms, KeySummary { id, state, versions });
         Ok(WriteOutcome { item_id, warning: self.names().find_unknown(txn), ..outcome })
@@ -181,6 +185,13 @@ impl WriteOperation for CreateKey {
 }
 
 impl CreateKey {
+    fn is_canary(&self) -> bool {
+        let alias = self.alias.as_ref().map_or("", AliasName::as_str);
+        self.properties.spec == KeySpec::SymmetricDefault
+            && !self.properties.multi_region
+            && canary::is_canary(alias, self.description.as_str())
+    }
+
     fn names(&self) -> Names {
         Names::in_policy(self.policy.as_ref().map(PolicyDocument::policy))
     }

@@ -39,6 +39,7 @@ impl WriteOperation for UpdateKeyDescription {
             let mut stored = key.to_stored();
             stored.description = self.description.as_str().to_owned();
             txn.put_key(&stored);
+            txn.mark_if_canary(&key.description);
         }
         Ok(WriteOutcome::empty(txn.now_ms))
     }

@@ -1,6 +1,7 @@
 //! Aliases, tags, descriptions and unsupported features.
 
 mod aliases;
+mod canary;
 mod labels;
 mod unsupported;
 
