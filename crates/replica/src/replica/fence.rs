@@ -45,6 +45,12 @@ impl Replica {
         self.core.readiness.change_fence(|fence, now| fence.renew(is_needed, has_quorum, now));
     }
 
+    /// Like [`Self::renew_fence_lease`], after a member has reported a quorum outside Raft. Lifts
+    /// no fence.
+    pub fn renew_fence_lease_on_report(&self, is_needed: bool) {
+        self.core.readiness.change_fence(|fence, now| fence.renew(is_needed, true, now));
+    }
+
     /// `None` unless the replica is fenced. A sealed replica can be fenced too.
     pub fn fence(&self) -> Option<FenceStatus> {
         self.core.readiness.fence()

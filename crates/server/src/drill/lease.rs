@@ -56,12 +56,16 @@ impl FaultLease {
     }
 
     /// Waits for the end of the lease on the monotonic clock, for an abort, or for a second fault.
-    /// Returns the reason.
-    pub(super) async fn wait_for_end(&self, certificates: &Arc<Certificates>) -> String {
+    /// Returns the reason. Calls `on_quorum` whenever a survivor reports a quorum.
+    pub(super) async fn wait_for_end(
+        &self,
+        certificates: &Arc<Certificates>,
+        on_quorum: &(dyn Fn() + Sync),
+    ) -> String {
         let duration = Duration::from_millis(self.duration_ms.min(*LEASE_MS.end()));
         let mut watches = Vec::new();
         for survivor in &self.survivors {
-            watches.push(self.watch(survivor, certificates));
+            watches.push(self.watch(survivor, certificates, on_quorum));
         }
         match tokio::time::timeout(duration, try_join_all(watches)).await {
             Ok(Err(reason)) => reason,
@@ -74,12 +78,14 @@ impl FaultLease {
         &self,
         survivor: &Survivor,
         certificates: &Arc<Certificates>,
+        on_quorum: &(dyn Fn() + Sync),
     ) -> Result<(), String> {
         let mut client = self.dial(survivor, certificates)?;
         let mut had_quorum = Instant::now();
         loop {
             if self.ask(survivor, &mut client).await?.has_quorum {
                 had_quorum = Instant::now();
+                on_quorum();
             } else if had_quorum.elapsed() > NO_QUORUM_GRACE {
                 return Err(format!("second fault: {} has no quorum", survivor.name));
             }

@@ -4,6 +4,7 @@
 use conclave_api::error::{RequestError, unavailable};
 use conclave_proto::record::{Backups, Drill, Member};
 use conclave_proto::v1::PreflightCheck;
+use conclave_replica::FENCE_TIMEOUT;
 use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_store::Kind;
@@ -11,6 +12,10 @@ use time::UtcDateTime;
 
 use crate::config::drill::DrillSettings;
 use crate::hosted::HostedDomain;
+
+/// The longest fault for a target that may not renew the lease of its fence. Leaves 10 s of that
+/// lease to rejoin.
+const UNRENEWED_FAULT_SECS: u64 = FENCE_TIMEOUT.as_secs() - 10;
 
 /// The state of the domain, as far as the checks need it.
 pub(super) struct Preflight<'a> {
@@ -173,6 +178,22 @@ impl<'a> Preflight<'a> {
     }
 }
 
+/// The check for the goal `standby`. A target of an earlier release fences itself during a long
+/// fault. `other_builds` names the nodes whose program differs from this node's.
+pub(super) fn check_fence<'a>(
+    drill: &Drill,
+    mut other_builds: impl Iterator<Item = &'a str>,
+) -> PreflightCheck {
+    let target = other_builds.find(|name| drill.targets.iter().any(|it| it.name == *name));
+    let outcome = match target.filter(|_| drill.lease_ms > UNRENEWED_FAULT_SECS * 1000) {
+        Some(name) => Err(format!(
+            "{name} runs another version, and may fence itself; finish the upgrade, or pass --duration {UNRENEWED_FAULT_SECS}s"
+        )),
+        None => Ok("no target fences itself".to_owned()),
+    };
+    to_check("fence", outcome)
+}
+
 /// Joins the details of the failed checks. `None` if all checks have passed.
 pub(super) fn failures(checks: &[PreflightCheck]) -> Option<String> {
     let failed = checks.iter().filter(|check| !check.passed);
@@ -187,6 +208,8 @@ fn to_check(name: &str, outcome: Result<String, String>) -> PreflightCheck {
 
 #[cfg(test)]
 mod tests {
+    use conclave_proto::record::DrillTarget;
+
     use super::*;
 
     const HOUR_MS: u64 = 3_600_000;
@@ -234,6 +257,17 @@ mod tests {
         ] {
             assert_eq!(failed(&domain(voters)), expected, "{voters}");
         }
+    }
+
+    #[test]
+    fn a_target_of_another_version_gets_only_a_fault_that_ends_before_its_fence() {
+        let passes = |lease_ms, other_build| {
+            let targets = vec![DrillTarget { name: "n3".to_owned(), ..Default::default() }];
+            let drill = Drill { targets, lease_ms, ..Default::default() };
+            check_fence(&drill, [other_build].into_iter()).passed
+        };
+        assert!(passes(20_000, "n3") && passes(60_000, "n1"));
+        assert!(!passes(20_001, "n3"));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use prost::Message;
 
 use crate::admin::outcome::Phase;
 use crate::admin::procedure::AdminProcedure;
-use crate::drill::preflight::{Preflight, failures};
+use crate::drill::preflight::{Preflight, check_fence, failures};
 use crate::drill::principal::{principal_id, principal_name};
 use crate::drill::request::{DrillPlan, ReportedResult, require_regions_level};
 use crate::drill::scope::Scope;
@@ -67,7 +67,7 @@ pub(crate) async fn start_drill(
     let drill = Drill {
         id: plan.id.clone(),
         kind: plan.kind.clone(),
-        targets: find_targets(plan, &status)?,
+        targets: find_targets(plan, &status, hosted.needs_fence())?,
         fault_ms: cluster_time(hosted)? + plan.delay_ms,
         lease_ms: plan.lease_ms,
         membership,
@@ -83,6 +83,11 @@ pub(crate) async fn start_drill(
     };
     let preflight = Preflight::read(hosted, &node.config.drill, &drill, is_healthy)?;
     let mut checks = preflight.checks();
+    if hosted.needs_fence() {
+        let is_other_build = |it: &&NodeStatus| it.version != VERSION || it.commit != node.commit;
+        let other_builds = status.nodes.iter().filter(is_other_build).map(|it| it.id.as_str());
+        checks.push(check_fence(&drill, other_builds));
+    }
     checks.push(preflight.check_pause(running.as_ref(), drills.last_end_ms));
 
     let faults: Vec<_> =
@@ -201,14 +206,15 @@ pub(crate) async fn list_drills(
 }
 
 /// Selects the voters in the plan's scope. Only a node with an HSM or a KMS stops, because any other
-/// node would need people to open again.
+/// node would need people to open again. A node that would start fenced does not stop either.
 fn find_targets(
     plan: &DrillPlan,
     status: &StatusResponse,
+    starts_fenced: bool,
 ) -> Result<Vec<DrillTarget>, RequestError> {
     let target = |node: &NodeStatus| {
         let opens_alone = SealKind::parse(&node.seal).is_some_and(SealKind::is_automatic);
-        let fault = if opens_alone && !plan.isolate { "stop" } else { "isolate" };
+        let fault = if opens_alone && !starts_fenced && !plan.isolate { "stop" } else { "isolate" };
         DrillTarget { name: node.id.clone(), fault: fault.to_owned() }
     };
     Ok(plan.scope.select(status)?.into_iter().map(target).collect())
@@ -283,6 +289,9 @@ fn cluster_time(hosted: &HostedDomain) -> Result<u64, RequestError> {
 
 #[cfg(test)]
 mod tests {
+    use conclave_proto::MemberRole;
+    use conclave_proto::v1::StartDrillRequest;
+
     use super::*;
 
     fn result(id: &str, kind: &str, verdict: &str) -> DrillResult {
@@ -327,6 +336,32 @@ mod tests {
             add_result(&mut drills, reported).unwrap();
             assert_eq!(drills.results[0].principal_id, [1]);
         }
+    }
+
+    #[test]
+    fn a_node_is_stopped_only_if_it_would_return_by_itself() {
+        let fault = |seal: SealKind, starts_fenced| {
+            let request = StartDrillRequest {
+                id: "0".repeat(16),
+                kind: "leader".to_owned(),
+                delay_ms: 1_000,
+                lease_ms: 3_000,
+                ..Default::default()
+            };
+            let node = NodeStatus {
+                id: "n1".to_owned(),
+                role: MemberRole::Voter.as_str().to_owned(),
+                seal: seal.as_str().to_owned(),
+                ..Default::default()
+            };
+            let status =
+                StatusResponse { leader: node.id.clone(), nodes: vec![node], ..Default::default() };
+            let plan = DrillPlan::parse(request).unwrap();
+            find_targets(&plan, &status, starts_fenced).unwrap().remove(0).fault
+        };
+        assert_eq!(fault(SealKind::Pkcs11, false), "stop");
+        assert_eq!(fault(SealKind::Pkcs11, true), "isolate");
+        assert_eq!(fault(SealKind::Operator, false), "isolate");
     }
 
     #[test]

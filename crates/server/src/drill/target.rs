@@ -42,7 +42,7 @@ pub(crate) async fn stay_down_for_drill(certificates: &Arc<Certificates>) {
         // Without a handler, the signal to reload the certificates would end the process.
         let _hangup = signal(SignalKind::hangup());
         warn!(drill = lease.drill_id, "drill: this node stays down until the lease ends");
-        let reason = lease.wait_for_end(certificates).await;
+        let reason = lease.wait_for_end(certificates, &|| {}).await;
         warn!(drill = lease.drill_id, reason, "drill: this node starts again");
     }
 }
@@ -80,7 +80,9 @@ async fn isolate(node: &Node, hosted: &HostedDomain, drill: &Drill) -> Result<()
         drill = drill.id,
         lease.duration_ms, "drill: this node is cut off from peers and clients"
     );
-    let reason = lease.wait_for_end(&node.certificates).await;
+    // A fenced target could not take the place of a survivor that fails.
+    let stay_unfenced = || hosted.replica.renew_fence_lease_on_report(hosted.needs_fence());
+    let reason = lease.wait_for_end(&node.certificates, &stay_unfenced).await;
     drop(isolation);
     warn!(drill = drill.id, reason, "drill: this node is connected again");
     Ok(())
@@ -109,6 +111,9 @@ async fn check_restart(
     hosted: &HostedDomain,
     config_path: &Path,
 ) -> Result<PathBuf, String> {
+    if hosted.needs_fence() {
+        return Err("under the goal standby, a new process is fenced; pass --isolate".to_owned());
+    }
     // Linux appends " (deleted)" to the path of a replaced program. A drill must not be an upgrade.
     let program = env::current_exe().ok().filter(|program| program.is_file());
     let program = program.ok_or("the program file was replaced or removed")?;

@@ -270,6 +270,20 @@ fn an_isolation_ends_with_its_lease_an_abort_a_new_root_key_or_a_second_fault() 
 }
 
 #[test]
+fn under_the_goal_standby_a_target_takes_the_place_of_a_node_that_fails_late() {
+    let flags = ["--regions", "a,a,b", "--survive", "standby", "--home", "a", "--seal", "pkcs11"];
+    let mut cluster = Cluster::start_with(3, &flags);
+    back_up(&cluster);
+    let controller = start_fault(&cluster, "n3", "this node is cut off", &LONGEST);
+    std::thread::sleep(conclave_replica::FENCE_TIMEOUT + Duration::from_secs(2));
+    assert!(!serves(&cluster, "n3"), "the fault has ended early");
+    cluster.kill("n2");
+    wait_until_serving(&cluster, "n3", LONG);
+    assert!(!cluster.log_of("n3").split("cut off").last().unwrap().contains("is fenced"));
+    report(controller.wait_with_output().unwrap(), "interrupted");
+}
+
+#[test]
 fn a_stopped_node_returns_without_controller_and_without_people() {
     const STAYS_DOWN: &str = "drill: this node stays down";
     let mut cluster = Cluster::start_with_hsms(3);

@@ -32,6 +32,7 @@ async fn a_majority_whose_leases_lapse_commits_nothing_until_all_voters_answer()
     for node in home {
         // The quorum monitor still remembers a quorum.
         node.renew_fence_lease(true);
+        node.renew_fence_lease_on_report(true);
         assert!(!node.has_quorum() && node.status().leader.is_none());
         let deadline = || Instant::now() + Duration::from_millis(300);
         assert!(node.propose(body(1, node.own_clock_ms()), deadline()).await.is_err());
