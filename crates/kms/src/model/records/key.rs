@@ -335,12 +335,6 @@ impl KeyRecord {
         self.backing_keys.iter().chain(&self.pending).chain(self.extra.iter().map(|(key, _)| key))
     }
 
-    /// The newest version that is not awaited, with the version number.
-    pub(crate) fn newest(&self) -> Option<(u32, &BackingKey)> {
-        let versions = (1..self.versions() + 1).zip(&self.backing_keys);
-        versions.rev().find(|(_, version)| !version.is_awaited)
-    }
-
     /// The versions that may have made a ciphertext with this number. Another copy may already
     /// encrypt with the pending version, and two primaries may have given the same number.
     pub(crate) fn versions_numbered(&self, number: u32) -> impl Iterator<Item = &BackingKey> {

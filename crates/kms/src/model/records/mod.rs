@@ -10,6 +10,7 @@ mod certificate_entry;
 mod check;
 mod encoding;
 mod grant;
+mod kept_version;
 mod key;
 mod key_policy;
 mod key_tags;

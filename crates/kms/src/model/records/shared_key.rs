@@ -7,7 +7,7 @@ use conclave_proto::record;
 
 use super::key::StoredKey;
 use crate::model::material::MaterialId;
-use crate::model::replication::{Content, Replication, SharedState, Version};
+use crate::model::replication::{Bug, Content, Replication, SharedState, Version};
 
 impl StoredKey {
     /// The part of the record that concerns the copies.
@@ -44,12 +44,14 @@ impl StoredKey {
 
     /// Takes over the result of a merge. The material, its expiry and its description follow their
     /// id. A usable key stays usable: an imported version that this copy lacks becomes *awaited*.
+    /// The copy keeps the version that it encrypts with, unless the result has one as new.
     pub(crate) fn set_shared_state(
         &mut self,
         state: &SharedState,
         received: &BTreeMap<MaterialId, Secret>,
     ) {
         let (was_usable, held_before) = (self.has_all_material(), self.materials().len());
+        let used = self.newest().map(|(number, version)| (number, material_id(version)));
         let build = |version: &Version| {
             let local = self.all_versions().find(|key| key.id == version.id);
             let mut key = local.cloned().unwrap_or_default();
@@ -80,7 +82,13 @@ impl StoredKey {
         self.on_demand_rotations = content.on_demand_rotations;
         self.has_new_material |= self.materials().len() > held_before;
 
+        self.copies_mut().kept_version = None;
+        let next_number = self.newest().map_or(0, |(number, _)| number);
+        let kept = used.filter(|(number, _)| *number > next_number);
+
         let copies = self.copies_mut();
+        copies.kept_version =
+            kept.map(|(_, id)| id).filter(|_| !Bug::RetiredVersionUsed.is_active());
         let has_new_primary = copies.header.primary != state.header.primary;
         if has_new_primary {
             (copies.is_handing_over, copies.is_primary_lost) = (false, false);

@@ -12,6 +12,10 @@ pub(crate) enum Bug {
     MaterialForUnlistedCopy,
     /// Invariant 3: a pin does not stop material for a listed copy.
     PinIgnored,
+    /// Invariant 5: a copy that loses a merge encrypts with the winner's version at once.
+    RetiredVersionUsed,
+    /// Invariant 5: the primary does not make up for the rotations of the loser.
+    NoRotationAfterMerge,
 }
 
 #[cfg(test)]

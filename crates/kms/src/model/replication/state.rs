@@ -15,6 +15,8 @@ pub(crate) const COPIES_MAX: usize = 16;
 pub(super) const PINS_MAX: usize = 128;
 /// The limit on the remembered ids of a domain's earlier copies of a key.
 const FORMER_IDS_MAX: usize = 64;
+/// The limit on the remembered domains that have lost their copy of a key.
+const LOST_DOMAINS_MAX: usize = 32;
 
 /// Tells the copies of a key apart, also successive copies in one domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -193,6 +195,8 @@ pub(crate) struct Replication {
     pub(crate) is_handing_over: bool,
     pub(crate) is_primary_lost: bool,
     pub(crate) former_ids: Vec<CopyId>,
+    pub(crate) kept_version: Option<MaterialId>,
+    pub(crate) lost_domains: BTreeSet<String>,
 }
 
 impl Replication {
@@ -212,21 +216,27 @@ impl Replication {
             is_handing_over: false,
             is_primary_lost: false,
             former_ids: Vec::new(),
+            kept_version: None,
+            lost_domains: BTreeSet::new(),
         }
     }
 
     /// Returns `None` for a message that no Conclave writes.
     pub(crate) fn parse(stored: &record::Replication) -> Option<Self> {
-        if stored.copies.len() > COPIES_MAX || stored.pins.len() > PINS_MAX {
+        if stored.copies.len() > COPIES_MAX
+            || stored.pins.len() > PINS_MAX
+            || stored.lost_domains.len() > LOST_DOMAINS_MAX
+        {
             return None;
         }
         let copies: Vec<_> = stored.copies.iter().map(KeyCopy::parse).collect::<Option<_>>()?;
         let ids: BTreeSet<_> = copies.iter().map(|copy| copy.id).collect();
         let primary = CopyId(stored.primary);
+        let mut names = stored.pins.iter().chain(&stored.lost_domains);
         let is_valid = ids.len() == copies.len()
             && ids.contains(&primary)
             && copies.is_sorted_by(|a, b| a.domain < b.domain)
-            && stored.pins.iter().all(|name| name.parse::<RegionName>().is_ok());
+            && names.all(|name| name.parse::<RegionName>().is_ok());
         is_valid.then(|| Self {
             header: Header { epoch: stored.epoch, serial: stored.serial, primary, copies },
             pins: stored.pins.iter().cloned().collect(),
@@ -235,6 +245,8 @@ impl Replication {
             is_handing_over: stored.handing_over,
             is_primary_lost: stored.primary_lost,
             former_ids: stored.former_copy_ids.iter().copied().map(CopyId).collect(),
+            kept_version: stored.kept_version.as_slice().try_into().ok(),
+            lost_domains: stored.lost_domains.iter().cloned().collect(),
         })
     }
 
@@ -250,6 +262,8 @@ impl Replication {
             handing_over: self.is_handing_over,
             primary_lost: self.is_primary_lost,
             former_copy_ids: self.former_ids.iter().map(|id| id.0).collect(),
+            kept_version: self.kept_version.map(Vec::from).unwrap_or_default(),
+            lost_domains: self.lost_domains.iter().cloned().collect(),
         }
     }
 
@@ -257,6 +271,17 @@ impl Replication {
     pub(crate) fn add_pin(&mut self, name: &str) {
         if self.pins.len() < PINS_MAX {
             self.pins.insert(name.to_owned());
+        }
+    }
+
+    /// Remembers the other domains that `before` has listed, until they are listed again.
+    pub(crate) fn note_lost_domains(&mut self, before: &Self, own_domain: &str) {
+        self.lost_domains.retain(|domain| self.header.copy_in(domain).is_none());
+        for KeyCopy { domain, .. } in &before.header.copies {
+            let is_lost = domain != own_domain && self.header.copy_in(domain).is_none();
+            if is_lost && self.lost_domains.len() < LOST_DOMAINS_MAX {
+                self.lost_domains.insert(domain.clone());
+            }
         }
     }
 

@@ -74,7 +74,16 @@ impl OwnCopy {
         merged: &SharedState,
     ) -> Result<BTreeSet<String>, DecideError> {
         let (before, held) = (self.stored.copies().clone(), self.stored.materials().len());
+        let period_before = self.stored.rotation.map(|rotation| rotation.period_days);
         self.stored.set_shared_state(merged, &offer.material);
+        let period = self.stored.rotation.map(|rotation| rotation.period_days);
+        if period != period_before {
+            let days = period.map_or("off".to_owned(), |days| days.to_string());
+            txn.add_parameter("RotationDays", days);
+        }
+        if self.old.is_some() && before.is_primary() && !self.stored.copies().is_primary() {
+            txn.add_parameter("SteppedDown", "true".to_owned());
+        }
         let gained = self.stored.materials().len().saturating_sub(held);
         if gained > 0 {
             txn.add_parameter(MATERIAL_STORED, gained.to_string());

@@ -7,8 +7,9 @@ use conclave_proto::record;
 
 use super::pins::find_binding_rules;
 use super::tasks::put_task;
+use crate::model::material::Material;
 use crate::model::period::after_days;
-use crate::model::records::StoredKey;
+use crate::model::records::{Rotation, StoredKey, new_version};
 use crate::model::replication::{Bug, CopyId, KeyCopy, Link, SharedState};
 use crate::operations::prelude::*;
 
@@ -59,6 +60,9 @@ pub(super) fn store_copy(
     if stored.copies().is_primary() {
         settle(txn, stored)?;
     }
+    if let Some(before) = old.and_then(|old| old.copies.as_ref()) {
+        stored.copies_mut().note_lost_domains(before, &txn.domain.name);
+    }
     let (id, after) = (stored.key_id(), stored.shared_state());
     let mut targets = BTreeMap::new();
     targets.extend(audience.also.into_iter().map(|copy| (copy.domain.clone(), copy)));
@@ -85,7 +89,7 @@ pub(super) fn store_copy(
 }
 
 /// Does what the primary has waited for: attaches the names of pinning rules, completes a rotation,
-/// and starts or stops the waiting period of a deletion.
+/// makes up for the rotations that a merge has undone, and starts or stops the waiting period of a deletion.
 fn settle(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), DecideError> {
     for rule in find_binding_rules(txn, stored)? {
         stored.copies_mut().add_pin(rule.name());
@@ -100,14 +104,15 @@ fn settle(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), Decide
         }
     }
     // Imported material waits for RotateKeyOnDemand.
-    if is_confirmed
-        && !stored.external
-        && let Some(next) = stored.pending.take()
-    {
-        stored.push_version(record::BackingKey { rotated_ms: txn.now_ms, ..next });
-        stored.copies_mut().confirmed.clear();
-        stored.copies_mut().header.raise_serial();
-        txn.add_parameter("NewVersion", stored.versions().to_string());
+    if !stored.external {
+        let versions_before = stored.versions();
+        if is_confirmed {
+            complete_rotation(txn, stored);
+        }
+        repeat_undone_rotations(txn, stored, has_replicas)?;
+        if stored.versions() > versions_before {
+            txn.add_parameter("NewVersion", stored.versions().to_string());
+        }
     }
     match (stored.state(), has_replicas) {
         (record::KeyState::PendingDeletion, true) => {
@@ -119,6 +124,43 @@ fn settle(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), Decide
             txn.add_parameter("DeletionDate", deletion_ms.to_string());
         }
         _ => {}
+    }
+    Ok(())
+}
+
+/// Makes the pending version current, if there is one.
+fn complete_rotation(txn: &TxnBuilder<'_>, stored: &mut StoredKey) {
+    let Some(next) = stored.pending.take() else { return };
+    stored.push_version(record::BackingKey { rotated_ms: txn.now_ms, ..next });
+    stored.copies_mut().confirmed.clear();
+    stored.copies_mut().header.raise_serial();
+}
+
+/// Rotates until the key has as many versions as a second primary had, which may have retired any
+/// version below. With replicas, each rotation waits for them, and its completion starts the next.
+fn repeat_undone_rotations(
+    txn: &mut TxnBuilder<'_>,
+    stored: &mut StoredKey,
+    has_replicas: bool,
+) -> Result<(), DecideError> {
+    if stored.pending.is_some()
+        || !stored.lacks_rotations()
+        || Bug::NoRotationAfterMerge.is_active()
+    {
+        return Ok(());
+    }
+    txn.add_parameter("RotationAfterMerge", "true".to_owned());
+    while stored.pending.is_none() && stored.lacks_rotations() {
+        // Only such keys can have extra versions.
+        let material =
+            Material::generate(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt, txn.entropy)?;
+        let next = new_version(&material, stored.key_id(), txn.now_ms);
+        stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
+        stored.copies_mut().confirmed.clear();
+        stored.copies_mut().header.raise_serial();
+        if !has_replicas {
+            complete_rotation(txn, stored);
+        }
     }
     Ok(())
 }

@@ -86,6 +86,7 @@ fn golden_fields_of_a_replicated_key() {
         handing_over: true,
         primary_lost: true,
         former_copy_ids: vec![8],
+        ..Default::default()
     };
     let key = record::Key {
         state: record::KeyState::PendingReplicaDeletion.into(),
@@ -99,6 +100,12 @@ fn golden_fields_of_a_replicated_key() {
          111111111111111111111111111111112a01723106000000000000003a08070000000000000040014801\
          52080800000000000000",
     );
+    let after_losses = record::Replication {
+        kept_version: vec![0x33; 2],
+        lost_domains: strings(&["us"]),
+        ..Default::default()
+    };
+    check(&after_losses, "5a02333362027573");
     check(&record::Tombstone { copy_ids: vec![5], ..Default::default() }, "22080500000000000000");
 }
 

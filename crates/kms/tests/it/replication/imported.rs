@@ -206,9 +206,9 @@ fn two_primaries_keep_their_material_and_stay_usable() {
     test.world.link(EU, IE);
     assert_eq!(test.world.line(EU, &key), "REPLICA Enabled v2 ie>eu");
     assert_eq!(test.world.line(IE, &key), "PRIMARY Enabled v2 ie>eu");
-    // The loser lacks the current material, and encrypts with material that both copies have.
+    // The loser lacks the current material, and does not go back to the retired material.
     let meanwhile = test.world[EU].encrypt(&key, b"x");
-    assert!(test.world.decrypts(IE, &meanwhile));
+    assert!(test.world.decrypts(EU, &meanwhile) && !test.world.decrypts(IE, &meanwhile));
 
     for (at, other, byte) in [(EU, IE, 3), (IE, EU, 2)] {
         assert!(test.world.decrypts(at, &ciphertexts[at]));
@@ -217,4 +217,6 @@ fn two_primaries_keep_their_material_and_stay_usable() {
         assert!(test.world.decrypts(at, &ciphertexts[other]));
         assert_eq!(test.line(at), "Enabled NON_CURRENT/IMPORTED CURRENT/IMPORTED");
     }
+    assert!(test.world.decrypts(IE, &meanwhile));
+    assert_eq!(test.world.material_in_use(EU, &key), test.world.material_in_use(IE, &key));
 }

@@ -10,4 +10,5 @@ mod pins;
 mod primary;
 mod races;
 mod replicate;
+mod undone_rotation;
 pub(crate) mod world;

@@ -329,6 +329,11 @@ impl World {
         }
     }
 
+    /// The id of the material that a copy encrypts with.
+    pub(crate) fn material_in_use(&mut self, at: usize, key: &str) -> String {
+        self.describe(at, key).current_key_material_id.unwrap()
+    }
+
     pub(crate) fn decrypts(&mut self, at: usize, ciphertext: &[u8]) -> bool {
         self.call(at, decrypt(ciphertext)).reply.is_ok()
     }

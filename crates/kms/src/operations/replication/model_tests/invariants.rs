@@ -1,6 +1,6 @@
 //! The invariants of docs/design/multi-region.md, checked from the records and the messages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_proto::link::SharedKey;
 use conclave_store::{Kind, RecordId};
@@ -20,16 +20,50 @@ pub(super) struct Ciphertext {
 pub(super) struct StorageHistory {
     stored: BTreeSet<(String, MaterialId)>,
     were_current: BTreeSet<MaterialId>,
+    /// Each retired version, with the version that has replaced it in some copy.
+    rotations: BTreeSet<(MaterialId, MaterialId)>,
+    /// By domain: the versions that the present copy has known as retired.
+    retired: BTreeMap<String, BTreeSet<MaterialId>>,
 }
 
 impl StorageHistory {
     pub(super) fn new(key: &KeyRecord) -> Self {
-        Self { stored: BTreeSet::new(), were_current: materials(key) }
+        Self {
+            stored: BTreeSet::new(),
+            were_current: materials(key),
+            rotations: BTreeSet::new(),
+            retired: BTreeMap::new(),
+        }
+    }
+
+    /// A restored or destroyed copy cannot know the earlier rotations.
+    pub(super) fn forget_rotations(&mut self, domain: &Domain) {
+        self.retired.remove(&domain.info.name);
+    }
+
+    /// Invariant 5: a copy never encrypts with a version that it has known as retired, and a
+    /// primary that has the successor of its current version rotates.
+    fn observe_rotations(&mut self, domain: &Domain, key: &KeyRecord) {
+        let retired = self.retired.entry(domain.info.name.clone()).or_default();
+        for pair in key.backing_keys.windows(2) {
+            self.rotations.insert((pair[0].id, pair[1].id));
+            retired.insert(pair[0].id);
+        }
+        let (number, current) = key.current().unwrap();
+        assert!(!retired.contains(&current.id), "invariant 5: version {number} is in use again");
+        let has_successor = |(old, new): &(MaterialId, MaterialId)| {
+            *old == current.id && key.all_versions().any(|version| version.id == *new)
+        };
+        let is_idle = key.is_primary() && key.pending.is_none();
+        let stays = is_idle && self.rotations.iter().any(has_successor);
+        assert!(!stays, "invariant 5: the primary stays with the version {number}");
+        assert_eq!(key.to_stored().newest().map(|(number, _)| number), Some(number));
     }
 
     /// Invariant 2: a version becomes current only after every counting copy has stored it.
     pub(super) fn observe(&mut self, domain: &Domain, key: Option<&KeyRecord>) {
-        let Some(key) = key else { return };
+        let Some(key) = key else { return self.forget_rotations(domain) };
+        self.observe_rotations(domain, key);
         self.stored.extend(materials(key).into_iter().map(|id| (domain.info.name.clone(), id)));
         let current = key.current().unwrap().1.id;
         if !self.were_current.insert(current) {
@@ -103,12 +137,13 @@ pub(super) fn encrypt(domain: &mut Domain, id: KeyId) -> Option<Ciphertext> {
     Some(Ciphertext { blob, material: key.current().unwrap().1.id })
 }
 
-/// After the healing, connected copies have one primary, and decrypt every ciphertext whose material
-/// any of them has. Only a residency rule may keep copies apart. Returns how the history has ended.
+/// After the healing, connected copies have one primary, use no version whose successor any of them
+/// has, and decrypt every ciphertext whose material any of them has. Only a residency rule may keep copies apart. Returns how the history has ended.
 pub(super) fn check_healed(
     domains: &mut [Domain; 3],
     id: KeyId,
     ciphertexts: &[Ciphertext],
+    history: &StorageHistory,
 ) -> &'static str {
     let keys = [0, 1, 2].map(|at| domains[at].key(id));
     let has_pin = |key: &KeyRecord| {
@@ -132,6 +167,12 @@ pub(super) fn check_healed(
             assert_eq!(other.to_stored().shared_state(), key.to_stored().shared_state());
             assert!(other.pending.is_none() && !other.copies.as_ref().unwrap().is_handing_over);
             readable.extend(materials(other));
+        }
+        if attached.is_some() {
+            let (number, current) = key.current().unwrap();
+            let is_retired = |next: &MaterialId| history.rotations.contains(&(current.id, *next));
+            assert!(!readable.iter().any(is_retired), "invariant 5: version {number} stays in use");
+            assert!(number == key.versions(), "invariant 5: the copy keeps its version {number}");
         }
         if key.state != KeyState::Enabled {
             continue;

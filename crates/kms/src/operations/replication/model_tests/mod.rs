@@ -46,7 +46,15 @@ fn histories_keep_the_invariants_and_heal() {
     });
     println!("{counts:#?}");
     // Histories that never reach these events would prove little.
-    let events = ["Created", "NewVersion", "PromotedOver", "Dropped", "Detached", "extra version"];
+    let events = [
+        "Created",
+        "NewVersion",
+        "PromotedOver",
+        "Dropped",
+        "Detached",
+        "extra version",
+        "RotationAfterMerge",
+    ];
     for event in events.iter().filter(|_| seeds.end - seeds.start > 1) {
         assert!(counts.contains_key(*event), "no history had the event {event}");
     }
@@ -60,6 +68,8 @@ fn the_model_finds_a_planted_bug_in_each_invariant() {
         (Bug::SuspendedCopySkipped, "invariant 2"),
         (Bug::MaterialForUnlistedCopy, "invariant 3"),
         (Bug::PinIgnored, "invariant 3"),
+        (Bug::RetiredVersionUsed, "invariant 5"),
+        (Bug::NoRotationAfterMerge, "invariant 5"),
     ] {
         bug.plant();
         let run = |seed| catch_unwind(AssertUnwindSafe(|| World::new(&domains, seed).run())).err();

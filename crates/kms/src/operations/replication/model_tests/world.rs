@@ -87,7 +87,12 @@ impl World {
             self.take_step();
         }
         self.heal();
-        let ended = invariants::check_healed(&mut self.domains, self.key, &self.ciphertexts);
+        let ended = invariants::check_healed(
+            &mut self.domains,
+            self.key,
+            &self.ciphertexts,
+            &self.storage_history,
+        );
         *self.counts.entry(ended.to_owned()).or_default() += 1;
     }
 
@@ -121,7 +126,12 @@ impl World {
                 // The operators give up another domain, as the guide says.
                 self.call(at, self.domains[at].remove_link(&name));
                 self.make_primary(at, at);
-                self.call(at, v1::RotateKeyOnDemandRequest { key_id });
+                // Either side rotates. The other side must first give up this one.
+                let rotating = [at, other][self.pick(2)];
+                if rotating == other {
+                    self.call(other, self.domains[other].remove_link(PLACES[at].0));
+                }
+                self.call(rotating, v1::RotateKeyOnDemandRequest { key_id });
             }
             76..78 => self.call(at, v1::SuspendLinkRequest { name }),
             78..83 => self.link_again(at, other),
@@ -130,6 +140,7 @@ impl World {
             87..90 => {
                 self.note(format!("{}: restore", PLACES[at].0), "restore");
                 self.domains[at].restore(&self.backups[at]);
+                self.storage_history.forget_rotations(&self.domains[at]);
             }
             90..93 => {
                 let pending_window_in_days = Some(7);
