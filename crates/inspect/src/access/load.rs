@@ -12,11 +12,10 @@ use conclave_client::Client;
 use conclave_kms::{
     DomainInfo,
     access::{Role, Settings},
-    residency::{Regions, Rule, Rules},
 };
 use conclave_policy::{Policy, PolicyKind};
-use conclave_proto::v1;
 use conclave_proto::{CertificateState, Feature};
+use conclave_proto::{record, v1};
 
 use crate::{
     calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, now_ms, retry_throttled},
@@ -200,20 +199,16 @@ pub async fn load_settings(client: &Client) -> Result<v1::AccessSettings, Inspec
     reply.value.settings.ok_or(InspectError::Protocol("the settings are missing"))
 }
 
-/// The existing keys that violate `rules`, in a domain with the `allowed` regions.
+/// The existing keys that violate `rules`.
 pub async fn list_violations(
     client: &Client,
-    rules: &Rules,
-    allowed: &Regions,
+    rules: &[record::ResidencyRule],
 ) -> Result<Vec<v1::ResidencyViolation>, InspectError> {
-    let rules: Vec<_> =
-        rules.iter().filter(|rule| !rule.covers(allowed)).map(Rule::to_record).collect();
     if rules.is_empty() {
         return Ok(Vec::new());
     }
-    let rules = &rules;
     all_pages(client, |marker| async move {
-        let request = v1::ListResidencyViolationsRequest { rules: rules.clone(), marker };
+        let request = v1::ListResidencyViolationsRequest { rules: rules.to_vec(), marker };
         let page = client.list_residency_violations(request).await?.value;
         Ok((page.violations, page.next_marker))
     })

@@ -4,11 +4,11 @@
 //! other change, and the tags can use the looser rules. All other changes come when the new keys
 //! of the plan have their ids, and only the replications follow.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_kms::{
     KeyId,
-    residency::{Loosening, ResidencyRefusal, Rule, RuleChange, Rules},
+    residency::{LISTED_KEYS_MAX, Loosening, ResidencyRefusal, Rule, RuleChange, Rules},
 };
 use conclave_proto::{record, v1};
 
@@ -18,6 +18,7 @@ use crate::access::{
     model::{Key, Model},
     step::Call,
 };
+use crate::copies::Copies;
 
 /// The rules after a plan.
 pub struct PlannedRules {
@@ -63,14 +64,64 @@ impl Plan {
         Ok(PlannedRules { rules: last.next, to_approve: loosening.map(|reason| (first, reason)) })
     }
 
-    /// Drops the violations that the planned tags end before the rule begins.
-    pub fn retain_violations(&self, rules: &Rules, violations: &mut Vec<v1::ResidencyViolation>) {
-        for violation in violations.iter_mut() {
-            let Some(key) = self.model.key(&violation.key_id) else { continue };
-            let pins = |rule: &Rule| rule.pins(key_id(key), &tags(key));
-            violation.rules.retain(|name| rules.get(name).is_some_and(pins));
+    /// The lists of rules for ListResidencyViolations that find all violations after the plan.
+    ///
+    /// The cluster judges by the present tags. So further lists name the replicated keys that only
+    /// a planned tag pins.
+    pub fn rules_to_check(
+        &self,
+        current: &Model,
+        rules: &Rules,
+    ) -> Vec<Vec<record::ResidencyRule>> {
+        let mut lists = vec![rules.to_record().rules];
+        for rule in rules.iter() {
+            let mut tagged = Vec::new();
+            for (arn, old) in &current.keys {
+                let is_replicated = Copies::of(&old.metadata).is_some_and(Copies::is_replicated);
+                let will_pin = self.model.keys.get(arn).is_some_and(|new| pins(rule, new));
+                if is_replicated && will_pin && !pins(rule, old) {
+                    let key_id = key_id(old).to_string();
+                    tagged.push(record::ListedKey { key_id, alias: String::new() });
+                }
+            }
+            for keys in tagged.chunks(LISTED_KEYS_MAX) {
+                let record::ResidencyRule { name, regions, .. } = rule.to_record();
+                let keys = keys.to_vec();
+                lists.push(vec![record::ResidencyRule {
+                    name,
+                    regions,
+                    keys,
+                    ..Default::default()
+                }]);
+            }
         }
-        violations.retain(|violation| !violation.rules.is_empty());
+        lists
+    }
+
+    /// Joins the violations that [`Self::rules_to_check`] has `found`, by key. Drops those that the
+    /// planned tags end before the rule begins.
+    pub fn lasting_violations(
+        &self,
+        current: &Model,
+        rules: &Rules,
+        found: Vec<v1::ResidencyViolation>,
+    ) -> Vec<v1::ResidencyViolation> {
+        let mut by_key = BTreeMap::<String, v1::ResidencyViolation>::new();
+        for mut violation in found {
+            let versions = current.key(&violation.key_id).zip(self.model.key(&violation.key_id));
+            if let Some((old, new)) = versions {
+                let is_ended = |rule: &Rule| pins(rule, old) && !pins(rule, new);
+                violation.rules.retain(|name| !rules.get(name).is_some_and(is_ended));
+            }
+            if violation.rules.is_empty() {
+                continue;
+            }
+            let joined = by_key.entry(violation.key_id.clone()).or_default();
+            joined.key_id = violation.key_id;
+            add_sorted(&mut joined.rules, violation.rules);
+            add_sorted(&mut joined.copies, violation.copies);
+        }
+        by_key.into_values().collect()
     }
 
     /// The rules of the files with key ids, and the stored rules that stay.
@@ -206,6 +257,16 @@ fn without_planned_keys(
         }
     }
     rules
+}
+
+fn pins(rule: &Rule, key: &Key) -> bool {
+    rule.pins(key_id(key), &tags(key))
+}
+
+fn add_sorted(names: &mut Vec<String>, more: Vec<String>) {
+    names.extend(more);
+    names.sort();
+    names.dedup();
 }
 
 /// The alias in a name or an ARN. Empty for the id or the ARN of a key.

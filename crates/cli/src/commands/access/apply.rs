@@ -116,8 +116,15 @@ async fn plan_rules(
     // A key administrator may apply a folder whose rules are stored already.
     let may_list = current.denial_of_caller("conclave:ListResidencyViolations", "*").is_none();
     if manifest.residency.is_some() && may_list {
-        violations = list_violations(client, &planned.rules, &stored.allowed).await?;
-        plan.retain_violations(&planned.rules, &mut violations);
+        for rules in plan.rules_to_check(current, &planned.rules) {
+            violations.extend(list_violations(client, &rules).await?);
+        }
+        violations = plan.lasting_violations(current, &planned.rules, violations);
+    } else if !planned.rules.iter().eq(stored.rules.iter()) {
+        plan.warnings.push(
+            "existing keys were not checked against the rules, because you lack conclave:ListResidencyViolations; run `conclave doctor` afterwards"
+                .to_owned(),
+        );
     }
     let warnings = plan.warnings[earlier_warnings..].to_vec();
     Ok(RulesReview {
@@ -206,11 +213,16 @@ fn warnings_text(warnings: &[String]) -> String {
 
 fn violations_text(violations: &[ResidencyViolation]) -> String {
     let mut text = String::new();
-    for ResidencyViolation { key_id, rules } in violations.iter().take(VIOLATIONS_SHOWN_MAX) {
+    for ResidencyViolation { key_id, rules, copies } in violations.iter().take(VIOLATIONS_SHOWN_MAX)
+    {
         let rules = rules.join(", ");
-        text += &format!(
-            "warning: key {key_id} violates the residency rule {rules}, and keeps working\n"
-        );
+        text += &format!("warning: key {key_id} violates the residency rule {rules}");
+        text += &match copies.join(", ") {
+            copies if copies.is_empty() => ", and keeps working\n".to_owned(),
+            copies => format!(
+                " with its copy in {copies}, which is outside the rule or lacks the rule. The copy keeps working, and gets no new version\n"
+            ),
+        };
     }
     if violations.len() > VIOLATIONS_SHOWN_MAX {
         let more = violations.len() - VIOLATIONS_SHOWN_MAX;
@@ -248,7 +260,9 @@ fn to_json(
     let changes = plan.steps.iter().map(|(operation, Step { subject, diff, .. })| {
         json!({ "operation": operation, "subject": subject, "diff": diff })
     });
-    let violations = violations.iter().map(|it| json!({ "key_id": it.key_id, "rules": it.rules }));
+    let violations = violations
+        .iter()
+        .map(|it| json!({ "key_id": it.key_id, "rules": it.rules, "copies": it.copies }));
     json!({
         "changes": changes.collect::<Value>(),
         "obstacles": plan.obstacles,

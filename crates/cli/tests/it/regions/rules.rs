@@ -38,7 +38,7 @@ fn rules_pin_keys_until_k_operators_loosen_them() {
     let us = format!("{US}keep_out = true\n");
     rules(&format!("{EU}{us}"));
     let applied = shell.json(0, "dev", APPLY);
-    assert_eq!(applied["violations"], json!([{ "key_id": stray, "rules": ["us"] }]));
+    assert_eq!(applied["violations"], json!([{ "key_id": stray, "rules": ["us"], "copies": [] }]));
     assert_contains(
         &shell.text(0, "dev", APPLY),
         &["violates the residency rule us", "no changes"],

@@ -3,9 +3,9 @@
 
 use conclave_store::{Kind, RecordId};
 
+use super::violation::{find_violation, may_violate};
 use crate::model::residency::{Rule, Rules};
 use crate::operations::prelude::*;
-use crate::operations::replication::check_copies_covered;
 use crate::params::{parse_record_marker, record_marker};
 
 const KEYS_PER_PAGE: usize = 1000;
@@ -41,16 +41,9 @@ impl ReadOperation for ListResidencyViolations {
             txn.reads.unguarded_page(Kind::Key, self.after.as_ref(), KEYS_PER_PAGE);
         let mut violations = Vec::new();
         for record in &page {
-            let key = txn.reads.unguarded_key_tags(*record)?;
-            let mut rules = Vec::new();
-            for rule in self.rules.iter().filter(|rule| key.is_bound_by(rule)) {
-                let copies = key.copies.iter().flat_map(|copies| copies.other_copies());
-                if !rule.covers(&allowed) || check_copies_covered(txn, rule, copies)?.is_err() {
-                    rules.push(rule.name.clone());
-                }
-            }
-            if !rules.is_empty() {
-                violations.push(v1::ResidencyViolation { key_id: key.id.to_string(), rules });
+            if may_violate(&self.rules, &allowed, KeyId::new(*record.id())) {
+                let key = txn.reads.unguarded_key_tags(*record)?;
+                violations.extend(find_violation(txn, &self.rules, &allowed, &key)?);
             }
         }
         let next_marker = page.last().filter(|_| truncated).map(record_marker);

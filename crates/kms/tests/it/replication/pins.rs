@@ -128,6 +128,7 @@ fn a_new_rule_recalls_nothing_but_no_new_version_crosses() {
     let listed: v1::ListResidencyViolationsResponse =
         world.get(EU, v1::ListResidencyViolationsRequest { rules, marker });
     assert_eq!(listed.violations[0].key_id, key);
+    assert_eq!(listed.violations[0].copies, ["us"]);
 
     world.refuse(EU, rotate(&key), INVALID_STATE, "the domain us may have nodes in iad");
     world.run_scheduler(EU, 91);

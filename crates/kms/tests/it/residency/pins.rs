@@ -124,7 +124,11 @@ fn scans_find_the_keys_of_every_page() {
     keys.sort();
     service.call("ada", tag(&keys[1000], "data", "us")).reply.unwrap();
     assert_eq!(service.put_rules(&[us()], Vec::new()), "ok");
-    let violation = v1::ResidencyViolation { key_id: keys[1000].clone(), rules: strings("us") };
+    let violation = v1::ResidencyViolation {
+        key_id: keys[1000].clone(),
+        rules: strings("us"),
+        copies: Vec::new(),
+    };
     assert_eq!(service.violations(), [violation]);
     assert!(!service.may_allow("dub,fra,par"));
 }

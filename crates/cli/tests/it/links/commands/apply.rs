@@ -81,4 +81,21 @@ fn the_files_of_each_domain_manage_its_copy() {
     eu.run(0, "key create --alias local");
     eu.write("kms/keys.toml", "[keys.local]\nmulti_region = true");
     assert_contains(&eu.text(2, apply), &["single-region key"]);
+
+    // A rule that covers this domain names the keys with a copy beyond the border, also if the same
+    // plan gives them their tag.
+    eu.run(0, "key create --multi-region --alias tagged --tag data=eu");
+    eu.run(0, "key replicate tagged --to us");
+    let tagged = eu.describe("tagged")["key_id"].as_str().unwrap().to_owned();
+    let later = eu.replicated_key("later", "us");
+    let table =
+        "[keys.later]\nmulti_region = true\nreplicas = [\"us\"]\ntags = { data = \"eu\" }\n";
+    let home = "[residency.home]\nregions = [\"frankfurt\"]\ntag = { data = \"eu\" }\n";
+    eu.write("kms/keys.toml", format!("{table}{rule}{home}"));
+    let mut beyond = [tagged, later];
+    beyond.sort();
+    let planned = eu.text(0, "apply -f kms --plan");
+    assert_contains(&planned, &[&beyond[0], &beyond[1], "rule home with its copy in us"]);
+    let violation = |key: &String| json!({ "key_id": key, "rules": ["home"], "copies": ["us"] });
+    assert_eq!(eu.json(0, apply)["violations"], json!(beyond.each_ref().map(violation)));
 }
