@@ -81,6 +81,20 @@ groups:
         annotations:
           summary: "A change in {{ $labels.job }} has waited {{ $value | humanizeDuration }} for {{ $labels.link }}"
           description: "`conclave link status` names the key and the cause."
+      - alert: ConclaveResidencyViolated
+        expr: max by (job, subject) (conclave_affected_keys{kind="residency-violated"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} keys in {{ $labels.job }} violate the residency rule {{ $labels.subject }}"
+          description: "`conclave doctor` names the keys; see docs/guides/pin-keys.md."
+      - alert: ConclaveKeyCopyFault
+        expr: max by (job, kind, subject, key) (conclave_affected_key_bool{kind!="residency-violated"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The key {{ $labels.key }} in {{ $labels.job }} has the fault {{ $labels.kind }}, with the domain {{ $labels.subject }}"
+          description: "`conclave doctor` has the next step, and counts all such keys; see docs/guides/lose-a-domain.md."
       - alert: ConclaveFrequentElections
         expr: max by (job) (increase(conclave_replica_term_changes_total[15m])) > 5
         for: 5m

@@ -2,6 +2,7 @@
 
 #![expect(missing_docs, reason = "the other names are self-explanatory")]
 
+use conclave_kms::links::GIVEN_UP_TAG;
 use conclave_proto::v1::{KeyMetadata, MultiRegionConfiguration};
 use serde_json::{Value, json};
 
@@ -52,6 +53,12 @@ impl<'a> Copies<'a> {
         self.is_replica() || !self.configuration.replica_keys.is_empty()
     }
 
+    /// Whether the primary's domain lacks the key, or its link is removed.
+    fn is_primary_lost(self) -> bool {
+        self.configuration.primary_lost
+            || self.is_replica() && !self.configuration.lost_copies.is_empty()
+    }
+
     /// The copies in a few words, such as `replica of eu, detached`.
     pub fn summary(self) -> String {
         let role = match (self.is_replica(), self.replicas().join(" ")) {
@@ -61,7 +68,10 @@ impl<'a> Copies<'a> {
         };
         let marks = [
             (self.configuration.detached, ", detached"),
-            (self.configuration.primary_lost, ", primary lost"),
+            (self.is_primary_lost(), ", primary lost"),
+            (!self.is_replica() && !self.configuration.lost_copies.is_empty(), ", replica lost"),
+            (!self.configuration.cut_off_copies.is_empty(), ", cut off"),
+            (self.configuration.rotation_undone, ", rotation undone"),
             (self.has_pending_version(), ", new version waits"),
         ];
         marks.into_iter().filter(|(is_set, _)| *is_set).fold(role, |text, (_, mark)| text + mark)
@@ -103,10 +113,34 @@ impl<'a> Copies<'a> {
                 "detached: {primary} does not list this copy, which gets no new versions; run `conclave key replicate KEY --to {own}` in {primary}"
             ));
         }
-        if self.configuration.primary_lost {
+        if self.is_primary_lost() {
             notes.push(format!(
-                "primary lost: {primary} no longer has the key; run `conclave key promote KEY` in one replica's domain"
+                "primary lost: {primary} no longer has the key, or its link is removed; run `conclave key promote KEY` in one replica's domain"
             ));
+        }
+        for name in self.configuration.lost_copies.iter().filter(|_| !self.is_replica()) {
+            let remedy = match self.replicas().contains(&name.as_str()) {
+                true => format!(
+                    "the link to {name} is removed or leads to a new domain; link the domains, and replicate the key if {name} lacks it"
+                ),
+                false => format!("run `conclave key replicate KEY --to {name}`"),
+            };
+            notes.push(format!(
+                "replica lost in {name}: {remedy}. To do without it, add {name} to the key's tag {GIVEN_UP_TAG}"
+            ));
+        }
+        for name in &self.configuration.cut_off_copies {
+            notes.push(format!("cut off from the copy in {name}; see `conclave link status`"));
+        }
+        if self.configuration.rotation_undone {
+            notes.push(match self.key.origin.as_str() {
+                "EXTERNAL" => format!(
+                    "rotation undone by a merge of two primaries; import the current material of {primary} here. If this note stays, rotate to new material in {primary}, once for each rotation of the other primary"
+                ),
+                _ => format!(
+                    "rotation undone by a merge of two primaries; {primary} rotates by itself once its links work. If it runs an earlier release, or this note stays, run `conclave key rotate KEY` there"
+                ),
+            });
         }
         if self.has_pending_version() {
             notes.push(match self.key.origin.as_str() {
@@ -130,6 +164,9 @@ impl<'a> Copies<'a> {
             "primary_lost": self.configuration.primary_lost,
             "extra_versions": self.configuration.extra_versions,
             "pending_version": self.has_pending_version(),
+            "lost_copies": self.configuration.lost_copies,
+            "cut_off_copies": self.configuration.cut_off_copies,
+            "rotation_undone": self.configuration.rotation_undone,
         })
     }
 }

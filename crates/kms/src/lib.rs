@@ -60,10 +60,12 @@ pub mod links {
     pub use crate::model::refusal::link::{LinkRefusal, MergeError};
     pub use crate::model::replication::LinkPeer;
     pub use crate::operations::links::{
-        LinkInfo, TaskInfo, check_peer_identity, own_greeting, read_links, read_tasks,
-        receive_greeting,
+        KeyFinding, LinkInfo, SurveyPage, TaskInfo, check_peer_identity, own_greeting, read_links,
+        read_tasks, receive_greeting, survey_keys,
     };
-    pub use crate::operations::replication::{FollowUp, check_response, sync_response};
+    pub use crate::operations::replication::{
+        FollowUp, GIVEN_UP_TAG, check_response, sync_response,
+    };
 }
 
 /// Workload identity: issuers of tokens, the trusts of roles, and temporary credentials.

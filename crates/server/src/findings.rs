@@ -3,7 +3,7 @@
 //!
 //! Every client can read the status, so a finding must contain no secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,8 @@ use conclave_seal::DomainId;
 
 /// Keeps the status small, whatever a file or a remote server has put into an error.
 const TEXT_BYTES_MAX: usize = 400;
-const FINDINGS_OF_A_KIND_MAX: usize = 16;
+/// Enough for a finding about each link, or each residency rule.
+const FINDINGS_OF_A_KIND_MAX: usize = 32;
 /// A round of a loop may fail during an election. Only a longer failure is a finding.
 const JOB_GRACE: Duration = Duration::from_secs(60);
 
@@ -62,6 +63,12 @@ impl Findings {
             Some(detail) => self.raise(kind, subject, detail),
             None => self.clear(kind, subject),
         }
+    }
+
+    /// The subjects of all findings of `kind`.
+    pub(crate) fn subjects(&self, kind: FindingKind) -> BTreeSet<String> {
+        let table = self.lock();
+        table.keys().filter(|(own, _)| *own == kind).map(|(_, subject)| subject.clone()).collect()
     }
 
     /// The current findings, sorted by kind and subject.

@@ -83,9 +83,10 @@ pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
         problems.extend(findings::problems_of(name, &seen.status));
         (name, problems)
     };
-    // The status does not tell whether links exist, so only a problem shows this check.
-    let links = Some(run((findings::LINKS, |_, _| {}))).filter(|(_, found)| !found.is_empty());
-    CHECKS.map(run).into_iter().chain(links).collect()
+    // The status does not tell whether links or rules exist, so only a problem shows these checks.
+    let optional = [findings::LINKS, findings::KEYS].map(|name| run((name, |_, _| {})));
+    let optional = optional.into_iter().filter(|(_, found)| !found.is_empty());
+    CHECKS.map(run).into_iter().chain(optional).collect()
 }
 
 fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
@@ -366,7 +367,12 @@ mod tests {
         for (kind, code) in kinds.chain([unknown]) {
             let finding = conclave_proto::v1::Finding { kind, ..Default::default() };
             let problems = problems_after(|seen| seen.status.nodes[1].findings.push(finding));
-            let owner = if code.starts_with("link-") { "link" } else { "n2" };
+            let of_keys = ["residency-", "primary-", "replica-", "copy-", "rotation-"];
+            let owner = match of_keys.iter().any(|prefix| code.starts_with(prefix)) {
+                true => "keys",
+                false if code.starts_with("link-") => "link",
+                false => "n2",
+            };
             assert_eq!(problems, [format!("{code} {owner}")]);
         }
     }

@@ -7,6 +7,8 @@ use super::problem::{Problem, Severity};
 
 /// The check of the links to other domains.
 pub(super) const LINKS: &str = "links";
+/// The check of the residency rules, and of the copies of multi-region keys.
+pub(super) const KEYS: &str = "keys";
 
 /// The findings of all nodes that belong to `check`.
 pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> {
@@ -18,8 +20,12 @@ pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> 
                 continue;
             }
             let parts = [meaning.summary, subject, detail].into_iter().filter(|it| !it.is_empty());
-            // The leader reports on links, and a new leader does not make a problem new.
-            let owner = if check == LINKS { "link" } else { &node.id };
+            // The leader reports on links and keys, and a new leader does not make a problem new.
+            let owner = match check {
+                LINKS => "link",
+                KEYS => "keys",
+                _ => node.id.as_str(),
+            };
             problems.push(Problem {
                 code: finding.kind().code(),
                 subject: format!("{owner} {subject}").trim_end().to_owned(),
@@ -130,6 +136,36 @@ fn meaning(kind: FindingKind) -> Meaning {
             LINKS,
             "has old changes that wait for a link",
             "run `conclave link status NAME`, which names the keys and the errors",
+        ),
+        FindingKind::ResidencyViolated => warning(
+            KEYS,
+            "reports keys that violate a residency rule",
+            "`conclave apply --plan` lists all these keys and their copies. Give the other domain the same rule, or delete the key or its copy beyond the border; see docs/guides/pin-keys.md",
+        ),
+        FindingKind::PrimaryLost => warning(
+            KEYS,
+            "reports replicas that have lost their primary in another domain",
+            "add the link again, or run `conclave key promote --all` in one domain; see docs/guides/lose-a-domain.md",
+        ),
+        FindingKind::ReplicaLost => warning(
+            KEYS,
+            "reports keys that have lost their replica in another domain",
+            "`conclave key list` marks all these keys, and `conclave key describe KEY` has the next step; see docs/guides/lose-a-domain.md",
+        ),
+        FindingKind::CopyDetached => warning(
+            KEYS,
+            "reports copies that get no new versions from their primary in another domain",
+            "`conclave key list` marks all these keys. Replicate them from that domain again, or delete the copies here",
+        ),
+        FindingKind::CopyCutOff => warning(
+            KEYS,
+            "reports keys that are cut off from their copy in another domain",
+            "run `conclave link status` in both domains. If the other domain has promoted its replicas, the keys have two primaries until the link works",
+        ),
+        FindingKind::RotationUndone => warning(
+            KEYS,
+            "reports keys that lack a rotation since a merge with the primary in a domain",
+            "`conclave key list` marks all these keys, and `conclave key describe KEY` has the next step",
         ),
         FindingKind::CertificatesExpiring => warning(
             "certificates",

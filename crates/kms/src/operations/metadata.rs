@@ -72,6 +72,7 @@ pub(crate) fn describe_copies(
         primary_lost: copies.is_primary_lost,
         extra_versions: key.extra.len().try_into().unwrap_or(u32::MAX),
         pending_version: key.pending.is_some(),
+        ..Default::default()
     })
 }
 

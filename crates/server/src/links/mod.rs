@@ -6,6 +6,7 @@
 //! | `leader` | runs `greeter` and `synchronizer` for each link, on the leader |
 //! | `greeter` | keeps a connection, sends a greeting, and reports a broken link |
 //! | `synchronizer`, `schedule` | completes the tasks; chooses the next tasks |
+//! | `survey` | reports the keys that violate a residency rule or have lost a copy, on the leader |
 //! | `question` | the dry run of a client's request, on any node |
 //! | `callee` | the side of the callee |
 //! | `connect`, `dial` | the side of the caller: failover, and a single connection |
@@ -21,6 +22,7 @@ pub(crate) mod leader;
 pub(crate) mod question;
 mod schedule;
 mod steps;
+pub(crate) mod survey;
 mod synchronizer;
 
 /// The limit on a message of a proven domain, in both directions. Several times the largest state

@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_client::Endpoint;
+use conclave_kms::KeyId;
 use conclave_kms::links::LinkPeer;
 use conclave_proto::link::Sender;
 use conclave_proto::link::links_client::LinksClient;
+use conclave_proto::v1::FindingKind;
 use conclave_seal::DomainId;
 use tonic::transport::Channel;
 
@@ -80,25 +82,49 @@ impl LinkSlot {
     }
 }
 
-/// The slots by the name of the link. Only the name of a link record may create a slot.
+/// The keys with the same finding.
+#[derive(Clone, Default)]
+pub(crate) struct AffectedKeys {
+    pub(crate) count: usize,
+    /// The keys with the lowest ids.
+    pub(crate) first: Vec<KeyId>,
+}
+
+/// The result of a survey of all keys, by the kind and the subject of the finding.
+pub(crate) type KeySurvey = BTreeMap<(FindingKind, String), AffectedKeys>;
+
+/// The state of all links on this node.
 #[derive(Default)]
-pub(crate) struct LinkTable(Mutex<BTreeMap<String, Arc<LinkSlot>>>);
+pub(crate) struct LinkTable {
+    /// By the name of the link. Only the name of a link record may create a slot.
+    slots: Mutex<BTreeMap<String, Arc<LinkSlot>>>,
+    /// Empty unless this node leads.
+    survey: Mutex<Arc<KeySurvey>>,
+}
 
 impl LinkTable {
     pub(crate) fn slot(&self, name: &str) -> Arc<LinkSlot> {
-        Arc::clone(lock(&self.0).entry(name.to_owned()).or_default())
+        Arc::clone(lock(&self.slots).entry(name.to_owned()).or_default())
     }
 
     /// Forgets the connections that were opened at least `age` ago.
     pub(crate) fn close_older_than(&self, age: Duration) {
-        for slot in lock(&self.0).values() {
+        for slot in lock(&self.slots).values() {
             lock(&slot.connection).take_if(|connection| connection.opened.elapsed() >= age);
         }
     }
 
+    pub(crate) fn survey(&self) -> Arc<KeySurvey> {
+        Arc::clone(&lock(&self.survey))
+    }
+
+    pub(crate) fn set_survey(&self, survey: KeySurvey) {
+        *lock(&self.survey) = Arc::new(survey);
+    }
+
     /// The links that this node serves as the leader.
     pub(crate) fn health(&self) -> Vec<(String, LinkHealth)> {
-        let slots = lock(&self.0);
+        let slots = lock(&self.slots);
         slots
             .iter()
             .filter_map(|(name, slot)| Some((name.clone(), (*lock(&slot.health))?)))

@@ -28,6 +28,7 @@ use crate::audit_history::HISTORY_REPORT_INTERVAL;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
 use crate::links::leader::serve_links;
+use crate::links::survey::keep_surveying;
 use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
 use crate::standby::fence::start_fence;
@@ -61,6 +62,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("backup", both(), run_backup_job);
     tasks.keep_running("links", (Arc::clone(node), Arc::clone(hosted), tasks.clone()), serve_links);
+    tasks.keep_running("survey of keys", both(), keep_surveying);
     tasks.keep_running(
         "audit index",
         (node.findings.clone(), Arc::clone(hosted)),

@@ -1,4 +1,4 @@
-//! The id, the tags and the copies of a key, for scans over all keys.
+//! The id, the tags and the state of the copies of a key, for scans over all keys.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use conclave_crypto::Secret;
 use super::encoding::{RecordError, decode_key_id, tag_pairs};
 use super::key::StoredKey;
 use crate::model::key_ref::KeyId;
+use crate::model::key_state::KeyState;
 use crate::model::replication::Replication;
 use crate::model::residency::Rule;
 
@@ -14,13 +15,26 @@ pub(crate) struct KeyTags {
     pub(crate) id: KeyId,
     pub(crate) tags: Vec<(String, String)>,
     pub(crate) copies: Option<Replication>,
+    pub(crate) is_scheduled_for_deletion: bool,
+    pub(crate) is_rotation_undone: bool,
 }
 
 impl KeyTags {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let mut stored = StoredKey::decode(plaintext)?;
-        let copies = stored.copies.take();
-        Ok(Self { id: decode_key_id(&stored.id)?, tags: tag_pairs(stored.tags.clone()), copies })
+        let stored = StoredKey::decode(plaintext)?;
+        Ok(Self::of(decode_key_id(&stored.id)?, stored))
+    }
+
+    pub(crate) fn of(id: KeyId, mut stored: StoredKey) -> Self {
+        Self {
+            id,
+            tags: tag_pairs(stored.tags.clone()),
+            is_scheduled_for_deletion: stored
+                .key_state()
+                .is_some_and(KeyState::is_scheduled_for_deletion),
+            is_rotation_undone: stored.is_rotation_undone(),
+            copies: stored.copies.take(),
+        }
     }
 
     pub(crate) fn is_bound_by(&self, rule: &Rule) -> bool {

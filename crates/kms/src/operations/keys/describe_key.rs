@@ -1,9 +1,13 @@
-//! DescribeKey: returns the metadata, the aliases and the pins of a key.
+//! DescribeKey: returns the metadata, the aliases, the pins and the faults of the copies of a key.
 
 use std::collections::BTreeSet;
 
+use conclave_proto::v1::FindingKind;
+
 use crate::model::key_ref::AliasName;
+use crate::model::records::KeyTags;
 use crate::operations::prelude::*;
+use crate::operations::replication::find_faults;
 
 #[derive(Debug)]
 pub(crate) struct DescribeKey {
@@ -38,6 +42,20 @@ impl ReadOperation for DescribeKey {
         let mut metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
         if metadata.aliases.iter().any(|alias| AliasName::service_in(alias).is_some()) {
             "AWS".clone_into(&mut metadata.key_manager);
+        }
+        if let Some(copies) = &mut metadata.multi_region_configuration {
+            let faults = find_faults(txn, &KeyTags::of(key.id, key.to_stored()), &BTreeSet::new())?;
+            for (kind, domain) in faults {
+                match kind {
+                    FindingKind::PrimaryLost | FindingKind::ReplicaLost => {
+                        copies.lost_copies.push(domain);
+                    }
+                    FindingKind::CopyCutOff => copies.cut_off_copies.push(domain),
+                    FindingKind::RotationUndone => copies.rotation_undone = true,
+                    // The metadata shows a detached copy already.
+                    _ => {}
+                }
+            }
         }
         Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata: Some(metadata) }))
     }

@@ -10,6 +10,7 @@
 //! Every step may be lost, repeated or delayed.
 
 mod dry_run;
+mod faults;
 mod finish;
 mod follow_up;
 mod hear;
@@ -25,6 +26,8 @@ mod tasks;
 mod update_primary_region;
 
 pub use dry_run::check_response;
+pub use faults::GIVEN_UP_TAG;
+pub(crate) use faults::find_faults;
 pub use follow_up::FollowUp;
 pub(crate) use pins::{check_copies_covered, find_binding_rules};
 pub use receive::sync_response;

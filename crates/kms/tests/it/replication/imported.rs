@@ -209,6 +209,7 @@ fn two_primaries_keep_their_material_and_stay_usable() {
     // The loser lacks the current material, and does not go back to the retired material.
     let meanwhile = test.world[EU].encrypt(&key, b"x");
     assert!(test.world.decrypts(EU, &meanwhile) && !test.world.decrypts(IE, &meanwhile));
+    assert_eq!(test.world.findings(EU), ["rotation-undone ie"]);
 
     for (at, other, byte) in [(EU, IE, 3), (IE, EU, 2)] {
         assert!(test.world.decrypts(at, &ciphertexts[at]));
@@ -219,4 +220,30 @@ fn two_primaries_keep_their_material_and_stay_usable() {
     }
     assert!(test.world.decrypts(IE, &meanwhile));
     assert_eq!(test.world.material_in_use(EU, &key), test.world.material_in_use(IE, &key));
+}
+
+#[test]
+fn an_undone_rotation_is_named_until_the_primary_has_new_material() {
+    let mut test = Imported::new();
+    let key = test.key.clone();
+    test.world.remove_link(EU, IE);
+    test.world.remove_link(IE, EU);
+    test.world.must(IE, set_primary(&key, IE));
+    let own = test.import_new(EU, 2);
+    test.world.must(EU, rotate(&key));
+    test.world.link(EU, IE);
+    assert_eq!(test.world.line(EU, &key), "REPLICA Enabled v1 ie>eu");
+    assert_eq!(test.world.material_in_use(EU, &key), own);
+    for at in [EU, IE] {
+        assert_eq!(test.world.findings(at), ["rotation-undone ie"]);
+    }
+
+    let new = test.import_new(IE, 3);
+    test.import(EU, 3);
+    test.world.must(IE, rotate(&key));
+    test.world.drain();
+    for at in [EU, IE] {
+        assert_eq!(test.world.material_in_use(at, &key), new);
+        assert_eq!(test.world.findings(at), [""; 0]);
+    }
 }

@@ -10,5 +10,6 @@ mod pins;
 mod primary;
 mod races;
 mod replicate;
+mod survey;
 mod undone_rotation;
 pub(crate) mod world;

@@ -42,6 +42,8 @@ fn the_loser_keeps_its_version_while_the_new_rotation_waits_for_a_third_copy() {
     world.link(EU, US);
     assert_eq!(world.line(EU, &key), "REPLICA Enabled v1 us>eu,ie");
     assert_eq!(world.material_in_use(EU, &key), own);
+    assert_eq!(world.findings(EU), ["rotation-undone us"]);
+    assert_eq!(world.findings(US), ["rotation-undone us", "copy-cut-off ie"]);
     let meanwhile = world[EU].encrypt(&key, b"x");
     assert!(world.decrypts(US, &meanwhile) && !world.decrypts(IE, &meanwhile));
 
@@ -49,6 +51,7 @@ fn the_loser_keeps_its_version_while_the_new_rotation_waits_for_a_third_copy() {
     assert_eq!(world.line(EU, &key), "REPLICA Enabled v2 us>eu,ie");
     assert_ne!(world.material_in_use(EU, &key), own);
     assert!(world.decrypts(IE, &meanwhile));
+    assert!(world.findings(EU).is_empty() && world.findings(US).is_empty());
 }
 
 /// A domain of an earlier release adopts the lower version without a trace, except the extra version.

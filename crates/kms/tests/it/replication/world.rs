@@ -1,10 +1,11 @@
 //! Three domains, and the calls that their servers would make.
 
+use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut, Index, IndexMut};
 
 use conclave_kms::links::{
     FollowUp, LinkPeer, LinkQuestion, OutgoingTask, TaskInfo, check_response, own_greeting,
-    read_tasks, receive_greeting, sync_response,
+    read_tasks, receive_greeting, survey_keys, sync_response,
 };
 use conclave_kms::{Caller, Decision, Refusal, Request, RequestContext, Response, decide};
 use conclave_pki::domain::DomainId;
@@ -332,6 +333,24 @@ impl World {
     /// The id of the material that a copy encrypts with.
     pub(crate) fn material_in_use(&mut self, at: usize, key: &str) -> String {
         self.describe(at, key).current_key_material_id.unwrap()
+    }
+
+    /// The findings about the keys in `at`, each as its code and its subject.
+    pub(crate) fn findings(&mut self, at: usize) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut after = None;
+        loop {
+            let page =
+                self[at].with_context(|ctx| survey_keys(ctx, &BTreeSet::new(), after.as_ref()));
+            let page = page.unwrap();
+            lines.extend(
+                page.findings.iter().map(|it| format!("{} {}", it.kind.code(), it.subject)),
+            );
+            after = page.next;
+            if after.is_none() {
+                return lines;
+            }
+        }
     }
 
     pub(crate) fn decrypts(&mut self, at: usize, ciphertext: &[u8]) -> bool {

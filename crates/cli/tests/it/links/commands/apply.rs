@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::Terminal;
 use crate::access::shell::{administration, assert_contains, policy};
+use crate::harness::tls::Metrics;
 use crate::harness::{LONG, wait_for};
 use crate::links::start_linked;
 
@@ -98,4 +99,17 @@ fn the_files_of_each_domain_manage_its_copy() {
     assert_contains(&planned, &[&beyond[0], &beyond[1], "rule home with its copy in us"]);
     let violation = |key: &String| json!({ "key_id": key, "rules": ["home"], "copies": ["us"] });
     assert_eq!(eu.json(0, apply)["violations"], json!(beyond.each_ref().map(violation)));
+
+    // `doctor` and the metrics go on naming them.
+    let named = Some(beyond.join(", "));
+    wait_for("the finding", LONG, || {
+        (eu_domain.finding("residency-violated", "home") == named).then_some(())
+    });
+    let doctor = super::text(&eu_domain.cli().arg("doctor").output().unwrap());
+    assert_contains(&doctor, &["violate a residency rule: home", &beyond[0], &beyond[1]]);
+    let metrics = Metrics::of(&eu_domain, "n1");
+    let labels = "kind=\"residency-violated\",subject=\"home\"";
+    assert_eq!(metrics.value(&format!("conclave_affected_keys{{{labels}}}")), 2);
+    let series = format!("conclave_affected_key_bool{{{labels},key=\"{}\"}}", beyond[0]);
+    assert_eq!(metrics.value(&series), 1);
 }

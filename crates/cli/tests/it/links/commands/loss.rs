@@ -7,7 +7,7 @@ use futures::{StreamExt, stream};
 
 use super::{SHARES, Terminal};
 use crate::access::shell::{administration, assert_contains, key_rule, policy};
-use crate::harness::count_from;
+use crate::harness::{LONG, count_from, wait_for};
 use crate::links::{cut, heal, start_linked};
 
 #[test]
@@ -27,6 +27,10 @@ fn after_a_promotion_and_the_return_one_primary_remains_and_everything_decrypts(
     us.run(2, "key promote");
     us.run(2, &format!("key promote {orders} --all"));
     us.run(0, &format!("link remove eu {SHARES}"));
+
+    let named = wait_for("the finding", LONG, || us_domain.finding("primary-lost", "eu"));
+    assert!(named.contains(&orders) && !named.contains(&doomed), "{named}");
+    assert_contains(&us.text(0, "key list"), &["replica of eu, primary lost", "eu, replica lost"]);
 
     // A failure stops no other key, and a second run does the rest.
     let deny = key_rule("Stay", "Deny", &["user/dev"], &["kms:UpdatePrimaryRegion"]);
@@ -60,6 +64,10 @@ fn after_a_promotion_and_the_return_one_primary_remains_and_everything_decrypts(
         let copies = &at.describe(&orders)["multi_region"];
         assert_eq!((&copies["role"], &copies["primary"]), (&role.into(), &"us".into()));
     }
+    wait_for("the end of the findings", LONG, || {
+        let kinds = ["primary-lost", "replica-lost", "copy-cut-off"];
+        kinds.iter().all(|kind| us_domain.finding(kind, "eu").is_none()).then_some(())
+    });
     assert_contains(&eu.text(0, "key describe orders"), &["extra versions:", "only decrypt"]);
     us.run(0, &format!("key rotate {orders}"));
     eu.wait_key(&orders, "a common version", |key| key["versions"] == 3);
