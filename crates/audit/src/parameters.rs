@@ -18,6 +18,8 @@ pub const MATERIAL_SENT: &str = "MaterialSent";
 pub const MATERIAL_STORED: &str = "MaterialStored";
 /// `true` in the removal of a stolen node.
 pub const COMPROMISED: &str = "compromised";
+/// `true` in the steps of a promotion that has lost no committed entry.
+pub const LOSSLESS: &str = "lossless";
 /// `partial` or `unknown`, after a failed procedure that may have changed something.
 pub const EFFECT: &str = "effect";
 /// The numbers of the operator shares that have approved an operation.

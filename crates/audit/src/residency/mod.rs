@@ -38,7 +38,7 @@ pub use report::{
 use report::{find_violations, judge_pin, sum_backups};
 
 use crate::action::AuditAction;
-use crate::parameters::{COMPROMISED, REPLICA_REGION, Step, parameter};
+use crate::parameters::{COMPROMISED, LOSSLESS, REPLICA_REGION, Step, parameter};
 
 /// The verified log of one of several linked domains.
 #[derive(Debug)]
@@ -209,7 +209,7 @@ impl DomainHistory {
             (_, Some(Step::Begin)) if parameter(entry, COMPROMISED) == Some("true") => {
                 self.holdings.add_theft(node?, at);
             }
-            (Some(A::RecoverDomain), Some(Step::Deal)) => self.holdings.lose_entries(at, at),
+            (Some(A::RecoverDomain), Some(Step::Deal)) => self.lose_entries(entry, at, at),
             (Some(A::RecoverDomain), Some(Step::Commit)) => self.recover(entry, at),
             // Every procedure that deals a root key commits with these parameters.
             (_, Some(Step::Commit))
@@ -262,12 +262,20 @@ impl DomainHistory {
             index: number(entry, "sourceAuditSize").unwrap_or(at.index),
             time_ms: number(entry, "sourceTimeMs").unwrap_or(at.time_ms),
         };
-        self.holdings.lose_entries(source, at);
+        self.lose_entries(entry, source, at);
         // The node has had the root key since `recover begin`.
         let time_ms = number(entry, "madeMs").unwrap_or(at.time_ms).min(at.time_ms);
         self.holdings.recover(&entry.node, &entry.region, source.index, Moment { time_ms, ..at });
         if let Some(list) = self.allowed.last() {
             self.allow(&list.regions | &items(entry, "addRegion"), at);
+        }
+    }
+
+    /// After a lossless promotion, the old group has committed nothing beyond `source`, and so has
+    /// admitted no further machine.
+    fn lose_entries(&mut self, entry: &Entry, source: Moment, at: Moment) {
+        if parameter(entry, LOSSLESS) != Some("true") {
+            self.holdings.lose_entries(source, at);
         }
     }
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_audit::action::AuditAction;
-use conclave_audit::parameters::{MADE_WITH_SHARES, Step};
+use conclave_audit::parameters::{LOSSLESS, MADE_WITH_SHARES, Step};
 use conclave_crypto::SystemEntropy;
 use conclave_kms::residency::check_new_regions;
 use conclave_proto::Feature;
@@ -337,7 +337,10 @@ fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'stati
 
 fn recovery_event(
     procedure: &AdminProcedure<'_>,
-    parameters: Vec<(&'static str, String)>,
+    mut parameters: Vec<(&'static str, String)>,
 ) -> SystemEvent {
+    if procedure.hosted.dir.recovered.as_ref().is_some_and(|from| from.lossless) {
+        parameters.push((LOSSLESS, true.to_string()));
+    }
     SystemEvent { action: AuditAction::RecoverDomain.name(), ..procedure.event(parameters) }
 }

@@ -27,6 +27,7 @@ use crate::data_dir::files::FORMAT;
 use crate::recovery::error::RecoverError;
 use crate::recovery::source::{LockedSource, OpenedSource, RecoveryInput, SourceSummary};
 use crate::recovery::target::{RecoveryOptions, Target};
+use crate::recovery::verdict::Verdict;
 
 /// The result of [`begin`].
 #[derive(Clone, Debug)]
@@ -69,18 +70,20 @@ pub async fn begin(
     }
     let opened = locked.authenticate(contents, operator_shares)?;
     target.check_rules(&opened)?;
-    let created = stage(&dir, &target, &opened).await?;
+    let created = stage(&dir, &target, &opened, None).await?;
     dir.install_unfinished()?;
     Ok(created)
 }
 
 /// Builds the recovered domain in the staging directory of `dir`. Leaves no files after an error.
+/// Only a promotion has a `verdict`.
 pub(super) async fn stage(
     dir: &DataDir,
     target: &Target,
     opened: &OpenedSource,
+    verdict: Option<&Verdict>,
 ) -> Result<RecoveredDataDir, RecoverError> {
-    let staged = write_domain(dir, target, opened).await;
+    let staged = write_domain(dir, target, opened, verdict).await;
     if staged.is_err() {
         // The first error is the cause, and the next attempt removes any leftovers.
         let _ = dir.clear_unfinished();
@@ -92,6 +95,7 @@ async fn write_domain(
     dir: &DataDir,
     target: &Target,
     OpenedSource { locked, contents, summary, roots, shares }: &OpenedSource,
+    verdict: Option<&Verdict>,
 ) -> Result<RecoveredDataDir, RecoverError> {
     let added_region = target.next_placement(&summary.terms)?.map(|_| target.region.clone());
     let unfinished = dir.begin_unfinished(contents.domain_id)?;
@@ -117,6 +121,7 @@ async fn write_domain(
         hold_clients: target.options.hold_clients,
         add_region: added_region.clone(),
         accept_audit_loss: target.options.accept_audit_loss && summary.lost_audit.is_some(),
+        lossless: verdict == Some(&Verdict::Lossless),
     };
     // The context covers the options, so a version that ignores an option cannot open the disk.
     let (context, domain) = (recovery_context(raft_id, &recovered), DomainId(contents.domain_id));

@@ -148,13 +148,13 @@ impl Promotion {
         Ok(Survey { own_log, members, lookup_errors, verdict })
     }
 
-    /// Promotes the standby. Call this method only after a [`Verdict`], and after the operators
-    /// have confirmed a [`Verdict::MayLoseWrites`].
+    /// Promotes the standby. Call this method only with the `verdict` of the last survey, and after
+    /// the operators have confirmed a [`Verdict::MayLoseWrites`].
     ///
     /// # Errors
     /// After an error, the old files are intact, and the promotion can be repeated.
-    pub async fn commit(self) -> Result<RecoveredDataDir, RecoverError> {
-        let created = stage(&self.dir, &self.target, &self.opened).await?;
+    pub async fn commit(self, verdict: &Verdict) -> Result<RecoveredDataDir, RecoverError> {
+        let created = stage(&self.dir, &self.target, &self.opened, Some(verdict)).await?;
         self.dir.move_aside(self.present_id)?;
         self.dir.install_unfinished()?;
         Ok(created)

@@ -125,6 +125,19 @@ fn a_recovery_is_a_gap_for_the_keys_that_the_lost_group_could_read() {
 }
 
 #[test]
+fn a_lossless_promotion_is_no_gap_and_closes_no_earlier_gap() {
+    let deal = "n2@b RecoverDomain step=deal lossless=true";
+    let commit = "n2@b RecoverDomain step=commit epoch=2 sourceAuditSize=2 lossless=true";
+    let report = fold(&format!("n1@a Init n1 n2\n n2@b Open\n {deal}\n {commit}")).report();
+    assert_eq!(holders(&report), "n1@a n2@b n2@b");
+    assert_eq!(report.gaps, []);
+
+    let earlier = "n2@b RecoverDomain step=deal";
+    let report = fold(&format!("n1@a Init n1 n2\n {earlier}\n {deal}\n {commit}")).report();
+    assert_eq!(report.gaps.iter().map(|gap| gap.kind).collect::<Vec<_>>(), [Recovery]);
+}
+
+#[test]
 fn a_recovered_node_does_not_name_the_region_of_its_lost_namesake() {
     let script = "n1@a Init n1 n2\n n2@c Open\n n2@c RecoverDomain step=commit sourceAuditSize=1";
     let report = fold(script).report();

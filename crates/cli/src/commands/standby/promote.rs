@@ -67,7 +67,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
         }
     };
     let old_files = promotion.old_files();
-    let created = app.wait("promoting", promotion.commit()).await?;
+    let created = app.wait("promoting", promotion.commit(&verdict)).await?;
     let mut json = recover::created_json(&created);
     json["old_files"] = json!(old_files);
     json["may_lose_writes"] = json!(verdict != Verdict::Lossless);

@@ -69,6 +69,15 @@ fn assert_recovery_entry(cluster: &Cluster, region: &str, parameter: (&str, &str
     assert!(entry["region"] == region && has(&entry, parameter), "{entry}");
 }
 
+/// The kinds of the gaps in the residency report on `key`.
+fn residency_gaps(cluster: &Cluster, key: &str) -> Vec<Value> {
+    let args = ["--output", "json", "residency", "report", key];
+    let output = cluster.cli_as("auditor").args(args).output().unwrap();
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let gaps = report["domains"][0]["gaps"].as_array().unwrap();
+    gaps.iter().map(|gap| gap["kind"].clone()).collect()
+}
+
 /// Calls GenerateRandom of the AWS API as a key user, and returns the HTTP response.
 fn call_aws_api(cluster: &Cluster, id: &str) -> String {
     let request = "POST / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
@@ -167,6 +176,7 @@ fn a_standby_is_promoted_with_a_hold_and_the_lost_region_returns() {
     assert!(call_aws_api(&cluster, "n3").starts_with("HTTP/1.1 200"));
     assert_eq!(json(cluster.cli().args(admit)).unwrap()["was_held"], false);
     assert_eq!(audit_entries(&cluster, "AdmitClients").len(), 2);
+    assert_eq!(residency_gaps(&cluster, &kept), ["recovery"]);
 
     // Failback.
     take_disk(&cluster, "n2");
@@ -209,6 +219,7 @@ fn of_two_standbys_only_the_newer_is_promoted_and_loses_nothing() {
     assert_eq!(second["old_files"], first["old_files"]);
     assert_eq!(finish(&mut cluster, "n4").unwrap()["clients_held"], false);
     key(&cluster, &["describe", &acknowledged]).unwrap();
+    assert_eq!(residency_gaps(&cluster, &acknowledged), [""; 0]);
 
     cluster.kill("n3");
     assert_refused(promote(&cluster, "n3", "--switched-off n1,n2,n4"), "n4 is already promoted");
