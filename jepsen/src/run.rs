@@ -49,6 +49,7 @@ pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
         placement: topology.map(Topology::placement),
         disk_gib: 1,
         ipv6,
+        dns: None,
         seal,
         fake_clocks,
         snapshot_entries: SNAPSHOT_ENTRIES,

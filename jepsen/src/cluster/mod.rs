@@ -1,6 +1,7 @@
 //! A cluster of real processes, operated through the command line like a production cluster.
 
 mod delay;
+pub(crate) mod dns;
 pub(crate) mod network;
 mod node;
 pub(crate) mod topology;
@@ -18,6 +19,7 @@ use conclave_pki::{
 use conclave_proto::v1::{StatusRequest, StatusResponse};
 use serde_json::Value;
 
+use self::dns::NameServers;
 use self::network::{Network, command_in};
 pub(crate) use self::node::{Node, Seal, Setup};
 use self::topology::{Placement, REGIONS, Topology};
@@ -40,10 +42,12 @@ pub(crate) struct Cluster {
     /// The first `members` nodes belong to the domain. Only the last node ever leaves.
     pub(crate) members: usize,
     pub(crate) network: Network,
+    name_servers: Option<NameServers>,
     pub(crate) topology: Option<Topology>,
     conclave: PathBuf,
     seal: Seal,
-    ca: CertificateAuthority,
+    /// `None` after [`Cluster::take_ca_key`].
+    ca: Option<CertificateAuthority>,
     /// The domain id and the audit verifier key, after the initialization.
     identity: Option<(DomainId, String)>,
     /// The last field, so that the disks are unmounted before the directory is removed.
@@ -58,21 +62,34 @@ impl Cluster {
         let ca = provide_ca(root.path(), setup.ca_from)?;
         let topology = setup.placement.map(|placement| placement.topology);
         let network = Network::create(setup.nodes, topology, setup.ipv6)?;
+        let mut name_servers = None;
+        if let Some((records, topology)) = setup.dns.zip(topology) {
+            let regions = topology.regions();
+            name_servers = Some(NameServers::start(records, &network, regions, root.path())?);
+        }
         let mut nodes = Vec::new();
         for index in 0..setup.nodes {
             let mut node = Node::create(setup, root.path(), index, &network)?;
             let region = topology.map(|it| REGIONS[it.region_of(index)].parse()).transpose()?;
-            let hosts = [node.api.ip().to_string()];
             let issued =
-                ca.issue_node(&node.name.parse()?, region.as_ref(), &hosts, 29, yesterday())?;
+                ca.issue_node(&node.name.parse()?, region.as_ref(), &node.hosts, 29, yesterday())?;
             save(root.path(), &node.name, &issued)?;
             node.start()?;
             retry(|| node.get("/healthz"))?;
             nodes.push(node);
         }
-        let (conclave, members, seal) = (setup.conclave.to_owned(), setup.nodes, setup.seal);
-        let mut cluster =
-            Self { nodes, members, network, topology, conclave, seal, ca, identity: None, root };
+        let mut cluster = Self {
+            nodes,
+            members: setup.nodes,
+            network,
+            name_servers,
+            topology,
+            conclave: setup.conclave.to_owned(),
+            seal: setup.seal,
+            ca: Some(ca),
+            identity: None,
+            root,
+        };
         cluster.initialize(setup.domain, setup.placement)?;
         Ok(cluster)
     }
@@ -87,6 +104,19 @@ impl Cluster {
         Ok(self.identity.as_ref().context("the cluster is not initialized")?.0)
     }
 
+    pub(crate) fn name_servers(&self) -> Result<&NameServers> {
+        self.name_servers.as_ref().context("the cluster has no name servers")
+    }
+
+    /// Deletes the key of the CA from the directory and from the harness, and returns the only copy as PEM.
+    pub(crate) fn take_ca_key(&mut self) -> Result<String> {
+        let file = self.dir().join("ca.key");
+        let key = std::fs::read_to_string(&file)?;
+        std::fs::remove_file(file)?;
+        self.ca = None;
+        Ok(key)
+    }
+
     /// The indexes of the nodes in `region`. Empty without a topology.
     pub(crate) fn nodes_in(&self, region: usize) -> Range<usize> {
         self.topology.map_or(0..0, |topology| topology.nodes_in(region))
@@ -97,7 +127,8 @@ impl Cluster {
         let root = self.root.path();
         let [cert, key] = ["pem", "key"].map(|kind| root.join(format!("{principal}.{kind}")));
         if !cert.exists() {
-            save(root, principal, &self.ca.issue_client(&principal.parse()?, 29, yesterday())?)?;
+            let ca = self.ca.as_ref().context("the key of the CA is offline")?;
+            save(root, principal, &ca.issue_client(&principal.parse()?, 29, yesterday())?)?;
         }
         let files = TlsFiles { ca: root.join("ca.pem"), cert, key };
         Ok(TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?)
@@ -120,7 +151,7 @@ impl Cluster {
         order.rotate_left(first);
         order.extend((0..self.nodes.len()).filter(|node| !self.nodes_in(region).contains(node)));
         let _in_region = self.network.enter(region);
-        self.client_of(principal, order)
+        self.client_at(principal, order.iter().map(|it| self.nodes[*it].advertised_api.clone()))
     }
 
     /// A client with new connections that knows only `nodes`.
@@ -129,9 +160,16 @@ impl Cluster {
         principal: &str,
         nodes: impl IntoIterator<Item = usize>,
     ) -> Result<Client> {
-        let endpoints = nodes.into_iter().map(|node| self.nodes[node].api.to_string().parse());
+        self.client_at(principal, nodes.into_iter().map(|node| self.nodes[node].api.to_string()))
+    }
+
+    fn client_at(
+        &self,
+        principal: &str,
+        endpoints: impl Iterator<Item = String>,
+    ) -> Result<Client> {
         Ok(Client::new(ClientConfig {
-            endpoints: endpoints.collect::<Result<_, _>>()?,
+            endpoints: endpoints.map(|endpoint| endpoint.parse()).collect::<Result<_, _>>()?,
             domain: self.identity.as_ref().map(|(domain, _)| *domain),
             tls: self.tls(principal)?,
             timeout: conclave_client::TIMEOUT_DEFAULT,
@@ -150,7 +188,7 @@ impl Cluster {
     }
 
     fn as_operator(&self, mut command: Command, words: &str) -> Command {
-        let endpoints: Vec<_> = self.nodes.iter().map(|node| node.api.to_string()).collect();
+        let endpoints: Vec<_> = self.nodes.iter().map(|node| &node.advertised_api[..]).collect();
         let code = |node: &Node| format!("{}/start-code", node.name);
         command
             .args(words.split_whitespace())
@@ -192,7 +230,7 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(Node::heal)?;
         for index in 0..self.nodes.len() {
             if std::mem::take(&mut self.nodes[index].is_damaged) {
-                let Node { name, peer, .. } = &self.nodes[index];
+                let Node { name, advertised_peer: peer, .. } = &self.nodes[index];
                 let mut replace = self.approved_command(&format!("node replace {name}={peer}"));
                 retry(|| output(&mut replace))?;
             }
@@ -235,7 +273,11 @@ impl Cluster {
         let mut init = self.command(&format!(
             "operator init --output json --domain {domain} --account 000000000000 --shares 2-of-3 --shares-out shares",
         ));
-        init.args(self.nodes.iter().map(|node| format!("--member={}={}", node.name, node.peer)));
+        init.args(
+            self.nodes
+                .iter()
+                .map(|node| format!("--member={}={}", node.name, node.advertised_peer)),
+        );
         init.args(placement.map(Placement::options).unwrap_or_default().split_whitespace());
         let result: Value = serde_json::from_str(&output(&mut init)?)?;
         let text = |field: &'static str| result[field].as_str().context(field);

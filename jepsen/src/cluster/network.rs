@@ -26,6 +26,8 @@ pub(crate) type Link = (usize, usize);
 /// The tables of iptables with the rules for faults and for distance.
 const FAULTS: &str = "filter";
 const DISTANCE: &str = "mangle";
+/// The only action that also hits UDP, and so the queries to a name server.
+const DROP: &str = "-j DROP";
 
 /// What the router does to the packets of a link.
 #[derive(Clone, Copy, Debug)]
@@ -183,7 +185,7 @@ impl Network {
     /// Impairs all `links` of a healthy network at the same moment.
     pub(crate) fn impair(&mut self, links: &[Link], impairment: Impairment) -> Result<()> {
         let action = match impairment {
-            Impairment::Drop => "-j DROP".to_owned(),
+            Impairment::Drop => DROP.to_owned(),
             Impairment::Reset => "-j REJECT --reject-with tcp-reset".to_owned(),
             Impairment::DropLarge { bytes_max } => {
                 format!("-m length ! --length 0:{bytes_max} -j DROP")
@@ -225,6 +227,9 @@ impl Network {
         for (from, to) in links {
             let (from, to) = (self.name(*from), self.name(*to));
             changes += &format!("-A {chain} -i {from} -o {to} -p tcp {action}\n");
+            if action == DROP {
+                changes += &format!("-A {chain} -i {from} -o {to} -p udp {action}\n");
+            }
         }
         self.change_table(table, &changes)
     }

@@ -16,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
+use super::dns::DnsRecords;
 use super::network::{Network, command_in};
 use super::topology::{Placement, REGIONS};
 use crate::system::retry;
@@ -46,6 +47,9 @@ pub(crate) struct Setup<'a> {
     pub(crate) placement: Option<Placement>,
     pub(crate) disk_gib: u64,
     pub(crate) ipv6: bool,
+    /// Gets a name for each node. A cluster with regions starts the name servers, and a further cluster relies on these.
+    /// `None`: all parties use addresses.
+    pub(crate) dns: Option<&'a DnsRecords>,
     pub(crate) seal: Seal,
     /// Whether [`Node::shift_clock`] works. libfaketime slows the nodes down.
     pub(crate) fake_clocks: bool,
@@ -56,6 +60,11 @@ pub(crate) struct Setup<'a> {
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) api: SocketAddr,
+    /// `HOST:PORT` for users and for the other nodes. The checks of the harness use `api`, and so need no name server.
+    pub(crate) advertised_api: String,
+    pub(crate) advertised_peer: String,
+    /// The names and addresses in the node's certificate.
+    pub(crate) hosts: Vec<String>,
     pub(crate) peer: SocketAddr,
     pub(crate) disk: Disk,
     pub(crate) data: PathBuf,
@@ -86,13 +95,22 @@ impl Node {
         let disk = Disk::create_with_size(&dir.join("disk"), setup.disk_gib)?;
         let address = network.address(index);
         let [api, peer, probe] = [7400, 7401, 7402].map(|port| SocketAddr::new(address, port));
+        let mut hosts = vec![address.to_string()];
+        let mut advertised = [api, peer].map(|socket| socket.to_string());
+        if let Some(records) = setup.dns {
+            let host = format!("{name}.{}.example.test", setup.domain);
+            records.insert(&host, address)?;
+            advertised = [api, peer].map(|socket| format!("{host}:{}", socket.port()));
+            hosts.push(host);
+        }
+        let [advertised_api, advertised_peer] = advertised;
         let mut config = format!(
             "data_dir = 'disk/data'
              cache_dir = 'disk/cache'
              start_code_file = 'start-code'
              worker_threads = 1
-             api.listen = '{api}'
-             peer.listen = '{peer}'
+             api = {{ listen = '{api}', advertise = '{advertised_api}' }}
+             peer = {{ listen = '{peer}', advertise = '{advertised_peer}' }}
              probe = {{ listen = '{probe}', metrics = true, allow_remote = true }}
              tls = {{ ca = '../ca.pem', cert = '../{name}.pem', key = '../{name}.key' }}
              log.level = 'info,openraft=error,conclave_server::monitoring::probe=debug'
@@ -127,6 +145,9 @@ impl Node {
         Ok(Self {
             name,
             api,
+            advertised_api,
+            advertised_peer,
+            hosts,
             peer,
             disk,
             data,

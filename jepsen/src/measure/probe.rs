@@ -33,6 +33,7 @@ pub(crate) fn default_setup<'a>(conclave: &'a Path, logs: &'a Path) -> Setup<'a>
         placement: None,
         disk_gib: 1,
         ipv6: false,
+        dns: None,
         seal: Seal::Hsm,
         fake_clocks: false,
         snapshot_entries: 20_000,
