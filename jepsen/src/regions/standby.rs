@@ -41,9 +41,19 @@ pub(super) fn promote(
     standby: usize,
     switched_off: impl IntoIterator<Item = usize>,
 ) -> Result<Promotion> {
+    promote_with(cluster, standby, switched_off, "")
+}
+
+/// [`promote`] with further `options` for the command.
+pub(super) fn promote_with(
+    cluster: &mut Cluster,
+    standby: usize,
+    switched_off: impl IntoIterator<Item = usize>,
+    options: &str,
+) -> Result<Promotion> {
     cluster.nodes[standby].stop(Signal::TERM)?;
-    let mut command =
-        cluster.nodes[standby].command(&format!("--output json standby promote {SHARES}"));
+    let mut command = cluster.nodes[standby]
+        .command(&format!("--output json standby promote {options} {SHARES}"));
     command.current_dir(cluster.dir());
     let names: Vec<_> = switched_off.into_iter().map(|it| &cluster.nodes[it].name[..]).collect();
     if !names.is_empty() {
@@ -60,17 +70,23 @@ pub(super) fn promote(
     let report: Value = serde_json::from_str(&report?)?;
     let may_lose_writes = report["may_lose_writes"].as_bool().context("may_lose_writes")?;
 
-    let node = &mut cluster.nodes[standby];
-    node.start()?;
-    retry(|| node.get("/healthz"))?;
-    let finish = format!("--timeout 60 recover finish --endpoints {} {SHARES}", node.api);
-    retry(|| output(&mut cluster.command_in(AWAY, &finish)))?;
+    finish_recovery(cluster, standby)?;
     let client = {
         let _in_region = cluster.network.enter(AWAY);
         cluster.client_of(ADMIN, [standby])?
     };
     block_on(client.encrypt(encrypt_request())).context("the first Encrypt")?;
     Ok(Promotion { took: began.elapsed(), may_lose_writes })
+}
+
+/// Starts and opens a node after a promotion or a restore.
+pub(super) fn finish_recovery(cluster: &mut Cluster, recovered: usize) -> Result<()> {
+    let node = &mut cluster.nodes[recovered];
+    node.start()?;
+    retry(|| node.get("/healthz"))?;
+    let finish =
+        format!("--timeout 60 recover finish --endpoints {} {SHARES}", node.advertised_api);
+    output(&mut cluster.command_in(AWAY, &finish)).map(drop)
 }
 
 /// Starts a standby whose promotion was refused. Two of four nodes cannot open by themselves, so the operator helps.
@@ -91,14 +107,16 @@ pub(super) fn list_lost_changes(cluster: &Cluster, old: usize, promoted: usize) 
 
 /// Empties all nodes except `promoted`, adds the nodes with one command, and waits until the leader is at home.
 pub(super) fn fail_back(cluster: &mut Cluster, promoted: usize) -> Result<()> {
-    let mut add =
-        format!("--timeout 300 node add --endpoints {} {SHARES}", cluster.nodes[promoted].api);
+    let mut add = format!(
+        "--timeout 300 node add --endpoints {} {SHARES}",
+        cluster.nodes[promoted].advertised_api
+    );
     for (_, node) in cluster.nodes.iter_mut().enumerate().filter(|(it, _)| *it != promoted) {
         // A standby that has met the promoted node may have ended.
         node.may_exit = true;
         node.wipe()?;
         node.may_exit = false;
-        add += &format!(" {}={}", node.name, node.peer);
+        add += &format!(" {}={}", node.name, node.advertised_peer);
     }
     cluster.network.heal()?;
     output(&mut cluster.command_in(AWAY, &add))?;
