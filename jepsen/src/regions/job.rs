@@ -27,9 +27,9 @@ pub(super) struct Job {
     pub(super) columns: String,
     /// The cells of each row, and whether the row meets its limits.
     pub(super) rows: Vec<(String, bool)>,
+    pub(super) conclave: PathBuf,
+    pub(super) logs: PathBuf,
     name: String,
-    conclave: PathBuf,
-    logs: PathBuf,
 }
 
 impl Job {

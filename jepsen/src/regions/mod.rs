@@ -1,5 +1,6 @@
 //! The scenarios with regions. Each scenario starts its own clusters, and ends with a table.
 
+mod disaster;
 mod fencing;
 mod job;
 mod large;
@@ -18,8 +19,9 @@ use clap::{Args, ValueEnum};
 use self::job::Job;
 use crate::measure::probe::Table;
 
-/// With more short scenarios at a time, debug builds starve on two cores, and lose their quorum.
-const SHORT_LANES: usize = 3;
+/// With more than three busy scenarios at a time, debug builds starve on two cores, and lose their quorum. The fourth lane
+/// has a scenario that spends most of its time waiting for a name server.
+const SHORT_LANES: usize = 4;
 
 /// The scenarios to run, and their size.
 #[derive(Args)]
@@ -44,6 +46,8 @@ enum Scenario {
     Lossless,
     /// 2+1: the old majority is watched for 120 seconds after a promotion, in three situations.
     Fencing,
+    /// 2+1: 8 times, the home region is lost with its name server. A promotion, a failback and a restore follow.
+    Disaster,
     /// 2+1 against a local cluster: 20 pairs of measurements of Encrypt.
     Home,
     /// Each topology at each distance: 4 seconds of Encrypt.
@@ -104,6 +108,7 @@ impl Selection {
             Scenario::Promotion => promotion::run_two_one(&mut job),
             Scenario::Lossless => promotion::run_two_two(&mut job),
             Scenario::Fencing => fencing::run(&mut job),
+            Scenario::Disaster => disaster::run(&mut job),
             Scenario::Home => latency::compare_with_local(&mut job),
             Scenario::Distance => latency::measure_topologies(&mut job),
             Scenario::Leader => latency::measure_beside_leader(&mut job),
@@ -138,6 +143,7 @@ impl Scenario {
             Self::Outage => (1, 10),
             Self::Promotion | Self::Lossless | Self::Home => (1, 20),
             Self::Fencing => (2, 120),
+            Self::Disaster => (1, disaster::VARIANTS),
             Self::Distance | Self::Leader => (1, 4),
             Self::Large => (20, 100_000),
         }
@@ -149,11 +155,15 @@ impl Scenario {
             Self::Outage | Self::Distance | Self::Leader => 0,
             Self::Promotion | Self::Lossless => 1,
             Self::Fencing | Self::Home | Self::Large => 2,
+            Self::Disaster => 3,
         }
     }
 
     /// Whether the scenario has a light load and limits of whole seconds. Such scenarios run side by side.
     fn mostly_waits(self) -> bool {
-        matches!(self, Self::Outage | Self::Promotion | Self::Lossless | Self::Fencing)
+        matches!(
+            self,
+            Self::Outage | Self::Promotion | Self::Lossless | Self::Fencing | Self::Disaster
+        )
     }
 }
