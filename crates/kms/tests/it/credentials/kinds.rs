@@ -1,4 +1,5 @@
 //! The rows of the table: everything that authenticates a request, or a part of it, in the core.
+//! The table of disasters in the crate `cli` has the same rows.
 
 macro_rules! define_kinds {
     ($($(#[$doc:meta])* $name:ident,)*) => {

@@ -1,6 +1,7 @@
 //! Each kind of credential against each control. For a cell, a request with the credential succeeds,
 //! the control takes effect, and the same request is sent again.
 
+mod base32;
 mod completeness;
 mod controls;
 mod kinds;
@@ -8,12 +9,12 @@ mod trial;
 
 use std::fmt::Write;
 
+pub(crate) use self::base32::decode_totp_secret;
 use self::controls::Limit::{Anonymous, Apart, Ordinary};
 use self::controls::Verdict::{AtCreation, AtUse, Refused, Works};
 use self::controls::{Control, Limit, Verdict};
 use self::kinds::CredentialKind;
 use self::trial::Trial;
-pub(crate) use self::trial::decode_totp_secret;
 
 const COLUMNS: [Control; 8] = [
     Control::RemovedPrincipal,

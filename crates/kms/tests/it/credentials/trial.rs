@@ -14,6 +14,7 @@ use conclave_proto::{Feature, v1};
 use conclave_store::{MemoryStore, feature_level};
 use serde_json::json;
 
+use super::base32::decode_totp_secret;
 use super::kinds::CredentialKind;
 use crate::authorization::identity::{token, trust};
 use crate::certificates::{enrolment, renewal, replacement_request, token_request};
@@ -275,17 +276,6 @@ impl Presented {
         let proof = Proof::Certificate(Arc::clone(certificate));
         Self { proof, request: request.try_into().unwrap() }
     }
-}
-
-/// Decodes the base32 that an authenticator app reads.
-pub(crate) fn decode_totp_secret(text: &str) -> Vec<u8> {
-    let mut secret = Vec::new();
-    for group in text.as_bytes().chunks(8) {
-        let digit = |c: &u8| u64::from(if c.is_ascii_digit() { c - b'2' + 26 } else { c - b'A' });
-        let bits = group.iter().fold(0, |bits, c| bits << 5 | digit(c));
-        secret.extend(&bits.to_be_bytes()[3..]);
-    }
-    secret
 }
 
 /// The domain `ie`, and the message with which `eu` tells it of a rotation.
