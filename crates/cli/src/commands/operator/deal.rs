@@ -20,6 +20,7 @@ use conclave_pki::NodeName;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, OperatorSharesPlan};
 use serde_json::json;
 
+use super::aftermath::{AFTER_NEW_SHARES, AFTER_THEFT, ENDED_CREDENTIALS};
 use super::approvals::{self, ApprovalArgs};
 use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{app::App, error::CliError, start_codes::StartCodes, values::ShareScheme};
@@ -122,7 +123,11 @@ pub(crate) async fn run(
             "\nThe domain has a new id. Clients with an older id still work, but a thief with old keys can pose as the cluster to them.\n\
              For each client:\n  export CONCLAVE_DOMAIN_ID={domain_id}\n\
              For the configuration of each node, once `conclave status` shows no node without a share:\n  domain_id = \"{domain_id}\""
-        )
+        )?;
+        match plan.compromised {
+            Some(_) => writeln!(out, "\n{AFTER_THEFT}\n\n{ENDED_CREDENTIALS}"),
+            None => writeln!(out, "\n{AFTER_NEW_SHARES}"),
+        }
     })
 }
 

@@ -11,6 +11,7 @@
 //! - A *start code*, read on a node's machine, authenticates the node's process before a command
 //!   sends or receives operator shares.
 
+mod aftermath;
 pub(crate) mod approvals;
 pub(crate) mod deal;
 mod init;
@@ -171,6 +172,10 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             };
             app.show(&with_meta(json, &reply), |out| {
                 writeln!(out, "{}: {}\n{next}", reply.endpoint, printable(state))?;
+                if *alone {
+                    writeln!(out, "\n{}", aftermath::AFTER_RECOVERY)?;
+                    writeln!(out, "{}", aftermath::ENDED_CREDENTIALS)?;
+                }
                 if *clients_held {
                     writeln!(out, "{}", status::HOLD_ADVICE)?;
                 }

@@ -1,0 +1,27 @@
+//! What a recovery, a theft and new operator shares leave for people to do. The test `disasters`
+//! finds these words for each such cell of docs/reference/disasters.md.
+
+/// After a restore, a recovery or a promotion.
+pub(super) const AFTER_RECOVERY: &str = "\
+The certificates of the former members stay valid: run `conclave certificate revoke` for each machine that you no longer control.";
+
+/// After the removal of a stolen node.
+pub(super) const AFTER_THEFT: &str = "\
+The node also had these secrets:
+- its TLS key: run `conclave certificate revoke`, and replace the root CA.
+- the key of the issuing CA, if any. The CA is retired: begin the next with `conclave certificate ca request`.
+- all second factors: run `conclave mfa reset` for each person.
+- the audit signing key, which never changes: keep your earlier exports, which reveal a rewritten history.";
+
+/// After a restore, a recovery, a promotion or the removal of a stolen node.
+pub(super) const ENDED_CREDENTIALS: &str = "\
+These have ended, if the domain had any (see docs/reference/disasters.md):
+- temporary credentials: restart the workloads that use OIDC tokens.
+- enrolment tokens: repeat `conclave certificate token`.
+- unused approvals and join tokens: approve again.
+- links: run `conclave link add` in both domains.";
+
+/// After new operator shares without a theft.
+pub(super) const AFTER_NEW_SHARES: &str = "\
+Each linked domain suspends its link until its operators run `conclave link add` with the new id.
+Unused approvals and join tokens end: approve again.";
