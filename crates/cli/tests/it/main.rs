@@ -16,6 +16,7 @@ mod attacks;
 mod certificates;
 mod commands;
 mod common;
+mod disasters;
 mod faults;
 mod harness;
 mod keys;

@@ -9,7 +9,7 @@ mod dev;
 mod inputs;
 mod limits;
 mod quickstart;
-mod reference;
+pub mod reference;
 mod reference_formats;
 mod reference_numbers;
 mod terminal;

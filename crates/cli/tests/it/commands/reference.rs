@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::harness::conclave;
 use crate::harness::files::read_tree;
 
-pub(super) fn repository() -> PathBuf {
+pub fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 

@@ -148,6 +148,11 @@ impl Cluster {
         &self.env
     }
 
+    /// Adds variables to the environment of all further commands.
+    pub fn extend_env(&mut self, variables: impl IntoIterator<Item = (String, String)>) {
+        self.env.extend(variables);
+    }
+
     /// A `conclave` command for the client with all built-in roles, using every endpoint.
     pub fn cli(&self) -> Command {
         let mut command = conclave();

@@ -1,0 +1,142 @@
+//! A row for each kind of credential.
+
+use conclave_crypto::totp;
+use serde_json::Value;
+
+use super::base32::decode_totp_secret;
+use super::kinds::CredentialKind;
+use super::probes::*;
+use super::remedies::*;
+use crate::disasters::row::{Phase, Probe, Row, SURVIVES, probe, require};
+use crate::disasters::signed_call::Listener;
+use crate::disasters::site::{OWN, Site};
+
+pub(super) fn row(kind: CredentialKind) -> Row {
+    match kind {
+        CredentialKind::RootCertificate => {
+            Row::new("a client certificate from the root CA", ALWAYS, |_| {
+                succeeds_as("key-user".to_owned(), USE)
+            })
+        }
+        CredentialKind::IssuedCertificate => {
+            Row::new("a client certificate from the issuing CA", ALWAYS, |site| {
+                let name = site.new_client();
+                site.attempt_as(&name, "certificate renew").unwrap();
+                succeeds_as(name, USE)
+            })
+        }
+        CredentialKind::AccessKey => {
+            Row::new("an access key", after_theft(CREATE_ACCESS_KEY), |site| {
+                signs(site, Listener::SigV4)
+            })
+        }
+        CredentialKind::XksAccessKey => {
+            Row::new("an access key for XKS", after_theft(CREATE_ACCESS_KEY), |site| {
+                signs(site, Listener::Xks)
+            })
+        }
+        CredentialKind::WebIdentityToken => Row::new("an OIDC token", ALWAYS, |site| {
+            let workload = new_workload(site);
+            succeeds(login(site, &workload))
+        }),
+        CredentialKind::Session => {
+            Row::new("temporary credentials", after_recovery_or_theft(RESTART_WORKLOADS), log_in)
+        }
+        CredentialKind::EnrolmentToken => {
+            Row::new("an enrolment token", after_recovery_or_theft(CREATE_TOKEN), |site| {
+                let name = new_token(site);
+                probe(move |site| enrol(site, &name).map(drop))
+            })
+        }
+        CredentialKind::ReplacementToken => Row::new(
+            "a token for an existing name",
+            after_recovery_or_theft(CREATE_TOKEN),
+            |site| {
+                let name = site.new_name();
+                site.run(&format!("principal create {name} --role key-user"));
+                let line = format!("certificate token {name} --replace");
+                let id = site.ask("dev", &line);
+                site.approve("auditor", &id);
+                site.approve("key-administrator", &id);
+                site.run(&line);
+                probe(move |site| enrol(site, &name).map(drop))
+            },
+        ),
+        CredentialKind::Approval => {
+            Row::new("an unused approval of an approver", [APPROVE_AGAIN; 5], |site| {
+                let name = site.new_client();
+                let request = "access request auditor --for 1h --reason approved";
+                site.approve("auditor", &site.ask(&name, request));
+                succeeds_as(name, request)
+            })
+        }
+        CredentialKind::SecondPerson => {
+            Row::new("an unused approval of a second person", [APPROVE_AGAIN; 5], |site| {
+                let (_, create_token) = approve_token(site);
+                succeeds(create_token)
+            })
+        }
+        CredentialKind::ShareSignatures => {
+            Row::new("unused approvals of share holders", [APPROVE_AGAIN; 5], sign_with_shares)
+        }
+        CredentialKind::LinkedDomain => {
+            Row::new("the identity of a linked domain", [ADD_LINK; 5], |_| {
+                probe(|site| replicate(site.other(), OWN).map(drop))
+            })
+        }
+    }
+}
+
+/// The credentials that authenticate no request by themselves.
+pub(super) fn further_rows() -> [Row; 3] {
+    [
+        Row::new("a second factor", after_theft(RESET_MFA), enrol_second_factor),
+        Row::new("the domain id that clients have", after_new_shares(DISTRIBUTE_ID), |site| {
+            succeeds(format!("{USE} --domain-id {}", site.cluster.env()["CONCLAVE_DOMAIN"]))
+        }),
+        Row::new(
+            "the certificate of a lost node",
+            [REVOKE, REVOKE, REVOKE, REVOKE, SURVIVES],
+            |_| {
+                // The node has joined again with that certificate.
+                probe(|site| require(site.node_status("n2")["state"] == "open", "n2 is not open"))
+            },
+        )
+        .at(Phase::Regrown),
+    ]
+}
+
+fn log_in(site: &mut Site) -> Probe {
+    let workload = new_workload(site);
+    site.run(&login(site, &workload));
+    let endpoint = Listener::SigV4.address(site);
+    succeeds(format!("{USE} --session-file {workload}.session --endpoints https://{endpoint}"))
+}
+
+fn sign_with_shares(site: &mut Site) -> Probe {
+    let name = site.new_client();
+    let until = unix_secs() + 3_000;
+    let approve =
+        format!("operator approve --give-role auditor --principal {name} --until {until}");
+    let approvals = [1, 2, 3].map(|number| {
+        site.run(&format!("{approve} --share-file {}", site.cluster.share_file(number).display()))
+    });
+    site.write(&name, approvals.concat());
+    let request =
+        format!("access request auditor --until {until} --reason signed --approval {name}");
+    succeeds_as(name, &request)
+}
+
+fn enrol_second_factor(site: &mut Site) -> Probe {
+    let name = site.new_client();
+    let enrolled = site.attempt_as(&name, "mfa enroll --output json").unwrap();
+    let enrolled: Value = serde_json::from_str(&enrolled).unwrap();
+    let secret = decode_totp_secret(enrolled["secret"].as_str().unwrap());
+    let verify = move |site: &Site, steps_ahead: u64| {
+        let code = totp::code(&secret, unix_secs() * 1_000 / totp::STEP_MS + steps_ahead);
+        site.attempt_as(&name, &format!("mfa verify {code:06}")).map(drop)
+    };
+    verify(site, 0).unwrap();
+    // A code works once, and the next code is valid already.
+    probe(move |site| verify(site, 1))
+}

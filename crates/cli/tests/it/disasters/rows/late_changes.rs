@@ -1,0 +1,34 @@
+//! Changes after the backup, or after the last write that the surviving disk has.
+
+use super::probes::*;
+use super::remedies::{ALWAYS, CREATE_ACCESS_KEY};
+use crate::disasters::row::{ENDS, Fate, Phase, Row, SURVIVES};
+use crate::disasters::signed_call::Listener;
+use crate::disasters::site::RENEWING;
+
+pub(super) fn rows() -> Vec<Row> {
+    let [restore, recovery, promotion, ..] = undone("CreateAccessKey");
+    let access_key = [restore, recovery, promotion, CREATE_ACCESS_KEY, SURVIVES];
+    let rows = [
+        Row::new("a new key", undone("CreateKey"), decrypts),
+        Row::new("a revocation", undone("RevokeCertificate"), stays_revoked),
+        Row::new("a new access key", access_key, |site| signs(site, Listener::SigV4)),
+        Row::new("an enrolment", undone("EnrolClient"), |site| {
+            let name = new_token(site);
+            succeeds_as(enrol(site, &name).unwrap(), USE)
+        }),
+        Row::new("a client that has renewed its certificate once", ALWAYS, |site| {
+            site.attempt_as(RENEWING, "certificate renew").unwrap();
+            succeeds_as(RENEWING.to_owned(), "access-key list")
+        }),
+    ];
+    rows.map(|row| row.at(Phase::AfterCopy)).into()
+}
+
+/// A restore and a promotion list the change, with these `words`. A recovery has no later copy of
+/// the audit log, and names only the time.
+fn undone(words: &'static str) -> [Fate; 5] {
+    let listed = ENDS.named(words, "is listed");
+    let dated = ENDS.named("All changes committed after log entry", "check your own records");
+    [listed, dated, listed, SURVIVES, SURVIVES]
+}

@@ -1,0 +1,232 @@
+//! A row for each kind of record.
+
+use std::fs;
+
+use conclave_store::Kind;
+use serde_json::{Value, json};
+
+use super::probes::*;
+use super::remedies::*;
+use crate::disasters::row::{ENDS, Phase, Probe, Row, probe, require};
+use crate::disasters::site::{OTHER, Site, attempt_at, eventually, with_shares};
+use crate::harness::spare_node;
+
+pub(super) fn row(kind: Kind) -> Row {
+    match kind {
+        Kind::Domain => {
+            Row::new("the domain's name and account, and so the ARNs", ALWAYS, |site| {
+                let key = site.json("key create");
+                let arn = key["arn"].as_str().unwrap();
+                prints(&format!("key describe {arn}"), arn.to_owned())
+            })
+        }
+        Kind::Members => Row::new("the other members", after_recovery(ADD_NODES), |_| {
+            probe(|site| require(site.node_status("n1")["role"] == "voter", "n1 is no voter"))
+        }),
+        Kind::Admissions => {
+            Row::new("a node whose addition is unfinished", after_recovery(ENDS), admit_node)
+                .at(Phase::Held)
+        }
+        Kind::ShareEpoch => Row::new("the root key, which a new one replaces", [ENDS; 5], |site| {
+            keeps_status(site, "/share_epoch")
+        }),
+        Kind::ShareCounter => Row::new("the numbering of root keys", ALWAYS, |site| {
+            site.run("operator rotate-root");
+            let before = site.status()["share_epoch"].as_u64();
+            probe(move |site| require(site.status()["share_epoch"].as_u64() > before, "reused"))
+        }),
+        Kind::OperatorKey => {
+            Row::new("the operator shares", after_new_shares(HAND_OUT_SHARES), |site| {
+                succeeds(prove_share(site, 4))
+            })
+        }
+        Kind::DomainKeys => {
+            Row::new("the domain key, which a new one replaces", [ENDS; 5], |site| {
+                keeps_status(site, "/domain_key")
+            })
+        }
+        Kind::PublicKeys => Row::new("the public audit key", ALWAYS, |site| {
+            keeps_status(site, "/audit_verifier_key")
+        }),
+        Kind::ShareProofs => {
+            Row::new("proofs of operator shares", after_new_shares(PROVE_SHARES), |site| {
+                site.run(&prove_share(site, 5));
+                keeps_status(site, "/restart_readiness/operator_shares/4/last_proof")
+            })
+        }
+        Kind::Backups => Row::new("the last backup, for restart readiness", [BACK_UP; 5], |site| {
+            site.run("backup create --to earlier");
+            keeps_status(site, "/restart_readiness/backup")
+        })
+        .at(Phase::Held),
+        Kind::AuditCursors => Row::new("how far the audit log is shipped", ALWAYS, move_cursor),
+        Kind::Drills => Row::new("the results of drills", ALWAYS, |site| {
+            let key = site.new_key();
+            site.run("backup create --to for-drill");
+            site.run_with_shares(&format!("drill restore --from for-drill --region a --key {key}"));
+            let id = site.json("drill list")["drills"][0]["id"].as_str().unwrap().to_owned();
+            prints("drill list", id)
+        })
+        .at(Phase::Held),
+        Kind::FeatureLevel => {
+            Row::new("the feature level", ALWAYS, |site| keeps_status(site, "/feature_level"))
+        }
+        Kind::Placement => Row::new("the allowed regions and the survival goal", ALWAYS, |site| {
+            keeps_status(site, "/placement/regions")
+        }),
+        Kind::ClientHold => Row::new("an earlier client hold", [ADMIT_CLIENTS; 5], |_| {
+            is_refused("key-user".to_owned(), &format!("{USE} --timeout 2"), "Clients are held")
+        })
+        .at(Phase::Held),
+        Kind::CertificateFamily => Row::new("revocations", ALWAYS, stays_revoked),
+        Kind::IndexKey => Row::new("the index key, which hides names", ALWAYS, |_| {
+            // The id of a principal's record derives from its name, under this key.
+            succeeds_as("key-user".to_owned(), USE)
+        }),
+        Kind::AuditKey => Row::new("the keys of earlier audit entries", ALWAYS, |site| {
+            let id = leave_audit_entry(site);
+            prints(&format!("audit list --request-id {id}"), "GenerateRandom".to_owned())
+        }),
+        Kind::AuditSigningKey => {
+            Row::new("the audit signing key", after_theft(KEEP_EXPORTS), |_| {
+                succeeds("audit verify".to_owned())
+            })
+        }
+        Kind::Key => Row::new("keys", after_theft(REPLACE_KEYS), decrypts),
+        Kind::Alias => Row::new("aliases", ALWAYS, |site| {
+            let key = site.new_key();
+            site.run(&format!("alias create orders {key}"));
+            prints("key describe orders", key)
+        }),
+        Kind::Principal => {
+            Row::new("principals", ALWAYS, |site| succeeds_as(site.new_client(), USE))
+        }
+        Kind::KeyPolicy => Row::new("key policies", ALWAYS, deny_encryption),
+        Kind::Grant => Row::new("grants", ALWAYS, |site| {
+            let key = site.new_key();
+            site.run(&format!("grant create {key} --grantee key-user --operation Decrypt"));
+            prints(&format!("grant list {key}"), "key-user".to_owned())
+        }),
+        Kind::ScheduledAction => {
+            Row::new("scheduled deletions and rotations", ALWAYS, gets_destroyed).at(Phase::Later)
+        }
+        Kind::Tombstone => Row::new("tombstones of destroyed keys", ALWAYS, |site| {
+            succeeds(format!("key tombstone {}", site.read("destroyed")))
+        })
+        .at(Phase::Held),
+        Kind::Role => Row::new("roles", ALWAYS, |site| {
+            let name = site.new_client();
+            create_role(site, &name);
+            site.run(&format!("principal set-roles {name} --role {name}"));
+            succeeds_as(name, USE)
+        }),
+        Kind::AccessSettings => Row::new("the access settings", ALWAYS, |_| {
+            is_refused("operator".to_owned(), "access set --no-approvers", "approval approve")
+        }),
+        Kind::Approval => Row::new("open approval requests", ALWAYS, |site| {
+            let id = site.ask("key-user", "access request auditor --for 1h --reason open");
+            succeeds_as("auditor".to_owned(), &format!("approval approve {id} --yes"))
+        }),
+        Kind::Residency => Row::new("residency rules", ALWAYS, |site| {
+            let rule = "[residency.home]\nregions = [\"a\", \"b\"]\ntag = { data = \"home\" }\n";
+            site.apply(rule);
+            site.run("key create --alias pinned --tag data=home");
+            is_refused("dev".to_owned(), "key untag pinned --tag data", "residency rule home")
+        }),
+        Kind::Link => Row::new("links", after_recovery_or_theft(ADD_LINK), |_| {
+            probe(|site| {
+                let [own, _] = site.link_states();
+                require(own != "suspended", own)
+            })
+        }),
+        Kind::SyncTask => {
+            Row::new("changes that wait for a link", ALWAYS, delay_change).at(Phase::Relinked)
+        }
+        Kind::CertificateEntry => Row::new("the inventory of certificates", ALWAYS, |site| {
+            let name = site.new_client();
+            site.attempt_as(&name, "certificate renew").unwrap();
+            prints("certificate list", name)
+        }),
+        Kind::IssuingCa => Row::new("the issuing CA", after_theft(ENABLE_CA), |site| {
+            succeeds_as(site.new_client(), "certificate renew")
+        }),
+        Kind::Issuer => {
+            Row::new("OIDC issuers", ALWAYS, |site| prints("issuer list", new_workload(site)))
+        }
+        Kind::RoleTrusts => Row::new("trusts of roles", ALWAYS, |site| {
+            let workload = new_workload(site);
+            succeeds(login(site, &workload))
+        }),
+        Kind::Services => Row::new("services with a managed key", ALWAYS, |site| {
+            site.run("service register s3 --principal key-user");
+            site.write("plain", "hello");
+            succeeds_as("key-user".to_owned(), "encrypt alias/aws/s3 --in plain --out managed")
+        }),
+    }
+}
+
+fn prove_share(site: &Site, number: usize) -> String {
+    format!("operator prove --share-file {}", site.cluster.share_file(number).display())
+}
+
+/// The addition of `n4` breaks off after its admission, because `n4` expects another domain.
+fn admit_node(site: &mut Site) -> Probe {
+    let mut node = spare_node(&site.cluster.pki(), &site.path("n4"), "n4");
+    node.env = site.cluster.node("n3").env.clone();
+    for file in ["n4/n4.pem", "n4/n4.key"] {
+        fs::remove_file(site.path(file)).unwrap();
+    }
+    site.run("pki issue node n4 --host 127.0.0.1 --region b --days 1 --dir pki --out n4");
+    let config = site.read("n4/conclave.toml");
+    site.write("n4/conclave.toml", format!("domain_id = \"{}\"\n{config}", "ab".repeat(16)));
+    let add = with_shares(&site.cluster, &format!("node add n4={}", node.peer));
+    site.cluster.nodes.push(node);
+    site.cluster.restart("n4");
+    let error = site.attempt(&add).unwrap_err();
+    assert_eq!(site.node_status("n4")["role"], "admitted", "{error}");
+    site.cluster.kill("n4");
+    probe(|site| require(site.node_status("n4")["role"] == "admitted", "n4 is unknown"))
+}
+
+/// Without its cursor, a target would get the first event again.
+fn move_cursor(site: &mut Site) -> Probe {
+    eventually(|| {
+        let status = site.json("audit status");
+        require(status["targets"][0]["acknowledged"].as_u64() > Some(0), status)
+    })
+    .unwrap();
+    let events = ship_audit_entry(site).unwrap();
+    let parsed = events.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let first = parsed.min_by_key(|event| event["eventTime"].to_string()).unwrap();
+    let id = first["eventID"].as_str().unwrap().to_owned();
+    let copies = events.matches(&id).count();
+    probe(move |site| {
+        require(ship_audit_entry(site)?.matches(&id).count() == copies, "shipped again")
+    })
+}
+
+fn deny_encryption(site: &mut Site) -> Probe {
+    let root = json!({ "AWS": "arn:aws:iam::000000000000:root" });
+    let allow = json!({ "Effect": "Allow", "Principal": root, "Action": "kms:*", "Resource": "*" });
+    let deny =
+        json!({ "Effect": "Deny", "Principal": "*", "Action": "kms:Encrypt", "Resource": "*" });
+    let policy = json!({ "Version": "2012-10-17", "Statement": [allow, deny] });
+    site.write("policy.json", policy.to_string());
+    let key = site.new_key();
+    site.run(&format!("key policy put {key} --in policy.json"));
+    let encrypt = format!("encrypt {key} --in policy.json");
+    is_refused("key-user".to_owned(), &encrypt, "AccessDenied")
+}
+
+/// Changes a shared setting of a key while the domain of its replica is down.
+fn delay_change(site: &mut Site) -> Probe {
+    let key = replicate(&site.cluster, OTHER).unwrap();
+    site.stop_other_domain();
+    site.run(&format!("key rotation enable {key} --days 123"));
+    probe(move |site| {
+        eventually(|| {
+            let rotation = attempt_at(site.other(), &format!("key rotation status {key}"))?;
+            require(rotation.contains("123 days"), rotation)
+        })
+    })
+}
