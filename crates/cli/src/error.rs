@@ -227,14 +227,12 @@ impl CliError {
 fn unreachable_hint() -> String {
     let has_profiles = std::env::var_os("CONCLAVE_PROFILES").is_some_and(|path| !path.is_empty());
     let source = if has_profiles { "the endpoints of this domain" } else { "CONCLAVE_ENDPOINTS" };
-    format!(
-        "Check {source}, and that a majority of the nodes is running and unsealed. `conclave status` names the next step for each node."
-    )
+    format!("Check {source}, and that a majority of the nodes is running and unsealed.")
 }
 
 /// The next step after an error from the service, whose AWS texts do not mention our commands.
-fn service_hint(ServiceError { name, cause, .. }: &ServiceError) -> Option<&'static str> {
-    Some(match (cause, Exception::parse(name)) {
+fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
+    Some(match (refusal.cause(), Exception::parse(&refusal.name)) {
         (Some(RefusalCause::UnknownPrincipal), _) => "See `conclave principal list`.",
         (Some(RefusalCause::UnknownAlias), _) => "See `conclave alias list`.",
         (Some(RefusalCause::UnknownGrant), _) => "See `conclave grant list KEY`.",

@@ -60,8 +60,7 @@ pub(crate) async fn attempt<T>(
         Err(_) => {
             let missing = if gate.withdraw() { "connection" } else { "response" };
             let message = format!("no {missing} within {:.1} s", limit.as_secs_f64());
-            let failure =
-                EndpointFailure { endpoint: endpoint.clone(), name: None, cause: None, message };
+            let failure = EndpointFailure { endpoint: endpoint.clone(), name: None, message };
             AttemptError::Retry(FailedAttempt { failure, possibly_applied: true, permanent: false })
         }
     };
@@ -79,7 +78,7 @@ pub(crate) fn classify_status(
     let failed = |message: String, possibly_applied, permanent| {
         let name = header_value(status.metadata(), ERROR);
         let cause = name.as_deref().and_then(|name| cause_of(status, name));
-        let failure = EndpointFailure { endpoint: endpoint.clone(), name, cause, message };
+        let failure = EndpointFailure { endpoint: endpoint.with_cause(cause), name, message };
         AttemptError::Retry(FailedAttempt { failure, possibly_applied, permanent })
     };
     if let Some(error) = find_connect_error(status) {
@@ -127,14 +126,14 @@ fn service_error(
     endpoint: &Endpoint,
     request_id: &RequestId,
 ) -> ServiceError {
+    let endpoint = endpoint.with_cause(cause_of(status, &name));
     ServiceError {
-        cause: cause_of(status, &name),
         name,
         code: status.code(),
         message: printable_message(status),
         revision: revision(status.metadata()),
         request_id: request_id.clone(),
-        endpoint: endpoint.clone(),
+        endpoint,
     }
 }
 

@@ -144,7 +144,6 @@ impl Client {
         let failure = |endpoint: &Endpoint| EndpointFailure {
             endpoint: endpoint.clone(),
             name: None,
-            cause: None,
             message: reason.to_owned(),
         };
         ClientError::Unreachable {

@@ -1,15 +1,34 @@
 //! API addresses of the form `https://host:port`.
 
+use std::hash::{Hash, Hasher};
 use std::{fmt, net::Ipv6Addr, str::FromStr};
 
+use conclave_proto::RefusalCause;
 use http::uri::{Authority, Uri};
 use thiserror::Error;
 
 /// The address of one node's API.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug)]
 pub struct Endpoint {
     authority: Authority,
     port: u16,
+    /// In an error, the cause that the node has named. It is no part of the address, and stands
+    /// here because all fields of the errors are public: one more would break programs.
+    pub(crate) cause: Option<RefusalCause>,
+}
+
+impl PartialEq for Endpoint {
+    fn eq(&self, other: &Self) -> bool {
+        self.authority == other.authority
+    }
+}
+
+impl Eq for Endpoint {}
+
+impl Hash for Endpoint {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.authority.hash(state);
+    }
 }
 
 impl Endpoint {
@@ -21,6 +40,11 @@ impl Endpoint {
     /// The TCP port, never 0.
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    /// A copy for an error with `cause`.
+    pub(crate) fn with_cause(&self, cause: Option<RefusalCause>) -> Self {
+        Self { cause, ..self.clone() }
     }
 
     pub(crate) fn uri(&self, scheme: &str) -> Result<Uri, http::Error> {
@@ -47,7 +71,7 @@ impl FromStr for Endpoint {
         if !is_host || authority.as_str().contains('@') {
             return Err(refused());
         }
-        Ok(Self { authority, port })
+        Ok(Self { authority, port, cause: None })
     }
 }
 

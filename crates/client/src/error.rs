@@ -99,8 +99,8 @@ impl ClientError {
     /// The cause of the refusal. If no node accepted the request, the first cause that a node named.
     pub fn cause(&self) -> Option<RefusalCause> {
         match self {
-            Self::Refused(refusal) => refusal.cause,
-            Self::Unreachable { failures, .. } => failures.iter().find_map(|it| it.cause),
+            Self::Refused(refusal) => refusal.cause(),
+            Self::Unreachable { failures, .. } => failures.iter().find_map(EndpointFailure::cause),
             _ => None,
         }
     }
@@ -112,7 +112,7 @@ impl ClientError {
 
     /// Whether the domain has no record that it has issued the client's certificate.
     pub fn is_unrecorded(&self) -> bool {
-        matches!(self, Self::Refused(it) if it.cause == Some(RefusalCause::UnrecordedCertificate))
+        matches!(self, Self::Refused(it) if it.cause() == Some(RefusalCause::UnrecordedCertificate))
     }
 
     /// Whether no node has reported a decision within the timeout.
@@ -136,7 +136,7 @@ impl ClientError {
                 Some(message) => refusal.message = message,
                 None => {
                     refusal.name = UNVERIFIED.into();
-                    refusal.cause = None;
+                    refusal.set_cause(None);
                     refusal.message = otherwise.into();
                 }
             },
@@ -165,8 +165,6 @@ impl ClientError {
 pub struct ServiceError {
     /// The AWS KMS error name, such as `NotFoundException`.
     pub name: String,
-    /// What tells this refusal from others with the same name.
-    pub cause: Option<RefusalCause>,
     /// The gRPC status code.
     pub code: Code,
     /// The message from the service; may be empty.
@@ -177,6 +175,18 @@ pub struct ServiceError {
     pub request_id: RequestId,
     /// The endpoint that responded.
     pub endpoint: Endpoint,
+}
+
+impl ServiceError {
+    /// What tells this refusal from others with the same name.
+    pub fn cause(&self) -> Option<RefusalCause> {
+        self.endpoint.cause
+    }
+
+    /// Replaces the cause, for a caller that knows more than the node.
+    pub fn set_cause(&mut self, cause: Option<RefusalCause>) {
+        self.endpoint.cause = cause;
+    }
 }
 
 impl fmt::Display for ServiceError {
@@ -194,13 +204,16 @@ pub struct EndpointFailure {
     pub endpoint: Endpoint,
     /// The error name, if the node responded.
     pub name: Option<String>,
-    /// The cause, if the node responded with one.
-    pub cause: Option<RefusalCause>,
     /// A description for people.
     pub message: String,
 }
 
 impl EndpointFailure {
+    /// The cause, if the node responded with one.
+    pub fn cause(&self) -> Option<RefusalCause> {
+        self.endpoint.cause.filter(|_| self.name.is_some())
+    }
+
     /// See [`ClientError::keep_verified`].
     pub(crate) fn keep_verified(
         &mut self,
@@ -211,7 +224,7 @@ impl EndpointFailure {
             Some(Some(message)) => self.message = message,
             Some(None) => {
                 self.name = Some(UNVERIFIED.into());
-                self.cause = None;
+                self.endpoint.cause = None;
                 self.message = otherwise.into();
             }
             None if self.message.starts_with(CONNECTION_FAILED) => {
@@ -223,8 +236,8 @@ impl EndpointFailure {
 }
 
 impl From<ServiceError> for EndpointFailure {
-    fn from(ServiceError { name, cause, message, endpoint, .. }: ServiceError) -> Self {
-        Self { endpoint, name: Some(name), cause, message }
+    fn from(ServiceError { name, message, endpoint, .. }: ServiceError) -> Self {
+        Self { endpoint, name: Some(name), message }
     }
 }
 

@@ -199,10 +199,8 @@ impl Client {
             Err(error) => {
                 let message = format!("the response cannot be decoded: {error}");
                 let Reply { request_id, endpoint, .. } = reply;
-                let (after, failures) = (
-                    started.elapsed(),
-                    vec![EndpointFailure { endpoint, name: None, cause: None, message }],
-                );
+                let (after, failures) =
+                    (started.elapsed(), vec![EndpointFailure { endpoint, name: None, message }]);
                 // The node has executed the request, so a change must not be reported as "not
                 // applied".
                 Err(match kind {

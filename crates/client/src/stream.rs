@@ -44,12 +44,7 @@ impl<T> ItemStream<T> {
             Err(_) => {
                 let message = format!("no item within {:.1} s", self.item_timeout.as_secs_f64());
                 let endpoint = self.endpoint.clone();
-                Err(self.unreachable_error(EndpointFailure {
-                    endpoint,
-                    name: None,
-                    cause: None,
-                    message,
-                }))
+                Err(self.unreachable_error(EndpointFailure { endpoint, name: None, message }))
             }
         }
     }

@@ -107,5 +107,5 @@ fn lacks_ca(error: &ClientError) -> bool {
     let ClientError::Refused(refusal) = error else { return false };
     refusal.code == Code::Unimplemented
         || refusal.name == Exception::UnsupportedOperation.name()
-        || refusal.cause == Some(RefusalCause::NoIssuingCa)
+        || refusal.cause() == Some(RefusalCause::NoIssuingCa)
 }

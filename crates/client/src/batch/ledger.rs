@@ -155,10 +155,11 @@ impl Ledger {
                 }
             }
         }
-        let Some(EndpointFailure { cause, message, .. }) = reason else { return Ok(()) };
+        let Some(failure) = reason else { return Ok(()) };
+        let cause = failure.cause();
         let status = match self.attempts[attempt].unknown.is_empty() {
-            true => named_status(Code::Unavailable, Exception::Unspecified.name(), message),
-            false => named_status(Code::DeadlineExceeded, OUTCOME_UNKNOWN, message),
+            true => named_status(Code::Unavailable, Exception::Unspecified.name(), failure.message),
+            false => named_status(Code::DeadlineExceeded, OUTCOME_UNKNOWN, failure.message),
         };
         Err(with_cause(status, cause.map_or("", RefusalCause::as_str)))
     }

@@ -5,4 +5,5 @@
 mod batch;
 mod calls;
 mod common;
+mod errors;
 mod lookups;

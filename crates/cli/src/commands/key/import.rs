@@ -198,7 +198,7 @@ fn explain_refusal(mut error: ClientError, bytes: usize) -> ClientError {
     if let ClientError::Refused(refusal) = &mut error
         && refusal.name == Exception::InvalidCiphertext.name()
     {
-        refusal.cause = Some(RefusalCause::UnusableMaterial);
+        refusal.set_cause(Some(RefusalCause::UnusableMaterial));
         let advice = format!(
             "The material has {bytes} bytes; {HINT}. For text, see --encoding in `conclave key import --help`"
         );
