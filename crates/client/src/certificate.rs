@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use conclave_pki::{distrustful_client_config, domain::DomainId};
+use conclave_proto::RefusalCause;
 use conclave_transport::Resolver;
 use futures::{FutureExt, future::BoxFuture};
 use http::uri::PathAndQuery;
@@ -104,23 +105,22 @@ impl Client {
         Sender: Fn(&Endpoint, AttemptChannel, Request<Req>) -> Sent,
         Sent: Future<Output = Result<Response<Res>, Status>>,
     {
-        let mut certificate = self.certificate_hash();
+        let certificate = self.certificate_hash();
         if let (Some(reason), None) = (&self.care.absence, certificate) {
             return Err(self.absence_error(reason));
         }
-        let mut repetition: Option<Self> = None;
-        loop {
-            let client = repetition.as_ref().unwrap_or(self);
-            let error = match client.call_nodes(kind, request.clone(), &send).await {
-                Err(error) if error.is_unrecorded() => error,
-                result => return result,
-            };
-            let Some(refused) = certificate.take() else { return Err(error) };
-            if !self.fall_back(refused).await {
-                return Err(error);
-            }
-            // An earlier attempt of the same call may have taken effect.
-            repetition = error.request_id().map(|id| self.with_request_id(id.clone()));
+        let error = match self.call_nodes(kind, request.clone(), &send).await {
+            Err(error) if needs_fallback(kind, &error) => error,
+            result => return result,
+        };
+        let Some((refused, id)) = certificate.zip(error.request_id()) else { return Err(error) };
+        if !self.fall_back(refused).await {
+            return Err(error);
+        }
+        // An earlier attempt of the same call may have taken effect.
+        match self.with_request_id(id.clone()).call_nodes(kind, request, &send).await {
+            Err(later) if error.is_outage() && !is_decision(&later) => Err(error),
+            result => result,
         }
     }
 
@@ -152,4 +152,20 @@ impl Client {
             failures: self.endpoints().take(1).map(failure).collect(),
         }
     }
+}
+
+/// Whether a node has refused the certificate as unrecorded. While an earlier attempt is
+/// unanswered, this refusal arrives as an unknown outcome. A procedure may still be running then.
+fn needs_fallback(kind: CallKind, error: &ClientError) -> bool {
+    match error {
+        ClientError::OutcomeUnknown { failures, .. } if kind != CallKind::Procedure => {
+            failures.iter().any(|it| it.cause() == Some(RefusalCause::UnrecordedCertificate))
+        }
+        _ => error.is_unrecorded(),
+    }
+}
+
+/// Whether the log has `error` as the outcome of all attempts with its request id.
+fn is_decision(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused(refusal) if refusal.revision.is_some())
 }

@@ -132,6 +132,34 @@ async fn a_denial_without_a_revision_does_not_hide_an_unknown_outcome() {
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
 }
 
+#[tokio::test]
+async fn an_unanswered_attempt_does_not_prevent_the_fallback() {
+    let cluster = Cluster::new("c1");
+    for accepts_previous in [true, false] {
+        let response = move |number| match number {
+            0 => ScriptedResponse::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
+            2 if accepts_previous => enabled(),
+            _ => ScriptedResponse::Unrecorded,
+        };
+        let (endpoint, received) = cluster.node(response).await;
+        let previous = cluster.config(&cluster, &[], 0).tls;
+        let client = cluster.client(&[&endpoint], 5_000).with_fallback(move |client| {
+            client.replace_tls(&previous).unwrap();
+            Box::pin(async {})
+        });
+        match client.enable_key(enable()).await {
+            Ok(_) => assert!(accepts_previous),
+            Err(error) => {
+                let is_unknown = matches!(error, ClientError::OutcomeUnknown { .. });
+                assert!(is_unknown && !accepts_previous, "{error}");
+            }
+        }
+        let received = received.lock().unwrap();
+        assert_eq!(received.len(), 3);
+        assert_eq!(received[2].request_id, received[0].request_id);
+    }
+}
+
 /// A machine whose kernel accepts connections, and whose node never answers.
 fn frozen_node() -> (TcpListener, Endpoint) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -4,6 +4,7 @@ use std::{convert::Infallible, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use conclave_pki::domain;
+use conclave_proto::CAUSE_HEADER;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::{BodyExt, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::{Frame, Incoming};
@@ -36,6 +37,8 @@ pub(crate) enum ScriptedResponse {
     Messages(Vec<Vec<u8>>, &'static str),
     /// A status with the error's name and the decision's revision.
     Error(Code, &'static str, &'static str),
+    /// The domain has no record of the client's certificate.
+    Unrecorded,
     /// The node never responds.
     Silence,
 }
@@ -107,6 +110,11 @@ async fn respond(
             trailers.insert("grpc-message", HeaderValue::from_static("said%20so"));
             trailers.insert("conclave-error", HeaderValue::from_static(name));
             trailers.insert("conclave-revision", HeaderValue::from_static(revision));
+        }
+        ScriptedResponse::Unrecorded => {
+            trailers.insert("grpc-status", HeaderValue::from(Code::PermissionDenied as i32));
+            trailers.insert("conclave-error", HeaderValue::from_static("AccessDeniedException"));
+            trailers.insert(CAUSE_HEADER, HeaderValue::from_static("unrecorded-certificate"));
         }
         ScriptedResponse::Silence => std::future::pending().await,
     }
