@@ -2,15 +2,20 @@
 
 use std::convert::Infallible;
 use std::io::Write;
+use std::time::Duration;
 
 use conclave_client::Client;
 use conclave_pki::TlsFiles;
 use futures::FutureExt;
 
-use super::load::{has_previous, load_usable};
+use super::load::{has_previous, load_previous, load_usable};
 use super::reload::POLL_INTERVAL;
 use super::renew::{Issuers, Occasion, renew};
 use crate::output::stderr;
+use crate::time::now_secs;
+
+/// How long an idle client may stay unaware of a restore. A call finds out at once.
+const CHECK_PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// What a client does when the domain has no record of its certificate.
 #[derive(Clone, Debug)]
@@ -52,9 +57,34 @@ impl Fallback {
 /// Runs the fallback of an idle `client` in time. At the next renewal, the previous pair has expired.
 pub(crate) async fn check_record_forever(client: &Client, files: &TlsFiles) -> Infallible {
     loop {
-        if has_previous(files) {
+        let left_secs = fallback_secs_left(files);
+        if left_secs.is_some() {
             let _ = client.check_certificate().await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(check_pause(left_secs.unwrap_or(0))).await;
+    }
+}
+
+/// How long both pairs stay valid. `None` if there is nothing to fall back on.
+fn fallback_secs_left(files: &TlsFiles) -> Option<i64> {
+    let present = has_previous(files).then(|| load_usable(files).ok())??.tls;
+    let previous = load_previous(files, present.identity())?.tls;
+    Some(previous.identity().not_after().min(present.identity().not_after()) - now_secs())
+}
+
+/// A tenth of the remaining time, so that a large fleet asks rarely and still before the expiry.
+fn check_pause(left_secs: i64) -> Duration {
+    Duration::from_secs((left_secs / 10).max(0).unsigned_abs())
+        .clamp(POLL_INTERVAL, CHECK_PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_client_asks_rarely_until_its_previous_pair_is_about_to_expire() {
+        let pauses = [15 * 86_400, 600, 5, -1].map(|left| check_pause(left).as_secs());
+        assert_eq!(pauses, [600, 60, 2, 2]);
     }
 }

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use conclave_pki::{Identity, IdentityKind, MaterialError, TlsFiles, TlsMaterial};
 
 use crate::error::CliError;
+use crate::time::now_secs;
 
 /// The certificates that this process knows to be unrecorded. Every reader of the files must agree,
 /// or a reload would undo the fallback.
@@ -20,6 +21,14 @@ pub(super) struct UsablePair {
     pub(super) tls: TlsMaterial,
     /// The certificate in the files, if `tls` is the previous pair.
     pub(super) set_aside: Option<Identity>,
+}
+
+impl UsablePair {
+    /// Whether the certificate in the files only waits for its first valid second. A renewal would
+    /// not help: the cluster time never goes back, so it would date the successor as late.
+    pub(super) fn awaits_successor(&self) -> bool {
+        self.set_aside.as_ref().is_some_and(|it| now_secs() < it.not_before())
+    }
 }
 
 /// Loads and checks the files. Needs no lock and no right to write.

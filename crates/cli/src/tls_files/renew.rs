@@ -80,8 +80,8 @@ impl Renewal {
         }
         if self.has_fallen_back {
             warnings.push(
-                "renewed from the previous pair, because the last certificate was unknown to the \
-                 domain or not valid yet"
+                "renewed from the previous pair, because the domain had no record of the last \
+                 certificate"
                     .to_owned(),
             );
         } else if !replaced.is_from_issuing_ca() {
@@ -119,6 +119,7 @@ pub(crate) async fn renew(
     }
     let is_wanted = match occasion {
         Occasion::Always => true,
+        _ if locked.present.awaits_successor() => false,
         Occasion::Due => has_fallen_back || now_secs() >= renewal_time(old.identity()),
         Occasion::Fallback => has_fallen_back,
         Occasion::Never => false,

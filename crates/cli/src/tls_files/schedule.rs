@@ -9,7 +9,7 @@ use conclave_pki::{Identity, TlsFiles};
 use conclave_proto::{Exception, RefusalCause};
 use tonic::Code;
 
-use super::load::{UsablePair, load_usable, staged_path};
+use super::load::{load_usable, staged_path};
 use super::reload::POLL_INTERVAL;
 use super::renew::{Issuers, Occasion, renew, try_lock};
 use crate::error::CliError;
@@ -38,12 +38,14 @@ pub(crate) async fn renew_forever(
             let _ = try_lock(files).await;
         }
         // `reload_forever` reports unusable files.
-        if let Ok(UsablePair { tls, set_aside }) = load_usable(files) {
-            let present = tls.identity();
+        if let Ok(pair) = load_usable(files)
+            && !pair.awaits_successor()
+        {
+            let present = pair.tls.identity();
             let is_paused = |(of, until): &(Identity, _)| of == present && Instant::now() < *until;
             let is_due =
                 now_secs() >= renewal_time(present) && policy.issuers.require(present).is_ok();
-            if (is_due || set_aside.is_some()) && !pause.as_ref().is_some_and(is_paused) {
+            if (is_due || pair.set_aside.is_some()) && !pause.as_ref().is_some_and(is_paused) {
                 let (certificate, seconds) = attempt(client, files, present, policy, &log).await;
                 let length = Duration::from_secs(seconds.max(0).unsigned_abs());
                 pause = Some((certificate, Instant::now() + length));

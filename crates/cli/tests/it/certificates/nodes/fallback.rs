@@ -29,14 +29,22 @@ fn a_node_and_a_client_that_renewed_under_a_fast_clock_work_once_it_is_right() {
 
     clock.shift(5 * HOUR.cast_signed()).unwrap();
     let file = renewed_file(&cluster, "n1");
-    wait_for("the early renewal", LONG, || (identity_in(&file) != good).then_some(()));
-    client("certificate renew").unwrap();
+    wait_for("the early renewal", LONG, || {
+        // A request moves the cluster time.
+        client("access-key list").unwrap();
+        (identity_in(&file) != good).then_some(())
+    });
+    let early = client("certificate renew").unwrap()["serial"].clone();
 
     clock.shift(0).unwrap();
     wait_for("a valid certificate", LONG, || served(&cluster, "n1").filter(|it| *it == good));
     client("access-key list").unwrap();
-    assert_eq!(client("certificate renew --if-due").unwrap()["renewed"], true);
-    assert_eq!(client("certificate renew --if-due").unwrap()["renewed"], false);
+    let waiting = client("certificate renew --if-due").unwrap();
+    assert!(waiting["renewed"] == false && waiting["serial"] != early, "{waiting}");
+
+    // The true time reaches the early certificate.
+    clock.shift(5 * HOUR.cast_signed()).unwrap();
+    assert_eq!(client("certificate renew --if-due").unwrap()["serial"], early);
 }
 
 #[test]
@@ -48,11 +56,19 @@ fn a_node_whose_renewal_a_restore_has_lost_renews_an_earlier_certificate() {
     let configured = configure_ending(&cluster, "n1", 59);
     let lost = wait_successor(&cluster, "n1", &configured);
 
-    // As in a promotion, the renewed file stays.
     cluster.kill("n1");
-    fs::remove_dir_all(cluster.node("n1").data_dir.join("domains")).unwrap();
+    let file = renewed_file(&cluster, "n1");
+    let kept = cluster.dir.path().join("kept.pem");
+    fs::rename(&file, &kept).unwrap();
+    fs::remove_dir_all(&cluster.node("n1").data_dir).unwrap();
     cluster.restart("n1");
     restore_into(&mut cluster, "n1", &backups, &made);
+    // A promotion keeps the renewed file.
+    cluster.kill("n1");
+    fs::rename(&kept, &file).unwrap();
+    cluster.restart("n1");
+    assert_eq!(served(&cluster, "n1").as_ref(), Some(&lost));
+    cluster.unseal("n1");
     let renewed = wait_for("the renewal", LONG, || served(&cluster, "n1").filter(|it| *it != lost));
     assert!(renewed.is_from_issuing_ca());
     assert_eq!(renewed.lineage().generation(), lost.lineage().generation());
