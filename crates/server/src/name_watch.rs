@@ -25,6 +25,7 @@ const IN_USE_PERIOD: Duration = Duration::from_secs(25 * 3_600);
 pub(crate) async fn watch_names(node: Arc<Node>) {
     let mut watch = NameWatch::default();
     loop {
+        watch.removed.extend(silent_voter_hosts(&node));
         watch.review(needed_hosts(&node), &Resolver::system(), &node.findings);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -39,11 +40,20 @@ fn needed_hosts(node: &Node) -> BTreeSet<String> {
     hosts.chain(link_hosts(&hosted)).collect()
 }
 
+fn silent_voter_hosts(node: &Node) -> Vec<String> {
+    let Some(hosted) = node.hosted() else { return Vec::new() };
+    let roster = hosted.roster();
+    let silent = roster.silent_voters(hosted.replica.own_clock_ms());
+    silent.filter_map(|voter| Some(split_address(&voter.peer).ok()?.0.to_owned())).collect()
+}
+
 /// The results of the last round.
 #[derive(Default)]
 struct NameWatch {
     needed: BTreeSet<String>,
     reported: BTreeSet<String>,
+    /// The hosts of removed voters. The node still calls them, but their names may disappear.
+    removed: BTreeSet<String>,
 }
 
 impl NameWatch {
@@ -54,7 +64,8 @@ impl NameWatch {
         }
         let mut reported = BTreeSet::new();
         for name in resolver.failing_names() {
-            let is_in_use = name.used_at.is_some_and(|at| at.elapsed() < IN_USE_PERIOD);
+            let is_in_use = name.used_at.is_some_and(|at| at.elapsed() < IN_USE_PERIOD)
+                && !self.removed.contains(&name.host);
             if needed.contains(&name.host) || is_in_use && !name.kept.is_empty() {
                 findings.raise(FindingKind::NameUnresolved, &name.host, describe(&name));
                 reported.insert(name.host);
@@ -66,7 +77,8 @@ impl NameWatch {
         for host in needed.union(&reported) {
             resolver.refresh(host, LOOKUP_INTERVAL);
         }
-        *self = Self { needed, reported };
+        self.needed = needed;
+        self.reported = reported;
     }
 }
 
@@ -93,15 +105,16 @@ mod tests {
             true if host != "typo" => Ok(vec![([127, 0, 0, 1], 0).into()]),
             _ => Err(io::Error::other("no such name")),
         });
-        for host in ["member", "store", "typo"] {
+        for host in ["member", "removed", "store", "typo"] {
             assert_eq!(resolver.resolve(host).await.is_ok(), host != "typo");
         }
         let findings = Findings::default();
         let mut watch = NameWatch::default();
+        watch.removed.insert("removed".to_owned());
         let mut wait_for_findings = |needed: &[&str], expected: &[&str]| {
             let began = Instant::now();
             loop {
-                for host in needed.iter().chain(&["store"]) {
+                for host in needed.iter().chain(&["removed", "store"]) {
                     resolver.refresh(host, Duration::ZERO);
                 }
                 watch.review(
