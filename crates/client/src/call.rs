@@ -13,6 +13,8 @@
 //! so with a signature at the start of each connection. A *sealed* node does not hold the keys and
 //! cannot send a proof, so only a few calls, such as Unseal and Status, accept a sealed node.
 
+mod earlier_id;
+
 use std::{
     future::Future,
     sync::{

@@ -50,16 +50,20 @@ pub async fn fetch_checked(
             "no approval request {id} is open, or you may not approve it; see `conclave approval list`"
         ))
     })?;
-    // A statement has the domain's first id. A later id from `operator deal` authenticates the
-    // node, and the node then reports the first id.
-    let mut domain_id = domain.map(|id| id.0.to_vec());
-    if domain_id.as_ref().is_some_and(|id| *id != request.statement.domain_id) {
-        let status = client.only_open().status(StatusRequest { local_only: true }).await?;
-        domain_id = Some(status.value.domain_id);
-    }
-    request.check(domain_id.as_deref()).map_err(|reason| {
+    let unproven = |reason: &str| {
         InspectError::Unproven(format!("{reason}; do not approve, and tell an operator"))
-    })?;
+    };
+    // A statement has the domain's first id. After new operator shares, the caller has a later id,
+    // so the node must prove the first id too.
+    if domain.is_some_and(|id| id.0[..] != request.statement.domain_id) {
+        let first = request.statement.domain_id.as_slice().try_into().map(DomainId);
+        let first = first.map_err(|_| unproven("the request is for another domain"))?;
+        let proving = client.for_domain_id(first)?;
+        proving.status(StatusRequest { local_only: true }).await.map_err(|error| {
+            unproven(&format!("the request may be for another domain: {error}"))
+        })?;
+    }
+    request.check_documents().map_err(unproven)?;
     if request.is_for_token() {
         request.name_uses = fetch_name_uses(client, id).await?;
     }
@@ -91,10 +95,7 @@ impl OpenRequest {
         }
     }
 
-    fn check(&self, domain_id: Option<&[u8]>) -> Result<(), &'static str> {
-        if domain_id.is_some_and(|id| id != self.statement.domain_id) {
-            return Err("the request is for another domain");
-        }
+    fn check_documents(&self) -> Result<(), &'static str> {
         if self.info.documents.iter().any(|document| self.parameter_of(document).is_none()) {
             return Err("the node sent a policy that is not part of the request");
         }
