@@ -30,7 +30,8 @@ impl RecoveryCheck {
         roster: &Roster,
         operators: OperatorKeyRecord,
     ) -> Self {
-        let own_recovery_ms = roster.voter(raft_id.0).and(roster.recovery_ms());
+        let recovery_ms = Some(roster.last_recovery().time_ms).filter(|time_ms| *time_ms != 0);
+        let own_recovery_ms = roster.voter(raft_id.0).and(recovery_ms);
         Self { domain, raft_id, operators, own_recovery_ms }
     }
 

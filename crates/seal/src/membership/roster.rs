@@ -135,12 +135,6 @@ impl Roster {
         }
     }
 
-    /// The Unix time in milliseconds at which operators signed the last recovery.
-    pub fn recovery_ms(&self) -> Option<u64> {
-        let signed = self.recovery().first()?;
-        Some(Approval::decode(&signed.approval[..]).ok()?.signed_ms)
-    }
-
     /// The removed voters that may have been promoted, unless a voter has their name and address.
     pub fn silent_voters(&self, now_ms: u64) -> impl Iterator<Item = &SilentVoter> {
         self.0.silent_voters.iter().filter(move |silent| {

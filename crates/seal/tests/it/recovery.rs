@@ -84,7 +84,7 @@ fn a_second_recovery_under_new_shares_still_stops_the_first_group() {
     let new = old.next();
     let second_group = old.recover(first_group(), 100, DAY_MS);
     let third_group = new.recover(second_group.clone(), 200, 2 * DAY_MS);
-    assert_eq!(third_group.recovery_ms(), Some(2 * DAY_MS));
+    assert_eq!(third_group.last_recovery().time_ms, 2 * DAY_MS);
     let shown = third_group.recovery();
     assert!(old.check_at(1, &first_group()).is_left_behind(shown));
     assert!(new.check_at(100, &second_group).is_left_behind(shown));
