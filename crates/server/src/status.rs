@@ -36,6 +36,7 @@ const COMMIT_BYTES_MAX: usize = 16;
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
     // Operators look here before a removal, so a new node must not seem complete for a moment.
     hosted.report_history(&node.findings);
+    hosted.report_hold(&node.findings);
     let replica = hosted.replica.status();
     let has_quorum = hosted.replica.has_quorum();
     let checkpoint = hosted.replica.checkpoints().pop();

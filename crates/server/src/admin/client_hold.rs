@@ -13,7 +13,6 @@ use tracing::info;
 
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::execute::commit::wait_applied;
-use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
 use crate::node::Node;
@@ -43,6 +42,5 @@ pub(crate) async fn admit_clients(
 
 /// Keeps the finding `ClientsHeld` in step with the record.
 pub(crate) async fn report_hold((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
-    let problem = hosted.clients_held_since_ms().map(|_| "");
-    node.findings.set(FindingKind::ClientsHeld, "", problem);
+    hosted.report_hold(&node.findings);
 }

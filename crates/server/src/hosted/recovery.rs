@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use conclave_proto::record::ClientHold;
 use conclave_store::Kind;
 
+use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 
 impl HostedDomain {
@@ -30,5 +31,10 @@ impl HostedDomain {
     /// The start of the client hold, as Unix time in milliseconds. `None` without a hold.
     pub(crate) fn clients_held_since_ms(&self) -> Option<u64> {
         self.public_record::<ClientHold>(Kind::ClientHold).map(|hold| hold.since_ms)
+    }
+
+    /// Keeps the finding `ClientsHeld` in step with the record.
+    pub(crate) fn report_hold(&self, findings: &Findings) {
+        findings.set(FindingKind::ClientsHeld, "", self.clients_held_since_ms().map(|_| ""));
     }
 }
