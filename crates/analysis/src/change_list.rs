@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::is_annotation;
-use conclave_audit::parameters::{MATERIAL_STORED, REPLACES, Step, parameter};
+use conclave_audit::parameters::{MATERIAL_STORED, Step, parameter};
 use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::audit::{Entry, Outcome};
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ struct LostChange {
     principal: String,
     /// The resources and the parameters.
     details: String,
-    /// The command that repeats a revocation, or the replacement of a name's credentials.
+    /// The command that repeats a revocation.
     command: Option<String>,
 }
 
@@ -43,7 +43,7 @@ impl ChangeList {
             time_ms,
             principal,
             details: details.join(" "),
-            command: revoke_command(entry).or_else(|| replace_command(entry)),
+            command: revoke_command(entry),
         };
         self.by_action.entry(entry.action.clone()).or_default().push(change);
     }
@@ -133,15 +133,6 @@ fn revoke_command(entry: &Entry) -> Option<String> {
     Some(format!("conclave certificate revoke {serial} --{flag} {name} --unseen"))
 }
 
-/// The command that repeats the replacement of a principal's credentials in `entry`.
-fn replace_command(entry: &Entry) -> Option<String> {
-    parameter(entry, REPLACES)
-        .filter(|_| AuditAction::of(entry) == Some(AuditAction::EnrolClient))?;
-    let name = entry.resources.iter().find_map(|resource| resource.strip_prefix("principal/"))?;
-    let name: PrincipalName = name.parse().ok()?;
-    Some(format!("conclave certificate token {name} --replace"))
-}
-
 /// Most greetings and most steps of a synchronization change neither a link nor a copy.
 fn is_change_by_a_link(entry: &Entry) -> bool {
     const CHANGES: [&str; 8] = [
@@ -194,7 +185,8 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
             " (nodes refuse the new certificates; clients renew again from their previous pair)"
         }
         A::EnrolClient => {
-            " (new principals are lost, and replaced credentials work again; make new tokens)"
+            " (new principals are lost; with Replaces=true, the old credentials work again, so revoke \
+             them before clients return)"
         }
         A::CreateEnrolmentToken => " (the tokens stop working)",
         A::CreateIssuingCa | A::EnableIssuingCa => " (check `conclave certificate ca status`)",
@@ -210,6 +202,8 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         A::DealOperatorShares => " (the old operator shares work again)",
         A::CancelKeyDeletion => " (cancel again within 7 days, or the keys are destroyed)",
         A::UpdateAlias | A::DeleteAlias => " (the aliases name their old keys again)",
+        A::AdmitClients => " (the earlier client hold comes back)",
+        A::Approve => " (approve again, if the request is still needed)",
         A::PutResidencyRules => " (the old rules come back)",
         _ if action.class() == Class::ChangesRights => " (the old rights come back)",
         _ => "",

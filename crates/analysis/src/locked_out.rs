@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::action::AuditAction;
-use conclave_audit::parameters::parameter;
-use conclave_pki::PrincipalName;
+use conclave_audit::parameters::{REPLACES, ROLES, parameter};
+use conclave_kms::access::BuiltInRole;
+use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_proto::CertificateState;
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_proto::v1::CertificateInfo;
@@ -20,6 +21,7 @@ use crate::text::utc;
 enum Lockout {
     Expired,
     RenewedTwice,
+    Replaced,
     Enrolled,
 }
 
@@ -28,6 +30,7 @@ impl Lockout {
         match self {
             Self::Expired => "expired",
             Self::RenewedTwice => "renewed-twice",
+            Self::Replaced => "replaced",
             Self::Enrolled => "enrolled",
         }
     }
@@ -36,6 +39,9 @@ impl Lockout {
         match self {
             Self::Expired => "its newest certificate in the backup has expired",
             Self::RenewedTwice => "has renewed more than once since the backup",
+            Self::Replaced => {
+                "its replaced credentials work again; revoke them before clients return"
+            }
             Self::Enrolled => "has enrolled after the backup",
         }
     }
@@ -45,8 +51,12 @@ impl Lockout {
 #[derive(Default)]
 pub struct LockedOutClients {
     by_name: BTreeMap<String, Lockout>,
-    /// The names with a certificate in the backup, tokens aside.
-    known: BTreeSet<String>,
+    /// The serials of the valid certificates in the backup, by name.
+    valid_serials: BTreeMap<String, Vec<String>>,
+    /// The roles of the principals that the backup lacks.
+    new_roles: BTreeMap<String, Vec<PrincipalName>>,
+    /// The clients that were operators at a renewal.
+    operators: BTreeSet<String>,
     /// The serials of the issuances after the backup.
     lost_serials: BTreeSet<String>,
     /// The first expiry among the newest certificates of the other clients.
@@ -58,8 +68,9 @@ impl LockedOutClients {
     pub fn add_inventory(&mut self, inventory: &[CertificateInfo], now_ms: u64) {
         let mut newest: BTreeMap<&str, &CertificateInfo> = BTreeMap::new();
         for it in inventory.iter().filter(|it| it.kind == "client" && it.token.is_none()) {
-            self.known.insert(it.name.clone());
             if it.is_in(CertificateState::Valid) {
+                let serial = parse_serial(&it.serial).filter(|_| it.not_after_ms >= now_ms);
+                self.valid_serials.entry(it.name.clone()).or_default().extend(serial);
                 let other = newest.entry(&it.name).or_insert(it);
                 // Dates have whole seconds, so a renewal can share the date of its predecessor.
                 let order = |it: &CertificateInfo| (it.not_before_ms, it.issued_by_domain);
@@ -87,8 +98,20 @@ impl LockedOutClients {
         };
         let name = entry.resources.iter().find_map(|it| it.strip_prefix("principal/"));
         let Some(name) = name.filter(|_| entry.outcome() == Outcome::Success) else { return };
-        if is_enrolment {
-            self.add(name, Lockout::Enrolled);
+        if entry.roles.iter().any(|role| role == BuiltInRole::Operator.name()) {
+            self.operators.insert(name.to_owned());
+        }
+        if is_enrolment && parameter(entry, REPLACES).is_some() {
+            self.add(name, Lockout::Replaced);
+        } else if is_enrolment {
+            // The repetition of an enrolment has no roles, and creates no principal.
+            if let Some(roles) = parameter(entry, ROLES) {
+                let roles = roles.split(',').filter_map(|role| role.parse().ok()).collect();
+                self.new_roles.insert(name.to_owned(), roles);
+                self.add(name, Lockout::Enrolled);
+            } else if !self.by_name.contains_key(name) {
+                self.add(name, Lockout::Enrolled);
+            }
         } else if parameter(entry, "RenewedFrom").is_some_and(|it| self.lost_serials.contains(it)) {
             self.add(name, Lockout::RenewedTwice);
         }
@@ -103,11 +126,22 @@ impl LockedOutClients {
         }
     }
 
-    fn command(&self, name: &str, cause: Lockout) -> String {
-        match cause == Lockout::Enrolled && !self.known.contains(name) {
-            true => format!("conclave certificate token {name} --role ROLE"),
-            false => format!("conclave certificate token {name} --replace"),
+    fn command(&self, name: &str) -> String {
+        if let Some(roles) = self.new_roles.get(name) {
+            let flags = roles.iter().map(|role| format!(" --role {role}"));
+            format!("conclave certificate token {name}{}", flags.collect::<Vec<_>>().concat())
+        } else if self.operators.contains(name) {
+            format!("conclave pki issue client {name}")
+        } else {
+            format!("conclave certificate token {name} --replace")
         }
+    }
+
+    /// A new token needs a second person, who may be held. One operator can revoke at once.
+    fn revocations(&self, name: &str, cause: Lockout) -> Vec<String> {
+        let serials = self.valid_serials.get(name).filter(|_| cause == Lockout::Replaced);
+        let revoke = |serial| format!("conclave certificate revoke {serial} --principal {name}");
+        serials.into_iter().flatten().map(revoke).collect()
     }
 
     /// Empty if the restore affects no client.
@@ -119,7 +153,9 @@ impl LockedOutClients {
         }
         for (name, cause) in &self.by_name {
             text += &format!("  {name}: {}\n", cause.explanation());
-            text += &format!("    {}\n", self.command(name, *cause));
+            for command in self.revocations(name, *cause).iter().chain([&self.command(name)]) {
+                text += &format!("    {command}\n");
+            }
         }
         if let Some(deadline_ms) = self.deadline_ms {
             text += &format!(
@@ -134,8 +170,12 @@ impl LockedOutClients {
     /// An array with the name, the cause and the command for each client.
     pub fn to_json(&self) -> Value {
         let describe = |(name, cause): (&String, &Lockout)| {
-            let command = self.command(name, *cause);
-            json!({ "name": name, "cause": cause.name(), "command": command })
+            let mut json =
+                json!({ "name": name, "cause": cause.name(), "command": self.command(name) });
+            if *cause == Lockout::Replaced {
+                json["revocations"] = json!(self.revocations(name, *cause));
+            }
+            json
         };
         self.by_name.iter().map(describe).collect()
     }
@@ -151,6 +191,7 @@ mod tests {
         CertificateInfo {
             kind: "client".to_owned(),
             name: name.to_owned(),
+            serial: format!("{not_after_ms}"),
             state: state.to_owned(),
             issued_by_domain: true,
             not_before_ms: not_after_ms - 1_000,
@@ -178,14 +219,28 @@ mod tests {
             certificate("once", "valid", 4_000),
             certificate("once", "valid", 9_000),
             certificate("gone", "principal-removed", 4_000),
+            certificate("stolen", "valid", 9_500),
             certificate("twice", "valid", 10_000),
         ];
         clients.add_inventory(&inventory, 5_000);
+        let enrolment = |name: &str, parameters: &[(&str, &str)]| {
+            let mut entry = issuance("EnrolClient", name, "06", "07");
+            let pairs = parameters.iter().map(|it| Pair { name: it.0.into(), value: it.1.into() });
+            entry.parameters.extend(pairs);
+            entry
+        };
+        let of_operator = Entry {
+            roles: vec!["operator".to_owned()],
+            ..issuance("RenewCertificate", "olga", "04", "0b")
+        };
         for entry in [
             issuance("RenewCertificate", "once", "01", "02"),
             issuance("RenewCertificate", "twice", "03", "04"),
             issuance("RenewCertificate", "twice", "04", "05"),
-            issuance("EnrolClient", "new", "06", "07"),
+            of_operator,
+            enrolment("new", &[(ROLES, "auditor,key-user")]),
+            enrolment("new", &[(ROLES, "auditor,key-user"), (REPLACES, "true")]),
+            enrolment("stolen", &[(ROLES, "key-user"), (REPLACES, "true")]),
             issuance("RenewCertificate", "new", "07", "08"),
             issuance("EnrolClient", "$(id)", "09", "0a"),
         ] {
@@ -195,9 +250,13 @@ mod tests {
             let command = format!("conclave certificate token {name} {flag}");
             json!({ "name": name, "cause": cause, "command": command })
         };
+        let mut replaced = listed("stolen", "replaced", "--replace");
+        replaced["revocations"] = json!(["conclave certificate revoke 9500 --principal stolen"]);
         let expected = json!([
             listed("late", "expired", "--replace"),
-            listed("new", "enrolled", "--role ROLE"),
+            listed("new", "enrolled", "--role auditor --role key-user"),
+            { "name": "olga", "cause": "renewed-twice", "command": "conclave pki issue client olga" },
+            replaced,
             listed("twice", "renewed-twice", "--replace"),
         ]);
         assert_eq!(clients.to_json(), expected);

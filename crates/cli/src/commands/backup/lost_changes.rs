@@ -150,7 +150,8 @@ impl LostChanges {
             "{text}\nAll changes after {until} are undone too, and cannot be listed. An export of \
              the audit log from after this time would show more (--history).\n\
              Certificates that were revoked after the backup work again. Nodes refuse the \
-             certificates that an issuing CA has issued after the backup.\n"
+             certificates that an issuing CA has issued after the backup, so a client that has \
+             enrolled or renewed twice since then needs a new token.\n"
         )
     }
 

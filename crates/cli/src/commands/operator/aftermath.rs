@@ -19,7 +19,7 @@ These have ended, if the domain had any (see docs/reference/disasters.md):
 - temporary credentials: restart the workloads that use OIDC tokens.
 - enrolment tokens: repeat `conclave certificate token`.
 - unused approvals and join tokens: approve again.
-- links: run `conclave link add` in both domains.";
+- links: run `conclave link add` in both domains, but only once this domain has new operator shares.";
 
 /// After new operator shares without a theft.
 pub(super) const AFTER_NEW_SHARES: &str = "\

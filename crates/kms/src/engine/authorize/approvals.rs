@@ -125,7 +125,9 @@ pub(super) fn evaluate(
     if lacks_second_person {
         lacks.push("needs a second person".to_owned());
         let start = if is_allowed { "Another" } else { "another" };
-        helpers.push(format!("{start} operator or key administrator"));
+        // A client hold keeps key administrators out.
+        let others = if txn.reads.are_clients_held() { "" } else { " or key administrator" };
+        helpers.push(format!("{start} operator{others}"));
     }
     let next_step = match opened {
         Ok(()) => format!(

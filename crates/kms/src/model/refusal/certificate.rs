@@ -10,8 +10,8 @@ use super::exception::Exception;
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum CertificateRefusal {
     #[error(
-        "the certificate {serial} is revoked; get a new one with `conclave certificate token \
-         --replace`, or with `conclave pki issue`"
+        "the certificate {serial} is revoked; get a new one with `conclave pki issue`. For a \
+         client that is no operator or approver, `conclave certificate token --replace` works too"
     )]
     Revoked { serial: String },
     #[error(
@@ -21,8 +21,8 @@ pub enum CertificateRefusal {
     )]
     Unrecorded { serial: String },
     #[error(
-        "the certificate {serial} has expired; get a new one with `conclave certificate token \
-         --replace`, or with `conclave pki issue`"
+        "the certificate {serial} has expired; get a new one with `conclave pki issue`. For a \
+         client that is no operator or approver, `conclave certificate token --replace` works too"
     )]
     Expired { serial: String },
     #[error(
