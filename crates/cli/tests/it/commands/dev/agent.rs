@@ -256,7 +256,12 @@ fn a_taken_port_is_refused_and_the_port_works_again_at_once() {
     };
     // The files and the cluster are ready before the port opens.
     let mut first = start_until_open(&mut command("first"), &address);
-    Caller::from_env(&read_env(&root.path().join("first"))).create_key().unwrap();
+    let env = read_env(&root.path().join("first"));
+    // If connections of another test linger on the port, the agent takes only the signatures of the
+    // next second, and answers from then on.
+    let (status, _) = send(&address, &format!("POST / HTTP/1.1\r\nhost: {address}\r\n"), "");
+    assert_ne!(status, 200);
+    Caller::from_env(&env).create_key().unwrap();
 
     let error = usage_error(&mut command("second"));
     assert!(error.contains(&format!("cannot listen on {address}")), "{error}");
