@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_analysis::change_list::ChangeList;
+use conclave_analysis::locked_out::LockedOutClients;
 use conclave_proto::record::RecoveryPoint;
 use conclave_proto::v1::StatusRequest;
 use conclave_server::recovery::{Coverage, OldDisk};
@@ -32,10 +33,13 @@ pub(crate) struct LostChangesArgs {
 pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliError> {
     let shares = read_or_prompt(app, &args.share_files)?;
     let disk = app.wait("reading", OldDisk::open(&args.data_dir, &shares)).await?;
-    let (mut changes, mut entries) = (ChangeList::default(), 0_u64);
+    let mut changes = ChangeList::default();
+    let mut clients = LockedOutClients::default();
+    let mut entries = 0_u64;
     let take = |entry: &_| {
         entries += 1;
         changes.add(entry);
+        clients.add_entry(entry);
     };
     let coverage = match args.after_index {
         Some(index) => app.wait("reading", disk.read_after(index, take)).await?,
@@ -44,6 +48,7 @@ pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliErro
     let last_write = utc(disk.summary().time_ms);
     let json = json!({
         "changes": changes.to_json(),
+        "locked_out": clients.to_json(),
         "lost_audit_entries": entries,
         "exact": coverage == Coverage::Exact,
         "complete": !matches!(coverage, Coverage::Archived(_)),
@@ -54,7 +59,7 @@ pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliErro
     app.show(&json, |out| {
         match changes.to_text() {
             text if text.is_empty() => writeln!(out, "This disk has no lost change.")?,
-            text => writeln!(out, "Only this disk has these changes:\n{text}")?,
+            text => writeln!(out, "Only this disk has these changes:\n{text}{}", clients.to_text())?,
         }
         writeln!(out, "Lost audit entries, with reads and uses of keys: {entries}")?;
         if let Coverage::AfterIndex(index) | Coverage::Archived(index) = coverage {
