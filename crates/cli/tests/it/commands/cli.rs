@@ -385,7 +385,16 @@ fn an_impostor_cannot_put_text_into_an_error() {
     let share = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&share, share_text(1)).unwrap();
     let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
-    let recover = ["operator", "recover", "--share-file", share, "--start-code", &start_code];
+    let recover = [
+        "operator",
+        "recover",
+        "--timeout",
+        "1",
+        "--share-file",
+        share,
+        "--start-code",
+        &start_code,
+    ];
     let status = ["status", "--timeout", "1", "--domain-id", &"d0".repeat(16)];
     for code in [tonic::Code::FailedPrecondition, tonic::Code::Unavailable] {
         for sends_keys in [true, false] {
