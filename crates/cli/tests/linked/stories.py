@@ -92,6 +92,8 @@ def promote(key, at, version):
     for name in domains.names:
         domains.add_link(name)
     key.ledger.end_split()
+    # The winner makes up for the rotations of the loser, which has retired its version.
+    version = max(version, in_lost + 1)
     key.settle("the return", {at: f"Enabled primary+1 v{version}", lost: f"Enabled replica v{version}"})
     print(f"Promotion in {at}: {key.ledger.decryptions} decryptions so far", flush=True)
     return version
