@@ -12,13 +12,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
+use conclave_analysis::health::cause_of;
 use conclave_client::Client;
 use conclave_crypto::SystemEntropy;
 use conclave_pki::{NodeName, write_private};
 use conclave_proto::seal::{JoinPeer, NodeLocation};
 use conclave_proto::v1::{
-    AddNodesRequest, DrainNodeRequest, ExcludeNodeRequest, RemoveNodeRequest,
-    SetNodeLocationRequest, StatusRequest,
+    AddNodesRequest, DrainNodeRequest, ExcludeNodeRequest, NodeStatus, RemoveNodeRequest,
+    SealedCause, SetNodeLocationRequest, StatusRequest,
 };
 use conclave_seal::{DomainId, JoinToken, approval};
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -35,6 +36,10 @@ use crate::{
     start_codes::{self, NamedCode, StartCodes},
     values::Member,
 };
+
+/// A new node opens within a few round trips of its addition.
+const OPENING_TIME_MAX: Duration = Duration::from_secs(5);
+const OPENING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
@@ -407,20 +412,39 @@ async fn create_join_token(
 
 async fn add(app: &App, client: &Client, request: AddNodesRequest) -> Result<(), CliError> {
     let reply = app.wait("adding nodes", client.add_nodes(request)).await?;
-    let nodes = &reply.value.nodes;
+    let nodes = &app.wait("opening", await_opening(client, reply.value.nodes.clone())).await;
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
         for partial in nodes.iter().filter_map(describe_partial) {
             writeln!(out, "{partial}; keep the disks of the other nodes.")?;
         }
-        if nodes.iter().all(|node| node.is_open()) {
-            return Ok(());
+        if nodes.iter().any(|node| cause_of(node) == SealedCause::NeedsOperatorShares) {
+            writeln!(
+                out,
+                "Next: `conclave operator unseal` at each new node that is sealed, so that the node can store \
+                 its share; see `conclave status`"
+            )?;
+        } else if !nodes.iter().all(NodeStatus::is_open) {
+            writeln!(out, "Not all nodes are open. `conclave status` names the next step, if any.")?;
         }
-        writeln!(
-            out,
-            "Next: `conclave operator unseal` at each new node that is sealed, so that the node can store \
-             its share; see `conclave status`"
-        )
+        Ok(())
     })
+}
+
+/// The status of `nodes`, once those that open by themselves have done so, or after a short time.
+async fn await_opening(client: &Client, mut nodes: Vec<NodeStatus>) -> Vec<NodeStatus> {
+    let client = client.only_open();
+    let poll = async {
+        while nodes.iter().any(|node| cause_of(node) == SealedCause::Opening) {
+            tokio::time::sleep(OPENING_POLL_INTERVAL).await;
+            let Ok(status) = client.status(StatusRequest { local_only: false }).await else {
+                break;
+            };
+            nodes = status.value.nodes;
+        }
+    };
+    // The nodes are added, whatever happens here.
+    let _ = tokio::time::timeout(OPENING_TIME_MAX, poll).await;
+    nodes
 }
