@@ -87,6 +87,8 @@ class Reader:
             try:
                 output = self.terminal.run(fill(step.command, self.placeholders), 300, answers)
                 assert not any(share in output for share in shares), f"{step.place} shows an operator share"
+                # A slow step shows a spinner. A real terminal erases its frames, but the record keeps them.
+                output = re.sub(r"[\u2801-\u28ff] [a-z ]+? {2,}", "", output)
                 # The terminal records a visible answer, and the pod's terminal echoes it once more.
                 return compare(step.shown, re.sub(r"(to continue: (.*)\n)\2\n", r"\1", output))
             except (CommandError, OutputError) as error:
