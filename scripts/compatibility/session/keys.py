@@ -33,7 +33,8 @@ def key_life_cycle(session: Recorder) -> None:
 def imported_material(session: Recorder) -> None:
     session.client.call("key create --alias imported --external")
     session.client.write("material", bytes(range(32)))
-    session.step("key import", "imported --in material --expires 30d --description text")
+    # A node generates the RSA wrapping key at a low priority, which can take over 30 s on a busy machine.
+    session.step("key import", "imported --in material --expires 30d --description text", attempts=2)
     session.step("key rotation list", "imported", "imported")
     session.step("key delete-material", "imported")
 
