@@ -175,7 +175,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The issuing CA of {{ $labels.job }} ends soon, or is retired"
-          description: "Enable the next issuing CA; see docs/guides/renew-certificates.md."
+          description: "Enable the next issuing CA; see docs/guides/certificates.md."
       - alert: ConclaveLinkCertificateExpiring
         expr: min by (job, link) (conclave_link_certificate_renew_after_seconds) < time()
         for: 5m

@@ -1,4 +1,4 @@
-# Prometheus rules for the file of `conclave audit unusual --metrics-file`; see guides/answers.md.
+# Prometheus rules for the file of `conclave audit unusual --metrics-file`; see guides/auditors.md.
 # The rules expect a run every hour.
 groups:
   - name: conclave-unusual-use

@@ -11,7 +11,7 @@
 //!
 //! The crate does not know about domains, epochs or shares: the caller provides labels and
 //! associated data. The crate stores no key or PIN. Operators create tokens with the vendor's tools
-//! (`docs/guides/hsm.md`).
+//! (`docs/guides/auto-unseal.md`).
 
 mod check;
 mod clock;

@@ -175,7 +175,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::RenewalFailing => failure(
             "certificates",
             "cannot renew its certificate",
-            "remove the cause before the certificate ends, or give the node new files from `conclave pki issue node`; see docs/guides/renew-node-certificates.md",
+            "remove the cause before the certificate ends, or give the node new files from `conclave pki issue node`; see docs/guides/certificates.md",
         ),
         FindingKind::IssuingCaEnding => warning(
             "certificates",

@@ -56,7 +56,7 @@ pub(super) fn kms_failure(node: &NodeStatus, since: &str) -> Problem {
     if let Some(seal) = node.kms_seal.as_ref().filter(|seal| !seal.problem.is_empty()) {
         message += &format!(": {}", seal.problem);
     }
-    let next = "keep the node running, and repair the KMS, the credentials or the network. If the key is lost, replace the node; see docs/guides/kms-seal.md";
+    let next = "keep the node running, and repair the KMS, the credentials or the network. If the key is lost, replace the node; see docs/guides/auto-unseal.md";
     Problem::failure("kms-failed", id, message, next)
 }
 

@@ -1,5 +1,5 @@
 // The AWS SDK for JavaScript against a cluster that `conclave dev` started, and the JavaScript of
-// docs/guides/aws-sdks.md as it stands there.
+// docs/guides/aws-clients.md as it stands there.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -81,7 +81,7 @@ await assert.rejects(decrypt, /access key/);
 signer.destroy();
 
 // The guide's block, beside the installed packages, since that is where imports are looked for.
-const document = readFileSync(new URL("../../../../docs/guides/aws-sdks.md", env.CONCLAVE_AWS_HERE), "utf8");
+const document = readFileSync(new URL("../../../../docs/guides/aws-clients.md", env.CONCLAVE_AWS_HERE), "utf8");
 const blocks = [...document.matchAll(/^```javascript\n(.*?)^```/gms)].map(([, code]) => code);
 assert(blocks.length > 0, "the guide has no JavaScript");
 const guide = new URL("guide.mjs", import.meta.url);

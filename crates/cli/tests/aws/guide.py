@@ -1,4 +1,4 @@
-"""Runs the code in docs/guides/aws-sdks.md, and checks the table in docs/aws-compatibility.md against the nodes."""
+"""Runs the code in docs/guides/aws-clients.md, and checks the table in docs/aws-compatibility.md against the nodes."""
 
 import re
 import subprocess

@@ -1,5 +1,5 @@
 //! The *fence* keeps an old Raft group from serving beside a promoted standby. A fenced replica
-//! takes no part in Raft, but answers polls. See docs/design/standby.md.
+//! takes no part in Raft, but answers polls. See docs/design/recovery.md.
 //!
 //! [`rules`] decides, and has no I/O. `readiness` applies the decision to every Raft message, and
 //! `replica::fence` polls the members. The server says whether the domain needs a fence.

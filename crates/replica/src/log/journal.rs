@@ -13,7 +13,7 @@
 //! in the next segment. So a log that has lost its newest files does not look complete.
 //!
 //! The journal knows nothing about queues, callbacks or readers. See
-//! docs/design/raft-log.md for the design.
+//! docs/design/storage.md for the design.
 
 use std::collections::VecDeque;
 use std::io;

@@ -16,7 +16,7 @@
 //! - `replay`: checks the files at a start.
 //! - `format`: the bytes on the disk.
 //!
-//! See docs/design/raft-log.md.
+//! See docs/design/storage.md.
 
 mod allocator;
 mod dir;

@@ -1,5 +1,5 @@
 //! Certificates outside KMS decisions: revocation for the other calls, and the upkeep of the
-//! inventory. docs/design/certificates.md has the reasons.
+//! inventory. docs/design/trust.md has the reasons.
 
 pub(crate) mod check;
 pub(crate) mod gate;

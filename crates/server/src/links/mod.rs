@@ -1,5 +1,5 @@
 //! The calls between linked domains. `conclave_kms::links` has the rules, and
-//! `docs/design/links.md` the reasons.
+//! `docs/design/multi-region.md` the reasons.
 //!
 //! | module | job |
 //! |---|---|

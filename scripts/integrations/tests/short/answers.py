@@ -15,7 +15,7 @@ MARKUP = '=1+1,"<script>alert(1)</script>'
 
 def main():
     cluster = Cluster("--nodes 1")
-    with Guide("docs/guides/answers.md") as guide:
+    with Guide("docs/guides/auditors.md") as guide:
         guide.replace("conclave dev --exec bash", "true")
         guide.follow()
     rules = (REPOSITORY / "docs/monitoring/unusual-use.yml").read_text()

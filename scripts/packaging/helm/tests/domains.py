@@ -1,4 +1,4 @@
-"""The sealing domain of docs/guides/kms-seal.md, as one node in the folder `root`, and a client for either domain."""
+"""The sealing domain of docs/guides/auto-unseal.md, as one node in the folder `root`, and a client for either domain."""
 
 import json
 import os

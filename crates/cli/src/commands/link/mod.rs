@@ -29,7 +29,7 @@ pub(crate) enum LinkCommand {
     /// Link this domain to another domain, or make a suspended or removed link active again.
     ///
     /// Needs the approvals of k operators. Keys pass after the operators of the other domain have
-    /// added the link too. See docs/guides/link-domains.md.
+    /// added the link too. See docs/guides/multi-region-keys.md.
     Add(AddArgs),
     /// Show the links, their problems, and the changes that wait for them.
     Status {

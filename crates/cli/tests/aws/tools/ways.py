@@ -1,4 +1,4 @@
-"""Sets up the agent and an access key with the commands of docs/guides/aws-tools.md."""
+"""Sets up the agent and an access key with the commands of docs/guides/aws-clients.md."""
 
 import atexit
 import configparser

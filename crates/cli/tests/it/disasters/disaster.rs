@@ -20,11 +20,11 @@ impl Disaster {
 
     pub(super) fn heading(self) -> &'static str {
         match self {
-            Self::Restore => "[restore](../guides/when-everything-is-lost.md)",
+            Self::Restore => "[restore](../guides/restore.md)",
             Self::Recovery => "[recovery](../guides/recover.md)",
             Self::Promotion => "[promotion](../guides/lose-a-region.md)",
             Self::StolenNode => "[stolen node](../guides/stolen-node.md)",
-            Self::NewShares => "[new operator shares](../guides/operator-shares.md)",
+            Self::NewShares => "[new operator shares](../guides/rekeying.md)",
         }
     }
 

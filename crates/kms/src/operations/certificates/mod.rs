@@ -1,4 +1,4 @@
-//! The inventory, the revocation and the renewal of certificates. docs/design/certificates.md has the
+//! The inventory, the revocation and the renewal of certificates. docs/design/trust.md has the
 //! reasons.
 
 mod common;

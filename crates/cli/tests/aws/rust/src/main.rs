@@ -1,5 +1,5 @@
 //! The AWS SDK for Rust against a `conclave dev` cluster. Ciphertexts, signatures and errors must
-//! be consistent across nodes. `guide.rs` is the Rust example of docs/guides/aws-sdks.md.
+//! be consistent across nodes. `guide.rs` is the Rust example of docs/guides/aws-clients.md.
 
 mod guide;
 
@@ -35,9 +35,9 @@ async fn main() -> Checked {
 }
 
 fn the_guide_is_what_runs_here() {
-    let document = include_str!("../../../../../../docs/guides/aws-sdks.md");
+    let document = include_str!("../../../../../../docs/guides/aws-clients.md");
     let block = format!("```rust\n{}```\n", include_str!("guide.rs"));
-    assert!(document.contains(&block), "docs/guides/aws-sdks.md has another src/guide.rs");
+    assert!(document.contains(&block), "docs/guides/aws-clients.md has another src/guide.rs");
 }
 
 /// Clients of the SigV4 listeners, which verify the SDK's signatures and ask for no certificate.

@@ -1,4 +1,4 @@
-//! The steps of docs/guides/renew-node-certificates.md after all node certificates have expired.
+//! The steps of docs/guides/certificates.md after all node certificates have expired.
 
 use super::{
     check_start, configure_ending, configured, enable_ca, identity_in, reload, renewed_file,

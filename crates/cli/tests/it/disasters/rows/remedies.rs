@@ -28,14 +28,14 @@ pub(super) const ADD_NODES: Fate =
     ENDS.named("`conclave node add`", "[add nodes](../guides/nodes.md#add-a-node)");
 pub(super) const HAND_OUT_SHARES: Fate = ENDS.named(
     "give each share to a different person",
-    "[hand out the new shares](../guides/operator-shares.md#hand-out-the-shares)",
+    "[hand out the new shares](../guides/rekeying.md#hand-out-the-shares)",
 );
 pub(super) const PROVE_SHARES: Fate = ENDS.named(
     "`conclave operator prove`",
-    "[prove the new shares](../guides/operator-shares.md#hand-out-the-shares)",
+    "[prove the new shares](../guides/rekeying.md#hand-out-the-shares)",
 );
 pub(super) const BACK_UP: Fate =
-    ENDS.named("`conclave backup create", "[back up](../guides/backup-and-restore.md)");
+    ENDS.named("`conclave backup create", "[back up](../guides/backup.md)");
 pub(super) const ADMIT_CLIENTS: Fate = SURVIVES.named(
     "`conclave recover admit-clients`",
     "[admit clients](../guides/recover.md#hold-clients)",
@@ -48,24 +48,22 @@ pub(super) const REPLACE_KEYS: Fate = SURVIVES.named(
 );
 pub(super) const ADD_LINK: Fate =
     ENDS.named("`conclave link add`", "[link again](../guides/lose-a-domain.md#after-a-restore)");
-pub(super) const ENABLE_CA: Fate = ENDS.named(
-    "`conclave certificate ca request`",
-    "[enable a new CA](../guides/renew-certificates.md)",
-);
+pub(super) const ENABLE_CA: Fate =
+    ENDS.named("`conclave certificate ca request`", "[enable a new CA](../guides/certificates.md)");
 pub(super) const CREATE_ACCESS_KEY: Fate = ENDS.named(
     "`conclave access-key create`",
-    "[create a new key](../guides/aws-tools.md#or-create-an-access-key)",
+    "[create a new key](../guides/aws-clients.md#or-create-an-access-key)",
 );
 pub(super) const RESTART_WORKLOADS: Fate =
     ENDS.named("restart the workloads", "restart the workload");
 pub(super) const CREATE_TOKEN: Fate = ENDS.named(
     "`conclave certificate token`",
-    "[create a new token](../guides/renew-certificates.md#enrol-a-new-client)",
+    "[create a new token](../guides/certificates.md#enrol-a-new-client)",
 );
 pub(super) const APPROVE_AGAIN: Fate = ENDS.named("approve again", "approve again");
 pub(super) const RESET_MFA: Fate = SURVIVES
     .named("`conclave mfa reset`", "[reset it](../guides/approvals.md#add-a-second-factor)");
-pub(super) const REVOKE: Fate = SURVIVES
-    .named("`conclave certificate revoke`", "[revoke it](../guides/revoke-a-certificate.md)");
-pub(super) const DISTRIBUTE_ID: Fate = SURVIVES
-    .named("export CONCLAVE_DOMAIN_ID=", "[replace it](../guides/operator-shares.md#4-finish)");
+pub(super) const REVOKE: Fate =
+    SURVIVES.named("`conclave certificate revoke`", "[revoke it](../guides/certificates.md)");
+pub(super) const DISTRIBUTE_ID: Fate =
+    SURVIVES.named("export CONCLAVE_DOMAIN_ID=", "[replace it](../guides/rekeying.md#4-finish)");
