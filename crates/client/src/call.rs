@@ -18,7 +18,7 @@ mod earlier_id;
 use std::{
     future::Future,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -29,6 +29,7 @@ use conclave_pki::{
 };
 use conclave_transport::Resolver;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -189,12 +190,12 @@ impl Client {
     /// If the new material is unusable. The old material then stays in use.
     pub fn replace_tls(&self, tls: &TlsMaterial) -> Result<(), ClientError> {
         let Nodes { list, tls: shared, certificate, domain, recovery_time, .. } = &*self.nodes;
-        let mut certificate = certificate.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut certificate = certificate.lock();
         shared.replace(api_client_config(tls)?);
         if certificate.as_ref() != Some(tls.identity()) {
             for node in list {
                 let links = Links::new(&node.dialer, shared, *domain, recovery_time)?;
-                *node.links.write().unwrap_or_else(PoisonError::into_inner) = links;
+                *node.links.write() = links;
             }
             *certificate = Some(tls.identity().clone());
         }
@@ -203,7 +204,7 @@ impl Client {
 
     /// Identifies the certificate of new connections.
     pub(crate) fn certificate_hash(&self) -> Option<[u8; 32]> {
-        let certificate = self.nodes.certificate.lock().unwrap_or_else(PoisonError::into_inner);
+        let certificate = self.nodes.certificate.lock();
         certificate.as_ref().map(|it| *it.tbs_sha256())
     }
 
@@ -450,7 +451,7 @@ impl Client {
         if is_fixed || retries.attempts > 0 {
             return self.nodes.preferred.store(node, Ordering::Relaxed);
         }
-        let mut survey = self.nodes.survey.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut survey = self.nodes.survey.lock();
         if self.nodes.list.len() > 1 && survey.record_call(retries.elapsed(), Instant::now()) {
             let nodes = Arc::clone(&self.nodes);
             tokio::spawn(async move {

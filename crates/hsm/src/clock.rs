@@ -1,9 +1,9 @@
 //! Records the start of every call into the module, so other threads can detect a call that hangs.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cryptoki::error::Error;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::{HsmError, classify_error};
 
@@ -61,6 +61,6 @@ impl CallClock {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Call>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 }

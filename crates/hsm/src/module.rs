@@ -5,11 +5,12 @@
 //! because several vendors' libraries crash when unloaded.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Function, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::slot::{Slot, TokenInfo};
+use parking_lot::{Mutex, MutexGuard};
 use tracing::debug;
 
 use crate::clock::CallClock;
@@ -25,7 +26,7 @@ struct LoadedLibrary {
 static LOADED: Mutex<Vec<LoadedLibrary>> = Mutex::new(Vec::new());
 
 fn loaded() -> MutexGuard<'static, Vec<LoadedLibrary>> {
-    LOADED.lock().unwrap_or_else(PoisonError::into_inner)
+    LOADED.lock()
 }
 
 /// An initialized module. Dropping the value finalizes the module.

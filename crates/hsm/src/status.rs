@@ -1,10 +1,11 @@
 //! The HSM status for operators, shared between the worker and the handles.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::clock::CallClock;
@@ -128,6 +129,6 @@ impl WorkerState {
     }
 
     fn lock(&self) -> MutexGuard<'_, HsmStatus> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        self.status.lock()
     }
 }

@@ -15,7 +15,8 @@
 #![expect(unsafe_code, reason = "hands out slots of mapped memory")]
 
 use std::ptr::NonNull;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::pages::{PageKind, Pages, page_len};
 
@@ -69,7 +70,7 @@ pub(crate) enum Backing {
 /// The result shows the level of protection before any secret exists. The limit is for systems that
 /// hibernate, because `memfd_secret` pages prevent hibernation.
 pub fn prepare(best: PageKind) -> PageKind {
-    let mut arena = arena();
+    let mut arena = ARENA.lock();
     arena.best = best;
     arena.retry_after = 0;
     if arena.empty.is_empty() {
@@ -80,7 +81,7 @@ pub fn prepare(best: PageKind) -> PageKind {
 
 /// Returns the current statistics.
 pub fn usage() -> Usage {
-    let arena = arena();
+    let arena = ARENA.lock();
     Usage {
         kind: arena.newest.unwrap_or(arena.best),
         mapped: arena.mapped,
@@ -93,7 +94,7 @@ pub fn usage() -> Usage {
 
 /// Allocates `len` zero bytes. `len` must not be 0.
 pub(crate) fn allocate(len: usize) -> (NonNull<u8>, Backing) {
-    let mut arena = arena();
+    let mut arena = ARENA.lock();
     arena.secrets += 1;
     let found = match len {
         ..=BLOCK_LEN => arena.allocate_slot(class_of(len)),
@@ -113,7 +114,7 @@ pub(crate) fn allocate(len: usize) -> (NonNull<u8>, Backing) {
 /// `start` and `backing` must come from a single call of [`allocate`] with this `len`, and must not
 /// have been freed. The bytes must be zero again, and no reference to the bytes may remain.
 pub(crate) unsafe fn deallocate(start: NonNull<u8>, len: usize, backing: Backing) {
-    let mut arena = arena();
+    let mut arena = ARENA.lock();
     arena.secrets -= 1;
     match backing {
         Backing::Slot { block } => arena.free(start, block),
@@ -132,12 +133,6 @@ pub(crate) unsafe fn deallocate(start: NonNull<u8>, len: usize, backing: Backing
             drop(unsafe { Box::from_raw(slice.as_ptr()) });
         }
     }
-}
-
-/// Locks the arena. No code panics under the lock, so the arena is consistent even if the lock is
-/// poisoned.
-fn arena() -> MutexGuard<'static, Arena> {
-    ARENA.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn class_of(len: usize) -> usize {

@@ -1,12 +1,12 @@
 //! The operations of a node at its KMS, and their last outcome.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conclave_crypto::{Key, Secret, SystemEntropy, sha256};
 use conclave_proto::v1::KmsSealStatus;
 use conclave_seal::kms::{EncryptedDataKey, KMS_CIPHERTEXT_LEN_MAX, KmsContext};
 use conclave_transport::Resolver;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::aws::AwsSession;
 use crate::conclave::ConclaveSession;
@@ -160,7 +160,7 @@ impl RemoteKms {
     }
 
     fn lock(&self) -> MutexGuard<'_, KmsSealStatus> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        self.status.lock()
     }
 }
 

@@ -7,8 +7,10 @@
 //! clock never causes a leader change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::RaftId;
 
@@ -205,7 +207,7 @@ fn lower_median(voters: &BTreeSet<RaftId>, read: impl Fn(&RaftId) -> Option<u64>
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // No code panics under these locks, and the values are consistent at every point.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 #[cfg(test)]

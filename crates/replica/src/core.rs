@@ -62,7 +62,7 @@ pub(crate) struct Core {
     /// Whether this replica may already vote and serve.
     pub(crate) readiness: Arc<ReadinessTracker>,
     /// The last statement of an operator that lifts fences, for the members that poll this node.
-    pub(crate) resume: std::sync::Mutex<Option<SignedApproval>>,
+    pub(crate) resume: parking_lot::Mutex<Option<SignedApproval>>,
     /// Keeps other commands out of the log during a change of voters. Each command holds a read
     /// lock on its way through Raft. The change holds the write lock, because its checks must stay
     /// true until its entry is in the log.
@@ -74,8 +74,8 @@ pub(crate) struct Core {
     /// Whether a survey has asked for the verified history, so that the scrub must hurry.
     pub(crate) is_history_wanted: AtomicBool,
     /// Why the last attempt to fetch older audit entries has failed.
-    pub(crate) fetch_failure: std::sync::Mutex<Option<String>>,
-    pub(crate) saved_boundaries: std::sync::Mutex<Option<SavedBoundaries>>,
+    pub(crate) fetch_failure: parking_lot::Mutex<Option<String>>,
+    pub(crate) saved_boundaries: parking_lot::Mutex<Option<SavedBoundaries>>,
 }
 
 /// The last write of the audit log's boundaries.

@@ -14,11 +14,12 @@
 //! A [fence](crate::fence) suspends every phase after `Sealed`. The phase goes on once the fence is
 //! lifted.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, SystemEntropy};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -141,7 +142,7 @@ impl ReadinessTracker {
 
     /// Reads the clock under the lock, so no lease is renewed after somebody has seen its end.
     fn with_fence<T>(&self, work: impl FnOnce(&mut Fence, BootTime) -> T) -> T {
-        let mut fence = self.fence.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fence = self.fence.lock();
         work(&mut fence, boot_time())
     }
 

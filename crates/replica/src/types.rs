@@ -6,12 +6,13 @@
 //! interprets the commands.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_proto::store::{self, Outcome};
 use openraft::entry::RaftPayload;
 use openraft::impls::leader_id_adv::LeaderId;
+use parking_lot::Mutex;
 use prost::{DecodeError, Message};
 
 /// A node's Raft id. Each empty data directory gets a new id, and ids are never reused. 0 means
@@ -74,13 +75,13 @@ impl Command {
 
     /// Takes the kept message, or decodes the bytes.
     pub(crate) fn take_decoded(&self) -> Result<store::Command, DecodeError> {
-        let kept = self.decoded.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let kept = self.decoded.lock().take();
         kept.map_or_else(|| store::Command::decode(self.bytes.clone()), Ok)
     }
 
     /// `message` must be the decoded form of these bytes.
     pub(crate) fn keep_decoded(&self, message: store::Command) {
-        *self.decoded.lock().unwrap_or_else(PoisonError::into_inner) = Some(message);
+        *self.decoded.lock() = Some(message);
     }
 }
 

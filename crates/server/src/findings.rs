@@ -4,12 +4,13 @@
 //! Every client can read the status, so a finding must contain no secret.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_proto::v1::Finding;
 pub(crate) use conclave_proto::v1::FindingKind;
 use conclave_seal::DomainId;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Keeps the status small, whatever a file or a remote server has put into an error.
 const TEXT_BYTES_MAX: usize = 400;
@@ -96,7 +97,7 @@ impl Findings {
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -7,10 +7,11 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Result, bail};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::net::UdpSocket;
 
 use super::network::Network;
@@ -79,7 +80,7 @@ impl DnsRecords {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Ipv4Addr>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

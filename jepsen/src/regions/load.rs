@@ -2,13 +2,14 @@
 
 use std::collections::HashSet;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use conclave_client::Client;
 use conclave_proto::v1::{CreateKeyRequest, ListKeysRequest};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 
 use super::job::{CLIENTS, Job};
@@ -131,7 +132,7 @@ impl Load {
 
 impl Shared {
     fn calls(&self) -> MutexGuard<'_, Vec<Call>> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+        self.calls.lock()
     }
 }
 

@@ -5,13 +5,14 @@ mod mix;
 mod object;
 mod operator;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use conclave_client::Client;
 use fastrand::Rng;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::aws::AwsClient;
@@ -99,7 +100,7 @@ impl Clients {
     }
 
     pub(crate) fn into_history(self) -> Vec<Call> {
-        std::mem::take(&mut self.shared.history.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.shared.history.lock())
     }
 }
 
@@ -168,7 +169,7 @@ impl Worker {
         self.shared.answered.fetch_add(result.is_ok().into(), Relaxed);
         let call =
             Call { number, client: self.id, object, op, began_ns, ended_ns: now_ns(), outcome };
-        self.shared.history.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+        self.shared.history.lock().push(call);
         result
     }
 

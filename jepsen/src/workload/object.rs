@@ -1,11 +1,10 @@
 //! An object of the model in a real cluster, and its operations over gRPC.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use anyhow::{Context, Result};
 use conclave_client::{Client, ClientError, Reply};
 use conclave_kms::access::Settings;
 use conclave_proto::v1;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::Cluster;
 use crate::history::Outcome;
@@ -40,7 +39,7 @@ impl Object {
     }
 
     pub(super) fn ciphertexts(&self) -> MutexGuard<'_, Vec<(Op, Vec<u8>)>> {
-        self.ciphertexts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ciphertexts.lock()
     }
 
     /// The output for a key id or ARN that a response names as the target of the alias.

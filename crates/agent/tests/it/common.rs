@@ -1,7 +1,7 @@
 //! A domain behind the trait `Cluster`, and a client of the transit engine.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +11,7 @@ use conclave_api::codec::find_codecs;
 use conclave_proto::v1;
 use conclave_test_domain::TestDomain;
 use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 /// Lets a number of calls pass, and fails all later calls.
@@ -110,7 +111,7 @@ impl Cluster for TestCluster {
     }
 
     fn execute_batch(&self, calls: Vec<EncodedCall>) -> BoxFuture<'_, Vec<EncodedResult>> {
-        self.batches.lock().unwrap().push(calls.len());
+        self.batches.lock().push(calls.len());
         Box::pin(join_all(calls.into_iter().map(|(name, request)| self.execute(name, request))))
     }
 }

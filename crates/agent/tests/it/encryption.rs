@@ -103,7 +103,7 @@ async fn a_batch_has_a_result_for_each_item_in_order() {
         json!({ "plaintext": "", "reference": "3", "error": "missing ciphertext to decrypt" });
     items[4].as_object_mut().unwrap().remove("contxt");
     assert_eq!(body["data"]["batch_results"], json!(items));
-    assert_eq!(*transit.cluster.batches.lock().unwrap(), [69, 69]);
+    assert_eq!(*transit.cluster.batches.lock(), [69, 69]);
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn a_batch_of_data_keys_has_a_context_and_a_size_for_each_item() {
             keys[index]["plaintext"]
         );
     }
-    assert_eq!(*transit.cluster.batches.lock().unwrap(), [2]);
+    assert_eq!(*transit.cluster.batches.lock(), [2]);
 }
 
 #[tokio::test]

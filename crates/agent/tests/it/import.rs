@@ -1,6 +1,6 @@
 //! The import, from a model of a transit engine.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use aws_lc_rs::{aead, hmac};
 use conclave_agent::transit::KeyName;
@@ -9,6 +9,7 @@ use conclave_crypto::rsa::{EncryptingKey, Oaep};
 use conclave_crypto::{SystemEntropy, rsa_aes_wrap};
 use futures::future::BoxFuture;
 use hyper::Method;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::common::{Transit, decode, encode, with};
@@ -48,8 +49,8 @@ impl ModelVault {
     }
 
     fn respond(&self, method: &str, path: &str, body: &Value) -> Value {
-        let mut key = self.key.lock().unwrap();
-        let mut wrapping_key = self.wrapping_key.lock().unwrap();
+        let mut key = self.key.lock();
+        let mut wrapping_key = self.wrapping_key.lock();
         let version = body["key_version"].as_u64().unwrap_or(0) as u8;
         let material = [self.seed + version; 32];
         let label = |bytes: &[u8]| format!("vault:v{version}:{}", encode(bytes));
@@ -136,7 +137,7 @@ async fn an_import_continues_after_interruptions() {
         assert_eq!((report.proven_versions, report.latest_version), (vec![2, 3], latest + 1));
         // The rotation of the HMAC key has added a key.
         assert_eq!(vault.transit.cluster.count_keys(), keys + usize::from(keys > 1));
-        assert!(vault.wrapping_key.lock().unwrap().is_none());
+        assert!(vault.wrapping_key.lock().is_none());
     }
 }
 
@@ -159,7 +160,7 @@ async fn old_ciphertexts_rewrap_and_a_changed_source_is_noticed() {
     }
     vault.seed = 9;
     assert!(matches!(vault.import(true).await, Err(ImportError::Unproven(_))));
-    vault.key.lock().unwrap()["latest_version"] = json!(4);
+    vault.key.lock()["latest_version"] = json!(4);
     assert!(vault.import(true).await.unwrap_err().to_string().contains("another latest version"));
 }
 
@@ -185,7 +186,7 @@ async fn a_refused_import_changes_neither_side() {
         let error = vault.import(text != "--make-exportable").await.unwrap_err().to_string();
         assert!(error.contains(text), "{error}");
         assert_eq!(vault.transit.cluster.count_keys(), 1);
-        assert!(vault.key.lock().unwrap().get("exportable").is_none());
+        assert!(vault.key.lock().get("exportable").is_none());
     }
 }
 
@@ -194,7 +195,7 @@ async fn a_version_from_a_later_run_gets_the_key_policy() {
     let vault = ModelVault::new(json!({ "type": "hmac", "key_size": 32, "latest_version": 2 }));
     vault.import(true).await.unwrap();
     vault.transit.cluster.deny("alias/transit/k", "kms:GenerateMac");
-    vault.key.lock().unwrap()["latest_version"] = json!(3);
+    vault.key.lock()["latest_version"] = json!(3);
     assert_eq!(vault.import(true).await.unwrap().latest_version, 3);
     vault
         .transit

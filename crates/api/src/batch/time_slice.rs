@@ -6,9 +6,10 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Long enough for some dozen decisions, and shorter than a commit.
 const SLICE: Duration = Duration::from_micros(500);
@@ -53,6 +54,6 @@ impl TimeSlice {
     }
 
     fn began(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.began.lock().unwrap_or_else(PoisonError::into_inner)
+        self.began.lock()
     }
 }

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::output::{Format, stderr};
 
@@ -39,5 +40,5 @@ pub(crate) fn warnings() -> Vec<String> {
 }
 
 fn lock() -> MutexGuard<'static, Skipped> {
-    SKIPPED.lock().unwrap_or_else(PoisonError::into_inner)
+    SKIPPED.lock()
 }

@@ -4,10 +4,10 @@
 //! that the domain has no record of, or that a fast clock has dated in the future.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use conclave_pki::{Identity, IdentityKind, MaterialError, TlsFiles, TlsMaterial};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::CliError;
 use crate::time::now_secs;
@@ -84,7 +84,7 @@ pub(super) fn load_previous(files: &TlsFiles, successor: &Identity) -> Option<Us
 }
 
 pub(super) fn unrecorded() -> MutexGuard<'static, Vec<Identity>> {
-    UNRECORDED.lock().unwrap_or_else(PoisonError::into_inner)
+    UNRECORDED.lock()
 }
 
 /// The place of the next version of a file.

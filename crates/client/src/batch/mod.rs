@@ -5,14 +5,13 @@
 
 mod ledger;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::Bytes;
 pub use conclave_proto::v1::batch_item::Request as ItemRequest;
 pub use conclave_proto::v1::batch_result::Response as ItemResponse;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use http::uri::PathAndQuery;
+use parking_lot::{Mutex, MutexGuard};
 use tonic::{Code, Request, Response, Status};
 
 pub use self::ledger::ItemResult;
@@ -119,5 +118,5 @@ fn lacks_batches(error: &ClientError) -> bool {
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    ledger.lock()
 }

@@ -14,7 +14,7 @@ mod dialer;
 
 use std::{
     io,
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -28,6 +28,7 @@ use conclave_proto::{LEADER_DISTANCE_HEADER, v1::kms_server};
 use conclave_transport::{DialError, LookupError, Resolver, TcpConnection};
 use http::{Uri, uri::PathAndQuery};
 use hyper_util::rt::TokioIo;
+use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::{io::AsyncReadExt, net::TcpStream};
 use tokio_rustls::{
@@ -76,12 +77,11 @@ impl Tls {
     }
 
     pub(crate) fn replace(&self, config: Arc<ClientConfig>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) =
-            with_protocol(config, domain::ALPN);
+        *self.0.write() = with_protocol(config, domain::ALPN);
     }
 
     fn connector(&self) -> TlsConnector {
-        TlsConnector::from(Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner)))
+        TlsConnector::from(Arc::clone(&self.0.read()))
     }
 }
 
@@ -142,7 +142,7 @@ impl Link {
     }
 
     fn newest(&self) -> Option<ConnectionTimes> {
-        *self.newest.read().unwrap_or_else(PoisonError::into_inner)
+        *self.newest.read()
     }
 
     /// Creates a request with the header for the send time. Before the first connection, the header
@@ -225,7 +225,7 @@ pub(crate) fn link(
         let newest = Arc::clone(&shared);
         async move {
             let (stream, times) = connect(&dialer, name, &connector, requirements).await?;
-            *newest.write().unwrap_or_else(PoisonError::into_inner) = Some(times);
+            *newest.write() = Some(times);
             Ok::<_, ConnectError>(TokioIo::new(stream))
         }
     }));

@@ -1,4 +1,4 @@
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -6,7 +6,7 @@ use super::*;
 fn the_time_only_rises_and_a_late_result_of_an_old_group_does_not_count() {
     let (time, rises) = (RecoveryTime::default(), Arc::new(Mutex::new(Vec::new())));
     let recorded = Arc::clone(&rises);
-    time.restore(10, Box::new(move |ms| recorded.lock().unwrap().push(ms)));
+    time.restore(10, Box::new(move |ms| recorded.lock().push(ms)));
     for (header, status, counts) in [
         (Some("10"), None, true),
         (Some("20"), None, true),
@@ -24,5 +24,5 @@ fn the_time_only_rises_and_a_late_result_of_an_old_group_does_not_count() {
         let checked = time.check_response(response);
         assert_eq!(checked.headers().contains_key("original"), counts, "{header:?}");
     }
-    assert_eq!((time.get(), rises.lock().unwrap().clone()), (20, vec![20]));
+    assert_eq!((time.get(), rises.lock().clone()), (20, vec![20]));
 }

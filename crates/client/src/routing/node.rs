@@ -1,8 +1,9 @@
 //! What a client keeps for each endpoint.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 
 use conclave_pki::domain::DomainId;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::balance::Health;
 use crate::{
@@ -43,11 +44,11 @@ impl Links {
 
 impl Node {
     pub(crate) fn link(&self, allow_sealed: bool) -> Arc<Link> {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         Arc::clone(if allow_sealed { &links.allowing_sealed } else { &links.open })
     }
 
     pub(crate) fn health(&self) -> MutexGuard<'_, Health> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+        self.health.lock()
     }
 }

@@ -1,11 +1,12 @@
 //! Batches against scripted nodes.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use conclave_client::{ClientError, Endpoint, ItemRequest, ItemResponse, ItemResult};
 use conclave_proto::v1::{
     BatchError, BatchRequest, BatchResponse, BatchResult, EncryptRequest, EncryptResponse,
 };
+use parking_lot::Mutex;
 use tonic::Code;
 
 use crate::common::{Call, Cluster, ScriptedResponse};
@@ -58,7 +59,7 @@ async fn batch_node(
         let items = call.decode::<BatchRequest>().items;
         assert!(items.len() <= 1_000 && call.message.len() <= 1 << 20);
         let ids = items.iter().map(|item| item.request_id.clone()).collect();
-        recorded.lock().unwrap().push((call.attempt_age_ms.is_some(), ids));
+        recorded.lock().push((call.attempt_age_ms.is_some(), ids));
         let mut results = Vec::new();
         for item in items {
             let Some(ItemRequest::Encrypt(request)) = item.request else { panic!("no Encrypt") };
@@ -90,7 +91,7 @@ async fn only_undecided_items_go_to_the_next_node() {
     let results = client.batch([requests(5, 1), requests(1, 4_097)].concat()).await;
 
     assert_eq!(outcomes(&results), ["0", "1", DENIED.1, "3", THROTTLED.1, "PlaintextTooLarge"]);
-    assert_eq!(*received.lock().unwrap(), [(true, vec!["b-1".to_owned(), "b-3".to_owned()])]);
+    assert_eq!(*received.lock(), [(true, vec!["b-1".to_owned(), "b-3".to_owned()])]);
     let [early, late] = [0, 3].map(|index| results[index].as_ref().unwrap());
     assert_eq!((&early.endpoint, &late.endpoint), (&first, &second));
     assert_eq!(late.revision.as_ref().unwrap().to_string(), "eu:9:3");
@@ -126,7 +127,7 @@ async fn an_outage_tells_sent_items_from_unsent_items() {
     let outcomes = outcomes(&results);
     assert_eq!(outcomes[..2], ["0", "OutcomeUnknown"]);
     assert_eq!(outcomes[2..], ["Unreachable"; 999]);
-    assert_eq!(received.lock().unwrap().len(), 1);
+    assert_eq!(received.lock().len(), 1);
 }
 
 #[tokio::test]
@@ -137,7 +138,7 @@ async fn a_large_batch_becomes_several_calls() {
     for (len, bytes) in [(1_001, 1), (300, 4_096)] {
         let results = client.batch(requests(len, bytes)).await;
         assert_eq!(outcomes(&results), (0..len).map(|it| it.to_string()).collect::<Vec<_>>());
-        let calls = std::mem::take(&mut *received.lock().unwrap());
+        let calls = std::mem::take(&mut *received.lock());
         assert!(matches!(calls[..], [(false, _), (false, _)]), "{}", calls.len());
     }
 }
@@ -150,7 +151,7 @@ async fn a_message_without_a_response_is_sent_again_in_smaller_parts() {
     let (second, received) = batch_node(&cluster, |_, _| None).await;
     let results = cluster.client(&[&first, &second], 30_000).batch(requests(200, 4_096)).await;
     assert!(results.iter().all(Result::is_ok));
-    assert_eq!(received.lock().unwrap().len(), 2);
+    assert_eq!(received.lock().len(), 2);
 }
 
 #[tokio::test]
@@ -185,6 +186,6 @@ async fn an_older_node_gets_single_calls_with_the_ids_of_the_items() {
         let results = client.batch(requests(40, 1)).await;
         assert_eq!(outcomes(&results)[..3], ["0", DENIED.1, "2"]);
         assert_eq!(outcomes(&results)[39], "39");
-        assert_eq!(received.lock().unwrap().len(), 41);
+        assert_eq!(received.lock().len(), 41);
     }
 }

@@ -33,7 +33,7 @@ async fn a_response_comes_with_its_revision_and_request_id() {
     let named = client.with_request_id("mine".parse().unwrap());
     named.enable_key(enable()).await.unwrap();
 
-    let received = received.lock().unwrap();
+    let received = received.lock();
     assert_eq!(received[0].request_id, reply.request_id.as_str());
     assert_eq!((received[0].attempt_age_ms, received[1].request_id.as_str()), (None, "mine"));
 }
@@ -45,7 +45,7 @@ async fn a_retry_keeps_its_request_id_and_states_its_age() {
         cluster.node(|number| if number < 2 { sealed() } else { enabled() }).await;
     cluster.client(&[&endpoint], 5_000).enable_key(enable()).await.unwrap();
 
-    let received = received.lock().unwrap();
+    let received = received.lock();
     assert_eq!(received.len(), 3);
     assert!(received.iter().all(|attempt| attempt.request_id == received[0].request_id));
     assert_eq!(received[0].attempt_age_ms, None);
@@ -61,8 +61,8 @@ async fn a_sealed_node_is_passed_over_and_the_good_one_remembered() {
     let client = cluster.client(&[&first, &second], 5_000);
     assert_eq!(client.enable_key(enable()).await.unwrap().endpoint, second);
     client.enable_key(enable()).await.unwrap();
-    assert_eq!(received_first.lock().unwrap().len(), 1);
-    assert_eq!(received_second.lock().unwrap().len(), 2);
+    assert_eq!(received_first.lock().len(), 1);
+    assert_eq!(received_second.lock().len(), 2);
 }
 
 #[tokio::test]
@@ -74,7 +74,7 @@ async fn a_refusal_is_final() {
     let ClientError::Refused(refusal) = error else { panic!("{error}") };
     assert_eq!((refusal.name.as_str(), refusal.code), ("NotFoundException", Code::NotFound));
     assert_eq!((refusal.message.as_str(), refusal.revision.unwrap().log_index), ("said so", 9));
-    assert_eq!(received.lock().unwrap().len(), 1);
+    assert_eq!(received.lock().len(), 1);
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn a_node_that_hangs_leaves_time_for_the_others() {
     let (good, received) = cluster.node(|_| enabled()).await;
     let client = cluster.client(&[&hanging, &good], 5_000);
     assert_eq!(client.enable_key(enable()).await.unwrap().endpoint, good);
-    assert!(received.lock().unwrap()[0].attempt_age_ms.unwrap() >= 1_000);
+    assert!(received.lock()[0].attempt_age_ms.unwrap() >= 1_000);
 }
 
 #[tokio::test]
@@ -104,7 +104,7 @@ async fn a_slow_procedure_does_not_start_again_at_another_node() {
     let (slow, _) = cluster.node(|_| ScriptedResponse::Silence).await;
     let (other, received) = cluster.node(|_| sealed()).await;
     cluster.client(&[&slow, &other], 2_000).rotate_root(Default::default()).await.unwrap_err();
-    assert!(received.lock().unwrap().is_empty());
+    assert!(received.lock().is_empty());
 }
 
 #[tokio::test]
@@ -154,7 +154,7 @@ async fn an_unanswered_attempt_does_not_prevent_the_fallback() {
                 assert!(is_unknown && !accepts_previous, "{error}");
             }
         }
-        let received = received.lock().unwrap();
+        let received = received.lock();
         assert_eq!(received.len(), 3);
         assert_eq!(received[2].request_id, received[0].request_id);
     }
@@ -230,7 +230,7 @@ async fn pinned_calls_are_one_attempt() {
     let (second, _) = cluster.node(|_| enabled()).await;
     let client = cluster.client(&[&first, &second], 5_000);
     assert!(client.at(&first).unwrap().enable_key(enable()).await.is_err());
-    assert_eq!(received.lock().unwrap().len(), 1);
+    assert_eq!(received.lock().len(), 1);
     assert_eq!(client.at(&second).unwrap().enable_key(enable()).await.unwrap().endpoint, second);
 }
 
@@ -243,7 +243,7 @@ async fn a_rejected_certificate_is_not_retried() {
     let error = ours.client(&[&endpoint], 20_000).enable_key(enable()).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains("unknown CA"), "{error}");
-    assert!(started.elapsed() < Duration::from_secs(5) && received.lock().unwrap().is_empty());
+    assert!(started.elapsed() < Duration::from_secs(5) && received.lock().is_empty());
 }
 
 #[tokio::test]
@@ -255,7 +255,7 @@ async fn a_client_that_the_node_refuses_is_told_so_at_once() {
     let error = client.enable_key(enable()).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains("refused this client's certificate"), "{error}");
-    assert!(started.elapsed() < Duration::from_secs(5) && received.lock().unwrap().is_empty());
+    assert!(started.elapsed() < Duration::from_secs(5) && received.lock().is_empty());
 }
 
 #[tokio::test]
@@ -266,5 +266,5 @@ async fn a_large_plaintext_is_refused_before_it_is_sent() {
     let request = EncryptRequest { plaintext, ..EncryptRequest::default() };
     let error = cluster.client(&[&endpoint], 300).encrypt(request).await.unwrap_err();
     assert!(error.to_string().contains("envelope encryption"), "{error}");
-    assert!(received.lock().unwrap().is_empty());
+    assert!(received.lock().is_empty());
 }

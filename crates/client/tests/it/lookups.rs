@@ -1,13 +1,13 @@
 //! Calls with a slow or a lost name server, and retries at a single node.
 
 use std::io;
-use std::sync::Mutex;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use conclave_client::{Client, ClientError, Endpoint};
 use conclave_proto::v1::{SealRequest, SealResponse, StatusRequest, StatusResponse};
 use conclave_transport::Resolver;
+use parking_lot::Mutex;
 use tonic::Code;
 
 use crate::common::{Cluster, ScriptedResponse};
@@ -24,7 +24,7 @@ fn client_by_name(
     let released = Mutex::new(released);
     let resolver = Resolver::new(move |host| {
         if host == "slow.test" {
-            let _ = released.lock().unwrap().recv();
+            let _ = released.lock().recv();
         }
         match host {
             "lost.test" => Err(io::Error::other("no such name")),
@@ -48,7 +48,7 @@ async fn a_procedure_passes_over_names_without_an_address() {
     let hosts = ["slow.test", "lost.test", "good.test"];
     let (client, _release) = client_by_name(&cluster, &node, &hosts, 30_000);
     assert_eq!(client.seal(SealRequest {}).await.unwrap().endpoint.host(), "good.test");
-    assert_eq!(received.lock().unwrap().len(), 1);
+    assert_eq!(received.lock().len(), 1);
 }
 
 #[tokio::test]
@@ -93,6 +93,6 @@ async fn a_single_node_is_asked_again_unless_it_may_have_acted() {
         let (node, received) = cluster.node(respond).await;
         let client = cluster.client(&[&node], 30_000).at_first().with_retries(true);
         assert_eq!(client.seal(SealRequest {}).await.is_ok(), requests == 2, "{name}");
-        assert_eq!(received.lock().unwrap().len(), requests, "{name}");
+        assert_eq!(received.lock().len(), requests, "{name}");
     }
 }

@@ -3,7 +3,9 @@
 //! A call needs two tokens. Scripts cannot read the *cookie*, but a browser sends the cookie to
 //! every port of the host. Only the console's own origin has the *secret*.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::token::{TokenDigest, generate_token};
 use crate::{domain::Domain, error::CallError};
@@ -73,7 +75,7 @@ impl Sessions {
     }
 
     fn unexpired(&self, now_ms: u64) -> MutexGuard<'_, Vec<OpenSession>> {
-        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.0.lock();
         open.retain(|it| now_ms < it.session.expires_ms);
         open
     }

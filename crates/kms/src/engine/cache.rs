@@ -7,11 +7,12 @@
 
 use std::collections::HashMap;
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
 use conclave_store::{BlobDigest, Kind, RecordId};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 
 use crate::model::access::{Role, Settings, default_key_policy};
@@ -132,9 +133,8 @@ impl Cache {
         Arc::clone(self.default_key_policy.get_or_init(|| parse().into()))
     }
 
-    /// Ignores lock poisoning, because a panic cannot leave a partial entry.
     fn generations(&self) -> MutexGuard<'_, Generations> {
-        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.generations.lock()
     }
 }
 

@@ -12,7 +12,9 @@
 //!    the stored signature only if the key material is unchanged.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Slow work that must finish before a request can be decided.
 pub struct Computation(Box<dyn FnOnce() + Send>);
@@ -55,14 +57,14 @@ impl<T: Send + Sync + 'static> ComputedValue<T> {
         input_id: [u8; 32],
         compute: impl FnOnce() -> T + Send + 'static,
     ) -> Result<Arc<T>, Computation> {
-        let stored = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let stored = self.0.lock().clone();
         if let Some((_, result)) = stored.filter(|(stored_id, _)| *stored_id == input_id) {
             return Ok(result);
         }
         let slot = Arc::clone(&self.0);
         Err(Computation(Box::new(move || {
             let result = Arc::new(compute());
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some((input_id, result));
+            *slot.lock() = Some((input_id, result));
         })))
     }
 }

@@ -1,9 +1,10 @@
 //! The parts of the audit history that this node has yet to fetch or to verify.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use conclave_store::AuditStart;
+use parking_lot::Mutex;
 
 use super::layout::ChainPosition;
 
@@ -74,11 +75,11 @@ pub(crate) struct PublishedStatus(Arc<Mutex<HistoryStatus>>);
 
 impl PublishedStatus {
     pub(crate) fn get(&self) -> HistoryStatus {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     pub(super) fn set(&self, status: HistoryStatus) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = status;
+        *self.0.lock() = status;
     }
 }
 

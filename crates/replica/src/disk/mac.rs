@@ -12,9 +12,10 @@
 //! An older state of the same disk has valid MACs too. The other voters detect such a rollback: see
 //! [`crate::rollback`].
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use conclave_crypto::{Key, hmac_sha256, sha256};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(crate) const TAG_BYTES: usize = 32;
 /// An HMAC-SHA-256 value.
@@ -62,7 +63,7 @@ impl DiskMac {
     }
 
     fn state(&self) -> MutexGuard<'_, KeyState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Sets the key for all later writes, and wakes the waiting writers.
@@ -89,8 +90,9 @@ impl DiskMac {
     /// Blocks the thread until writes are allowed. Returns `None` if MACs are disabled.
     pub(crate) fn wait(&self) -> Result<Option<Arc<Key>>, Closed> {
         let waits = |state: &mut KeyState| matches!(state, KeyState::Pending);
-        let state = self.changed.wait_while(self.state(), waits);
-        match &*state.unwrap_or_else(PoisonError::into_inner) {
+        let mut state = self.state();
+        self.changed.wait_while(&mut state, waits);
+        match &*state {
             KeyState::Known(key) => Ok(Some(key.clone())),
             KeyState::Disabled => Ok(None),
             KeyState::Pending | KeyState::Closed => Err(Closed),

@@ -1,6 +1,6 @@
 //! Fetches the segments that a partial node lacks, newest first, from any member that has them.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD, encode_frame};
@@ -59,7 +59,7 @@ fn is_due(core: &Core) -> bool {
 }
 
 fn set_failure(core: &Core, reason: Option<String>) {
-    let mut last = core.fetch_failure.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = core.fetch_failure.lock();
     if let (None, Some(reason)) = (&*last, &reason) {
         tracing::warn!(reason, "cannot fetch the older audit history, trying again");
     }

@@ -3,8 +3,8 @@
 //! Nothing waits for this work: a read verifies its own file first. So the scrub is slow, unless
 //! the node lacks the *boundaries* (the chain before each segment), or a survey needs the result.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
@@ -40,7 +40,7 @@ pub(crate) fn save_boundaries(core: &Core) {
     if core.mac.is_pending() {
         return;
     }
-    let mut saved = core.saved_boundaries.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut saved = core.saved_boundaries.lock();
     let (key, audit_log) = (core.mac.key(), core.applied.audit_log());
     let revision = audit_log.boundaries_revision();
     if let Some(saved) = &*saved

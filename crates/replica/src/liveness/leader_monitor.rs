@@ -3,8 +3,9 @@
 //! The configured timeouts are lower bounds. A distant leader gets more time, because only one
 //! heartbeat arrives per round trip.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::RaftId;
 
@@ -104,7 +105,7 @@ impl LeaderMonitor {
     }
 
     fn lock(&self) -> MutexGuard<'_, LeaderContact> {
-        self.contact.lock().unwrap_or_else(PoisonError::into_inner)
+        self.contact.lock()
     }
 }
 

@@ -5,9 +5,9 @@
 //! acknowledged a heartbeat. Only availability depends on these times. No read and no write relies
 //! on them.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Tracks the last contact with a majority of the voters, directly or through the leader.
@@ -27,7 +27,7 @@ impl QuorumMonitor {
     /// Records a contact with a majority, if there is a new contact, and decides whether the last
     /// contact is recent enough.
     pub(crate) fn update(&self, contact: Option<Instant>, now: Instant) {
-        let mut confirmed = self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut confirmed = self.confirmed.lock();
         *confirmed = contact.max(*confirmed);
         let has_quorum = confirmed.is_some_and(|at| now < at + self.timeout);
         if has_quorum == self.has_quorum() {

@@ -8,10 +8,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::dir::{LogDir, SegmentFile};
@@ -138,7 +139,7 @@ impl SegmentAllocator {
             }
             state.is_waited_for = true;
             self.shared.changed(&state);
-            state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.shared.changed.wait(&mut state);
         }
     }
 
@@ -176,7 +177,7 @@ impl SegmentAllocator {
             state.is_done = true;
             self.shared.changed(&state);
         }
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // The thread reports its own panic.
             drop(thread.join());
@@ -191,7 +192,7 @@ enum Task {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Publishes the state of the disk space, and wakes the waiting threads.
@@ -244,19 +245,18 @@ impl Shared {
                 _ if is_needed => return Some(Task::Create(state.next)),
                 _ => {}
             }
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut state);
         }
     }
 
     /// Sleeps before a retry, and returns the next pause. A stop or a newly discarded segment ends
     /// the sleep early.
     fn pause(&self, pause: Duration) -> Duration {
-        let state = self.state();
+        let mut state = self.state();
         let discarded = state.discarded.len();
         let should_continue =
             |state: &mut State| !state.is_done && state.discarded.len() <= discarded;
-        let waited = self.changed.wait_timeout_while(state, pause, should_continue);
-        drop(waited.unwrap_or_else(PoisonError::into_inner));
+        self.changed.wait_while_for(&mut state, should_continue, pause);
         (pause * 2).min(RETRY_MAX)
     }
 
@@ -265,8 +265,8 @@ impl Shared {
     fn next_fill_step(&self) -> usize {
         let is_urgent = |state: &State| state.is_waited_for || state.is_done;
         let may_pause = |state: &mut State| !is_urgent(state);
-        let waited = self.changed.wait_timeout_while(self.state(), FILL_PAUSE, may_pause);
-        let (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
+        self.changed.wait_while_for(&mut state, may_pause, FILL_PAUSE);
         if is_urgent(&state) { FILL_BYTES_MAX } else { FILL_BYTES }
     }
 

@@ -8,7 +8,9 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::dir::{LogDir, SegmentFile};
 use super::error::OpenError;
@@ -42,7 +44,7 @@ struct OpenFiles {
 
 impl OverlayDir {
     fn files(&self) -> MutexGuard<'_, OpenFiles> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 }
 
@@ -110,7 +112,7 @@ struct OverlayFile {
 
 impl OverlayFile {
     fn patches(&self) -> MutexGuard<'_, Vec<(u64, Vec<u8>)>> {
-        self.patches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.patches.lock()
     }
 }
 

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_crypto::sha256;
+use parking_lot::RwLock;
 
 use super::dir::SegmentFile;
 use super::error::Damage;
@@ -40,11 +41,11 @@ impl OpenFiles {
     }
 
     pub(super) fn insert(&self, number: SegmentNumber, file: Arc<dyn SegmentFile>) {
-        self.open.write().unwrap_or_else(PoisonError::into_inner).insert(number, file);
+        self.open.write().insert(number, file);
     }
 
     pub(super) fn remove(&self, number: SegmentNumber) {
-        self.open.write().unwrap_or_else(PoisonError::into_inner).remove(&number);
+        self.open.write().remove(&number);
     }
 
     /// Reads the entries in `slots`, beginning with index `start`. Fails if any entry is damaged.
@@ -71,7 +72,7 @@ impl OpenFiles {
         let (Some(first_slot), Some(last_slot)) = (run.first(), run.last()) else { return Ok(()) };
         let segment = first_slot.segment;
         let file = {
-            let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
+            let open = self.open.read();
             open.get(&segment).cloned()
         };
         let file = file.ok_or_else(|| damaged(Damage::MissingSegment { segment: segment.0 }))?;

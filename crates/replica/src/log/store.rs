@@ -11,13 +11,14 @@ use std::fmt::Debug;
 use std::ops::{Bound, Range, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::{fs, io};
 
 use futures::{Stream, TryStreamExt, stream};
 use openraft::storage::{LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
 use super::allocator::{DiskSpace, SegmentAllocator};
@@ -262,7 +263,7 @@ impl LogStore {
 
     fn memory(&self) -> MutexGuard<'_, MemoryLog> {
         // A panic under the lock leaves the bounds consistent: a step is either done or not begun.
-        self.inner.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.memory.lock()
     }
 
     /// Reads the existing entries of `range`, as far as they fit into `bytes_max`.

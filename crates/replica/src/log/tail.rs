@@ -1,7 +1,9 @@
 //! The end of the log, and the age of its entries, for the status and for the lag of followers.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::memory::MemoryLog;
 use crate::types::LogId;
@@ -25,13 +27,13 @@ impl LogTail {
     }
 
     pub(super) fn record_append(&self, first: LogId) {
-        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.times.lock();
         times.record(first.leader_id.term, first.index, Instant::now());
     }
 
     /// Includes entries that are not durable yet.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner).bounds().last
+        self.memory.lock().bounds().last
     }
 
     /// The age of the first entry after `matched`. A follower without `matched` has not answered
@@ -40,7 +42,7 @@ impl LogTail {
         if matched >= self.last_log_id() {
             return Duration::ZERO;
         }
-        let times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let times = self.times.lock();
         matched.map_or(times.term_began, |matched| times.of(matched.index + 1)).elapsed()
     }
 }

@@ -8,11 +8,12 @@
 //! when it is unsealed.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::format::record::LogChange;
@@ -182,7 +183,7 @@ impl Writer {
         group.changes.extend(self.committed.take().map(LogChange::Committed));
         let result = self.commit(&group.changes);
         let failure = {
-            let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut memory = self.memory.lock();
             match result {
                 Ok(()) => {
                     let meta = self.journal.durable();
@@ -222,7 +223,7 @@ impl Writer {
             )
         };
         let key = self.mac.wait().map_err(closed)?;
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner).check_healthy()?;
+        self.memory.lock().check_healthy()?;
         let journal = &mut self.journal;
         let commit = || {
             changes.iter().try_for_each(|change| journal.add(change, key.as_deref()))?;

@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use conclave_proto::peer::replication_client::ReplicationClient;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
@@ -82,7 +83,7 @@ impl Peers {
         node: &PeerNode,
         failure: Option<&dyn Error>,
     ) {
-        let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut silent = self.silent.lock();
         match failure {
             Some(reason) if silent.insert(id) => {
                 tracing::warn!(node = node.name, %reason, "cannot reach a peer, trying again");
@@ -95,7 +96,7 @@ impl Peers {
     }
 
     pub(crate) fn round_trips_to(&self, node: &PeerNode) -> Arc<RoundTrips> {
-        let mut all = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.round_trips.lock();
         if all.len() >= CHANNELS_MAX {
             all.retain(|_, round_trips| Arc::strong_count(round_trips) > 1);
         }
@@ -103,12 +104,12 @@ impl Peers {
     }
 
     pub(crate) fn round_trips(&self) -> BTreeMap<String, Arc<Histogram>> {
-        let all = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.round_trips.lock();
         all.iter().map(|(name, times)| (name.clone(), times.histogram.clone())).collect()
     }
 
     pub(crate) fn reconnect(&self) {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.channels.lock().clear();
         self.reconnects.send_replace(());
     }
 
@@ -118,7 +119,7 @@ impl Peers {
     }
 
     fn channel(&self, node: &PeerNode) -> Channel {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         let key = (node.name.clone(), node.peer.clone());
         if let Some(channel) = channels.get(&key) {
             return channel.clone();

@@ -1,8 +1,10 @@
 //! The measured round trips from this leader to one member.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::histogram::Histogram;
 
@@ -24,14 +26,14 @@ impl RoundTrips {
 
     pub(super) fn observe_heartbeat(&self, duration: Duration, now: Instant) {
         self.observe(duration);
-        let mut heartbeats = self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heartbeats = self.heartbeats.lock();
         heartbeats.retain(|(at, _)| now < *at + HEARTBEAT_AGE_MAX);
         heartbeats.push_back((now, duration));
     }
 
     /// The fastest recent heartbeat. The slower heartbeats include handshakes and queues.
     pub(crate) fn shortest(&self, now: Instant) -> Option<Duration> {
-        let heartbeats = self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner);
+        let heartbeats = self.heartbeats.lock();
         let recent = heartbeats.iter().filter(|(at, _)| now < *at + HEARTBEAT_AGE_MAX);
         recent.map(|(_, duration)| *duration).min()
     }

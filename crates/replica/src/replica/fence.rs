@@ -1,7 +1,5 @@
 //! The calls with which the server drives the [fence](crate::fence), and the poll of the members.
 
-use std::sync::PoisonError;
-
 use conclave_proto::peer::{PollFenceRequest, PollFenceResponse};
 use conclave_proto::seal::SignedApproval;
 use futures::future::BoxFuture;
@@ -64,7 +62,7 @@ impl Replica {
 
     /// Adds an operator's statement to this replica's answers to polls.
     pub fn pass_on(&self, statement: SignedApproval) {
-        *self.core.resume.lock().unwrap_or_else(PoisonError::into_inner) = Some(statement);
+        *self.core.resume.lock() = Some(statement);
     }
 
     /// Polls the members. Lifts the fence and returns `None` as soon as the answers allow it.

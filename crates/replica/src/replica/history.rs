@@ -1,6 +1,5 @@
 //! The methods of [`Replica`] that tell who has the complete audit history.
 
-use std::sync::PoisonError;
 use std::time::Instant;
 
 use conclave_store::AuditStart;
@@ -20,7 +19,7 @@ impl Replica {
 
     /// Why the last attempt to fetch missing audit entries has failed.
     pub fn history_fetch_failure(&self) -> Option<String> {
-        self.core.fetch_failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.core.fetch_failure.lock().clone()
     }
 
     /// The start of the newest part of the audit history without a gap. `None` on a complete node.

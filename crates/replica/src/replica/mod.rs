@@ -26,8 +26,8 @@ mod tests;
 mod unapplied;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::Key;
@@ -69,7 +69,7 @@ const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Replica {
     core: Arc<Core>,
     proposer: Proposer,
-    tasks: Arc<StdMutex<Option<Tasks>>>,
+    tasks: Arc<parking_lot::Mutex<Option<Tasks>>>,
     unapplied_placements: Arc<[UnappliedPlacement]>,
 }
 
@@ -364,7 +364,7 @@ impl Replica {
         if let Err(error) = self.core.raft.try_shutdown().await {
             tracing::error!(%error, "Raft did not stop cleanly");
         }
-        let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let tasks = self.tasks.lock().take();
         if let Some(Tasks { raft_tasks, aborted }) = tasks {
             aborted.iter().for_each(JoinHandle::abort);
             for task in raft_tasks.into_iter().chain(aborted) {

@@ -1,8 +1,8 @@
 //! Opens the files of a replica, starts Raft, and spawns the background tasks.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex as StdMutex};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, SystemEntropy};
@@ -137,17 +137,17 @@ impl Replica {
             counters,
             rollback,
             readiness,
-            resume: StdMutex::default(),
+            resume: parking_lot::Mutex::default(),
             gate: Arc::new(RwLock::new(())),
             membership_lock: Arc::new(Mutex::new(())),
             snapshot_lock: Arc::new(Mutex::new(())),
             is_history_wanted: AtomicBool::new(false),
-            fetch_failure: StdMutex::default(),
-            saved_boundaries: StdMutex::default(),
+            fetch_failure: parking_lot::Mutex::default(),
+            saved_boundaries: parking_lot::Mutex::default(),
         });
         spawn_job(&core, "the watch of the log", stop_after_panic(core.clone(), log_panic));
         let (proposer, tasks) = Self::spawn_tasks(&core, event_receiver, position, last_log_index);
-        let tasks = Arc::new(StdMutex::new(Some(tasks)));
+        let tasks = Arc::new(parking_lot::Mutex::new(Some(tasks)));
         Ok(Self { core, proposer, tasks, unapplied_placements: placements.into() })
     }
 

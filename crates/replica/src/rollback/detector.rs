@@ -29,11 +29,12 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_crypto::Key;
 use conclave_proto::raft as proto;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 
 use super::position::{DiskPosition, DurablePosition};
@@ -192,7 +193,7 @@ impl RollbackDetector {
 
     /// Writes the file, with a MAC under the current key.
     pub(crate) fn save_unconditionally(&self) -> Result<(), FileError> {
-        let _exclusive = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _exclusive = self.writing.lock();
         let bytes = {
             let mut seen = self.seen();
             seen.is_saved = true;
@@ -216,7 +217,7 @@ impl RollbackDetector {
 
     fn seen(&self) -> MutexGuard<'_, PeerPositions> {
         // No code panics under the lock, and the map is consistent at every point.
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock()
     }
 }
 

@@ -5,9 +5,8 @@
 //! leader) never decreases, even if openraft truncates the log. A lower position proves a rollback:
 //! an older image, a lost tail, or a device that lied about its writes.
 
-use std::sync::{Mutex, PoisonError};
-
 use conclave_proto::raft as proto;
+use parking_lot::Mutex;
 
 use crate::types::{LogId, Vote};
 
@@ -67,12 +66,12 @@ pub struct DurablePosition(Mutex<DiskPosition>);
 impl DurablePosition {
     /// The position after the last fsync.
     pub fn get(&self) -> DiskPosition {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     /// Records a vote and a log end after their fsync.
     pub(crate) fn set(&self, vote: Option<Vote>, last: Option<LogId>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = DiskPosition::of(vote, last);
+        *self.0.lock() = DiskPosition::of(vote, last);
     }
 }
 

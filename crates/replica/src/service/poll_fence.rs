@@ -1,6 +1,6 @@
 //! Answers the poll of a fenced member. A fenced node answers too.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_proto::peer::{
@@ -46,7 +46,7 @@ impl Core {
             last_log_id: self.log_tail.last_log_id().as_ref().map(codec::log_id_to_proto),
             voters: membership.voter_ids().collect(),
             challenge: self.readiness.fence_challenge().map(Vec::from).unwrap_or_default(),
-            resume: self.resume.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            resume: self.resume.lock().clone(),
         };
         Ok((membership, response))
     }

@@ -13,10 +13,11 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use conclave_crypto::Key;
 use conclave_store::{AuditStart, Restorer};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::error::SnapshotError;
 use super::file::{Fingerprint, SnapshotReader};
@@ -310,11 +311,11 @@ impl SnapshotStore {
     }
 
     pub(super) fn lock_exclusive(&self) -> MutexGuard<'_, ()> {
-        self.working.lock().unwrap_or_else(PoisonError::into_inner)
+        self.working.lock()
     }
 
     pub(super) fn current(&self) -> MutexGuard<'_, Option<CheckedSnapshot>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 }
 

@@ -11,12 +11,13 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store::{self as proto, outcome};
 use conclave_store::{RegisteredSession, StateCheckpoint};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 use super::content::{AppliedContent, Record, RestoredState};
@@ -41,7 +42,7 @@ const FILES_VERIFIED_BY_READ_MAX: usize = 3;
 
 /// The applied state, shared by apply, readers and the snapshot builder.
 pub(crate) struct AppliedState {
-    pub(super) content: RwLock<AppliedContent>,
+    pub(super) content: PoisoningLock<AppliedContent>,
     audit_log: Mutex<AuditLog>,
     history: PublishedStatus,
     recent_entries: Mutex<RecentEntries>,
@@ -84,7 +85,7 @@ impl AppliedState {
         let applied_index = watch::Sender::new(state.applied().0);
         let index = BlobIndex::create(&config.index_dir)?;
         Ok(Self {
-            content: RwLock::new(AppliedContent {
+            content: PoisoningLock::new(AppliedContent {
                 state,
                 last_applied,
                 membership,
@@ -160,26 +161,26 @@ impl AppliedState {
     }
 
     pub(crate) fn take_recent_chain_entries(&self, range: Range<u64>) -> Option<Vec<ChainEntry>> {
-        self.recent_entries.lock().unwrap_or_else(PoisonError::into_inner).take(range)
+        self.recent_entries.lock().take(range)
     }
 
     /// Whether the disk still has audit segments that are archived according to the applied state.
     /// False while the files are busy, because an install holds the lock for a long time.
     pub(crate) fn has_archived_segments(&self) -> bool {
-        let Ok(on_disk) = self.audit_log.try_lock().map(|log| log.first_segment()) else {
+        let Some(on_disk) = self.audit_log.try_lock().map(|log| log.first_segment()) else {
             return false;
         };
         self.view().audit_start().is_ok_and(|start| start.segment > on_disk)
     }
 
     pub(crate) fn audit_log(&self) -> MutexGuard<'_, AuditLog> {
-        // A poisoned lock is harmless: a half-appended round is beyond the range of every reader,
-        // and the node stops.
-        self.audit_log.lock().unwrap_or_else(PoisonError::into_inner)
+        // A panic under the lock is harmless: a half-appended round is beyond the range of every
+        // reader, and the node stops.
+        self.audit_log.lock()
     }
 
     pub(crate) fn checkpoints(&self) -> Vec<StateCheckpoint> {
-        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
+        self.checkpoints.lock().iter().copied().collect()
     }
 
     pub(crate) fn set_own_session(&self, session: u64) {
@@ -218,7 +219,7 @@ impl AppliedState {
                 audit_log.append(*segment, chain_entry)?;
             }
             audit_log.write()?;
-            let mut recent = self.recent_entries.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut recent = self.recent_entries.lock();
             round.chain_entries.drain(..).for_each(|(_, chain_entry)| recent.push(chain_entry));
             round.applied_index = content.state.applied().0;
         }
@@ -237,7 +238,7 @@ impl AppliedState {
         let own: Vec<_> = outcomes.filter(|outcome| outcome.session == own).cloned().collect();
         self.applied_index.send_replace(round.applied_index);
         {
-            let mut kept = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut kept = self.checkpoints.lock();
             kept.extend(round.checkpoints);
             let surplus = kept.len().saturating_sub(CHECKPOINTS_KEPT);
             kept.drain(..surplus);
@@ -305,6 +306,10 @@ impl AppliedState {
         Ok(())
     }
 }
+
+/// A lock that refuses everybody after a panic of a writer, who may have applied half a round.
+#[expect(clippy::disallowed_types, reason = "parking_lot's locks do not poison")]
+type PoisoningLock<T> = std::sync::RwLock<T>;
 
 pub(super) const UNPOISONED: &str =
     "apply panicked, so the applied state is inconsistent and must not be read";

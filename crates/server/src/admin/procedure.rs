@@ -14,7 +14,7 @@
 //! The whole command runs inside `run`, which audits every other ending (see `outcome`).
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, invalid, outcome_unknown, precondition, unavailable};
@@ -25,6 +25,7 @@ use conclave_proto::seal::SignedApproval;
 use conclave_seal::approval::{self, APPROVALS_MAX, Action};
 use conclave_seal::{EpochNumber, RaftId, Roster};
 use conclave_store::{GuardDigest, Kind, Revision, Write};
+use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 
 use crate::admin::outcome::{Phase, Progress};
@@ -155,8 +156,8 @@ impl<'a> AdminProcedure<'a> {
         self.progress().event(self.caller, parameters)
     }
 
-    fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    fn progress(&self) -> parking_lot::MutexGuard<'_, Progress> {
+        self.progress.lock()
     }
 
     /// Authorizes a step, and commits its writes with an audit entry.

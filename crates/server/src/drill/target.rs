@@ -10,12 +10,13 @@ use std::env;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_hsm::PinSource;
 use conclave_proto::record::{Drill, ShareCheckResult};
 use conclave_transport::{Certificates, Isolation};
+use parking_lot::Mutex;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use tracing::{error, warn};
@@ -60,7 +61,7 @@ async fn inject_due_fault(
     let Some(hosted) = node.hosted().filter(|hosted| hosted.is_open()) else { return };
     let Some(drill) = hosted.leased_drill() else { return };
     let Some(target) = drill.targets.iter().find(|it| it.name == node.name) else { return };
-    let last_id = last_id.lock().unwrap_or_else(PoisonError::into_inner).replace(drill.id.clone());
+    let last_id = last_id.lock().replace(drill.id.clone());
     if last_id.as_ref() == Some(&drill.id) {
         return;
     }

@@ -12,8 +12,6 @@
 //!
 //! `wipe` reverses all steps, and leaves the node sealed.
 
-use std::sync::PoisonError;
-
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::Member;
 use conclave_proto::v1::SealedCause;
@@ -26,7 +24,7 @@ impl HostedDomain {
     /// Lends the keyring, if the node is open. Callers cannot keep the keyring, so a wipe reaches
     /// all keys.
     pub(crate) fn with_keyring<T>(&self, work: impl FnOnce(Option<&Keyring>) -> T) -> T {
-        work(self.keyring.read().unwrap_or_else(PoisonError::into_inner).as_ref())
+        work(self.keyring.read().as_ref())
     }
 
     /// Reloads the keyring if its records have changed. Returns whether the keyring was replaced.
@@ -39,7 +37,7 @@ impl HostedDomain {
             None => Ok(None),
         })?;
         let Some(next) = next else { return Ok(false) };
-        let mut held = self.keyring.write().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.keyring.write();
         // A newer root key may have come meanwhile.
         match held.as_mut() {
             Some(held) if held.root_epoch() == next.root_epoch() => {
@@ -186,7 +184,7 @@ impl HostedDomain {
         let seal = self.seal();
         let may_open = seal.state() == SealState::Open && self.unseal_disabled.is_none();
         if may_open {
-            let mut held = self.keyring.write().unwrap_or_else(PoisonError::into_inner);
+            let mut held = self.keyring.write();
             self.credentials.set_identity_key(keyring.identity_key().duplicate());
             // Two root keys may arrive concurrently and out of order.
             if held.as_ref().is_none_or(|held| held.root_epoch() <= keyring.root_epoch()) {
@@ -231,7 +229,7 @@ impl HostedDomain {
     /// Wipes the keyring and all decrypted records, and stops taking part in Raft.
     pub(crate) fn drop_keyring(&self) {
         self.replica.set_participating(false);
-        *self.keyring.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.keyring.write() = None;
         self.opened.send_replace(false);
         self.cache.clear();
         self.credentials.wipe_and_disconnect();

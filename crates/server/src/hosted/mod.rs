@@ -25,7 +25,7 @@ mod standby;
 pub(crate) mod status_texts;
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use conclave_audit::index::Index;
 use conclave_crypto::{Key, SystemEntropy};
@@ -35,6 +35,7 @@ use conclave_replica::{Readiness, Replica};
 use conclave_seal::exchange::ShareReleaser;
 use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
 use conclave_store::BlobDigest;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, Semaphore, watch};
 
 use self::auto_seal::AutoSeals;
@@ -156,7 +157,7 @@ impl HostedDomain {
     /// Locks the seal: the state machine for the node's share and the reconstruction of the root
     /// key.
     pub(crate) fn seal(&self) -> MutexGuard<'_, NodeSeal> {
-        self.seal.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seal.lock()
     }
 
     /// Sealed, share-ready or open. The node counts as open only after the keyring is installed.
@@ -171,7 +172,7 @@ impl HostedDomain {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.keyring.read().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.keyring.read().is_some()
     }
 
     /// Why the node must stay sealed: a failed self-test, or a certificate of another region. Check
@@ -227,6 +228,6 @@ impl HostedDomain {
     }
 
     fn lock_reason(&self) -> MutexGuard<'_, SealedReason> {
-        self.reason.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reason.lock()
     }
 }

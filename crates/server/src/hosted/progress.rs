@@ -3,8 +3,9 @@
 //! (`reconcile::reencrypt`).
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The number of records under older domain keys, as last counted by this node.
 #[derive(Debug, Default)]
@@ -38,7 +39,7 @@ impl ReencryptionProgress {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<StaleCount>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -48,6 +49,6 @@ pub(crate) struct ShippingFailures(Mutex<BTreeMap<String, Instant>>);
 
 impl ShippingFailures {
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

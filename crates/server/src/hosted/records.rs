@@ -5,7 +5,7 @@
 //! operators' public keys, and the *share epochs*: the numbered Shamir sharings of a root key.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use conclave_api::error::{RequestError, permission_denied, unavailable};
 use conclave_kms::DomainInfo;
@@ -94,12 +94,12 @@ impl HostedDomain {
 
     /// The domain's name and account. `None` before init.
     pub(crate) fn info(&self) -> Option<Arc<DomainInfo>> {
-        if let Some(info) = &*self.info.read().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(info) = &*self.info.read() {
             return Some(Arc::clone(info));
         }
         let domain: Domain = self.public_record(Kind::Domain)?;
         let info = Arc::new(DomainInfo { name: domain.name, account: domain.account });
-        *self.info.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&info));
+        *self.info.write() = Some(Arc::clone(&info));
         Some(info)
     }
 

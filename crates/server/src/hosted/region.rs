@@ -9,7 +9,7 @@
 //!
 //! A member whose certificate names no allowed region stays sealed in any case.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use conclave_proto::record::Member;
 use conclave_proto::seal::NodeRegions;
@@ -66,14 +66,13 @@ impl HostedDomain {
     /// decision asks, so the result is cached until the record changes.
     pub(crate) fn other_region(&self, view: &impl View) -> Option<Arc<str>> {
         let digest = view.digest(&Roster::RECORD);
-        let cached = self.other_region.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = self.other_region.read().clone();
         if cached.0 == digest {
             return cached.1;
         }
         let Some(member) = find_member(view, self.dir.raft_id) else { return cached.1 };
         let other = (member.region != self.region).then(|| Arc::from(member.region));
-        *self.other_region.write().unwrap_or_else(PoisonError::into_inner) =
-            (digest, other.clone());
+        *self.other_region.write() = (digest, other.clone());
         other
     }
 

@@ -3,7 +3,6 @@
 //! An error is a reason for operators. The reason becomes a finding, which every client can read.
 
 use std::io;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use conclave_client::{ConnectError, Endpoint, ProofStream, connect_for_proof};
@@ -13,6 +12,7 @@ use conclave_pki::{TlsMaterial, api_client_config};
 use conclave_proto::link::links_client::LinksClient;
 use conclave_proto::link::{GreetRequest, Greeting, Sender};
 use conclave_transport::{IsolatableStream, lazy_channel, wait_while_isolated};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tonic::{Response, Status};
@@ -85,7 +85,7 @@ pub(super) async fn dial(
     // Another connection could end at another node, so the channel gets only this stream.
     let stream = Mutex::new(Some(IsolatableStream::new(stream, false)));
     let take_stream = move || {
-        let stream = stream.lock().ok().and_then(|mut stream| stream.take());
+        let stream = stream.lock().take();
         std::future::ready(stream.ok_or_else(|| io::Error::other("the connection has ended")))
     };
     let url = endpoint.to_string();

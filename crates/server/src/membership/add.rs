@@ -17,7 +17,7 @@
 //! The *enrolment key* of a node is stored in its data directory, and so identifies a disk.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
@@ -35,6 +35,7 @@ use conclave_seal::{RaftId, Roster};
 use conclave_store::{Kind, RecordId, View};
 use conclave_transport::call;
 use futures::future::try_join_all;
+use parking_lot::Mutex;
 use tracing::info;
 
 use crate::admin::dealing::DealingChange;
@@ -287,7 +288,7 @@ struct JoinGuard<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
 
 impl<'a> JoinGuard<'a> {
     fn try_acquire(names: &'a Mutex<BTreeSet<String>>, name: &'a str) -> Option<Self> {
-        let is_new = names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
+        let is_new = names.lock().insert(name.to_owned());
         // Dropping a guard releases the name, so create the guard only on success.
         is_new.then(|| Self(names, name))
     }
@@ -295,6 +296,6 @@ impl<'a> JoinGuard<'a> {
 
 impl Drop for JoinGuard<'_> {
     fn drop(&mut self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(self.1);
+        self.0.lock().remove(self.1);
     }
 }

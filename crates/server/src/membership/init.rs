@@ -318,6 +318,6 @@ fn wall_clock_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn lock_pending(node: &Node) -> std::sync::MutexGuard<'_, Option<PendingInit>> {
-    node.membership.pending_init.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+fn lock_pending(node: &Node) -> parking_lot::MutexGuard<'_, Option<PendingInit>> {
+    node.membership.pending_init.lock()
 }

@@ -12,7 +12,7 @@
 //! If the request names a stolen node, the commit removes the node too (see `theft`).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable, unfinished};
@@ -23,6 +23,7 @@ use conclave_proto::v1::{DealtOperatorShares, NewOperatorShares, OperatorSharesP
 use conclave_seal::OperatorSplit;
 use conclave_seal::approval::Action;
 use conclave_seal::dealing::NewOperators;
+use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
 use crate::admin::dealing::DealingChange;
@@ -139,5 +140,5 @@ pub(crate) async fn commit_operator_shares(
 }
 
 fn lock_pending(node: &Node) -> MutexGuard<'_, Option<PendingOperators>> {
-    node.membership.pending_operators.lock().unwrap_or_else(PoisonError::into_inner)
+    node.membership.pending_operators.lock()
 }

@@ -2,10 +2,11 @@
 //! uses at will, so the table has a limit.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conclave_pki::Identity;
+use parking_lot::{Mutex, MutexGuard};
 
 /// A further certificate waits for its next use.
 const USES_MAX: usize = 10_000;
@@ -43,5 +44,5 @@ impl CertificateLog {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -3,13 +3,13 @@
 
 /// The command and the reason of the failure. `None` after a success.
 #[derive(Debug, Default)]
-pub(crate) struct LastFailure(std::sync::Mutex<Option<(String, String)>>);
+pub(crate) struct LastFailure(parking_lot::Mutex<Option<(String, String)>>);
 
 impl LastFailure {
     /// Stores the result of `command`, and returns whether the result repeats the last failure.
     /// `reason` is empty after a success.
     pub(crate) fn repeats(&self, command: String, reason: &str) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut last = self.0.lock();
         let failure = (!reason.is_empty()).then(|| (command, reason.to_owned()));
         let previous = std::mem::replace(&mut *last, failure);
         previous.is_some() && previous == *last

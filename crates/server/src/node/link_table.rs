@@ -1,7 +1,7 @@
 //! What a node keeps in memory about its links: the connections, and the numbers for the metrics.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_client::Endpoint;
@@ -11,6 +11,7 @@ use conclave_proto::link::Sender;
 use conclave_proto::link::links_client::LinksClient;
 use conclave_proto::v1::FindingKind;
 use conclave_seal::DomainId;
+use parking_lot::{Mutex, MutexGuard};
 use tonic::transport::Channel;
 
 /// A single TLS connection to an open node of a linked domain. The channel never reconnects, so
@@ -133,5 +134,5 @@ impl LinkTable {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -2,8 +2,10 @@
 //! procedures are in `membership`.
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, OnceLock};
+
+use parking_lot::Mutex;
 
 use crate::node::pending::{PendingInit, PendingOperators};
 

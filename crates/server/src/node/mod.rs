@@ -27,8 +27,8 @@ pub(crate) mod refusal_log;
 pub(crate) mod start_error;
 pub(crate) mod throttle;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
 use axum::Router;
@@ -44,6 +44,7 @@ use conclave_replica::{Readiness, Replica, ReplicaConfig};
 use conclave_seal::{DomainId, NodeSeal, RaftId, SealId, StartKeys, StoredShare};
 use conclave_transport::{Certificates, ListenerCounters};
 use futures::future::BoxFuture;
+use parking_lot::RwLock;
 use tracing::{error, info, warn};
 
 use self::certificate_log::CertificateLog;
@@ -234,7 +235,7 @@ impl Node {
 
     /// The domain this node hosts, if any.
     pub(crate) fn hosted(&self) -> Option<Arc<HostedDomain>> {
-        self.hosted.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.hosted.read().clone()
     }
 
     /// The hosted domain, or an error with the next step for the operator.
@@ -282,7 +283,7 @@ impl Node {
 
     /// Stops the replica and removes the domain after an unfinished admission.
     pub(crate) async fn abandon_domain(self: &Arc<Self>) -> Result<(), StartError> {
-        let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
+        let hosted = self.hosted.write().take();
         self.set_peer_router(None);
         if let Some(hosted) = hosted {
             warn!(domain = %hex::encode(hosted.dir.domain_id), "giving up an unfinished admission");
@@ -360,7 +361,7 @@ impl Node {
             SealedReason::at_start(self.unseal_disabled.clone(), other_region),
         ));
         self.credentials.statuses.set_replica(Some(hosted.replica.clone()));
-        *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));
+        *self.hosted.write() = Some(Arc::clone(&hosted));
         self.set_peer_router(Some(&hosted));
         let tasks = self.tasks.subgroup();
         (self.hooks.start_reconcilers)(self, &hosted, &tasks);
@@ -370,12 +371,12 @@ impl Node {
 
     fn set_peer_router(self: &Arc<Self>, hosted: Option<&Arc<HostedDomain>>) {
         let router = (self.hooks.peer_router)(self, hosted);
-        *self.peer_router.write().unwrap_or_else(PoisonError::into_inner) = router;
+        *self.peer_router.write() = router;
     }
 
     /// The current routes of the peer listener.
     pub(crate) fn peer_router(&self) -> Router {
-        self.peer_router.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.peer_router.read().clone()
     }
 
     /// The seal that encrypts this node's share on disk. A member keeps its seal until k operators
@@ -409,7 +410,7 @@ impl Node {
 
     /// The current start keys. `conclave operator seal` replaces the keys.
     pub(crate) fn start_keys(&self) -> Arc<StartKeys> {
-        self.start_keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.start_keys.read().clone()
     }
 
     fn write_start_code(&self) -> Result<(), DataDirError> {
@@ -447,8 +448,8 @@ impl Node {
         // last, because the disk may hang.
         self.replace_start_keys();
         hosted.wipe_by_operator();
-        *self.membership.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        *self.membership.pending_operators.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.membership.pending_init.lock() = None;
+        *self.membership.pending_operators.lock() = None;
         self.write_new_start_code();
     }
 
@@ -460,7 +461,7 @@ impl Node {
 
     fn replace_start_keys(&self) {
         let keys = Arc::new(StartKeys::generate(&self.enrolment.public(), &mut SystemEntropy));
-        *self.start_keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        *self.start_keys.write() = keys;
     }
 
     fn write_new_start_code(&self) {
@@ -472,7 +473,7 @@ impl Node {
     /// Shuts down the replica, then the HSM session. Returns false if a call to the HSM still
     /// hangs.
     pub(crate) async fn shutdown(&self) -> bool {
-        let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
+        let hosted = self.hosted.write().take();
         let mut hsm_stopped = true;
         if let Some(hosted) = hosted {
             hosted.wipe();

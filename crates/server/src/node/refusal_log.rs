@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_kms::{Caller, Refusal};
+use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 
 /// The refused credentials of one [`REFUSAL_INTERVAL`]. Further refusals are only counted.
@@ -114,7 +114,7 @@ impl RefusalLog {
     }
 
     fn refused(&self) -> MutexGuard<'_, HashMap<Credential, Refusals>> {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+        self.refused.lock()
     }
 }
 

@@ -5,8 +5,9 @@
 //! summary once a minute, so a caller cannot fill the disks with denials.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The limit on separate buckets. Further principals share a bucket. Full buckets without unaudited
 /// rejections are evicted.
@@ -102,7 +103,7 @@ impl Throttle {
     }
 
     fn buckets(&self) -> MutexGuard<'_, Buckets> {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buckets.lock()
     }
 }
 

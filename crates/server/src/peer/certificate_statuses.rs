@@ -3,12 +3,12 @@
 //! node knows them too, and they may lag behind the leader.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError, RwLock};
 
 use conclave_kms::certificates::{CertificateStatus, certificate_status};
 use conclave_pki::Identity;
 use conclave_replica::Replica;
 use conclave_store::{BlobDigest, Kind, ReadError, RecordId, View};
+use parking_lot::{Mutex, RwLock};
 
 /// The cache starts over at this size.
 const CACHED_MAX: usize = 20_000;
@@ -25,7 +25,7 @@ pub(crate) struct CertificateStatuses {
 impl CertificateStatuses {
     /// The replica refers to the dialer, so set `None` after the replica's end.
     pub(crate) fn set_replica(&self, replica: Option<Replica>) {
-        *self.replica.write().unwrap_or_else(PoisonError::into_inner) = replica;
+        *self.replica.write() = replica;
     }
 
     /// `None` while this node has no records of a domain.
@@ -36,7 +36,7 @@ impl CertificateStatuses {
         &self,
         certificate: &Identity,
     ) -> Result<Option<CertificateStatus>, ReadError> {
-        let replica = self.replica.read().unwrap_or_else(PoisonError::into_inner);
+        let replica = self.replica.read();
         let Some(view) = replica.as_ref().map(Replica::view) else { return Ok(None) };
         if view.digest(&RecordId::singleton(Kind::Domain)).is_none() {
             return Ok(None);
@@ -45,7 +45,7 @@ impl CertificateStatuses {
         let Some(digest) = view.digest(&family) else {
             return certificate_status(&view, certificate).map(Some);
         };
-        let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.cache.lock();
         let cached = cache().get(certificate.tbs_sha256()).copied();
         if let Some((_, status)) = cached.filter(|(version, _)| *version == digest) {
             return Ok(Some(status));

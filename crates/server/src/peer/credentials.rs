@@ -16,8 +16,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use conclave_crypto::Key;
 use conclave_pki::{domain, peer_identity};
@@ -25,6 +25,7 @@ use conclave_planted_bugs::Bug;
 use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots, member_proof};
 use conclave_seal::{DomainId, EpochNumber, IdentityKey};
 use conclave_store::BlobDigest;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -106,33 +107,33 @@ impl Credentials {
     /// later, because a removed node's root key stays valid while the next dealing is pending.
     pub(crate) fn set_removed(&self, names: Vec<String>, newest: EpochNumber) {
         let removed = names.into_iter().map(|name| (name, newest)).collect();
-        *self.removed.write().unwrap_or_else(PoisonError::into_inner) = removed;
+        *self.removed.write() = removed;
         self.version.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Sets the identity key of the domain. Removed nodes recognize this node by the key.
     pub(crate) fn set_identity_key(&self, identity: IdentityKey) {
-        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = Some(identity);
+        *self.identity.write() = Some(identity);
     }
 
     pub(crate) fn wipe_keys(&self) {
-        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.identity.write() = None;
         *self.roots_mut() = HeldRoots::default();
     }
 
     /// Wipes all keys and closes the peer connections. Called when the node is sealed.
     pub(crate) fn wipe_and_disconnect(&self) {
         self.wipe_keys();
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         std::mem::take(&mut *open).cancel();
     }
 
     pub(crate) fn roots(&self) -> RwLockReadGuard<'_, HeldRoots> {
-        self.roots.read().unwrap_or_else(PoisonError::into_inner)
+        self.roots.read()
     }
 
     fn roots_mut(&self) -> RwLockWriteGuard<'_, HeldRoots> {
-        let roots = self.roots.write().unwrap_or_else(PoisonError::into_inner);
+        let roots = self.roots.write();
         self.version.fetch_add(1, Ordering::SeqCst);
         roots
     }
@@ -166,7 +167,7 @@ impl Credentials {
     ) -> bool {
         let PeerProof { frame, exporter, from_client, name, .. } = proof;
         let binding = Binding { exporter, from_client: *from_client, name };
-        let removed = self.removed.read().unwrap_or_else(PoisonError::into_inner);
+        let removed = self.removed.read();
         let since = removed.get(name).copied();
         let is_valid = |epoch| since.is_none_or(|since| epoch >= since) && is_valid(epoch);
         self.roots().proves_open(frame, &binding, is_valid)
@@ -193,10 +194,10 @@ impl Credentials {
         };
         let exporter = exporter.map_err(io::Error::other)?;
         // Clone the token before building the frame, so a wipe in between closes this connection.
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let open = self.open.lock().clone();
         let own = Binding { exporter: &exporter, from_client: dialled, name: &self.name };
         let proofs = {
-            let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
+            let identity = self.identity.read();
             let domain_proof = identity.as_ref().map(|identity| identity.sign(&member_proof(&own)));
             let domain_proof = domain::encode_proof(&domain_proof.unwrap_or_default());
             [&self.roots().frame(&own)[..], &domain_proof].concat()
@@ -233,15 +234,14 @@ impl Credentials {
     fn record_false_proof(&self, stream: &TlsStream<TcpStream>) {
         self.false_proofs.fetch_add(1, Ordering::Relaxed);
         if let Some(Ok(peer)) = stream.get_ref().1.peer_certificates().map(peer_identity) {
-            let mut serials =
-                self.false_proof_serials.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut serials = self.false_proof_serials.lock();
             serials.insert(peer.name().to_owned(), peer.serial().to_owned());
         }
     }
 
     /// The serial of the certificate that last came with a false proof under the node name `name`.
     pub(crate) fn false_proof_serial(&self, name: &str) -> Option<String> {
-        self.false_proof_serials.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.false_proof_serials.lock().get(name).cloned()
     }
 }
 
@@ -267,12 +267,12 @@ type MembershipVersion = (u64, [Option<BlobDigest>; 3]);
 impl PeerProof {
     /// The version at the sender's last successful membership check.
     pub(crate) fn member_in(&self) -> Option<MembershipVersion> {
-        *self.member_in.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.member_in.lock()
     }
 
     /// Caches a successful membership check.
     pub(crate) fn set_member_in(&self, state: MembershipVersion) {
-        *self.member_in.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
+        *self.member_in.lock() = Some(state);
     }
 
     /// Whether the sender has the identity key of `domain`, or a newer key. All open nodes have the

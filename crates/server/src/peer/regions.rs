@@ -1,9 +1,8 @@
 //! The allowed regions, as the peer listener and the dialer apply them to verified certificates.
 
-use std::sync::{PoisonError, RwLock};
-
 use conclave_pki::Identity;
 use conclave_seal::membership::{ForeignRegion, Placement};
+use parking_lot::RwLock;
 
 /// A copy of the applied record `Placement`. The dialer exists before the replica, and so cannot
 /// read the record itself.
@@ -14,13 +13,13 @@ impl AllowedRegions {
     /// Replaces the copy with the result of `read`. Reading under the lock keeps a slow caller
     /// from storing an older record.
     pub(crate) fn refresh(&self, read: impl FnOnce() -> Option<Placement>) {
-        let mut placement = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut placement = self.0.write();
         *placement = read();
     }
 
     /// Whether the node `name` may have the root key in `region`.
     pub(crate) fn check(&self, name: &str, region: &str) -> Result<(), ForeignRegion> {
-        let placement = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let placement = self.0.read();
         placement.as_ref().map_or(Ok(()), |placement| placement.check(name, region))
     }
 

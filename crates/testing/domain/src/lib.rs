@@ -2,7 +2,6 @@
 //! and audit entries are real; Raft and the disk are left out.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use conclave_api::error::{ErrorKind, RequestError};
@@ -16,6 +15,7 @@ use conclave_proto::{audit, record, seal::SignedApproval, v1};
 use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, SealKind, init_domain};
 use conclave_seal::{approval, operator_share::OperatorShare};
 use conclave_store::{FEATURE_LEVEL, MemoryStore, Outcome, feature_level};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The name of the domain, and so the region of signatures.
 pub const NAME: &str = "local";
@@ -124,7 +124,7 @@ impl TestDomain {
     }
 
     fn lock(&self) -> MutexGuard<'_, DomainState> {
-        self.state.lock().expect("no earlier request has panicked")
+        self.state.lock()
     }
 }
 

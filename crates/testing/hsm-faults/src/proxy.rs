@@ -6,11 +6,12 @@
 
 use std::io::Write;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use cryptoki_sys::*;
+use parking_lot::Mutex;
 
 use crate::control::{self, Faults};
 use crate::{CONTROL_VARIABLE, softhsm};
@@ -268,10 +269,7 @@ pub unsafe extern "C" fn C_GetFunctionList(list: CK_FUNCTION_LIST_PTR_PTR) -> CK
         return CKR_ARGUMENTS_BAD;
     }
     let Some(lists) = lists() else { return CKR_GENERAL_ERROR };
-    let proxy = lists
-        .proxy
-        .lock()
-        .map_or(std::ptr::null_mut(), |mut proxy| std::ptr::from_mut(&mut *proxy));
+    let proxy = std::ptr::from_mut(&mut *lists.proxy.lock());
     // SAFETY: `list` is not null, so it has room for a pointer. The function list lives in a
     // static.
     unsafe { *list = proxy };

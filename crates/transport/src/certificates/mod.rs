@@ -10,14 +10,15 @@
 mod source;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use conclave_pki::{
     ClusterName, ConfigError, Expiry, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
     api_server_config, peer_server_config, sigv4_server_config,
 };
+use parking_lot::Mutex;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
@@ -141,11 +142,11 @@ impl Certificates {
 
     /// Why the files on disk are not the active files. `None` unless the files were refused.
     pub fn refusal(&self) -> Option<String> {
-        self.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.refusal.lock().clone()
     }
 
     fn set_refusal(&self, reason: Option<String>) {
-        *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.refusal.lock() = reason;
     }
 
     /// The first line for the file of a successor of the active certificate.

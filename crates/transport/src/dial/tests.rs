@@ -2,11 +2,12 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
@@ -27,7 +28,7 @@ fn scripted_resolver() -> (Resolver, Sender<Option<u8>>) {
     let (sender, answers) = channel::<Option<u8>>();
     let answers = Mutex::new(answers);
     let resolver = Resolver::new(move |_| {
-        let answer = answers.lock().unwrap().recv().ok().flatten();
+        let answer = answers.lock().recv().ok().flatten();
         answer.map(|last| vec![address(last)]).ok_or_else(|| io::Error::other("no such name"))
     });
     (resolver, sender)
@@ -121,7 +122,7 @@ async fn a_connection_passes_over_bad_addresses_and_begins_at_the_good_one_next_
     let tried = Arc::new(Mutex::new(Vec::<IpAddr>::new()));
     let handshake = |tcp: TcpConnection| {
         let peer = tcp.stream.peer_addr().unwrap().ip();
-        tried.lock().unwrap().push(peer);
+        tried.lock().push(peer);
         async move {
             if peer == address(3).ip() {
                 std::future::pending::<()>().await;
@@ -133,7 +134,7 @@ async fn a_connection_passes_over_bad_addresses_and_begins_at_the_good_one_next_
     for expected in [&[3, 4, 1][..], &[1]] {
         resolver.connect(HOST, port, LONG, handshake).await.unwrap();
         let expected: Vec<_> = expected.iter().map(|last| address(*last).ip()).collect();
-        assert_eq!(std::mem::take(&mut *tried.lock().unwrap()), expected);
+        assert_eq!(std::mem::take(&mut *tried.lock()), expected);
     }
 
     // Raft takes a refusal for the end of the process, so a refusal must not hide an answer.

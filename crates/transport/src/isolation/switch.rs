@@ -2,8 +2,9 @@
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
+
+use parking_lot::Mutex;
 
 static IS_ISOLATED: AtomicBool = AtomicBool::new(false);
 /// The tasks to wake after the healing.
@@ -25,7 +26,7 @@ impl Isolation {
 impl Drop for Isolation {
     fn drop(&mut self) {
         IS_ISOLATED.store(false, Ordering::SeqCst);
-        let waiting = std::mem::take(&mut *WAITING.lock().unwrap_or_else(PoisonError::into_inner));
+        let waiting = std::mem::take(&mut *WAITING.lock());
         waiting.into_iter().for_each(Waker::wake);
     }
 }
@@ -39,7 +40,7 @@ pub(super) fn poll_connected(cx: &mut Context<'_>) -> Poll<()> {
     if !IS_ISOLATED.load(Ordering::Relaxed) {
         return Poll::Ready(());
     }
-    let mut waiting = WAITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut waiting = WAITING.lock();
     // The healing may have emptied the list in the meantime.
     if !IS_ISOLATED.load(Ordering::SeqCst) {
         return Poll::Ready(());

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -132,7 +133,7 @@ struct LastWarning {
 
 impl RefusalLog {
     fn warn(&self, stream: &TcpStream, peer: SocketAddr, cause: &str) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if last.time.is_some_and(|time| time.elapsed() < WARNING_INTERVAL) {
             last.suppressed += 1;
             return;

@@ -5,11 +5,11 @@
 //! two operations takes part in two rounds.
 
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
 use futures::channel::oneshot;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::{CallError, Cluster, EncodedCall, EncodedResult};
 
@@ -50,7 +50,7 @@ impl<'a> Collector<'a> {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Vec<WaitingCall>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 

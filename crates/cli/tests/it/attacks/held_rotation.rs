@@ -4,8 +4,10 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Stdio;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::thread::spawn;
+
+use parking_lot::{Condvar, Mutex};
 
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 
@@ -51,10 +53,10 @@ impl Relay {
         });
         let mut bytes = vec![0; 64 << 10];
         while let read @ 1.. = client.read(&mut bytes)? {
-            let mut state = self.state.lock().unwrap();
+            let mut state = self.state.lock();
             if read >= PROPOSAL_BYTES_MIN && number < state.attacked {
                 state.proposals += 1;
-                state = self.changed.wait_while(state, |state| state.permits == 0).unwrap();
+                self.changed.wait_while(&mut state, |state| state.permits == 0);
                 state.permits -= 1;
             }
             drop(state);
@@ -64,7 +66,7 @@ impl Relay {
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut RelayState) -> T) -> T {
-        let result = change(&mut self.state.lock().unwrap());
+        let result = change(&mut self.state.lock());
         self.changed.notify_all();
         result
     }

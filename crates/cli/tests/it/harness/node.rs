@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::ports;
 use super::process::{conclave, run};
@@ -36,7 +37,7 @@ pub fn address() -> String {
     static CLAIMED: Mutex<Vec<ports::Ports>> = Mutex::new(Vec::new());
     let claimed = ports::Ports::claim(1).unwrap();
     let address = format!("127.0.0.1:{}", claimed.numbers[0]);
-    CLAIMED.lock().unwrap().push(claimed);
+    CLAIMED.lock().push(claimed);
     address
 }
 

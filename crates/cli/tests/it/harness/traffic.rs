@@ -1,7 +1,7 @@
 //! Steady traffic from several clients with failover. No request may fail.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -9,6 +9,7 @@ use conclave_client::{Client, ClientConfig, ClientError};
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{DecryptRequest, EncryptRequest};
 use futures::future::join_all;
+use parking_lot::Mutex;
 
 use super::{Cluster, LONG, wait_for};
 
@@ -129,12 +130,12 @@ impl Traffic {
     /// Adds nodes to the endpoints of the running clients.
     pub fn add_endpoints(&self, cluster: &Cluster, ids: &[&str]) {
         let new = ids.iter().map(|id| format!("https://{}", cluster.node(id).api));
-        self.endpoints.lock().unwrap().extend(new);
+        self.endpoints.lock().extend(new);
     }
 
     /// The number of successful requests so far. Panics if a request has failed.
     pub fn done(&self) -> u64 {
-        let stats = self.stats.lock().unwrap();
+        let stats = self.stats.lock();
         assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
         stats.done
     }
@@ -147,7 +148,7 @@ impl Traffic {
 
     pub fn stop(mut self) -> TrafficStats {
         self.end();
-        std::mem::take(&mut *self.stats.lock().unwrap())
+        std::mem::take(&mut *self.stats.lock())
     }
 
     fn end(&mut self) {
@@ -176,7 +177,7 @@ impl Worker<'_> {
     async fn run(&self, number: usize, key: &str) {
         let mut turn = number;
         loop {
-            let mut order = self.endpoints.lock().unwrap().clone();
+            let mut order = self.endpoints.lock().clone();
             let first = turn % order.len();
             order.rotate_left(first);
             turn += 1;
@@ -198,7 +199,7 @@ impl Worker<'_> {
         let request = DecryptRequest { ciphertext_blob: ciphertext, ..DecryptRequest::default() };
         let decrypted = self.timed(client.decrypt(request)).await;
         if decrypted.is_some_and(|decrypted| decrypted.value.plaintext != b"load") {
-            self.stats.lock().unwrap().failures.push("decrypted to something else".to_owned());
+            self.stats.lock().failures.push("decrypted to something else".to_owned());
         }
     }
 
@@ -206,7 +207,7 @@ impl Worker<'_> {
         let began = Instant::now();
         let result = call.await;
         let took = began.elapsed();
-        let mut stats = self.stats.lock().unwrap();
+        let mut stats = self.stats.lock();
         stats.slowest = stats.slowest.max(took);
         match result {
             Ok(value) => {

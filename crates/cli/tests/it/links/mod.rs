@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use conclave_client::{Client, ClientError};
@@ -18,6 +17,7 @@ use conclave_pki::domain::DomainId;
 use conclave_proto::{seal, v1};
 use conclave_seal::approval;
 use conclave_seal::operator_share::OperatorShare;
+use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
 use crate::harness::faults::proxy::Proxy;
@@ -129,7 +129,7 @@ impl Domain {
                 run(issue.arg(other.pki()).arg("--out").arg(&dir));
             }
         }
-        let mut routes = other.routes.lock().unwrap();
+        let mut routes = other.routes.lock();
         let new = || other.nodes.iter().map(|node| Proxy::to(&node.api)).collect();
         let proxies = routes.entry(self.name.clone()).or_insert_with(new);
         let urls: Vec<_> = proxies.iter().map(|it| format!("https://{}", it.address)).collect();
@@ -191,13 +191,13 @@ impl Domain {
 
     /// Delays the calls of all linked domains to our nodes.
     pub fn set_round_trip(&self, round_trip: Duration) {
-        let routes = self.routes.lock().unwrap();
+        let routes = self.routes.lock();
         let proxies = routes.values().flatten().chain(&self.advertised);
         proxies.for_each(|proxy| proxy.set_round_trip(round_trip));
     }
 
     fn set_cut(&self, caller: &str, is_cut: bool) {
-        let routes = self.routes.lock().unwrap();
+        let routes = self.routes.lock();
         routes.get(caller).into_iter().flatten().for_each(|proxy| proxy.set_cut(is_cut));
         let is_any_cut = routes.values().flatten().any(Proxy::is_cut);
         self.advertised.iter().for_each(|proxy| proxy.set_cut(is_any_cut));

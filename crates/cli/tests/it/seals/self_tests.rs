@@ -1,7 +1,6 @@
 //! A node with a failing self-test stays sealed and names the algorithm.
 
 use std::fs::File;
-use std::sync::Mutex;
 
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use conclave_crypto::self_test::{Algorithm, KnownAnswer, known_answers};
@@ -18,7 +17,7 @@ fn a_node_whose_self_test_fails_stays_sealed_and_says_which() {
     cluster.kill(BROKEN);
 
     let log = cluster.dir.path().join("log-of-the-broken-node");
-    let writer = Mutex::new(File::create(&log).unwrap());
+    let writer = File::create(&log).unwrap();
     tracing_subscriber::fmt().with_ansi(false).with_writer(writer).init();
     let config = cluster.node(BROKEN).config.clone();
     let answers: Vec<KnownAnswer> = known_answers().into_iter().map(corrupt_ed25519).collect();

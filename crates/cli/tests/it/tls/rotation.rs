@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::harness::tls::{Ca, Certificate, HTTP_1, HTTP_2, Metrics, connect, refused};
@@ -14,6 +14,7 @@ use crate::harness::{Cluster, LONG, NodeInfo, conclave, json, run};
 use conclave_client::{Client, ClientConfig};
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{CreateKeyRequest, DecryptRequest, EncryptRequest};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 /// Clients that call without a pause.
@@ -322,10 +323,8 @@ impl Load {
     async fn use_tls(&self, paths: TlsPaths) {
         let tls = paths.load();
         self.shared.lasting.replace_tls(&tls).unwrap();
-        let former = Arc::downgrade(&std::mem::replace(
-            &mut *self.shared.tls.lock().unwrap(),
-            Arc::new(tls),
-        ));
+        let former =
+            Arc::downgrade(&std::mem::replace(&mut *self.shared.tls.lock(), Arc::new(tls)));
         let began = Instant::now();
         while former.strong_count() > 0 {
             self.assert_none_failed();
@@ -345,7 +344,7 @@ impl Load {
     }
 
     fn assert_none_failed(&self) {
-        let failures = self.shared.failures.lock().unwrap();
+        let failures = self.shared.failures.lock();
         assert!(failures.is_empty(), "{failures:#?}");
     }
 
@@ -354,7 +353,7 @@ impl Load {
         for worker in self.workers {
             worker.await.unwrap();
         }
-        let failures = self.shared.failures.lock().unwrap();
+        let failures = self.shared.failures.lock();
         assert!(failures.is_empty(), "{failures:#?}");
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         (count(&self.shared.done), count(&self.shared.connected))
@@ -372,7 +371,7 @@ fn client(endpoints: &[String], first: usize, tls: &TlsMaterial) -> Client {
 async fn call(shared: Arc<Shared>, endpoints: Vec<String>, number: usize) {
     let key = match shared.lasting.create_key(CreateKeyRequest::default()).await {
         Ok(reply) => reply.value.key_metadata.unwrap().key_id,
-        Err(error) => return shared.failures.lock().unwrap().push(format!("{error:?}")),
+        Err(error) => return shared.failures.lock().push(format!("{error:?}")),
     };
     for connection in number.. {
         // The first worker keeps using the long-lived client.
@@ -380,7 +379,7 @@ async fn call(shared: Arc<Shared>, endpoints: Vec<String>, number: usize) {
             (shared.lasting.clone(), None)
         } else {
             shared.connected.fetch_add(1, Ordering::Relaxed);
-            let tls = Arc::clone(&shared.tls.lock().unwrap());
+            let tls = Arc::clone(&shared.tls.lock());
             (client(&endpoints, connection, &tls), Some(tls))
         };
         for _ in 0..ROUNDS_PER_CONNECTION {
@@ -388,7 +387,7 @@ async fn call(shared: Arc<Shared>, endpoints: Vec<String>, number: usize) {
                 return;
             }
             if let Err(error) = round_trip(&client, &key).await {
-                return shared.failures.lock().unwrap().push(error);
+                return shared.failures.lock().push(error);
             }
             shared.done.fetch_add(2, Ordering::Relaxed);
         }

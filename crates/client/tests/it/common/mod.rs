@@ -4,7 +4,7 @@
 mod scripted;
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -13,6 +13,7 @@ use conclave_pki::{
     CertificateAuthority, IdentityKind, IssuedCertificate, TlsMaterial, api_server_config,
     create_ca,
 };
+use parking_lot::Mutex;
 pub(crate) use scripted::{Call, ScriptedResponse};
 use scripted::{ResponseFn, serve};
 use tokio::net::TcpListener;
@@ -75,7 +76,7 @@ impl Cluster {
         let received = Arc::new(Mutex::new(Vec::<ReceivedRequest>::new()));
         let recorded = received.clone();
         let respond: ResponseFn = Arc::new(move |call: &Call| {
-            let mut recorded = recorded.lock().unwrap();
+            let mut recorded = recorded.lock();
             recorded.push(ReceivedRequest {
                 request_id: call.request_id.clone(),
                 attempt_age_ms: call.attempt_age_ms,

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::common::{self, Cluster, all_chain_entries, number_of, soon, try_commit};
 use conclave_proto::audit::ChainEntry;
 use conclave_replica::{Replica, ReplicaConfig, TxnOutcome};
 use conclave_store::Revision;
+use parking_lot::Mutex;
 
 type Acknowledged = Arc<Mutex<BTreeMap<u64, Revision>>>;
 
@@ -20,7 +21,7 @@ async fn load(node: Replica, first: u64, acknowledged: Acknowledged, stop: Arc<A
     let mut number = first;
     while !stop.load(Ordering::Relaxed) {
         if let Ok(TxnOutcome::Committed(revision)) = try_commit(&node, number).await {
-            acknowledged.lock().unwrap().insert(number, revision);
+            acknowledged.lock().insert(number, revision);
         } else {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -62,9 +63,9 @@ async fn a_leader_lost_under_load_loses_nothing_acknowledged() {
         }
     }
     let many = async |cluster: &Cluster, more: usize| {
-        let before = acknowledged.lock().unwrap().len();
+        let before = acknowledged.lock().len();
         common::eventually("txns are acknowledged", async || {
-            let now = acknowledged.lock().unwrap().len();
+            let now = acknowledged.lock().len();
             (now >= before + more && !cluster.nodes.is_empty()).then_some(())
         })
         .await;
@@ -82,7 +83,7 @@ async fn a_leader_lost_under_load_loses_nothing_acknowledged() {
         task.await.unwrap();
     }
     cluster.converge().await;
-    let acknowledged = acknowledged.lock().unwrap();
+    let acknowledged = acknowledged.lock();
     for id in 1..=3 {
         check_exactly_once(&all_chain_entries(cluster.node(id)), &acknowledged);
     }

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conclave_replica::PeerDialer;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -45,7 +46,7 @@ impl Links {
 
     /// Sets the one-way latency of all links, and breaks the open connections.
     pub async fn delay(&self, nodes: impl Iterator<Item = u64>, one_way: Duration) {
-        *self.delay.lock().unwrap() = one_way;
+        *self.delay.lock() = one_way;
         let nodes: Vec<u64> = nodes.collect();
         nodes.iter().for_each(|id| self.isolate(*id, true));
         tokio::time::sleep(2 * POLL).await;
@@ -53,19 +54,17 @@ impl Links {
     }
 
     fn is_cut(&self, from: u64, to: u64) -> bool {
-        let isolated = self.isolated.lock().unwrap();
-        isolated.contains(&from)
-            || isolated.contains(&to)
-            || self.cut.lock().unwrap().contains(&(from, to))
+        let isolated = self.isolated.lock();
+        isolated.contains(&from) || isolated.contains(&to) || self.cut.lock().contains(&(from, to))
     }
 
     /// The bytes that `from` has sent in its own calls to `to`, plus the connection attempts.
     pub fn sent(&self, from: u64, to: u64) -> u64 {
-        self.sent.lock().unwrap().get(&(from, to)).copied().unwrap_or_default()
+        self.sent.lock().get(&(from, to)).copied().unwrap_or_default()
     }
 
     fn note(&self, from: u64, to: u64, sent: usize) {
-        *self.sent.lock().unwrap().entry((from, to)).or_default() += sent as u64;
+        *self.sent.lock().entry((from, to)).or_default() += sent as u64;
     }
 
     pub fn dialer(self: &Arc<Self>, from: u64) -> Arc<dyn PeerDialer> {
@@ -74,7 +73,7 @@ impl Links {
 }
 
 fn set<T: Ord>(set: &Mutex<BTreeSet<T>>, value: T, present: bool) {
-    let mut set = set.lock().unwrap();
+    let mut set = set.lock();
     if present {
         set.insert(value);
     } else {
@@ -100,7 +99,7 @@ impl PeerDialer for Dialer {
                 }
                 let tcp = TcpStream::connect(uri.authority().unwrap().as_str()).await?;
                 tcp.set_nodelay(true)?;
-                let one_way = *links.delay.lock().unwrap();
+                let one_way = *links.delay.lock();
                 let tcp: Box<dyn Stream> = match one_way {
                     Duration::ZERO => Box::new(tcp),
                     one_way => Box::new(delayed(tcp, one_way)),
@@ -192,7 +191,7 @@ impl AsyncWrite for Link {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let is_too_large = buf.len() > SMALL_WRITE_BYTES_MAX
-            && self.links.small_only.lock().unwrap().contains(&(self.from, self.to));
+            && self.links.small_only.lock().contains(&(self.from, self.to));
         if is_too_large || self.links.is_cut(self.from, self.to) {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::ConnectionReset)));
         }

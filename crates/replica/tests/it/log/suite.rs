@@ -18,7 +18,7 @@ type TestSnapshot =
 struct Machine {
     applied: Option<LogId>,
     membership: StoredMembership,
-    snapshot: std::sync::Arc<std::sync::Mutex<Option<SnapshotMeta>>>,
+    snapshot: std::sync::Arc<parking_lot::Mutex<Option<SnapshotMeta>>>,
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
@@ -27,7 +27,7 @@ impl RaftSnapshotBuilder<Types> for Machine {
     async fn build_snapshot(&mut self) -> io::Result<TestSnapshot> {
         let meta =
             SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
-        *self.snapshot.lock().unwrap() = Some(meta.clone());
+        *self.snapshot.lock() = Some(meta.clone());
         Ok(Snapshot { meta, snapshot: () })
     }
 }
@@ -64,12 +64,12 @@ impl RaftStateMachine<Types> for Machine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, (): ()) -> io::Result<()> {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        *self.snapshot.lock().unwrap() = Some(meta.clone());
+        *self.snapshot.lock() = Some(meta.clone());
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<TestSnapshot>> {
-        Ok(self.snapshot.lock().unwrap().clone().map(|meta| Snapshot { meta, snapshot: () }))
+        Ok(self.snapshot.lock().clone().map(|meta| Snapshot { meta, snapshot: () }))
     }
 }
 

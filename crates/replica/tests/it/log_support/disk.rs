@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use conclave_replica::log::{LogDir, SegmentFile};
+use parking_lot::Mutex;
 
 const SECTOR: usize = 512;
 
@@ -104,7 +105,7 @@ impl SimDir {
     pub(crate) fn with(seed: u64, files: &BTreeMap<String, Vec<u8>>) -> Self {
         let dir = Self::new(seed);
         {
-            let mut state = dir.0.lock().unwrap();
+            let mut state = dir.0.lock();
             for (name, bytes) in files {
                 let inode = state.files.len();
                 let (seen, kept) = (bytes.clone(), bytes.clone());
@@ -117,45 +118,45 @@ impl SimDir {
     }
 
     pub(crate) fn lose_power_after(&self, steps: u64) {
-        self.0.lock().unwrap().power = Some(steps);
+        self.0.lock().power = Some(steps);
     }
 
     /// Turns the power loss into a process kill, so unsynced writes stay in the cache.
     pub(crate) fn only_killed(&self) {
-        self.0.lock().unwrap().power = None;
+        self.0.lock().power = None;
     }
 
     pub(crate) fn has_power(&self) -> bool {
-        self.0.lock().unwrap().power != Some(0)
+        self.0.lock().power != Some(0)
     }
 
     /// Fails one sync after `syncs` successes. Later syncs succeed again.
     pub(crate) fn fail_sync_after(&self, syncs: u64) {
-        self.0.lock().unwrap().good_syncs = Some(syncs);
+        self.0.lock().good_syncs = Some(syncs);
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.0.lock().unwrap().good_syncs.is_none()
+        self.0.lock().good_syncs.is_none()
     }
 
     /// Sets the free space. `None` is unlimited.
     pub(crate) fn set_free_space(&self, bytes: Option<u64>) {
-        self.0.lock().unwrap().space = bytes;
+        self.0.lock().space = bytes;
     }
 
     /// Syncs of files so far.
     pub(crate) fn syncs(&self) -> u64 {
-        self.0.lock().unwrap().syncs
+        self.0.lock().syncs
     }
 
     /// Blocks the disk until the returned guard is dropped.
     pub(crate) fn hold(&self) -> impl Sized + '_ {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// The files as the process sees them.
     pub(crate) fn files(&self) -> BTreeMap<String, Vec<u8>> {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         let read =
             |(name, inode): (&String, &usize)| (name.clone(), state.files[*inode].seen.clone());
         state.names.iter().map(read).collect()
@@ -163,7 +164,7 @@ impl SimDir {
 
     /// The files after a power loss, with a random subset of the unsynced sectors and names.
     pub(crate) fn after_power_loss(&self) -> BTreeMap<String, Vec<u8>> {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         let mut names = state.kept_names.clone();
         for change in state.pending_names.clone() {
             if state.random().is_multiple_of(2) {
@@ -190,7 +191,7 @@ impl SimDir {
     }
 
     fn find(&self, name: &str) -> io::Result<usize> {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         state.names.get(name).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
@@ -201,7 +202,7 @@ impl SimDir {
 
 impl LogDir for SimDir {
     fn names(&self) -> io::Result<Vec<String>> {
-        Ok(self.0.lock().unwrap().names.keys().cloned().collect())
+        Ok(self.0.lock().names.keys().cloned().collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>> {
@@ -210,7 +211,7 @@ impl LogDir for SimDir {
 
     fn create(&self, name: &str, _: u64) -> io::Result<Arc<dyn SegmentFile>> {
         let inode = {
-            let mut state = self.0.lock().unwrap();
+            let mut state = self.0.lock();
             state.files.push(Inode::default());
             let inode = state.files.len() - 1;
             state.rename(Rename::Set(name.to_owned(), inode))?;
@@ -221,12 +222,12 @@ impl LogDir for SimDir {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let inode = self.find(from)?;
-        self.0.lock().unwrap().rename(Rename::Move(from.to_owned(), to.to_owned(), inode))
+        self.0.lock().rename(Rename::Move(from.to_owned(), to.to_owned(), inode))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let inode = self.find(name)?;
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         state.rename(Rename::Remove(name.to_owned()))?;
         let freed = state.files[inode].seen.len() as u64;
         state.space = state.space.map(|space| space + freed);
@@ -234,7 +235,7 @@ impl LogDir for SimDir {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         if !state.step()? {
             return Err(no_power());
         }
@@ -254,7 +255,7 @@ struct SimFile {
 impl SimFile {
     /// Writes to the cache.
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut state = self.dir.0.lock().unwrap();
+        let mut state = self.dir.0.lock();
         let should_continue = state.step()?;
         let mut offset = at as usize;
         let end = offset + bytes.len();
@@ -278,11 +279,11 @@ impl SimFile {
 
 impl SegmentFile for SimFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.dir.0.lock().unwrap().files[self.inode].seen.len() as u64)
+        Ok(self.dir.0.lock().files[self.inode].seen.len() as u64)
     }
 
     fn read_at(&self, at: u64, out: &mut [u8]) -> io::Result<()> {
-        let state = self.dir.0.lock().unwrap();
+        let state = self.dir.0.lock();
         let bytes = &state.files[self.inode].seen;
         let found = bytes.get(at as usize..at as usize + out.len());
         out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
@@ -300,7 +301,7 @@ impl SegmentFile for SimFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut state = self.dir.0.lock().unwrap();
+        let mut state = self.dir.0.lock();
         if !state.step()? {
             return Err(no_power());
         }
@@ -325,7 +326,7 @@ impl SegmentFile for SimFile {
     }
 
     fn drop_cache(&self) -> io::Result<()> {
-        let mut state = self.dir.0.lock().unwrap();
+        let mut state = self.dir.0.lock();
         let file = &mut state.files[self.inode];
         // Dirty pages cannot be dropped.
         if file.pending.is_empty() {

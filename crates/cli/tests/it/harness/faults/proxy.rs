@@ -2,9 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 pub struct Proxy {
     /// `127.0.0.1:PORT`.
@@ -28,7 +30,7 @@ impl Proxy {
         let (shared, target) = (Arc::clone(&state), target.to_owned());
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let mut state = shared.lock().unwrap();
+                let mut state = shared.lock();
                 if state.has_ended {
                     return;
                 }
@@ -47,7 +49,7 @@ impl Proxy {
 
     /// A cut proxy closes all connections, also each new connection.
     pub fn set_cut(&self, is_cut: bool) {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         state.is_cut = is_cut;
         if is_cut {
             state.streams.drain(..).for_each(|stream| drop(stream.shutdown(Shutdown::Both)));
@@ -55,18 +57,18 @@ impl Proxy {
     }
 
     pub fn is_cut(&self) -> bool {
-        self.state.lock().unwrap().is_cut
+        self.state.lock().is_cut
     }
 
     pub fn set_round_trip(&self, round_trip: Duration) {
-        self.state.lock().unwrap().delay = round_trip / 2;
+        self.state.lock().delay = round_trip / 2;
     }
 }
 
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.set_cut(true);
-        self.state.lock().unwrap().has_ended = true;
+        self.state.lock().has_ended = true;
         // Wakes the listener.
         let _ = TcpStream::connect(&self.address);
     }
@@ -80,7 +82,7 @@ fn forward(from: &TcpStream, to: &TcpStream, state: &Arc<Mutex<State>>) {
     thread::spawn(move || {
         let mut buffer = [0; 16 << 10];
         while let Ok(len @ 1..) = from.read(&mut buffer) {
-            let due = Instant::now() + state.lock().unwrap().delay;
+            let due = Instant::now() + state.lock().delay;
             if sender.send((due, buffer[..len].to_vec())).is_err() {
                 return;
             }

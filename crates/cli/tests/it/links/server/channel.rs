@@ -1,7 +1,6 @@
 //! Two domains with different CAs and cluster names, from the first mistakes to the removal.
 
 use std::fs;
-use std::sync::Mutex;
 use std::time::SystemTime;
 
 use conclave_client::{ProofStream, connect_for_proof};
@@ -9,6 +8,7 @@ use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_client_config};
 use conclave_proto::link::links_client::LinksClient;
 use conclave_proto::link::{GreetRequest, Sender, SyncKeyRequest};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tonic::Code;
@@ -131,7 +131,7 @@ fn refuse_strangers(eu: &Domain, us: &Domain) {
             stream.write_all(&sender.encode_to_vec()).await.unwrap();
             let stream = Mutex::new(Some(TokioIo::new(stream)));
             let connector = tower::service_fn(move |_: http::Uri| {
-                std::future::ready(stream.lock().unwrap().take().ok_or("the connection has ended"))
+                std::future::ready(stream.lock().take().ok_or("the connection has ended"))
             });
             let channel = tonic::transport::Endpoint::from_static("http://127.0.0.1");
             let mut client = LinksClient::new(channel.connect_with_connector_lazy(connector));

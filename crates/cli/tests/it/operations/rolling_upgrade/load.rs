@@ -1,12 +1,13 @@
 //! The clients that keep working during an upgrade.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conclave_client::{Client, ClientError};
 use conclave_proto::v1;
+use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
@@ -56,8 +57,7 @@ impl Load {
         let _entered = self.runtime.enter();
         let passes = self.workers[0].0.passes.load(Ordering::SeqCst);
         for (number, (worker, _)) in self.workers.iter().enumerate() {
-            *worker.next_client.lock().unwrap() =
-                Some(load::client(cluster, number + passes, LONG));
+            *worker.next_client.lock() = Some(load::client(cluster, number + passes, LONG));
         }
         for (worker, task) in &self.workers {
             wait_for("a pass over the keys", 3 * LONG, || {
@@ -84,7 +84,7 @@ impl Worker {
     async fn run(self: Arc<Self>) -> BTreeMap<String, Fields> {
         let (mut client, mut keys) = (None, BTreeMap::<String, Fields>::new());
         while !self.stop.load(Ordering::SeqCst) {
-            let next = self.next_client.lock().unwrap().take();
+            let next = self.next_client.lock().take();
             let is_new = next.is_some();
             client = next.or(client);
             tokio::time::sleep(PACE).await;

@@ -5,8 +5,9 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 pub(super) const SESSION_TOKEN: &str = "dummy-session-token";
@@ -36,12 +37,12 @@ impl MockAws {
     /// Sets the next responses. A status may have header lines after it.
     pub(super) fn plan(&self, responses: &[(&'static str, &str)]) {
         let owned = responses.iter().rev().map(|(status, body)| (*status, (*body).to_owned()));
-        self.state.lock().unwrap().planned = owned.collect();
+        self.state.lock().planned = owned.collect();
     }
 
     /// The head and the body of each request since the last call.
     pub(super) fn take_requests(&self) -> Vec<String> {
-        std::mem::take(&mut self.state.lock().unwrap().requests)
+        std::mem::take(&mut self.state.lock().requests)
     }
 }
 
@@ -52,7 +53,7 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
     let len = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     let mut body = String::new();
     reader.take(len.map_or(0, |len| len.parse().unwrap())).read_to_string(&mut body).unwrap();
-    let mut state = state.lock().unwrap();
+    let mut state = state.lock();
     state.requests.push(format!("{head}{body}"));
     let (status, body) = state.planned.pop().unwrap_or_else(|| ("200 OK", respond(&head, &body)));
     let len = body.len();
