@@ -4,15 +4,14 @@
 //! trusted hashes are at both ends of the history, and a read of one old entry needs a pass over
 //! all files. The file is only a cache: a node without an authentic file makes this pass once.
 
-use std::fs;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use conclave_crypto::Key;
 
 use super::files::AuditLog;
 use super::layout::ChainPosition;
-use crate::disk::{FileError, OnFile, TAG_BYTES, boundaries_mac, create_file, open_file};
+use crate::disk::{FileError, TAG_BYTES, boundaries_mac, open_file, replace_file};
 
 /// A boundary takes about 600 bytes, so this size is enough for several terabytes of segments.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -45,12 +44,9 @@ impl BoundaryFile {
         if boundaries.len() < 2 {
             return Ok(());
         }
-        let (temp_path, content) =
-            (self.0.with_extension("tmp"), ChainPosition::encode_all(boundaries));
-        let mut file = create_file(&temp_path).on(&temp_path)?;
-        file.write_all(&[&boundaries_mac(key, &content)[..], &content].concat()).on(&temp_path)?;
-        file.sync_all().on(&temp_path)?;
-        fs::rename(&temp_path, &self.0).on(&self.0)
+        let content = ChainPosition::encode_all(boundaries);
+        let bytes = [&boundaries_mac(key, &content)[..], &content].concat();
+        replace_file(&self.0, &self.0.with_extension("tmp"), &bytes)
     }
 }
 

@@ -3,7 +3,7 @@
 mod mac;
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -35,6 +35,14 @@ pub(crate) fn open_file(path: &Path) -> io::Result<File> {
 /// Like [`File::create`], but refuses a symbolic link.
 pub(crate) fn create_file(path: &Path) -> io::Result<File> {
     no_follow().write(true).create(true).truncate(true).open(path)
+}
+
+/// Replaces the file `path` atomically, by way of `temp_path`. The new name is durable only after a
+/// [`sync_dir`].
+pub(crate) fn replace_file(path: &Path, temp_path: &Path, bytes: &[u8]) -> Result<(), FileError> {
+    let mut file = create_file(temp_path).on(temp_path)?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).on(temp_path)?;
+    std::fs::rename(temp_path, path).on(path)
 }
 
 /// Makes names created, renamed or removed in `dir` durable.

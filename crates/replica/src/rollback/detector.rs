@@ -27,7 +27,6 @@
 //! a MAC, and a node refuses its whole disk if the MAC is wrong.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -38,7 +37,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 
 use super::position::{DiskPosition, DurablePosition};
-use crate::disk::{DiskMac, FileError, OnFile, create_file, peer_positions_mac, sync_dir};
+use crate::disk::{DiskMac, FileError, OnFile, peer_positions_mac, replace_file, sync_dir};
 use crate::types::RaftId;
 
 /// The limit for remembered Raft ids. A domain has fewer members, but ids are never reused.
@@ -207,11 +206,7 @@ impl RollbackDetector {
     }
 
     fn write(&self, bytes: &[u8]) -> Result<(), FileError> {
-        let (temp_path, path) = (self.dir.join(TEMP_FILE), self.dir.join(FILE));
-        let mut file = create_file(&temp_path).on(&temp_path)?;
-        file.write_all(bytes).on(&temp_path)?;
-        file.sync_all().on(&temp_path)?;
-        std::fs::rename(&temp_path, &path).on(&path)?;
+        replace_file(&self.dir.join(FILE), &self.dir.join(TEMP_FILE), bytes)?;
         sync_dir(&self.dir).on(&self.dir)
     }
 

@@ -4,14 +4,14 @@
 //! a single rename makes a snapshot and its gaps current, and the snapshot's MAC covers the gaps.
 //! Nobody without the disk key can pass a deleted segment off as a gap.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use conclave_crypto::sha256;
 
 use super::error::SnapshotError;
 use crate::audit_log::Gap;
-use crate::disk::{FileError, OnFile, create_file, open_file, sync_dir};
+use crate::disk::{FileError, OnFile, open_file, replace_file, sync_dir};
 
 const EXTENSION: &str = "gaps";
 /// Separates the digest from the rest of a snapshot's name.
@@ -39,10 +39,8 @@ pub(super) fn write(dir: &Path, gaps: &[Gap]) -> Result<(), FileError> {
     if gaps.is_empty() {
         return Ok(());
     }
-    let (temp_path, path) = (dir.join("gaps.tmp"), dir.join(file_name(&digest(gaps))));
-    let mut file = create_file(&temp_path).on(&temp_path)?;
-    file.write_all(&Gap::encode_all(gaps)).and_then(|()| file.sync_all()).on(&temp_path)?;
-    std::fs::rename(&temp_path, &path).on(&path)?;
+    let path = dir.join(file_name(&digest(gaps)));
+    replace_file(&path, &dir.join("gaps.tmp"), &Gap::encode_all(gaps))?;
     sync_dir(dir).on(dir)
 }
 
