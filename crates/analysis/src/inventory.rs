@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_input::time::DAY_MS;
 use conclave_proto::v1::{
     GetKeyLastUsageResponse, GetKeyRotationStatusResponse, KeyMetadata, RotationsListEntry,
 };
@@ -9,7 +10,7 @@ use serde::Serialize;
 
 use crate::copies::Copies;
 use crate::table::Table;
-use crate::text::{DAY_MS, date, key_id};
+use crate::text::{date, key_id};
 
 /// All keys.
 #[derive(Debug, Default, Serialize)]

@@ -4,8 +4,6 @@ use conclave_input::terminal::is_control;
 use serde_json::Value;
 use time::{UtcDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
-/// The length of a day in UTC.
-pub const DAY_MS: u64 = 86_400_000;
 /// The number of unchanged lines that a diff shows around a changed line.
 const CONTEXT_LINES: usize = 3;
 

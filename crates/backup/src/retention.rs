@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::num::NonZero;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use crate::catalog::Catalog;
 use crate::create::CreatedBackup;
@@ -84,8 +84,7 @@ impl Repository {
             }
         }
         for (object, changed) in objects {
-            let is_orphan =
-                changed.elapsed().is_ok_and(|age| age > ORPHAN_AGE) && is_own_name(&object);
+            let is_orphan = changed < SystemTime::now() - ORPHAN_AGE && is_own_name(&object);
             if !needed.contains(&object) && (released.contains(&object) || is_orphan) {
                 self.try_delete(object, &mut refusals).await?;
             }

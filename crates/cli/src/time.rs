@@ -5,14 +5,13 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 pub(crate) use conclave_analysis::text::{duration, utc, utc_secs};
+use conclave_input::time::unix_ms;
+pub(crate) use conclave_input::time::{DAY, HOUR, now_ms};
 use conclave_input::time::{Direction, Time, TimeError, parse_count, parse_duration, parse_time};
-pub(crate) use conclave_inspect::now_ms;
 
 use crate::error::CliError;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
-pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
-pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 
 /// A past time on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `15m` ago.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,10 +36,9 @@ impl PastTime {
 
     /// Milliseconds since the Unix epoch.
     pub(crate) fn ms(self, now: SystemTime) -> u64 {
-        let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
         match self {
             Self::At(ms) => ms,
-            Self::Ago(ms) => u64::try_from(now).unwrap_or(u64::MAX).saturating_sub(ms),
+            Self::Ago(ms) => unix_ms(now).saturating_sub(ms),
         }
     }
 }

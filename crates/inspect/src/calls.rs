@@ -1,6 +1,6 @@
 //! Helpers for long series of calls.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use conclave_client::Client;
 use conclave_proto::Exception;
@@ -66,10 +66,4 @@ pub fn except<T, E: NamedError>(name: &str, result: Result<T, E>) -> Result<Opti
         Err(error) if error.name() == name => Ok(None),
         result => result.map(Some),
     }
-}
-
-/// The time of this machine, in milliseconds since the Unix epoch.
-pub fn now_ms() -> u64 {
-    let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
 }

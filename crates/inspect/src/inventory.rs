@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use conclave_analysis::access::{Key, Model};
 use conclave_analysis::inventory::{Inventory, InventoryKey};
 use conclave_client::Client;
+use conclave_input::time::now_ms;
 use conclave_proto::v1;
 use futures::{StreamExt, stream};
 
 use crate::access::load_key;
-use crate::calls::{
-    ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, now_ms, retry_throttled,
-};
+use crate::calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, retry_throttled};
 use crate::error::InspectError;
 
 /// Concurrent reads share a commit of their audit entries.

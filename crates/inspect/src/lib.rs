@@ -10,6 +10,5 @@ mod error;
 pub mod health;
 mod inventory;
 
-pub use calls::now_ms;
 pub use error::{InspectError, NamedError};
 pub use inventory::read_inventory;

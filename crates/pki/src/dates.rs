@@ -4,15 +4,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use time::OffsetDateTime;
 
-pub(crate) const DAY_SECS: i64 = 86_400;
+pub(crate) const DAY_SECS: i64 = conclave_input::time::DAY_SECS as i64;
 
 /// The last second that a certificate can name (9999-12-31, RFC 5280 section 4.1.2.5).
 const LAST_SECOND: i64 = 253_402_300_799;
 
 /// Whole seconds since 1970, or `None` for a clock that no certificate can express.
 pub(crate) fn unix_secs(now: SystemTime) -> Option<i64> {
-    let secs = i64::try_from(now.duration_since(UNIX_EPOCH).ok()?.as_secs()).ok()?;
-    (secs <= LAST_SECOND).then_some(secs)
+    let secs = conclave_input::time::unix_secs(now);
+    (now >= UNIX_EPOCH && secs <= LAST_SECOND).then_some(secs)
 }
 
 /// Converts Unix seconds to a date and time, clamped to the years 1970 to 9999.

@@ -10,6 +10,7 @@
 //! the same operators, so the number of ways is no safety margin. [`assess`] therefore also tries
 //! each single loss.
 
+use conclave_input::time::DAY_MS;
 use conclave_proto::record::{Backups, ShareCheckResult, ShareProofs, VerifiedBackup};
 use conclave_proto::v1::{
     BackupState, NodeShareState, NodeShareStatus, OperatorShareStatus, RestartReadiness,
@@ -25,7 +26,7 @@ use crate::shares::seal_kind::SealKind;
 /// The names of all ways, the most convenient first.
 pub const WAYS: [&str; 3] = ["hsm", "operators", "backup"];
 /// How long a successful check of an HSM counts.
-pub const HSM_CHECK_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+pub const HSM_CHECK_AGE_MS_MAX: u64 = DAY_MS;
 
 /// The inputs of [`assess`]: the public records of a domain, the settings and the time.
 #[derive(Debug, Clone)]

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use conclave_faults::{Clock, Disk};
 use conclave_hsm_faults::softhsm::{self, SoftHsm};
+use conclave_input::time::unix_time;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
@@ -215,7 +216,7 @@ impl Node {
             let log = fs::read_to_string(&self.log)?;
             let stamp = log.lines().last().and_then(|line| line.split(' ').next());
             let logged = OffsetDateTime::parse(stamp.context("the log is empty")?, &Rfc3339)?;
-            let now = OffsetDateTime::UNIX_EPOCH + std::time::UNIX_EPOCH.elapsed()?;
+            let now = OffsetDateTime::UNIX_EPOCH + unix_time();
             let shift = (logged - now).whole_seconds();
             ensure!(
                 shift.abs_diff(seconds) <= 1,

@@ -10,13 +10,13 @@ use conclave_aws::AwsError;
 use conclave_aws::sigv4::Signature;
 use conclave_crypto::Secret;
 use conclave_input::Limit;
+use conclave_input::time::now_ms;
 use conclave_proto::Exception;
 use conclave_proto::v1::AwsRequest;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 
 use crate::error::SetupError;
-use crate::net::unix_ms;
 use crate::private_file;
 
 /// The id of the agent's key. The agent refuses files with other ids, so that it never takes over
@@ -56,7 +56,7 @@ impl LocalAccessKey {
         if !signature.is_valid((signature.access_key_id == ID).then_some(&self.secret)) {
             return Err(AwsError::unrecognized_client());
         }
-        signature.check_scope(request, unix_ms())?;
+        signature.check_scope(request, now_ms())?;
         if signature.date_ms < valid_from_ms {
             // After this status, an SDK retries with a new signature.
             let message = "the request was signed before the agent started; retry";

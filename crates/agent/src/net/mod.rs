@@ -7,4 +7,3 @@ mod port;
 pub(crate) use self::connections::{HttpHandler, drain, serve_http};
 pub(crate) use self::listener::Listener;
 pub use self::port::ReservedPort;
-pub(crate) use self::port::unix_ms;

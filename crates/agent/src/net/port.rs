@@ -5,8 +5,9 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use conclave_input::time::now_ms;
 use tokio::net::TcpSocket;
 
 use super::listener::{BACKLOG, Listener};
@@ -29,7 +30,7 @@ impl ReservedPort {
             socket.set_reuseaddr(!is_exclusive)?;
             socket.bind(address)?;
             let address = socket.local_addr()?;
-            Ok(Self { socket, address, exclusive_since_ms: is_exclusive.then(unix_ms) })
+            Ok(Self { socket, address, exclusive_since_ms: is_exclusive.then(now_ms) })
         };
         bind(true).or_else(|_| bind(false)).map_err(|error| listen_error(address, &error))
     }
@@ -58,20 +59,15 @@ impl ReservedPort {
             return Ok((self.open()?, valid_from_ms));
         }
         let listener = self.open()?;
-        Ok((listener, wait_for_second_after(unix_ms()).await))
+        Ok((listener, wait_for_second_after(now_ms()).await))
     }
-}
-
-pub(crate) fn unix_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or_default()
 }
 
 /// Returns the start of that second, in Unix milliseconds.
 async fn wait_for_second_after(time_ms: u64) -> u64 {
     let second_ms = (time_ms + 1).next_multiple_of(1000);
     // The limit matters if the clock has been set back.
-    let wait_ms = second_ms.saturating_sub(unix_ms()).min(1000);
+    let wait_ms = second_ms.saturating_sub(now_ms()).min(1000);
     tokio::time::sleep(Duration::from_millis(wait_ms)).await;
     second_ms
 }

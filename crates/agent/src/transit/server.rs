@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use conclave_input::time::now_ms;
 use conclave_pki::ServerCertificate;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -18,7 +19,7 @@ use super::engine::Engine;
 use super::token::Token;
 use super::wire::{Reply, Result, TransitError, invalid};
 use crate::error::SetupError;
-use crate::net::{HttpHandler, Listener, ReservedPort, serve_http, unix_ms};
+use crate::net::{HttpHandler, Listener, ReservedPort, serve_http};
 use crate::private_file;
 
 /// Vault's default.
@@ -136,7 +137,7 @@ impl Credentials {
             Ok(certificate) => drop(self.certificate.send_replace(certificate)),
             Err(error) => problems.push(format!("keeps the previous certificate: {error}")),
         }
-        let now = (unix_ms() / 1000).cast_signed();
+        let now = (now_ms() / 1000).cast_signed();
         if let Some(certificate) = &*self.certificate.borrow()
             && now > certificate.expiry.renew_after
         {

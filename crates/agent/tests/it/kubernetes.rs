@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use conclave_agent::kubernetes::v2::key_management_service_server::KeyManagementService;
 use conclave_agent::kubernetes::{Provider, ProviderKey, v2};
+use conclave_input::time::HOUR;
 use conclave_proto::v1;
 use futures::future::join_all;
 use tonic::{Code, Request};
 
 use crate::common::TestCluster;
 
-const HOUR: Duration = Duration::from_secs(3_600);
 const SEED: [u8; 32] = [7; 32];
 
 fn start(interval: Duration) -> (Arc<TestCluster>, String, Provider) {

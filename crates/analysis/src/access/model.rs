@@ -8,6 +8,7 @@ use std::{
 };
 
 use conclave_audit::subject::{session_role, split_subject_name};
+use conclave_input::time::DAY_MS;
 use conclave_kms::{
     DomainInfo,
     access::{BuiltInRole, Facts, KeyFacts, Role, Settings, built_in_role, deny_meaning},
@@ -22,8 +23,6 @@ use conclave_proto::{
     audit::Entry,
     v1::{GrantListEntry, KeyMetadata, PrincipalInfo, RoleInfo, TrustInfo},
 };
-
-use crate::text::DAY_MS;
 
 /// The settings, roles and principals of a domain, and the keys that a command needs.
 #[derive(Clone)]

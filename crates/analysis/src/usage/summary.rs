@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use conclave_audit::action::Class;
 use conclave_audit::subject::session_role;
+use conclave_input::time::DAY_MS;
 use conclave_proto::audit::{Entry, Outcome};
 use serde::Serialize;
 
 use super::repeats::RepeatDetector;
 use crate::audit::outcome;
 use crate::table::Table;
-use crate::text::{DAY_MS, date, key_id};
+use crate::text::{date, key_id};
 
 /// A fold over audit entries in the order of the log, forwards or backwards.
 ///

@@ -7,11 +7,12 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use conclave_audit::action::AuditAction;
+use conclave_input::time::DAY_MS;
 use serde::Serialize;
 
 use super::summary::{Activity, Usage, network_text};
 use crate::table::Table;
-use crate::text::{DAY_MS, date, key_id};
+use crate::text::{date, key_id};
 
 /// Five weeks include the last run of a monthly job.
 const BASELINE_DAYS: u64 = 35;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use conclave_analysis::access::{Key, Kinds, Model};
-use conclave_analysis::text::DAY_MS;
 use conclave_analysis::usage::Usage;
 use conclave_api::{KeyService, error::RequestError};
 use conclave_crypto::{Entropy, SeededEntropy, ed25519::SigningKey};
+use conclave_input::time::DAY_MS;
 use conclave_kms::access::{Role, Settings};
 use conclave_kms::identity::{
     AssumeRole, IdentityChange, IssuerTerms, KeySet, SessionTerms, VerifiedToken, find_session,

@@ -1,7 +1,8 @@
 //! A scripted month of regular use, with three planted misuses. The log begins with the month.
 
-use conclave_analysis::text::{DAY_MS, date};
+use conclave_analysis::text::date;
 use conclave_analysis::usage::{UnusualKind, Usage, unusual_use};
+use conclave_input::time::DAY_MS;
 use conclave_proto::audit::Entry;
 
 use crate::common::{Dice, START_MS, decryption, denied};

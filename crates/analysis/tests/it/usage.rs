@@ -1,9 +1,9 @@
 //! The summary of use, the limits of the rules for unusual use, and unused rights.
 
 use conclave_analysis::inventory::{Inventory, InventoryKey};
-use conclave_analysis::text::DAY_MS;
 use conclave_analysis::unused::find_unused;
 use conclave_analysis::usage::{Coverage, UsageFilter, unusual_use, unusual_use_metrics};
+use conclave_input::time::DAY_MS;
 use conclave_proto::{
     audit::{Entry, Pair},
     v1,

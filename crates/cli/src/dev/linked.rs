@@ -1,9 +1,10 @@
 //! The additions of `conclave dev --domains`: the links and the profiles.
 
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use conclave_client::TIMEOUT_DEFAULT;
+use conclave_input::time::now_ms;
 use conclave_proto::LinkCondition;
 use conclave_proto::{seal, v1};
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
@@ -87,8 +88,7 @@ async fn add_link(
         domain_id: domain_id.to_vec(),
         regions: regions.clone(),
     });
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = u64::try_from(now.as_millis()).unwrap_or_default();
+    let now_ms = now_ms();
     let mut approvals = Vec::new();
     for text in &operators.shares {
         let share = OperatorShare::from_text(text)

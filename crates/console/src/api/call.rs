@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 
 use conclave_client::Client;
+use conclave_input::time::now_ms;
 use conclave_input::time::{Direction, Precision, Time, Timestamp, parse_time};
-use conclave_inspect::now_ms;
 use http::StatusCode;
 use tokio::sync::watch;
 

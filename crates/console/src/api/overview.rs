@@ -6,8 +6,8 @@ use conclave_analysis::health::{
     Observation, explain_no_quorum, has_quorum, is_current, placement_json, run_checks,
 };
 use conclave_client::{Client, ClientError};
+use conclave_input::time::now_ms;
 use conclave_inspect::health::{check_policies, fetch_status};
-use conclave_inspect::now_ms;
 use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, StatusRequest, StatusResponse,
 };

@@ -3,8 +3,8 @@
 use conclave_analysis::access::{Kinds, Manifest, Model, check_policy};
 use conclave_analysis::text::{canonical, diff};
 use conclave_client::Client;
+use conclave_input::time::now_ms;
 use conclave_inspect::access::{self, all_roles, load, load_key};
-use conclave_inspect::now_ms;
 use conclave_kms::any_environment;
 use conclave_policy::PolicyKind;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest, UpdateRoleRequest};

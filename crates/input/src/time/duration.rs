@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use super::clock::DAY;
 use super::error::TimeError;
 use super::scan::{split_digits, trim};
 
 const SECOND_NS: u128 = 1_000_000_000;
-const DAY_NS: u128 = 86_400 * SECOND_NS;
+const DAY_NS: u128 = DAY.as_nanos();
 /// 30.44 days.
 const MONTH_NS: u128 = 2_630_016 * SECOND_NS;
 

@@ -6,6 +6,7 @@
 //! The dates in the conditions of a policy follow the grammar of AWS instead, because all nodes of
 //! all releases must decide alike.
 
+mod clock;
 mod duration;
 mod error;
 mod scan;
@@ -13,6 +14,9 @@ mod timestamp;
 
 use std::time::Duration;
 
+pub use self::clock::{
+    DAY, DAY_MS, DAY_SECS, HOUR, HOUR_MS, now_ms, since_epoch, unix_ms, unix_secs, unix_time,
+};
 pub use self::duration::{parse_count, parse_duration, parse_duration_setting};
 pub use self::error::TimeError;
 use self::scan::trim;

@@ -9,6 +9,7 @@ use conclave_analysis::access::{
     DeclaredRule, Key, Kinds, Manifest, Model, OpenToken, StoredRules,
 };
 use conclave_client::Client;
+use conclave_input::time::now_ms;
 use conclave_kms::{
     DomainInfo,
     access::{Role, Settings},
@@ -18,7 +19,7 @@ use conclave_proto::{CertificateState, Feature};
 use conclave_proto::{record, v1};
 
 use crate::{
-    calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, now_ms, retry_throttled},
+    calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, retry_throttled},
     enrolments::fetch_inventory,
     error::InspectError,
 };

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use conclave_analysis::access::{Kinds, Manifest, Model};
 use conclave_client::Client;
+use conclave_input::time::now_ms;
 use conclave_kms::{access::deny_meaning, any_environment};
 use conclave_policy::{ConditionKey, Environment, Policy, PolicyKind, Warning};
 use conclave_proto::v1::{GetKeyPolicyRequest, ListKeysRequest, StatusRequest};
@@ -14,7 +15,7 @@ use futures::{StreamExt, stream};
 
 use super::load::load;
 use crate::{
-    calls::{ACCESS_DENIED, NOT_FOUND, except, now_ms, retry_throttled},
+    calls::{ACCESS_DENIED, NOT_FOUND, except, retry_throttled},
     error::InspectError,
 };
 

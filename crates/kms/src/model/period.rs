@@ -1,5 +1,7 @@
 //! The waiting period for deletion and the period of automatic rotation.
 
+use conclave_input::time::DAY_MS;
+
 use crate::model::refusal::Refusal;
 use crate::model::refusal::bounds::check_number;
 
@@ -51,5 +53,5 @@ impl RotationPeriod {
 
 /// Adds days of exactly 24 hours to a time in milliseconds.
 pub(crate) fn after_days(now_ms: u64, days: u32) -> u64 {
-    now_ms.saturating_add(u64::from(days) * 86_400_000)
+    now_ms.saturating_add(u64::from(days) * DAY_MS)
 }

@@ -2,11 +2,10 @@
 //! keys with imported material.
 
 use crate::common::{NOW_MS, Service, decrypt, encrypt};
+use conclave_input::time::DAY_MS;
 use conclave_kms::{ON_DEMAND_ROTATIONS_MAX, Refusal, Request, Response};
 use conclave_proto::v1;
 use proptest::prelude::*;
-
-const DAY_MS: u64 = 86_400_000;
 
 #[derive(Debug, Clone)]
 enum TestStep {

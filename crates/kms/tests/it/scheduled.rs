@@ -1,10 +1,9 @@
 //! Scheduled actions run once, and only after a majority of clocks have passed the due time.
 
 use crate::common::{self, CallResult, NOW_MS, Service, encrypt};
+use conclave_input::time::DAY_MS;
 use conclave_kms::{Refusal, Request};
 use conclave_proto::v1;
-
-const DAY_MS: u64 = 86_400_000;
 
 fn lines(result: &[CallResult]) -> Vec<String> {
     result.iter().map(CallResult::line).collect()

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use conclave_input::time::DAY_MS;
 use tonic::{Request, Status};
 
 /// An upper bound for the growth of terms and log indexes per millisecond since 1970. Without a
@@ -12,7 +13,7 @@ use tonic::{Request, Status};
 /// possible. A bound from the wall clock is about the same on all nodes, and keeps growing.
 const PER_MS_MAX: u64 = 1 << 20;
 /// How far the clocks of two nodes may differ.
-const CLOCK_SKEW_MS: u64 = 24 * 60 * 60 * 1000;
+const CLOCK_SKEW_MS: u64 = DAY_MS;
 
 /// The node that sent a request. The server adds a `PeerCaller` to the extensions of each request.
 #[derive(Clone)]

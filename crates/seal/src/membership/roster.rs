@@ -1,5 +1,6 @@
 //! The members of a domain, and the memory of its former members.
 
+use conclave_input::time::DAY_MS;
 use conclave_proto::MemberRole;
 use conclave_proto::record::{
     Admissions, FormerMember, Member, Members, RecoveryPoint, SilentVoter,
@@ -17,7 +18,7 @@ pub(super) const RECOVERY_APPROVALS_MAX: usize = 64;
 /// How many silent voters are kept: more than a second site has.
 const SILENT_VOTERS_MAX: usize = 4;
 /// How long the members call a silent voter after its removal. Its address may get another owner.
-const SILENT_VOTER_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+const SILENT_VOTER_MS: u64 = 30 * DAY_MS;
 
 /// The record `Members`.
 #[derive(Debug, Clone, Default, PartialEq)]

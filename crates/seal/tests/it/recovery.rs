@@ -1,6 +1,7 @@
 //! Which approvals of a recovery stop a node, and whom the node asks for them.
 
 use conclave_crypto::entropy::SeededEntropy;
+use conclave_input::time::DAY_MS;
 use conclave_proto::record::Member;
 use conclave_proto::seal::{RecoverDomain, SignedApproval};
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
@@ -11,8 +12,6 @@ use conclave_seal::{IdentityKey, OperatorKeyRecord, RaftId, Roster};
 use conclave_store::WriteOp;
 
 use crate::fixture::{DOMAIN, TestDomain, member};
-
-const DAY_MS: u64 = 86_400_000;
 
 /// A generation of operators, of whom 2 of 3 must sign.
 struct Operators {

@@ -1,5 +1,6 @@
 //! The ways to open a domain again, and the single losses that remove all ways.
 
+use conclave_input::time::DAY_MS;
 use conclave_proto::record::ShareCheckResult::{self, Damaged, HsmFailed, Unwrapped};
 use conclave_proto::record::{
     Backups, NodeShareCheck, OperatorShareProof, ShareProofs, VerifiedBackup,
@@ -9,7 +10,6 @@ use conclave_seal::membership::LastRecovery;
 use conclave_seal::restart_readiness::{Evidence, assess};
 use conclave_seal::{OperatorGeneration, OperatorSplit, RaftId, SealKind};
 
-const DAY_MS: u64 = 86_400_000;
 const NOW_MS: u64 = 1_000 * DAY_MS;
 
 /// Operator shares 3 of 5, of which the first `proved` were proved now. A node with a result has an

@@ -12,6 +12,7 @@ use conclave_api::error::{RequestError, internal, invalid, precondition, unavail
 use conclave_audit::entry::MAX_TEXT;
 use conclave_audit::parameters::Step;
 use conclave_audit::{Checkpoint, Head, VerifierKey};
+use conclave_input::time::DAY_MS;
 use conclave_proto::audit::{AuditCursor, TargetSettings};
 use conclave_proto::record::{Backups, PublicKeys};
 use conclave_proto::v1::{ArchiveAuditRequest, ArchiveAuditResponse};
@@ -27,7 +28,6 @@ use crate::hosted::records::Guards;
 /// The leader reads every entry that it archives. 16 segments take a few seconds.
 const SEGMENTS_PER_CALL: usize = 16;
 const FORGOTTEN_TARGETS_MAX: usize = 16;
-const DAY_MS: u64 = 86_400_000;
 const RESOURCE: &str = "audit-log";
 
 /// The segments that may leave.

@@ -1,8 +1,8 @@
 //! The TLS files of links. A node starts without these files, so each problem is a warning.
 
 use std::io::ErrorKind;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use conclave_input::time::unix_time;
 use conclave_pki::RegionName;
 
 use crate::config::link_tls::LinkTls;
@@ -16,7 +16,7 @@ pub(super) fn check_link_files(config: &Config, warnings: &mut Warnings) {
         Err(error) => return warnings.add("links", format!("{}: {error}", dir.display())),
     };
     names.sort();
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = unix_time().as_secs();
     for name in names.iter().filter(|name| !name.starts_with('.')) {
         if name.parse::<RegionName>().is_err() {
             let advice = "put the files into a folder with the name of the other domain";

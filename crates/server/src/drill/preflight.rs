@@ -208,11 +208,12 @@ fn to_check(name: &str, outcome: Result<String, String>) -> PreflightCheck {
 
 #[cfg(test)]
 mod tests {
+    use conclave_input::time::HOUR_MS;
+
     use conclave_proto::record::DrillTarget;
 
     use super::*;
 
-    const HOUR_MS: u64 = 3_600_000;
     static SETTINGS: DrillSettings = DrillSettings {
         spare_voters_min: 0,
         backup_hours_max: 24,

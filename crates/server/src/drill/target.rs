@@ -11,7 +11,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use conclave_hsm::PinSource;
 use conclave_proto::record::{Drill, ShareCheckResult};
@@ -128,8 +128,8 @@ async fn check_restart(
     let pin = config.seal.pkcs11.as_ref().map(|settings| &settings.pin);
     let pin_file = if let Some(PinSource::File(path)) = pin { Some(path.as_path()) } else { None };
     for path in [config_path].into_iter().chain(pin_file) {
-        let age = path.metadata().and_then(|file| file.modified()).map(|at| at.elapsed());
-        if !age.is_ok_and(|age| age.is_ok_and(|age| age > node.started.elapsed())) {
+        let changed = path.metadata().and_then(|file| file.modified());
+        if !changed.is_ok_and(|changed| changed < SystemTime::now() - node.started.elapsed()) {
             return Err(format!("{} has changed since the start", path.display()));
         }
     }

@@ -17,6 +17,7 @@ use conclave_api::error::{
 };
 use conclave_audit::action::AuditAction;
 use conclave_crypto::{Entropy, SystemEntropy};
+use conclave_input::time::now_ms;
 use conclave_kms::Caller;
 use conclave_proto::Feature;
 use conclave_proto::peer::{InitializeRequest, NodeDescription, StoreShareRequest};
@@ -121,7 +122,7 @@ pub(crate) async fn prepare_init(
         cluster: node.cluster.to_string(),
         members,
         split,
-        now_ms: wall_clock_ms(),
+        now_ms: now_ms(),
         creator: caller.principal.clone(),
     };
     let mut domain_init =
@@ -310,12 +311,6 @@ fn check_not_initialized(node: &Node) -> Result<(), RequestError> {
 
 fn member_failed(member: &InitialMember, reason: &str) -> RequestError {
     unavailable(format!("{} at {}: {reason}", member.name, member.peer))
-}
-
-fn wall_clock_ms() -> u64 {
-    let since =
-        std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn lock_pending(node: &Node) -> parking_lot::MutexGuard<'_, Option<PendingInit>> {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::error::RequestError;
+use conclave_input::time::DAY_MS;
 use conclave_kms::{Action, Caller};
 use conclave_proto::seal::Approval;
 use conclave_store::{Kind, RecordId, View};
@@ -27,7 +28,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a recovered domain destroys no key: the shortest waiting period of a deletion. The
 /// recovery may have lost a CancelKeyDeletion, and the old date may have passed.
-const RECOVERY_GRACE_MS: u64 = 7 * 24 * 3_600_000;
+const RECOVERY_GRACE_MS: u64 = 7 * DAY_MS;
 
 /// Runs the actions in order, until no action is due or this node is no longer an open leader.
 pub(super) async fn run_due_actions((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {

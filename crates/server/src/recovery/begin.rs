@@ -11,9 +11,9 @@
 //! 5. Store the new disk key encrypted under each root key, and move the directory into place.
 
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use conclave_crypto::{Key, SystemEntropy};
+use conclave_input::time::now_ms;
 use conclave_proto::seal::{Recovered, RecoveredDiskKey};
 use conclave_replica::PeerNode;
 use conclave_replica::recovery;
@@ -104,11 +104,10 @@ async fn write_domain(
     let raft_id =
         recovery::rebuild(&locked.source, contents, unfinished.path(), node, disk_key.duplicate())
             .await?;
-    let created = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let mut recovered = Recovered {
         format: FORMAT,
         node: target.name.clone(),
-        created_ms: u64::try_from(created.as_millis()).unwrap_or(u64::MAX),
+        created_ms: now_ms(),
         source_raft_id: summary.raft_id,
         last_index: summary.last_index,
         last_term: summary.last_term,

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
+use conclave_input::time::unix_time;
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_client_config};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -72,7 +73,7 @@ impl Target {
         };
         let tls = Arc::new(tls);
         // Start from the clock, because successive runs use the same cluster.
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
+        let since = unix_time();
         let names = AtomicU64::new(u64::try_from(since.as_micros())? << 8);
         Ok(Self { system, endpoints, material, tls, token, timeout, names })
     }

@@ -2,7 +2,7 @@
 //! and audit entries are real; Raft and the disk are left out.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use conclave_api::error::{ErrorKind, RequestError};
 use conclave_api::{ExecutedRequest, KeyService};
@@ -273,5 +273,5 @@ impl DomainState {
 }
 
 fn unix_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
+    conclave_input::time::now_ms()
 }

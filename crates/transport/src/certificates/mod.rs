@@ -14,6 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use conclave_input::time::DAY_SECS;
+use conclave_input::time::unix_secs;
 use conclave_pki::{
     ClusterName, ConfigError, Expiry, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
     api_server_config, peer_server_config, sigv4_server_config,
@@ -25,7 +27,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tracing::{error, info, warn};
 
 use self::source::{
-    Chosen, Source, check_renewed, heading, is_ending, is_premature, previous_path, unix_secs,
+    Chosen, Source, check_renewed, heading, is_ending, is_premature, previous_path,
 };
 pub use self::source::{NodeTlsError, TlsLoadError};
 
@@ -36,7 +38,6 @@ const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Once a renewal is due, the log warns once at each of these numbers of days before the expiry.
 const WARN_DAYS: [i64; 3] = [21, 7, 1];
-const DAY_SECS: i64 = 86_400;
 
 /// Checked TLS material, with the server configuration for each listener.
 pub struct ActiveTls {
@@ -392,7 +393,7 @@ fn warning_threshold_days(Expiry { not_after, renew_after }: Expiry, now: i64) -
     if now <= renew_after {
         return None;
     }
-    WARN_DAYS.into_iter().rev().find(|days| not_after - now < days * DAY_SECS)
+    WARN_DAYS.into_iter().rev().find(|days| not_after - now < days * i64::from(DAY_SECS))
 }
 
 #[cfg(test)]
@@ -438,13 +439,14 @@ mod tests {
 
     #[test]
     fn warnings_come_once_a_renewal_is_due_at_21_7_and_1_days_and_at_the_end() {
-        let year = Expiry::new(-365 * DAY_SECS, 0);
-        let days = |days: i64| warning_threshold_days(year, -days * DAY_SECS);
+        let day_secs = i64::from(DAY_SECS);
+        let year = Expiry::new(-365 * day_secs, 0);
+        let days = |days: i64| warning_threshold_days(year, -days * day_secs);
         assert_eq!([days(22), days(21), days(20), days(7)], [None, None, Some(21), Some(21)]);
         assert_eq!([days(6), days(1), days(0)], [Some(7), Some(7), Some(1)]);
         assert_eq!(warning_threshold_days(year, 1), Some(0));
 
-        let day = Expiry::new(-DAY_SECS, 0);
+        let day = Expiry::new(-day_secs, 0);
         let hours = |hours: i64| warning_threshold_days(day, -hours * 3_600);
         assert_eq!([hours(23), hours(8), hours(5)], [None, None, Some(1)]);
     }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use conclave_input::time::unix_secs;
 use conclave_pki::{
     ConfigError, FileError, Identity, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
     pem_text, read_private,
@@ -143,12 +144,6 @@ pub(super) fn is_ending(material: &TlsMaterial, now: SystemTime) -> bool {
 /// Whether the clock was set back to before the validity of `material`.
 pub(super) fn is_premature(material: &TlsMaterial, now: SystemTime) -> bool {
     unix_secs(now) < material.identity().not_before()
-}
-
-/// Unix time in seconds, for comparison with the dates of certificates.
-pub(super) fn unix_secs(time: SystemTime) -> i64 {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
 fn read_renewed(

@@ -2,10 +2,11 @@
 
 use std::fs::File;
 use std::process::Command;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use conclave_client::{Client, ClientError};
+use conclave_input::time::unix_time;
 use conclave_proto::v1::{CreateKeyRequest, EncryptRequest};
 use rustix::process::Signal;
 use serde::Deserialize;
@@ -178,7 +179,7 @@ impl Deployment {
 
         // The id of a backup has the time in seconds.
         let next_second = Duration::from_secs(promoted.manifest.time_ms / 1_000 + 1);
-        std::thread::sleep(next_second.saturating_sub(UNIX_EPOCH.elapsed()?));
+        std::thread::sleep(next_second.saturating_sub(unix_time()));
         let printed = output(&mut cluster.command_in(HOME, CREATE_BACKUP))?;
         let later: Manifest = serde_json::from_str(&printed)?;
         ensure!(later.id > promoted.manifest.id, "the backup {} is not the later one", later.id);

@@ -13,7 +13,7 @@ use super::key_type::KeyAlgorithm;
 use crate::cluster::{CallError, Cluster};
 use crate::transit::wire::{Fields, KeyName, Mount, Reply, Result, public_key_pem, to_base64};
 
-pub(super) const DAY_SECS: u64 = 86_400;
+pub(super) const DAY_SECS: u64 = conclave_input::time::DAY.as_secs();
 
 pub(crate) async fn list(
     cluster: &dyn Cluster,

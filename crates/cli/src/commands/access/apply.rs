@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
 use conclave_analysis::access::{Call, Kinds, Manifest, Model, Plan, ReplayReport, Step};
-use conclave_analysis::text::DAY_MS;
 use conclave_client::Client;
+use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{list_violations, load, load_links, load_rules};
 use conclave_inspect::calls::{ACCESS_DENIED, except};
 use conclave_kms::residency::{Loosening, RuleChange, Rules};

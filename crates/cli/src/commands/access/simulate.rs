@@ -10,8 +10,8 @@ use clap::Args;
 use conclave_analysis::access::{
     Check, Kinds, Model, Plan, check_json, check_text, decided_by_text,
 };
-use conclave_analysis::text::DAY_MS;
 use conclave_client::Client;
+use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{load, load_key};
 use conclave_policy::{CONCLAVE_ACTIONS, ConditionKey, Context, KMS_ACTIONS, ValueType};
 use conclave_proto::{

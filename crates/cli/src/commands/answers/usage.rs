@@ -4,12 +4,13 @@ use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_analysis::key_scope::KeyScope;
-use conclave_analysis::text::{DAY_MS, date};
+use conclave_analysis::text::date;
 use conclave_analysis::unused::{TooYoung, UnusedItem, find_unused};
 use conclave_analysis::usage::{
     Coverage, Usage, UsageFilter, UsageRow, baseline_start_ms, unusual_use, unusual_use_metrics,
 };
 use conclave_client::Client;
+use conclave_input::time::DAY_MS;
 use conclave_inspect::audit::{read_key_scope, read_usage};
 use conclave_proto::v1::ListAuditRequest;
 use serde_json::json;

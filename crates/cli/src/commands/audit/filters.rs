@@ -13,12 +13,11 @@ use conclave_audit::{
     Utc,
     action::{ActionName, AuditAction},
 };
+use conclave_input::time::DAY_MS;
 use conclave_input::time::{Direction, Precision, Time, TimeError, Timestamp, parse_time};
 use conclave_kms::AccessKeyId;
 
 use crate::{error::CliError, key_arg::is_alias, time::PastTime};
-
-const DAY_MS: u64 = 86_400_000;
 
 #[derive(Debug, Default, Args)]
 pub(super) struct TextFilters {

@@ -142,11 +142,12 @@ fn to_json(it: &CertificateInfo) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use conclave_input::time::HOUR_MS;
+
     use super::*;
 
     #[test]
     fn a_certificate_in_use_beside_its_successor_is_not_replaced() {
-        const HOUR_MS: u64 = 3_600_000;
         for (successor, last_use_ms, expected) in [
             ("valid", HOUR_MS + BACKDATED_MS, "replaced"),
             ("valid", 2 * HOUR_MS, "valid"),

@@ -16,9 +16,11 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use clap::{ArgGroup, Args};
+use conclave_input::time::HOUR_MS;
+use conclave_input::time::now_ms;
 use conclave_input::{Limit, read_text, split_tokens};
 use conclave_kms::access::BuiltInRole;
 use conclave_kms::identity::IdentityChange;
@@ -83,8 +85,6 @@ impl ApprovalArgs {
         Ok(approvals)
     }
 }
-
-const HOUR_MS: u64 = 60 * 60 * 1000;
 
 /// The validity period of an approval.
 #[derive(Clone, Copy, Debug)]
@@ -388,9 +388,7 @@ fn change_identity(app: &App, file: &Path) -> Result<Action, CliError> {
 
 /// Approves an action with an operator share.
 pub(crate) fn sign(action: &Action, share: &OperatorShare, hours: Hours) -> SignedApproval {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let now_ms = u64::try_from(now).unwrap_or_default();
-    approval::sign(action, share, now_ms, hours.0 * HOUR_MS)
+    approval::sign(action, share, now_ms(), hours.0 * HOUR_MS)
 }
 
 /// Reads at least one approval.

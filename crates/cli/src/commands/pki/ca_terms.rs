@@ -5,6 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use conclave_input::time::DAY_SECS;
 use conclave_kms::access::{EnrolmentRule, enable_ca_action};
 use conclave_pki::issuing::IssuingChain;
 use conclave_proto::seal::EnableIssuingCa;
@@ -15,9 +16,8 @@ use crate::error::CliError;
 use crate::files;
 use crate::time::{duration, parse_seconds};
 
-const DAY_SECONDS: u32 = 86_400;
 /// A renewal at half of this time leaves two weeks for a repair, and for the restore of a backup.
-const CLIENT_LIFETIME_SECONDS_DEFAULT: u32 = 30 * DAY_SECONDS;
+const CLIENT_LIFETIME_SECONDS_DEFAULT: u32 = 30 * DAY_SECS;
 
 #[derive(Debug, Args)]
 pub(crate) struct CaTermsArgs {
@@ -107,6 +107,6 @@ pub(crate) fn describe_enrolment(terms: &EnableIssuingCa) -> String {
 
 fn lifetime(text: &str) -> Result<u32, String> {
     let seconds = parse_seconds(text)?;
-    let is_allowed = (10..=398 * DAY_SECONDS).contains(&seconds);
+    let is_allowed = (10..=398 * DAY_SECS).contains(&seconds);
     is_allowed.then_some(seconds).ok_or("write 10s to 398d".to_owned())
 }

@@ -1,8 +1,7 @@
 //! The commands for roles, principals, settings, approvals and second factors.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use conclave_crypto::totp;
+use conclave_input::time::unix_time;
 use serde_json::json;
 
 use super::shell::{Shell, administration, assert_contains, key_rule, policy, rule, when};
@@ -62,7 +61,7 @@ fn roles_tags_schedules_and_a_second_factor_are_managed_by_commands() {
     let enrolled = shell.json(0, "ann", "mfa enroll");
     let secret = enrolled["secret"].as_str().unwrap();
     assert_contains(enrolled["uri"].as_str().unwrap(), &["otpauth://totp/", secret]);
-    let step = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 30;
+    let step = unix_time().as_secs() / 30;
     let verify = format!("mfa verify {:06}", totp::code(&decode_base32(secret), step));
     let schedule =
         "schedule set office --days mon-wed --opens 08:00 --for 10h --time-zone Europe/Berlin";

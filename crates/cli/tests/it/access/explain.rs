@@ -1,7 +1,6 @@
 //! `conclave policy explain` and `conclave policy simulate`, for real denials.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use conclave_input::time::unix_time;
 use serde_json::Value;
 
 use super::shell::{Shell, administration, assert_contains, iam, key_rule, policy, rule, when};
@@ -180,7 +179,7 @@ fn configure(shell: &Shell, denials: &[Denial]) {
     shell.write("f/helpdesk.json", policy([guests]));
     shell.write("f/people.toml", PEOPLE);
     // The schedule opens in three days. 1 January 1970 was a Thursday.
-    let today = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 86_400;
+    let today = unix_time().as_secs() / 86_400;
     let day = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"][today as usize % 7];
     let mut toml = format!(
         "settings.schedules.later = {{ days = '{day}', opens = '08:00', for = '1h', time_zone = 'UTC' }}\n"

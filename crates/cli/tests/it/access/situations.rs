@@ -1,7 +1,6 @@
 //! Situations from real installations, each with real certificates. The names are the promises.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use conclave_input::time::unix_time;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -115,7 +114,7 @@ fn the_keys_of_a_hospital_work_only_from_its_network_in_working_hours() {
         when(deny("Hours"), "ForAllValues:StringNotEquals", "conclave:Schedules", "work"),
     ]);
     // Tokyo is 9 hours ahead of UTC in all seasons.
-    let hour = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 3600 + 9;
+    let hour = unix_time().as_secs() / 3600 + 9;
     let open_at = |hour: u64| {
         let opens = format!("--opens {:02}:00 --for 3h --time-zone Asia/Tokyo", hour % 24);
         shell.text(0, "operator", &format!("schedule set work --days mon-sun {opens}"));
@@ -225,7 +224,7 @@ fn a_break_glass_session_leaves_a_trail() {
         format!("access request key-user --for 1h --reason incident-8 {} {}", share(1), share(2));
     shell.text(1, "amy", &signed);
     let mut request = "access request key-user --reason incident-8".to_owned();
-    let until = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 3600;
+    let until = unix_time().as_secs() + 3600;
     let until = time::UtcDateTime::from_unix_timestamp(until as i64).unwrap();
     let until = format!("--until {}T{:02}:{:02}:00Z", until.date(), until.hour(), until.minute());
     for number in 1..=3 {

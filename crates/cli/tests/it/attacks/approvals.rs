@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::UNIX_EPOCH;
 
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
+use conclave_input::time::unix_time;
 use conclave_proto::seal::AddNode;
 use conclave_proto::v1::cluster_client::ClusterClient;
 use conclave_proto::v1::{GetStartKeysRequest, UnsealRequest};
@@ -64,7 +64,7 @@ fn one_operator_admits_nobody() {
         let code = std::fs::read_to_string(cluster.node("n2").start_code_file()).unwrap();
         let start_code = code.trim().strip_prefix("n2 ").unwrap().to_owned();
         let action = Action::AddNode(AddNode { name: "n2".to_owned(), start_code });
-        let now_ms = u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+        let now_ms = u64::try_from(unix_time().as_millis()).unwrap();
         for (signed_ms, domain, why) in [
             (now_ms - VALID_MS_DEFAULT - 1, cluster.domain_id("n1"), "has expired"),
             (now_ms, DomainId([1; 16]), "belongs to another domain"),

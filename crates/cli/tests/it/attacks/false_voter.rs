@@ -8,9 +8,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use conclave_input::time::unix_time;
 use conclave_proto::{peer, raft};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
@@ -192,7 +193,7 @@ async fn serve_connection(
 /// Builds a positive response to `message`. Request and response both have the five-byte gRPC
 /// prefix.
 fn positive_response(path: &str, mut message: Bytes) -> Bytes {
-    let clock_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let clock_ms = unix_time().as_millis();
     let clock_ms = u64::try_from(clock_ms).unwrap();
     let response = if path.ends_with("/Vote") {
         message.advance(5);

@@ -1,6 +1,7 @@
 //! A thief has the TLS key and the disk of n3, and no HSM. These attacks once gave such a thief the whole domain.
 
 use conclave_crypto::{HpkePublicKey, Key, Share, SystemEntropy};
+use conclave_input::time::now_ms;
 use conclave_proto::peer::members_client::MembersClient;
 use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::{peer, raft, store};
@@ -127,7 +128,7 @@ async fn write_records(mut raft: ReplicationClient<Connection>, stolen_log: &[En
     txns.extend(Kind::ALL.map(|kind| store::Txn { writes: vec![forged(kind)], ..last.clone() }));
     for (sequence, mut txn) in (1_000..).zip(txns) {
         txn.sequence = sequence;
-        txn.now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+        txn.now_ms = now_ms();
         (txn.guards, txn.idempotency_key, txn.response) = Default::default();
         let op = peer::propose_request::Op::Batch(store::Batch {
             txns: vec![txn],

@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use crate::harness::{Cluster, json, run, run_with_input};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use conclave_input::time::now_ms;
 use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_client_config};
 use conclave_proto::v1::EncryptRequest;
 use conclave_proto::v1::kms_client::KmsClient;
@@ -240,7 +241,7 @@ fn every_command_of_a_keys_life() {
     let schedule = ["--output", "json", "key", "schedule-deletion", &key, "--days", "7"];
     let scheduled = json(cluster.cli().args(schedule)).unwrap();
     assert_eq!(scheduled["state"], "PendingDeletion");
-    let days = (scheduled["deletion_ms"].as_u64().unwrap() - unix_ms()) as f64 / 86_400_000.0;
+    let days = (scheduled["deletion_ms"].as_u64().unwrap() - now_ms()) as f64 / 86_400_000.0;
     assert!((6.9..7.1).contains(&days), "{days} days");
     for node in ["n1", "n2", "n3"] {
         for command in [
@@ -323,11 +324,6 @@ fn refused(command: &mut Command, code: i32) -> Value {
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_else(|| panic!("no text: {value}")).to_owned()
-}
-
-fn unix_ms() -> u64 {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
-    u64::try_from(now.as_millis()).unwrap()
 }
 
 /// A raw gRPC channel, to bypass the limits of the client library.

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use conclave_faults::Clock;
+use conclave_input::time::DAY_SECS;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -19,7 +20,6 @@ pub(super) const OTHER: &str = "us";
 pub(super) const RENEWING: &str = "key-importer";
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
-const DAY_SECS: i64 = 86_400;
 
 pub(super) struct Site {
     pub(super) cluster: Cluster,
@@ -260,7 +260,7 @@ impl Site {
     /// Eight days are more than the shortest waiting period of a deletion.
     pub(super) fn pass_eight_days(&mut self) {
         self.days_passed += 8;
-        self.clock.as_ref().unwrap().shift(self.days_passed * DAY_SECS).unwrap();
+        self.clock.as_ref().unwrap().shift(self.days_passed * i64::from(DAY_SECS)).unwrap();
     }
 
     pub(super) fn other(&self) -> &Cluster {

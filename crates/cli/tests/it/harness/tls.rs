@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use conclave_input::time::DAY;
 use conclave_pki::domain::{SIGNED_KEY_LEN, encode_proof};
 use conclave_pki::{CertificateAuthority, create_ca};
 use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots};
@@ -24,8 +25,6 @@ use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, RootCertStore,
 
 /// A generous timeout that only a stuck test reaches.
 pub const LONG: Duration = Duration::from_secs(20);
-
-const DAY: Duration = Duration::from_secs(86_400);
 
 /// A certificate chain and private key from any CA.
 #[derive(Clone)]

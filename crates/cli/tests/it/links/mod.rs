@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use conclave_client::{Client, ClientError};
+use conclave_input::time::unix_time;
 use conclave_pki::domain::DomainId;
 use conclave_proto::{seal, v1};
 use conclave_seal::approval;
@@ -204,7 +205,7 @@ impl Domain {
     }
 
     fn approve(&self, action: &approval::Action) -> Vec<seal::SignedApproval> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        let now = unix_time();
         let sign = |number| {
             let text = fs::read_to_string(self.share_file(number)).unwrap();
             let share = OperatorShare::from_text(&text).unwrap();

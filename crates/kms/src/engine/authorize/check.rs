@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use conclave_input::time::DAY_MS;
 use conclave_policy::{
     AccessRequest, ConditionKey, Context, DenyMeaning, Grant, IdentityPolicy, Outcome, Policies,
     Policy, Verdict, time_zone_data_version, without_role_path,
@@ -22,8 +23,6 @@ use crate::model::grant::{GrantId, GrantOperation};
 use crate::model::identity::session::is_own_grant;
 use crate::model::key_ref::{AliasName, KeyId};
 use crate::model::records::{GrantRecord, KeyPolicyRecord, KeyRecord};
-
-const DAY_MS: u64 = 86_400_000;
 
 pub(super) struct Check {
     pub(super) action: String,

@@ -3,6 +3,7 @@
 //! The settings take effect through a generated identity policy that every principal has. The
 //! domain's own rules are therefore evaluated, audited and explained like all other rules.
 
+use conclave_input::time::DAY_SECS;
 use conclave_policy::{IdentityPolicy, Mode, Policy, PolicyKind, Schedule};
 use conclave_proto::{record, v1};
 
@@ -19,7 +20,6 @@ pub(crate) const EMERGENCY_APPROVAL: &str = "role:*/settings#ApproveTemporaryRol
 const SCHEDULES_MAX: usize = 32;
 /// The signatures and certificates of all approvers must fit into an audit entry.
 pub(crate) const APPROVERS_MAX: usize = 10;
-const DAY_SECONDS: u32 = 86_400;
 
 /// Checked access settings.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Default for Settings {
         let info = v1::AccessSettings {
             mode: Mode::Strict.name().to_owned(),
             deletion_protection_days: 30,
-            approval_lifetime_seconds: DAY_SECONDS,
+            approval_lifetime_seconds: DAY_SECS,
             ..Default::default()
         };
         Self::parse(info).expect("the defaults are within the limits")
@@ -66,7 +66,7 @@ impl Settings {
         for (field, value, min, max) in [
             ("deletionProtectionDays", info.deletion_protection_days, 0, 3650),
             ("approvalThreshold", info.approval_threshold, approvers.min(1), approvers),
-            ("approvalLifetimeSeconds", info.approval_lifetime_seconds, 1, 14 * DAY_SECONDS),
+            ("approvalLifetimeSeconds", info.approval_lifetime_seconds, 1, 14 * DAY_SECS),
         ] {
             check_number(field, value.try_into().unwrap_or(i32::MAX), min, max)?;
         }

@@ -8,6 +8,7 @@
 //! CA's key, the request and the creator's certificate, so a retry makes the same token again.
 
 use conclave_crypto::{Key, hkdf, sha256};
+use conclave_input::time::DAY_SECS;
 use conclave_pki::issuing::{IssuingKey, Terms};
 use conclave_pki::lineage::Lineage;
 use conclave_proto::record;
@@ -28,7 +29,7 @@ const SEED_LABEL: &[u8] = b"conclave/enrolment-token/v1";
 /// a request id from the audit log reveal no token.
 const RETRY_MS: u64 = 15 * 60_000;
 const LIFETIME_SECONDS_DEFAULT: u32 = 3_600;
-const LIFETIME_SECONDS_MAX: u32 = 7 * 86_400;
+const LIFETIME_SECONDS_MAX: u32 = 7 * DAY_SECS;
 
 #[derive(Debug)]
 pub(crate) struct CreateEnrolmentToken {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_input::time::DAY_MS;
 use conclave_pki::Identity;
 use conclave_pki::lineage::Lineage;
 use conclave_proto::CertificateState;
@@ -15,7 +16,6 @@ use crate::model::certificate_family::{BACKDATED_MS, CertificateFamily, Certific
 use crate::model::records::{entry_after_use, entry_lineage, entry_record_id};
 use crate::operations::prelude::*;
 
-const DAY_MS: u64 = 86_400_000;
 /// How long the inventory keeps a certificate after its end.
 const KEPT_MS: u64 = 30 * DAY_MS;
 /// A certificate is in use for this long after a use. The time covers monthly jobs.

@@ -4,6 +4,7 @@
 //! it the active key. No response and no audit entry contains a key.
 
 use conclave_audit::parameters::TWO_PERSON_ENROLMENT;
+use conclave_input::time::DAY_SECS;
 use conclave_pki::issuing::{IssuingChain, IssuingError, IssuingKey};
 use conclave_proto::CaState;
 use conclave_proto::record;
@@ -22,7 +23,7 @@ use crate::operations::prelude::*;
 
 const LIFETIME_SECONDS_MIN: u32 = 10;
 /// The limit of browsers and of Apple's TLS stack for server certificates.
-const LIFETIME_SECONDS_MAX: u32 = 398 * 86_400;
+const LIFETIME_SECONDS_MAX: u32 = 398 * DAY_SECS;
 
 #[derive(Debug)]
 pub(crate) struct CreateIssuingCa;

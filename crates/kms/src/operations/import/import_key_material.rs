@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use conclave_crypto::sha256;
+use conclave_input::time::DAY_MS;
 use conclave_proto::record;
 use zeroize::Zeroize;
 
@@ -26,7 +27,7 @@ use crate::operations::replication::{check_changeable, save_key};
 use crate::params::{BinaryParam, MaterialDescription, MaterialIdText};
 
 /// The maximum time until imported material expires: 365 days.
-const VALID_MS_MAX: u64 = 365 * 86_400_000;
+const VALID_MS_MAX: u64 = 365 * DAY_MS;
 
 #[derive(Debug)]
 pub(crate) struct ImportKeyMaterial {

@@ -11,6 +11,7 @@
 
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::DecryptingKey;
+use conclave_input::time::DAY_MS;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::ImportTokenError;
 
@@ -20,7 +21,7 @@ use crate::operations::prelude::*;
 const MAGIC_AND_FORMAT: [u8; 4] = [0xC0, 0x4E, 0x49, 0x01];
 const HEAD_LEN: usize = 10;
 /// The lifetime of an import token: 24 hours.
-pub(super) const IMPORT_TOKEN_LIFETIME_MS: u64 = 24 * 3_600_000;
+pub(super) const IMPORT_TOKEN_LIFETIME_MS: u64 = DAY_MS;
 
 #[derive(Debug)]
 pub(super) struct ImportToken {

@@ -14,6 +14,7 @@ mod recipes;
 mod roles;
 mod unknown_names;
 
+use conclave_input::time::DAY_MS;
 use conclave_kms::access::Settings;
 use conclave_kms::{Refusal, Request};
 use conclave_proto::v1;
@@ -22,7 +23,6 @@ use serde_json::{Value, json};
 use crate::common::{ACCOUNT, Service};
 
 const DENIED: &str = "AccessDeniedException";
-const DAY_MS: u64 = 86_400_000;
 
 fn user(name: &str) -> String {
     format!("arn:aws:iam::{ACCOUNT}:user/{name}")

@@ -14,6 +14,7 @@ mod two_people;
 
 use std::sync::Arc;
 
+use conclave_input::time::{DAY_MS, HOUR_MS};
 use conclave_kms::access::{Settings, enable_ca_action};
 use conclave_kms::{Caller, Refusal, Request};
 use conclave_pki::Identity;
@@ -25,9 +26,6 @@ use conclave_store::{Outcome, feature_level};
 
 use crate::common::certificates::{ROOT, client, identity, new_request, sign_ca, start};
 use crate::common::{CallResult, Service};
-
-const HOUR_MS: u64 = 3_600_000;
-const DAY_MS: u64 = 24 * HOUR_MS;
 
 fn new_service() -> Service {
     let mut service = Service::new();

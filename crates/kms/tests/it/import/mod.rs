@@ -8,11 +8,10 @@ use crate::import_helpers::{
     self, AES, ImportParams, create_key, describe, import, kinds, material, refusal_text,
     round_trip, send,
 };
+use conclave_input::time::DAY_MS;
 use conclave_kms::{AwsEnum, Decision, KeySpec, KeyUsage, Request, decide};
 use conclave_proto::v1;
 use conclave_store::{FailedGuard, Kind, Outcome, RecordId};
-
-const DAY_MS: u64 = 86_400_000;
 
 fn rotate(service: &mut Service, key: &str) -> Result<v1::RotateKeyOnDemandResponse, String> {
     send(service, "ada", v1::RotateKeyOnDemandRequest { key_id: key.to_owned() })

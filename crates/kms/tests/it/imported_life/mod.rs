@@ -8,13 +8,13 @@ use std::cell::RefCell;
 use self::model::{ImportType, Model, ModelState, TestStep, step};
 use crate::common::{NOW_MS, Service, decrypt, encrypt};
 use crate::import_helpers::{AES, ImportParams, create_key, import, parameters_request, send};
+use conclave_input::time::DAY_MS;
 use conclave_kms::{Cache, KeySpec, KeyUsage};
 use conclave_proto::v1;
 use conclave_store::MemoryStore;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
-const DAY_MS: u64 = 86_400_000;
 /// The number of distinct materials.
 const MATERIALS: usize = 4;
 

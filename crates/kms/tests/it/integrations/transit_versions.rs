@@ -1,5 +1,6 @@
 //! The older versions of a transit key obey the key that has its name.
 
+use conclave_input::time::DAY_MS;
 use conclave_kms::{KeySpec, KeyUsage, Request};
 use conclave_proto::{Feature, v1};
 use conclave_store::Outcome;
@@ -11,7 +12,6 @@ use crate::import_helpers::{self, ImportParams, import};
 
 const NAME: &str = "alias/transit/app";
 const OLD: &str = "alias/transit/app/-v1";
-const DAY_MS: u64 = 86_400_000;
 
 fn create_version(service: &mut Service, alias: &str) -> String {
     let request = v1::CreateKeyRequest {

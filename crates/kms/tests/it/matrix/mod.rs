@@ -13,10 +13,9 @@ use crate::common::{self, PRINCIPALS, Service, create_alias, decrypt, encrypt, u
 use crate::import_helpers::{
     self, AES, ImportParams, import, material, refusal_text, round_trip, send,
 };
+use conclave_input::time::DAY_MS;
 use conclave_kms::{AwsEnum, KeySpec, KeyUsage, Refusal, Request};
 use conclave_proto::v1;
-
-const DAY_MS: u64 = 86_400_000;
 
 fn operations() -> BTreeSet<&'static str> {
     macro_rules! names {

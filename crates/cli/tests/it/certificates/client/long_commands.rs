@@ -4,7 +4,8 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Stdio};
-use std::time::{SystemTime, UNIX_EPOCH};
+
+use conclave_input::time::unix_time;
 
 use super::{command_as, enable_ca, path, succeed};
 use crate::harness::{Cluster, LONG, json, wait_for};
@@ -52,7 +53,7 @@ fn the_agent_and_a_follower_of_the_audit_log_outlive_their_certificates() {
 
     wait_for("the end of the first certificates", LONG, || {
         let stream = connect().unwrap();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        let now = unix_time().as_secs();
         let response = ask_agent(stream);
         assert!(response.starts_with("HTTP/1.1 200 "), "{response}\n{}", read("agent.log"));
         (now > first_end.unsigned_abs()).then_some(())

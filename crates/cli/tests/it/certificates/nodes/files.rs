@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
+use conclave_input::time::unix_time;
 use conclave_pki::Identity;
 use conclave_pki::issuing::issue_time;
 use rcgen::{
@@ -130,7 +131,7 @@ fn neither_a_sealed_node_nor_a_revoked_certificate_renews() {
 /// Certificates have whole seconds, so a CA is newer only from the next second on.
 fn wait_after_issuance(certificate: &Identity) {
     wait_for("the next second", LONG, || {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
+        let now = unix_time().as_secs().cast_signed();
         (now > issue_time(certificate)).then_some(())
     });
 }

@@ -1,8 +1,9 @@
 //! The certificates that get nothing, with their audit entries, and the warning before an expiry.
 
 use std::fs;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
+use conclave_input::time::{HOUR, unix_time};
 use conclave_pki::create_request;
 use conclave_pki::issuing::{IssuingCa, IssuingChain, IssuingKey, RenewalRequest, Terms};
 use conclave_proto::v1;
@@ -22,7 +23,6 @@ use crate::harness::offline::every_secret_now;
 use crate::harness::tls::{Ca, Certificate, HTTP_1, Metrics, get, refused};
 use crate::harness::{Cluster, LONG, wait_for};
 
-const HOUR: Duration = Duration::from_secs(3_600);
 const DEV: &str = "spiffe://dev/client/dev";
 
 #[test]
@@ -245,7 +245,7 @@ fn read_ca(cluster: &Cluster) -> IssuingCa {
 /// A certificate with the name of `like`, signed outside the domain.
 fn forge(signer: &IssuingCa, like: &Certificate, serial: &str) -> Certificate {
     let new = create_request().unwrap();
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().try_into().unwrap();
+    let now = unix_time().as_secs().try_into().unwrap();
     let terms = Terms { serial: &hex::decode(serial).unwrap(), now, lifetime: 3_600 };
     let request = RenewalRequest::parse(&new.request_pem).unwrap();
     let forged = signer.renew(&identity(like), &request, terms).unwrap();

@@ -1,10 +1,9 @@
 //! Preparations and probes that several rows share.
 
-use std::time::SystemTime;
-
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use conclave_crypto::{SigningKey, SystemEntropy};
+use conclave_input::time::unix_time;
 use serde_json::{Value, json};
 
 use crate::disasters::row::{Probe, probe, require};
@@ -17,7 +16,7 @@ use crate::harness::files::read_tree;
 pub(super) const USE: &str = "random --bytes 8";
 
 pub(super) fn unix_secs() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()
+    unix_time().as_secs()
 }
 
 /// The command succeeds.

@@ -15,6 +15,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use conclave_input::time::unix_time;
+
 use super::{Cluster, LONG, wait_for};
 
 /// Set this variable to 1 to skip the tests that need root.
@@ -54,7 +56,7 @@ pub struct SeededRng(u64);
 impl SeededRng {
     /// Takes the seed from `CONCLAVE_FAULT_SEED` or the clock, and prints the seed.
     pub fn new() -> Self {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
+        let now = unix_time();
         let seed = count("CONCLAVE_FAULT_SEED", u64::from(now.subsec_nanos()) << 8 | 1);
         eprintln!("CONCLAVE_FAULT_SEED={seed}");
         Self(seed.max(1))

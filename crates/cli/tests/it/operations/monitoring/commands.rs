@@ -2,8 +2,8 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use conclave_input::time::now_ms;
 use conclave_proto::seal::SignedApproval;
 use conclave_proto::v1::cluster_client::ClusterClient;
 use conclave_proto::v1::{ProveShareRequest, StatusRequest};
@@ -51,7 +51,7 @@ fn only_a_fresh_signature_of_a_current_share_is_a_proof() {
     };
     let share = fs::read_to_string(cluster.share_file(2)).unwrap();
     let share = OperatorShare::from_text(share.trim()).unwrap();
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+    let now_ms = now_ms();
     let sign = |principal, time_ms| share_proof::sign(&share, principal, time_ms);
 
     for (principal, proof, reason) in [

@@ -5,9 +5,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use conclave_faults::Clock;
+use conclave_input::time::unix_time;
 use serde_json::{Value, json};
 
 use crate::harness::tls::{Ca, Certificate, get};
@@ -169,7 +170,7 @@ impl Observer {
     /// The series of a node that the rules use, as Prometheus would store them.
     fn series(&self, cluster: &Cluster, id: &str, rules: &str) -> Vec<Value> {
         let body = scrape(cluster, id);
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
+        let now = unix_time().as_secs() as i64;
         let now = (now + self.shift_seconds) as f64;
         let text = format!("up {}\n{}", u8::from(body.is_some()), body.unwrap_or_default());
         let mut series = Vec::new();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::{Entropy, SeededEntropy};
+use conclave_input::time::DAY_MS;
 use conclave_proto::link::{SyncKeyRequest, SyncKeyResponse};
 use conclave_store::{Kind, MemoryStore, View};
 
@@ -16,7 +17,6 @@ use crate::operations::prelude::*;
 use crate::operations::replication::{check_response, sync_response};
 
 const STEPS: usize = 70;
-const DAY_MS: u64 = 86_400_000;
 const PAIRS: [(usize, usize); 6] = [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)];
 
 /// How often each event has happened.
