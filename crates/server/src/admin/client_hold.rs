@@ -13,9 +13,8 @@ use tracing::info;
 
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::execute::commit::wait_applied;
-use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 /// How often a node compares its finding with the record.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,6 +40,6 @@ pub(crate) async fn admit_clients(
 }
 
 /// Keeps the finding `ClientsHeld` in step with the record.
-pub(crate) async fn report_hold((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(crate) async fn report_hold(DomainHost { node, hosted }: DomainHost) {
     hosted.report_hold(&node.findings);
 }

@@ -28,7 +28,7 @@ use crate::execute::system_events::{
 };
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failure, unless backups are more frequent.
@@ -37,7 +37,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(300);
 const STAGGER_MAX: Duration = Duration::from_secs(300);
 
 /// Returns at once on a node without `[backup]`.
-pub(crate) async fn run_backup_job((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(crate) async fn run_backup_job(DomainHost { node, hosted }: DomainHost) {
     let Some(schedule) = &node.config.backup else { return };
     let job = BackupJob { hosted, schedule };
     let mut newest = None;

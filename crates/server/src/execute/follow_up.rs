@@ -25,7 +25,8 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// # Errors
 /// If the other domain has refused the change after all.
 pub(super) async fn follow_up(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     request: &Request,
     age: Duration,
     revision: Revision,

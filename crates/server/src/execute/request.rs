@@ -130,7 +130,7 @@ async fn admit_and_commit(
         return Ok(ExecutedRequest { response, domain, revision });
     }
     // Boxed to keep the future of each request small.
-    let followed = Box::pin(follow_up((node, &hosted), &request, age, revision, response));
+    let followed = Box::pin(follow_up(node, &hosted, &request, age, revision, response));
     Ok(ExecutedRequest { response: followed.await?, domain, revision })
 }
 

@@ -96,7 +96,7 @@ impl ProvenCaller {
         read_barrier(&hosted, Instant::now() + COMMIT_TIMEOUT).await?;
         self.check_request(&hosted, request.sender.as_ref())?;
         let greeting = request.greeting.ok_or_else(|| invalid("the request lacks a greeting"))?;
-        hear_greeting((node, &hosted), &self.caller(connection), &self.peer, &greeting).await?;
+        hear_greeting(node, &hosted, &self.caller(connection), &self.peer, &greeting).await?;
         Ok(GreetResponse { greeting: Some(own_greeting(&hosted, &self.peer.name)?) })
     }
 
@@ -134,7 +134,7 @@ impl ProvenCaller {
         self.check_request(&hosted, sender.as_ref())?;
         check_usable(&find_link(&hosted, &self.peer.name)?, &self.peer)?;
         match parse(self.peer.clone()) {
-            Ok(step) => commit_step((node, &hosted), &self.caller(connection), &step).await,
+            Ok(step) => commit_step(node, &hosted, &self.caller(connection), &step).await,
             Err(refusal) => Ok(Err(refusal)),
         }
     }

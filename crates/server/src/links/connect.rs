@@ -35,7 +35,8 @@ pub(super) async fn load_tls(node: &Node, name: &str) -> Result<Option<LinkTls>,
 
 /// Returns the link's connection, or opens a new connection.
 pub(super) async fn connect(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     link: &LinkInfo,
     tls: Option<&LinkTls>,
 ) -> Result<Connected, DialError> {
@@ -56,21 +57,22 @@ pub(super) async fn connect(
     }
     slot.set_connection(None);
     let material = tls.map_or(&own.material, |tls| &tls.material);
-    let connection = Arc::new(dial_any((node, hosted), link, terms, material).await?);
+    let connection = Arc::new(dial_any(node, hosted, link, terms, material).await?);
     slot.set_connection(Some(Arc::clone(&connection)));
     Ok(Connected { connection, is_new: true })
 }
 
 /// Tries the endpoints in order, and takes the first connection that works.
 async fn dial_any(
-    both: (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     link: &LinkInfo,
     terms: ConnectionTerms,
     tls: &TlsMaterial,
 ) -> Result<LinkConnection, DialError> {
     let attempt = |(index, url): (usize, String)| async move {
         let dialled = match url.parse::<Endpoint>() {
-            Ok(endpoint) => dial(both, (&link.name, terms), tls, endpoint).await,
+            Ok(endpoint) => dial(node, hosted, (&link.name, terms), tls, endpoint).await,
             Err(error) => Err(error.to_string().into()),
         };
         dialled.map_err(|error| (index, url, error))

@@ -60,7 +60,8 @@ impl From<&str> for DialError {
 
 /// Connects to `endpoint` for the link `name`.
 pub(super) async fn dial(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     (name, terms): (&str, ConnectionTerms),
     tls: &TlsMaterial,
     endpoint: Endpoint,
@@ -98,18 +99,19 @@ pub(super) async fn dial(
     let mut connection = LinkConnection { client, endpoint, peer, sender, terms, opened };
     let greeting = send_greeting(hosted, &connection).await?;
     connection.peer.recovery_ms = greeting.recovery_ms;
-    take_greeting((node, hosted), &connection, &greeting).await?;
+    take_greeting(node, hosted, &connection, &greeting).await?;
     Ok(connection)
 }
 
 /// Exchanges greetings on an open connection.
 pub(super) async fn greet(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     connection: &LinkConnection,
 ) -> Result<(), String> {
     check_identity(hosted, &connection.peer).map_err(|error| error.message)?;
     let greeting = send_greeting(hosted, connection).await?;
-    take_greeting((node, hosted), connection, &greeting).await
+    take_greeting(node, hosted, connection, &greeting).await
 }
 
 /// Waits for the response to a call.
@@ -159,12 +161,13 @@ async fn send_greeting(
 }
 
 async fn take_greeting(
-    both: (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     connection: &LinkConnection,
     greeting: &Greeting,
 ) -> Result<(), String> {
     let peer = &connection.peer;
-    let heard = hear_greeting(both, &link_caller(&peer.name), peer, greeting).await;
+    let heard = hear_greeting(node, hosted, &link_caller(&peer.name), peer, greeting).await;
     heard.map_err(|error| foreign_text(&error.message))
 }
 

@@ -1,6 +1,5 @@
 //! Keeps the leader connected to a linked domain, exchanges greetings, and reports a broken link.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_kms::links::LinkInfo;
@@ -16,6 +15,7 @@ use crate::config::link_tls::LinkTls;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 const HELLO_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause after a failure doubles between these bounds.
@@ -44,7 +44,7 @@ impl News {
 }
 
 pub(super) async fn keep_greeting(
-    (node, hosted, mut changes): (Arc<Node>, Arc<HostedDomain>, watch::Receiver<LinkInfo>),
+    (DomainHost { node, hosted }, mut changes): (DomainHost, watch::Receiver<LinkInfo>),
 ) {
     let name = changes.borrow().name.clone();
     let slot = node.links.slot(&name);
@@ -56,7 +56,7 @@ pub(super) async fn keep_greeting(
         if news.link.is_removed {
             report.clear();
         } else {
-            let failure = say_hello((&node, &hosted), &news.link).await.err();
+            let failure = say_hello(&node, &hosted, &news.link).await.err();
             is_connected = failure.is_none();
             (pause, retry) = match is_connected {
                 true => (HELLO_INTERVAL, RETRY_MIN),
@@ -82,19 +82,16 @@ pub(super) async fn keep_greeting(
 }
 
 /// Greets on the link's connection, or else on a new connection. A failure leaves no connection.
-async fn say_hello(
-    (node, hosted): (&Node, &HostedDomain),
-    link: &LinkInfo,
-) -> Result<(), DialError> {
+async fn say_hello(node: &Node, hosted: &HostedDomain, link: &LinkInfo) -> Result<(), DialError> {
     let slot = node.links.slot(&link.name);
     let tls = load_tls(node, &link.name).await.inspect_err(|_| slot.set_connection(None))?;
     slot.update_health(|health| health.renew_after = tls.as_ref().map(LinkTls::renew_after));
-    let Connected { connection, is_new } = connect((node, hosted), link, tls.as_ref()).await?;
-    if is_new || greet((node, hosted), &connection).await.is_ok() {
+    let Connected { connection, is_new } = connect(node, hosted, link, tls.as_ref()).await?;
+    if is_new || greet(node, hosted, &connection).await.is_ok() {
         return Ok(());
     }
     slot.discard(&connection);
-    connect((node, hosted), link, tls.as_ref()).await.map(drop)
+    connect(node, hosted, link, tls.as_ref()).await.map(drop)
 }
 
 /// The finding, the metrics and the log lines of a link, which end with the greeter.

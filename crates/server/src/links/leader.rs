@@ -1,7 +1,6 @@
 //! Runs a greeter and a synchronizer for each link, while this node is the open leader.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::error::RequestError;
@@ -14,7 +13,7 @@ use super::synchronizer::{POLL_INTERVAL, keep_synchronizing};
 use crate::execute::decide::look_up;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::tasks::Tasks;
 
 /// The interval on a follower, and in a domain without links.
@@ -35,13 +34,14 @@ impl Drop for LinkLoops {
     }
 }
 
-pub(crate) async fn serve_links((node, hosted, tasks): (Arc<Node>, Arc<HostedDomain>, Tasks)) {
+pub(crate) async fn serve_links((host, tasks): (DomainHost, Tasks)) {
+    let DomainHost { node, hosted } = &host;
     let mut loops = BTreeMap::new();
     // The log index at the last reading of the links.
     let mut read_at = None;
     loop {
         let has_links = !hosted.replica.view().list(Kind::Link, None, 1).is_empty();
-        if !has_links || !is_open_leader(&hosted) {
+        if !has_links || !is_open_leader(hosted) {
             (loops, read_at) = (BTreeMap::new(), None);
             node.findings.clear(FindingKind::JobFailing, "links");
             let age = if hosted.is_open() { FOLLOWER_CONNECTION_AGE_MAX } else { Duration::ZERO };
@@ -51,7 +51,7 @@ pub(crate) async fn serve_links((node, hosted, tasks): (Arc<Node>, Arc<HostedDom
         }
         let applied = Some(*hosted.replica.applied_watch().borrow());
         if std::mem::replace(&mut read_at, applied) != applied {
-            let failure = update_loops((&node, &hosted), &tasks, &mut loops).err();
+            let failure = update_loops(&host, &tasks, &mut loops).err();
             node.findings.set(FindingKind::JobFailing, "links", failure.map(|it| it.message));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -66,18 +66,18 @@ pub(super) fn is_open_leader(hosted: &HostedDomain) -> bool {
 
 /// Passes each link to its loops. The record of a link is never deleted.
 fn update_loops(
-    (node, hosted): (&Arc<Node>, &Arc<HostedDomain>),
+    host: &DomainHost,
     tasks: &Tasks,
     loops: &mut BTreeMap<String, LinkLoops>,
 ) -> Result<(), RequestError> {
-    for link in look_up(hosted, read_links)? {
+    for link in look_up(&host.hosted, read_links)? {
         if let Some(running) = loops.get(&link.name) {
             running.link.send_replace(link);
             continue;
         }
         let (name, group) = (link.name.clone(), tasks.subgroup());
         let (link, changes) = watch::channel(link);
-        let context = (Arc::clone(node), Arc::clone(hosted), changes);
+        let context = (host.clone(), changes);
         group.keep_running(&format!("greetings to {name}"), context.clone(), keep_greeting);
         group.keep_running(&format!("changes for {name}"), context, keep_synchronizing);
         loops.insert(name, LinkLoops { link, group });

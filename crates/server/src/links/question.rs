@@ -24,7 +24,7 @@ pub(crate) fn ask_link<'a>(
     question: Box<LinkQuestion>,
 ) -> BoxFuture<'a, ()> {
     async move {
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, ask((node, hosted), &question)).await;
+        let answer = tokio::time::timeout(ANSWER_TIMEOUT, ask(node, hosted, &question)).await;
         let late = |_| Err(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()));
         question.answer(answer.unwrap_or_else(late));
     }
@@ -32,14 +32,15 @@ pub(crate) fn ask_link<'a>(
 }
 
 async fn ask(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     question: &LinkQuestion,
 ) -> Result<CheckKeyResponse, String> {
     let name = &question.domain;
     let read_link = || find_link(hosted, name).map_err(|error| error.message);
     let (link, tls) = (read_link()?, load_tls(node, name).await?);
     loop {
-        let connected = connect((node, hosted), &link, tls.as_ref()).await;
+        let connected = connect(node, hosted, &link, tls.as_ref()).await;
         let Connected { connection, is_new } = connected.map_err(|error| error.reason)?;
         // The greeting of a new connection may have suspended the link.
         check_usable(&read_link()?, &connection.peer).map_err(|error| error.message)?;

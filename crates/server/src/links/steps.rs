@@ -24,7 +24,8 @@ pub(super) fn link_caller(name: &str) -> Caller {
 
 /// Commits a step, and waits until the next lookup sees the step.
 pub(super) async fn commit_step(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     caller: &Caller,
     step: &Request,
 ) -> Result<Result<Response, Refusal>, RequestError> {
@@ -74,13 +75,14 @@ pub(super) fn own_greeting(hosted: &HostedDomain, name: &str) -> Result<Greeting
 
 /// Checks the greeting of `peer`, and commits its news.
 pub(super) async fn hear_greeting(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     caller: &Caller,
     peer: &LinkPeer,
     greeting: &Greeting,
 ) -> Result<(), RequestError> {
     if let Some(update) = look_up(hosted, |ctx| links::receive_greeting(ctx, peer, greeting))?? {
-        commit_step((node, hosted), caller, &update).await??;
+        commit_step(node, hosted, caller, &update).await??;
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 //! The status and the metrics read only the last result, so a scrape decrypts nothing.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::RequestError;
@@ -16,6 +15,7 @@ use crate::execute::decide::look_up;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::node::link_table::{AffectedKeys, KeySurvey};
 
 const JOB: &str = "survey of keys";
@@ -29,7 +29,7 @@ const KEYS_IN_METRICS_MAX: usize = 100;
 /// The ids that fit into the detail of a finding.
 const KEYS_IN_DETAIL_MAX: usize = 8;
 
-pub(crate) async fn keep_surveying((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(crate) async fn keep_surveying(DomainHost { node, hosted }: DomainHost) {
     // The log index and the broken links at the start of the last complete survey.
     let mut surveyed = None;
     let mut work = Duration::ZERO;

@@ -22,6 +22,7 @@ use super::steps::{check_usable, commit_step, link_caller};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::node::link_table::LinkConnection;
 
 /// How often the leader looks for new tasks.
@@ -34,7 +35,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 const BEHIND_AFTER: Duration = Duration::from_secs(60);
 
 pub(super) async fn keep_synchronizing(
-    (node, hosted, changes): (Arc<Node>, Arc<HostedDomain>, watch::Receiver<LinkInfo>),
+    (DomainHost { node, hosted }, changes): (DomainHost, watch::Receiver<LinkInfo>),
 ) {
     let name = changes.borrow().name.clone();
     let slot = node.links.slot(&name);
@@ -46,7 +47,7 @@ pub(super) async fn keep_synchronizing(
         let connection = slot.connection().filter(|it| check_usable(&link, &it.peer).is_ok());
         let may_start = link.is_removed || connection.is_some();
         for task in schedule.find_due(&hosted, &link, may_start) {
-            running.push(run_task((&node, &hosted), &name, connection.clone(), task));
+            running.push(run_task(&node, &hosted, &name, connection.clone(), task));
         }
         let age_ms = hosted.replica.now_ms().zip(schedule.oldest_ms());
         let age_ms = age_ms.map_or(0, |(now_ms, since_ms)| now_ms.saturating_sub(since_ms));
@@ -67,12 +68,13 @@ pub(super) async fn keep_synchronizing(
 
 /// Runs one task, and returns whether the task has worked. A removed link has no connection.
 async fn run_task(
-    both: (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     name: &str,
     connection: Option<Arc<LinkConnection>>,
     task: TaskInfo,
 ) -> (TaskInfo, bool) {
-    let outcome = exchange(both, name, connection, task.record).await;
+    let outcome = exchange(node, hosted, name, connection, task.record).await;
     if let Err(error) = &outcome {
         debug!(link = name, reason = error.message, "a change has not crossed the link");
     }
@@ -80,13 +82,14 @@ async fn run_task(
 }
 
 async fn exchange(
-    (node, hosted): (&Node, &HostedDomain),
+    node: &Node,
+    hosted: &HostedDomain,
     name: &str,
     connection: Option<Arc<LinkConnection>>,
     record: RecordId,
 ) -> Result<(), RequestError> {
     let start = Request::start_task(record, connection.as_ref().map(|it| it.peer.clone()));
-    let reply = commit_step((node, hosted), &link_caller(name), &start).await??;
+    let reply = commit_step(node, hosted, &link_caller(name), &start).await??;
     let (Response::SendTask(outgoing), Some(connection)) = (reply, connection) else {
         return Ok(());
     };
@@ -97,7 +100,7 @@ async fn exchange(
         node.links.slot(name).discard(&connection);
     }
     let finish = Request::finish_task(ticket, connection.peer.clone(), response);
-    commit_step((node, hosted), &link_caller(name), &finish).await??;
+    commit_step(node, hosted, &link_caller(name), &finish).await??;
     Ok(())
 }
 

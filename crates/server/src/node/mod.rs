@@ -17,6 +17,7 @@
 
 pub(crate) mod certificate_log;
 pub(crate) mod counters;
+pub(crate) mod domain_host;
 pub(crate) mod gate;
 pub(crate) mod join_token;
 mod last_failure;

@@ -5,7 +5,6 @@
 //! healthy for [`HEALTHY_MIN`]. A node that keeps crashing therefore never gets the leadership.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
@@ -13,7 +12,7 @@ use tracing::{info, warn};
 use crate::admin::drain::{Candidate, is_leader, probe_voters};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HEALTHY_MIN: Duration = Duration::from_secs(10);
@@ -22,7 +21,7 @@ const HEALTHY_MIN: Duration = Duration::from_secs(10);
 const DOUBLINGS_MAX: u32 = 5;
 const JOB: &str = "return of the leader to the home region";
 
-pub(super) async fn keep_leader_at_home((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn keep_leader_at_home(DomainHost { node, hosted }: DomainHost) {
     let mut watch = HomeWatch::default();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -32,7 +32,7 @@ use crate::execute::system_events::{SystemEvent, commit_event};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::status_texts::{EXCLUDED, REMOVED};
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::reconcile::leader_health::LeaderHealth;
 use crate::reconcile::removal_check::{REMOVAL_CHECK_INTERVAL, seal_if_removed};
 use crate::tasks::Tasks;
@@ -44,7 +44,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 pub(super) async fn reconcile_keyring(
-    (node, hosted): (Arc<Node>, Arc<HostedDomain>),
+    DomainHost { node, hosted }: DomainHost,
     mut observed: ObservedRecords,
     tasks: Tasks,
 ) {

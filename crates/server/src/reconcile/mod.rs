@@ -31,13 +31,14 @@ use crate::links::leader::serve_links;
 use crate::links::survey::keep_surveying;
 use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::standby::fence::start_fence;
 use crate::tasks::Tasks;
 use crate::unseal::open::run_opener;
 
 /// Starts all loops of a domain in the group `tasks`.
 pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
-    let both = || (Arc::clone(node), Arc::clone(hosted));
+    let both = || DomainHost::new(node, hosted);
     start_fence(node, hosted, tasks);
     // The seal must know the records before the first request of an operator.
     let mut observed = ObservedRecords::default();
@@ -52,16 +53,16 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("re-encryption", both(), run_reencryption);
     tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
     tasks.every("client hold", REPORT_INTERVAL, both(), report_hold);
-    tasks.every("audit history", HISTORY_REPORT_INTERVAL, both(), |(node, hosted)| async move {
-        hosted.report_history(&node.findings);
+    tasks.every("audit history", HISTORY_REPORT_INTERVAL, both(), |host| async move {
+        host.hosted.report_history(&host.node.findings);
     });
     compare_own_record(node, hosted);
-    tasks.every("member record", COMPARE_INTERVAL, both(), |(node, hosted)| async move {
-        compare_own_record(&node, &hosted);
+    tasks.every("member record", COMPARE_INTERVAL, both(), |host| async move {
+        compare_own_record(&host.node, &host.hosted);
     });
     tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("backup", both(), run_backup_job);
-    tasks.keep_running("links", (Arc::clone(node), Arc::clone(hosted), tasks.clone()), serve_links);
+    tasks.keep_running("links", (both(), tasks.clone()), serve_links);
     tasks.keep_running("survey of keys", both(), keep_surveying);
     tasks.keep_running(
         "audit index",

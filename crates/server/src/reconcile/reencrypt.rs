@@ -39,7 +39,7 @@ use crate::admin::domain_key::{domain_key_due, domain_key_resource, rotate_domai
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// wrapped form.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(super) async fn run_reencryption((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn run_reencryption(DomainHost { node, hosted }: DomainHost) {
     let mut phase = ReencryptionPhase::Idle;
     let mut retired = RetiredKeyCleanup::default();
     loop {

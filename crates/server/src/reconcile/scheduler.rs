@@ -6,7 +6,6 @@
 //! cheap. An action is committed like a request, and has no effect if its records have changed
 //! since the decision. So no action runs twice, even across a change of leader.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::error::RequestError;
@@ -22,6 +21,7 @@ use crate::execute::request::commit_request;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 /// Precise enough, because due dates are set days ahead.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RECOVERY_GRACE_MS: u64 = 7 * DAY_MS;
 
 /// Runs the actions in order, until no action is due or this node is no longer an open leader.
-pub(super) async fn run_due_actions((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
     let (mut after, mut failure) = (None, None);
     while hosted.is_open()
         && let Some(passed_ms) = hosted.replica.majority_time_ms()

@@ -4,7 +4,6 @@
 //! before the next start. So the node reads its share files again, and has the HSM or the KMS
 //! unwrap each share. The result goes into a public record, where every node finds it.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::RequestError;
@@ -19,7 +18,7 @@ use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
 use crate::hosted::restart_readiness::millis;
 use crate::hosted::share_check::{CheckFailure, check_shares, stored_shares};
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a failed check, so a repair shows soon.
@@ -43,7 +42,7 @@ struct LastCheck {
     pause: Duration,
 }
 
-pub(super) async fn run_share_checks((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn run_share_checks(DomainHost { node, hosted }: DomainHost) {
     let interval = node.config.restart_readiness.check_share_every;
     let mut last: Option<LastCheck> = None;
     let mut last_refresh: Option<(Option<SealId>, Instant)> = None;

@@ -34,6 +34,7 @@ use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::peer::dialer::RequiredProof;
 use crate::unseal::exchange::request_shares;
 use crate::unseal::own_share::{
@@ -48,7 +49,7 @@ const ROUNDS_PER_DELIVERY: u32 = 4;
 /// How long a member may take to store its share.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) async fn reconcile_shares((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn reconcile_shares(DomainHost { node, hosted }: DomainHost) {
     let mut round = 0_u32;
     loop {
         tokio::select! {
@@ -82,7 +83,7 @@ pub(super) async fn reconcile_shares((node, hosted): (Arc<Node>, Arc<HostedDomai
 
 /// Decrypts this node's share, encrypts the share again under a newly approved seal, and destroys
 /// older keys in the HSM.
-pub(super) async fn reconcile_hsm((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn reconcile_hsm(DomainHost { node, hosted }: DomainHost) {
     let mut epochs_at_last_cleanup = None;
     let has_kms = node.config.seal.kms_keys().next().is_some();
     let mut pause = ROUND_INTERVAL;

@@ -10,6 +10,7 @@ use tracing::warn;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::standby::resume::accept_passed_on;
 use crate::tasks::Tasks;
 
@@ -22,10 +23,10 @@ pub(crate) fn start_fence(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &
         hosted.replica.fence_at_start();
     }
     // Without this loop, a node would not begin its lease after a change of the goal.
-    tasks.require("fence", run_fence(Arc::clone(node), Arc::clone(hosted)));
+    tasks.require("fence", run_fence(DomainHost::new(node, hosted)));
 }
 
-async fn run_fence(node: Arc<Node>, hosted: Arc<HostedDomain>) {
+async fn run_fence(DomainHost { node, hosted }: DomainHost) {
     let mut reported = None;
     loop {
         hosted.replica.renew_fence_lease(hosted.needs_fence());

@@ -34,6 +34,7 @@ use crate::config::audit::{Destination, ShippingTarget};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::tasks::Tasks;
 
 /// The longest delay of an event while the target keeps up.
@@ -48,7 +49,7 @@ const CURSOR_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn start_shipping(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
     for target in &node.config.audit.targets {
         let (failures, last_failure) = watch::channel(String::new());
-        let context = (Arc::clone(node), Arc::clone(hosted), target.clone(), failures);
+        let context = (DomainHost::new(node, hosted), target.clone(), failures);
         let name = format!("shipping to {}", target.name);
         tasks.keep_running(&name, context, run_shipper);
         let watcher = StallWatcher {
@@ -61,11 +62,11 @@ pub(crate) fn start_shipping(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks
     }
 }
 
-async fn run_shipper((node, hosted, target, failures): ShipperContext) {
-    Shipper::new(&node, target, failures).run(&hosted).await;
+async fn run_shipper((host, target, failures): ShipperContext) {
+    Shipper::new(&host.node, target, failures).run(&host.hosted).await;
 }
 
-type ShipperContext = (Arc<Node>, Arc<HostedDomain>, ShippingTarget, watch::Sender<String>);
+type ShipperContext = (DomainHost, ShippingTarget, watch::Sender<String>);
 
 enum Sink {
     Files(RotatedFiles),

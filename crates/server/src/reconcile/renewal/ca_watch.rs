@@ -2,7 +2,6 @@
 //! are in use. The leader reports for the domain, and each node for its own certificate.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::RequestError;
@@ -16,13 +15,13 @@ use crate::admin::drain::is_leader;
 use crate::execute::decide::look_up;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
-use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two scans of the inventory, which only a retired CA needs.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(super) async fn watch_issuing_ca((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn watch_issuing_ca(DomainHost { node, hosted }: DomainHost) {
     let mut reader = CaReader::default();
     let mut last_scan = None::<(Instant, Option<String>)>;
     loop {

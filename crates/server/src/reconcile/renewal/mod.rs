@@ -15,11 +15,12 @@ use std::sync::Arc;
 
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 use crate::tasks::Tasks;
 
 /// Starts the loops in the group `tasks`.
 pub(super) fn start_renewal(node: &Arc<Node>, hosted: &Arc<HostedDomain>, tasks: &Tasks) {
-    let both = || (Arc::clone(node), Arc::clone(hosted));
+    let both = || DomainHost::new(node, hosted);
     tasks.keep_running("certificate renewal", both(), renewer::run_renewals);
     tasks.keep_running("issuing CA", both(), ca_watch::watch_issuing_ca);
 }

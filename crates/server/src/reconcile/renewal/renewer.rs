@@ -27,11 +27,12 @@ use crate::execute::request::commit_request;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
+use crate::node::domain_host::DomainHost;
 
 /// Small against the shortest lifetime, 10 seconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) async fn run_renewals((node, hosted): (Arc<Node>, Arc<HostedDomain>)) {
+pub(super) async fn run_renewals(DomainHost { node, hosted }: DomainHost) {
     let mut reader = CaReader::default();
     let mut attempts = Attempts::new(node.certificates.active().material.identity(), None);
     let mut is_deleted = false;
