@@ -209,7 +209,7 @@ async fn serve(
         proxies: Some(proxies.clone()),
         tls: certificates.watch(),
         app: Arc::new(ApiApp::new(&node)),
-        counters: Arc::clone(&node.api_counters),
+        counters: Arc::clone(&node.listeners.api),
     };
     let peers = Listener {
         profile: PEER_PROFILE,
@@ -217,7 +217,7 @@ async fn serve(
         proxies: None,
         tls: certificates.watch(),
         app: Arc::new(PeerApp(Arc::clone(&node))),
-        counters: Arc::clone(&node.peer_counters),
+        counters: Arc::clone(&node.listeners.peer),
     };
     let service = NodeService::new(&node);
     let serve_signed = |name, socket, router, certificate, counters| {
@@ -233,11 +233,11 @@ async fn serve(
     };
     let sigv4 = sigv4_listener.map(|socket| {
         let router = sigv4_routes(&node, Arc::clone(&service));
-        serve_signed("SigV4 listener", socket, router, None, &node.sigv4_counters)
+        serve_signed("SigV4 listener", socket, router, None, &node.listeners.sigv4)
     });
     let xks = xks_listener.zip(xks_certificate).map(|(socket, first)| {
         let certificate = Some(watch_xks_certificate(&node, first));
-        serve_signed("XKS listener", socket, xks_router(service), certificate, &node.xks_counters)
+        serve_signed("XKS listener", socket, xks_router(service), certificate, &node.listeners.xks)
     });
     let api =
         tasks.listen("API listener", conclave_transport::serve(api_listener, api, stopped.clone()));

@@ -261,7 +261,7 @@ pub(crate) async fn add_node_with_token(
     if let Err(error) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
         // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the
         // approvals.
-        check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;
+        check_rate(node, &node.throttles.unseal, &format!("node/{name}"))?;
         procedure.reach(Phase::Authorized);
         procedure.end(Some(&error), Vec::new()).await;
         return Err(permission_denied(error.message));

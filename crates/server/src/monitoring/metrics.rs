@@ -27,10 +27,10 @@ use crate::tasks::PANICS;
 /// Builds a new registry for each scrape, so no gauge needs updates in between.
 pub(super) fn collect_metrics(node: &Node) -> Registry {
     let mut registry = Registry::with_prefix("conclave");
-    register_listener(&mut registry, "api", &node.api_counters);
-    register_listener(&mut registry, "sigv4", &node.sigv4_counters);
-    register_listener(&mut registry, "xks", &node.xks_counters);
-    register_listener(&mut registry, "peer", &node.peer_counters);
+    register_listener(&mut registry, "api", &node.listeners.api);
+    register_listener(&mut registry, "sigv4", &node.listeners.sigv4);
+    register_listener(&mut registry, "xks", &node.listeners.xks);
+    register_listener(&mut registry, "peer", &node.listeners.peer);
     let requests = &node.request_counters;
     for (name, help, value) in [
         ("operations_committed", "Operations whose audit entry was committed", &requests.committed),

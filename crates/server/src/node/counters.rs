@@ -1,11 +1,22 @@
-//! Counters for the metrics of requests.
+//! Counters for the metrics of listeners and requests.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use conclave_api::error::ErrorKind;
 use conclave_kms::Action;
 use conclave_replica::Histogram;
+use conclave_transport::ListenerCounters;
+
+/// The counters of each listener.
+#[derive(Default)]
+pub(crate) struct Listeners {
+    pub(crate) api: Arc<ListenerCounters>,
+    pub(crate) sigv4: Arc<ListenerCounters>,
+    pub(crate) xks: Arc<ListenerCounters>,
+    pub(crate) peer: Arc<ListenerCounters>,
+}
 
 /// The numbers of requests by outcome.
 #[derive(Debug, Default)]

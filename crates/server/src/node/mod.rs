@@ -43,13 +43,13 @@ use conclave_proto::v1::StatusResponse;
 use conclave_replica::log::DiskSpace;
 use conclave_replica::{Readiness, Replica, ReplicaConfig};
 use conclave_seal::{DomainId, NodeSeal, RaftId, SealId, StartKeys, StoredShare};
-use conclave_transport::{Certificates, ListenerCounters};
+use conclave_transport::Certificates;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tracing::{error, info, warn};
 
 use self::certificate_log::CertificateLog;
-use self::counters::RequestCounters;
+use self::counters::{Listeners, RequestCounters};
 use self::gate::RequestGate;
 use self::join_token::JoinTokenFile;
 use self::last_failure::LastFailure;
@@ -57,7 +57,7 @@ use self::link_table::LinkTable;
 use self::membership_state::MembershipState;
 use self::refusal_log::RefusalLog;
 use self::start_error::StartError;
-use self::throttle::Throttle;
+use self::throttle::Throttles;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::data_dir::domain::DomainDir;
@@ -105,10 +105,7 @@ pub(crate) struct Node {
     /// A member encrypts the root key to this key during admission. Each process generates a new
     /// key, so a join token that leaks later does not decrypt the root key.
     pub(crate) admission_key: HpkePrivateKey,
-    pub(crate) api_counters: Arc<ListenerCounters>,
-    pub(crate) sigv4_counters: Arc<ListenerCounters>,
-    pub(crate) xks_counters: Arc<ListenerCounters>,
-    pub(crate) peer_counters: Arc<ListenerCounters>,
+    pub(crate) listeners: Listeners,
     pub(crate) request_counters: RequestCounters,
     pub(crate) certificate_log: CertificateLog,
     pub(crate) refusal_log: RefusalLog,
@@ -120,12 +117,7 @@ pub(crate) struct Node {
     /// The start of the newest shared read barrier, and whether the barrier has succeeded.
     pub(crate) last_refresh: tokio::sync::Mutex<Option<(Instant, bool)>>,
     pub(crate) last_failure: LastFailure,
-    /// The request rate limit for each principal.
-    pub(crate) throttle: Throttle,
-    /// The rate limit for refused attempts to unseal.
-    pub(crate) unseal_throttle: Throttle,
-    /// For genuine tokens that no trust covers, by issuer.
-    pub(crate) stranger_throttle: Throttle,
+    pub(crate) throttles: Throttles,
     pub(crate) membership: MembershipState,
     /// The start of this process.
     pub(crate) started: Instant,
@@ -194,18 +186,13 @@ impl Node {
             enrolment,
             start_keys: RwLock::new(Arc::new(start_keys)),
             admission_key: HpkePrivateKey::generate(&mut SystemEntropy),
-            api_counters: Arc::default(),
-            sigv4_counters: Arc::default(),
-            xks_counters: Arc::default(),
-            peer_counters: Arc::default(),
+            listeners: Listeners::default(),
             request_counters: RequestCounters::default(),
             certificate_log: CertificateLog::default(),
             refusal_log: RefusalLog::default(),
             gate: RequestGate::default(),
             links: LinkTable::default(),
-            throttle: Throttle::new(limits.requests_per_second, limits.burst),
-            unseal_throttle: Throttle::for_unsealing(),
-            stranger_throttle: Throttle::for_strangers(),
+            throttles: Throttles::new(limits.requests_per_second, limits.burst),
             membership: MembershipState::default(),
             status_cache: StatusCache::default(),
             last_refresh: tokio::sync::Mutex::default(),
@@ -482,7 +469,7 @@ impl Node {
             hosted.replica.shutdown().await;
             hsm_stopped = hosted.auto_seals.stop().await;
         }
-        info!(requests = self.api_counters.requests_read.load(Ordering::Relaxed), "stopped");
+        info!(requests = self.listeners.api.requests_read.load(Ordering::Relaxed), "stopped");
         hsm_stopped
     }
 }

@@ -21,7 +21,27 @@ const STRANGERS_INTERVAL: Duration = Duration::from_secs(30);
 /// The principal of the shared bucket: no principal can have this name.
 const OTHERS: &str = "(others)";
 
-/// The buckets of a node.
+/// The rate limits of a node.
+pub(crate) struct Throttles {
+    /// For the requests of each principal.
+    pub(crate) requests: Throttle,
+    /// For refused attempts to unseal.
+    pub(crate) unseal: Throttle,
+    /// For genuine tokens that no trust covers, by issuer.
+    pub(crate) untrusted_tokens: Throttle,
+}
+
+impl Throttles {
+    pub(crate) fn new(requests_per_second: u32, burst: u32) -> Self {
+        Self {
+            requests: Throttle::new(requests_per_second, burst),
+            unseal: Throttle::for_unsealing(),
+            untrusted_tokens: Throttle::for_strangers(),
+        }
+    }
+}
+
+/// The buckets of one rate limit.
 pub(crate) struct Throttle {
     /// The refill time for a single request.
     per_request: Duration,

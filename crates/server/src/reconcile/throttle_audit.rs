@@ -18,9 +18,9 @@ pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 /// Writes the summaries. After a failed commit, the counts carry over to the next summary.
 pub(crate) async fn audit_throttling((node, audited_signatures): (Arc<Node>, Arc<AtomicU64>)) {
     for (throttle, limit) in [
-        (&node.throttle, "requests"),
-        (&node.unseal_throttle, "Unseal"),
-        (&node.stranger_throttle, "untrusted tokens"),
+        (&node.throttles.requests, "requests"),
+        (&node.throttles.unseal, "Unseal"),
+        (&node.throttles.untrusted_tokens, "untrusted tokens"),
     ] {
         for (principal, count) in throttle.unaudited() {
             audit_principal(&node, throttle, limit, principal, count).await;

@@ -278,7 +278,9 @@ fn client_interceptor(
 
 fn check_client_rate(node: &Node, connection: &Connection) -> Result<(), RequestError> {
     match connection.identity.kind() {
-        IdentityKind::Client => check_rate(node, &node.throttle, &connection.quota_name()),
+        IdentityKind::Client => {
+            check_rate(node, &node.throttles.requests, &connection.quota_name())
+        }
         // Nodes are not principals, and may only read the status here.
         IdentityKind::Node => Ok(()),
     }

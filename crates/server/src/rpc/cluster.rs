@@ -96,7 +96,7 @@ impl ClusterApi {
         let submit = |text, start_keys| {
             run_to_completion(async move {
                 let hosted = node.require_hosted()?;
-                check_rate(&node, &node.unseal_throttle, &caller.principal)?;
+                check_rate(&node, &node.throttles.unseal, &caller.principal)?;
                 let shares = SubmittedShares::new(text, start_keys)?;
                 let response = if method == Method::Recover {
                     // The shares authorize the call, so no role is checked for this action.
@@ -107,7 +107,7 @@ impl ClusterApi {
                 } else {
                     unseal_node(&node, &hosted, &caller, &shares).await?.encode_to_vec()
                 };
-                node.unseal_throttle.put_back(&caller.principal, Instant::now());
+                node.throttles.unseal.put_back(&caller.principal, Instant::now());
                 Ok(response)
             })
         };
@@ -317,12 +317,12 @@ impl Cluster for ClusterApi {
         let prepare = |plan: Secret, _| async move {
             let hosted = node.require_hosted()?;
             let _request_guard = node.gate.enter()?;
-            check_rate(node, &node.unseal_throttle, &caller.principal)?;
+            check_rate(node, &node.throttles.unseal, &caller.principal)?;
             let procedure =
                 AdminProcedure::new(node, &hosted, &caller, AdminAction::DealOperatorShares);
             let prepared =
                 procedure.run(prepare_operator_shares(&procedure, &decode_plan(&plan)?)).await?;
-            node.unseal_throttle.put_back(&caller.principal, Instant::now());
+            node.throttles.unseal.put_back(&caller.principal, Instant::now());
             Ok(prepared.encode_to_vec())
         };
         let (method, request) = (Method::PrepareOperatorShares, request.get_ref());

@@ -51,11 +51,11 @@ impl KeyService for NodeService {
     type Turn = Turn;
 
     fn admit(&self, principal: &str) -> Result<(), RequestError> {
-        check_rate(&self.node, &self.node.throttle, principal)
+        check_rate(&self.node, &self.node.throttles.requests, principal)
     }
 
     fn admit_stranger(&self, name: &str) -> Result<(), RequestError> {
-        check_rate(&self.node, &self.node.stranger_throttle, name)
+        check_rate(&self.node, &self.node.throttles.untrusted_tokens, name)
     }
 
     async fn execute(
@@ -66,7 +66,7 @@ impl KeyService for NodeService {
     ) -> Result<ExecutedRequest, RequestError> {
         let node = &self.node;
         if caller.certificate.as_ref().is_some_and(|identity| identity.node().is_some()) {
-            check_rate(node, &node.unseal_throttle, &caller.principal)?;
+            check_rate(node, &node.throttles.unseal, &caller.principal)?;
         }
         // The rare requests are boxed to keep the future of each key operation small.
         match request.action() {

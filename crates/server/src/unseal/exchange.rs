@@ -195,7 +195,7 @@ pub(crate) async fn release_own_share(
         // Refusals are rate-limited, because each refusal writes an audit entry. Valid requests are
         // exempt: a thief of the requester's TLS key could otherwise exhaust the limit and keep the
         // requester sealed.
-        check_rate(node, &node.unseal_throttle, &format!("node/{caller}"))?;
+        check_rate(node, &node.throttles.unseal, &format!("node/{caller}"))?;
     }
     let event = SystemEvent {
         action: AuditAction::ReleaseShare.name(),

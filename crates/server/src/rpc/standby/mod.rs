@@ -37,9 +37,9 @@ impl Standby for StandbyApi {
     ) -> Result<Response<ResumeResponse>, Status> {
         let caller = caller_of(&client_of(&request)?, &CallMeta::of_any_age(request.metadata())?);
         let (node, hosted) = (&self.0, self.0.require_hosted()?);
-        check_rate(node, &node.unseal_throttle, &caller.principal)?;
+        check_rate(node, &node.throttles.unseal, &caller.principal)?;
         resume_standby(&hosted, &caller, request.into_inner().statement.unwrap_or_default())?;
-        node.unseal_throttle.put_back(&caller.principal, Instant::now());
+        node.throttles.unseal.put_back(&caller.principal, Instant::now());
         Ok(Response::new(ResumeResponse {}))
     }
 }
