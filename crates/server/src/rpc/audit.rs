@@ -28,7 +28,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
-use crate::admin::procedure::AdminProcedure;
+use super::procedure_call::{Gate, ProcedureCall, Quorum};
 use crate::audit::archive::archive_audit;
 use crate::audit::cursors::target_settings;
 use crate::audit::export::stream_export;
@@ -144,9 +144,11 @@ impl Audit for AuditApi {
         request: Request<ArchiveAuditRequest>,
     ) -> Result<Response<ArchiveAuditResponse>, Status> {
         let caller = caller_of(&client_of(&request)?, &CallMeta::of_any_age(request.metadata())?);
-        let hosted = self.0.require_quorum()?;
-        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ArchiveAudit);
-        Ok(Response::new(procedure.run(archive_audit(&procedure, request.get_ref())).await?))
+        let call = ProcedureCall::accept(&self.0, caller, Quorum::Required, Gate::Bypass)?;
+        let archived = call.run(AdminAction::ArchiveAudit, |procedure| {
+            Box::pin(async move { archive_audit(procedure, request.get_ref()).await })
+        });
+        Ok(Response::new(archived.await?))
     }
 
     async fn head(

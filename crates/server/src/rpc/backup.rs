@@ -17,6 +17,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
+use super::procedure_call::{Gate, ProcedureCall, Quorum};
 use crate::admin::procedure::AdminProcedure;
 use crate::backup::record::{ListUpdate, add_backup};
 use crate::backup::source::{CHUNK_BYTES, segment_file, stream_backup};
@@ -40,6 +41,7 @@ struct BackupRead {
 }
 
 impl BackupApi {
+    /// A single step without a closing entry, and so no [`ProcedureCall`].
     async fn authorize_read(
         &self,
         caller: Caller,
@@ -99,10 +101,12 @@ impl Backup for BackupApi {
         &self,
         request: Request<RecordBackupRequest>,
     ) -> Result<Response<RecordBackupResponse>, Status> {
-        let (caller, hosted) = (caller(&request)?, self.0.require_quorum()?);
-        let _request_guard = self.0.gate.enter()?;
-        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);
-        procedure.run(record_backup(&procedure, request.into_inner())).await?;
+        let call =
+            ProcedureCall::accept(&self.0, caller(&request)?, Quorum::Required, Gate::Enter)?;
+        call.run(AdminAction::CreateBackup, |procedure| {
+            Box::pin(record_backup(procedure, request.into_inner()))
+        })
+        .await?;
         Ok(Response::new(RecordBackupResponse {}))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::codec::{from_message, into_message};
-use conclave_api::error::{ErrorKind, RequestError, internal, invalid, precondition};
+use conclave_api::error::{ErrorKind, RequestError, invalid, precondition};
 use conclave_api::grpc::metadata::{client_of, put_revision};
 use conclave_audit::action::AuditAction;
 use conclave_crypto::{Secret, SystemEntropy};
@@ -24,21 +24,22 @@ use conclave_proto::v1::{
     StatusRequest, StatusResponse, UnsealRequest, UnsealResponse,
 };
 use conclave_proto::v1::{
-    AdmitClientsRequest, AdmitClientsResponse, ProveShareRequest, ProveShareResponse,
-    SetNodeLocationRequest, SetNodeLocationResponse, SetPlacementRequest, SetPlacementResponse,
+    AdmitClientsRequest, AdmitClientsResponse, OperatorSharesPlan, ProveShareRequest,
+    ProveShareResponse, SetNodeLocationRequest, SetNodeLocationResponse, SetPlacementRequest,
+    SetPlacementResponse,
 };
 use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
+use super::procedure_call::{Gate, ProcedureCall, Quorum, run_to_completion};
 use crate::admin::change_seal::approve_seal;
 use crate::admin::client_hold::admit_clients;
 use crate::admin::drain_command::set_drained;
 use crate::admin::feature_level::raise_feature_level;
 use crate::admin::give_role::give_role;
 use crate::admin::policy_changes::list_policy_changes;
-use crate::admin::procedure::AdminProcedure;
 use crate::admin::prove_share::prove_share;
 use crate::admin::root_key::{exclude_node, rotate_root};
 use crate::execute::rate_limit::check_rate;
@@ -57,6 +58,11 @@ use crate::unseal::operator::{SubmittedShares, seal_node, unseal_node};
 pub(crate) struct ClusterApi(pub(crate) Arc<Node>);
 
 impl ClusterApi {
+    /// Accepts a call that any node with a quorum can serve.
+    fn accept<T>(&self, request: &Request<T>, gate: Gate) -> Result<ProcedureCall, Status> {
+        Ok(ProcedureCall::accept(&self.0, client_caller(request)?, Quorum::Required, gate)?)
+    }
+
     /// Serves a request that is encrypted to the start key of this process. Encrypts the response
     /// and tags an error, so that the caller can tell both from the answers of an impostor.
     async fn serve_encrypted<F: Future<Output = Result<Vec<u8>, RequestError>>>(
@@ -100,10 +106,13 @@ impl ClusterApi {
                 let shares = SubmittedShares::new(text, start_keys)?;
                 let response = if method == Method::Recover {
                     // The shares authorize the call, so no role is checked for this action.
-                    let procedure =
-                        AdminProcedure::new(&node, &hosted, &caller, AdminAction::RotateRoot)
-                            .audited_as(AuditAction::Recover.name());
-                    procedure.run(recover_with_shares(&procedure, &shares)).await?.encode_to_vec()
+                    ProcedureCall::accept(&node, caller.clone(), Quorum::NotRequired, Gate::Bypass)?
+                        .audited_as(AuditAction::Recover)
+                        .run(AdminAction::RotateRoot, |procedure| {
+                            Box::pin(async move { recover_with_shares(procedure, &shares).await })
+                        })
+                        .await?
+                        .encode_to_vec()
                 } else {
                     unseal_node(&node, &hosted, &caller, &shares).await?.encode_to_vec()
                 };
@@ -199,14 +208,11 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<ChangeSealRequest>,
     ) -> Result<Response<ChangeSealResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let request = request.into_inner();
-        let approved = async move {
-            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::ChangeSeal);
-            procedure.run(approve_seal(&procedure, &request)).await
-        };
-        run_to_completion(approved).await?;
+        let call = self.accept(&request, Gate::Bypass)?;
+        call.run_to_completion(AdminAction::ChangeSeal, |procedure| {
+            Box::pin(async move { approve_seal(procedure, request.get_ref()).await })
+        })
+        .await?;
         Ok(Response::new(ChangeSealResponse {}))
     }
 
@@ -214,45 +220,35 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<SetNodeLocationRequest>,
     ) -> Result<Response<SetNodeLocationResponse>, Status> {
-        let caller = client_caller(&request)?;
-        // Bypass the request gate, because operators drain a node before its restart.
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let request = request.into_inner();
-        let changed = async move {
-            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes)
-                .audited_as(AuditAction::SetNodeLocation.name());
-            procedure.run(set_region(&procedure, request)).await
-        };
-        Ok(Response::new(run_to_completion(changed).await?))
+        // Operators drain a node before its restart.
+        let call = self.accept(&request, Gate::Bypass)?.audited_as(AuditAction::SetNodeLocation);
+        let changed = call.run_to_completion(AdminAction::AddNodes, |procedure| {
+            Box::pin(set_region(procedure, request.into_inner()))
+        });
+        Ok(Response::new(changed.await?))
     }
 
     async fn set_placement(
         &self,
         request: Request<SetPlacementRequest>,
     ) -> Result<Response<SetPlacementResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let request = request.into_inner();
-        let changed = async move {
-            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes)
-                .audited_as(AuditAction::SetPlacement.name());
-            procedure.run(set_placement(&procedure, request)).await
-        };
-        Ok(Response::new(run_to_completion(changed).await?))
+        let call = self.accept(&request, Gate::Bypass)?.audited_as(AuditAction::SetPlacement);
+        let changed = call.run_to_completion(AdminAction::AddNodes, |procedure| {
+            Box::pin(set_placement(procedure, request.into_inner()))
+        });
+        Ok(Response::new(changed.await?))
     }
 
     async fn prove_share(
         &self,
         request: Request<ProveShareRequest>,
     ) -> Result<Response<ProveShareResponse>, Status> {
-        let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
-        let _request_guard = self.0.gate.enter()?;
-        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ProveShare);
-        let (proved, revision) =
-            procedure.run(prove_share(&procedure, request.into_inner())).await?;
-        let mut response = Response::new(proved);
-        put_revision(response.metadata_mut(), &hosted.domain_name(), revision);
-        Ok(response)
+        let call = self.accept(&request, Gate::Enter)?;
+        let proving = call.run(AdminAction::ProveShare, |procedure| {
+            Box::pin(prove_share(procedure, request.into_inner()))
+        });
+        let (proved, revision) = proving.await?;
+        Ok(call.respond(proved, revision))
     }
 
     async fn status(
@@ -266,15 +262,11 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<AddNodesRequest>,
     ) -> Result<Response<AddNodesResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _request_guard = node.gate.enter()?;
-        let request = request.into_inner();
-        let added = async move {
-            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes);
-            procedure.run(add_nodes(&procedure, &request)).await
-        };
-        run_to_completion(added).await?;
+        let call = self.accept(&request, Gate::Enter)?;
+        call.run_to_completion(AdminAction::AddNodes, |procedure| {
+            Box::pin(async move { add_nodes(procedure, request.get_ref()).await })
+        })
+        .await?;
         let nodes = cluster_status(&self.0, false).await.nodes;
         Ok(Response::new(AddNodesResponse { nodes }))
     }
@@ -283,15 +275,11 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<RemoveNodeResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _request_guard = node.gate.enter()?;
-        let request = request.into_inner();
-        let removed = async move {
-            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::RemoveNode);
-            procedure.run(remove_node(&procedure, &request)).await
-        };
-        run_to_completion(removed).await?;
+        let call = self.accept(&request, Gate::Enter)?;
+        call.run_to_completion(AdminAction::RemoveNode, |procedure| {
+            Box::pin(async move { remove_node(procedure, request.get_ref()).await })
+        })
+        .await?;
         Ok(Response::new(RemoveNodeResponse {}))
     }
 
@@ -299,14 +287,11 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RotateRootRequest>,
     ) -> Result<Response<RotateRootResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _request_guard = node.gate.enter()?;
-        let rotated = async move {
-            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::RotateRoot);
-            procedure.run(rotate_root(&procedure)).await
-        };
-        Ok(Response::new(run_to_completion(rotated).await?))
+        let call = self.accept(&request, Gate::Enter)?;
+        let rotated = call.run_to_completion(AdminAction::RotateRoot, |procedure| {
+            Box::pin(rotate_root(procedure))
+        });
+        Ok(Response::new(rotated.await?))
     }
 
     async fn prepare_operator_shares(
@@ -315,13 +300,15 @@ impl Cluster for ClusterApi {
     ) -> Result<Response<PrepareOperatorSharesResponse>, Status> {
         let (caller, node) = (client_caller(&request)?, &self.0);
         let prepare = |plan: Secret, _| async move {
-            let hosted = node.require_hosted()?;
-            let _request_guard = node.gate.enter()?;
+            let call =
+                ProcedureCall::accept(node, caller.clone(), Quorum::NotRequired, Gate::Enter)?;
             check_rate(node, &node.throttles.unseal, &caller.principal)?;
-            let procedure =
-                AdminProcedure::new(node, &hosted, &caller, AdminAction::DealOperatorShares);
-            let prepared =
-                procedure.run(prepare_operator_shares(&procedure, &decode_plan(&plan)?)).await?;
+            let plan: OperatorSharesPlan = decode_plan(&plan)?;
+            let prepared = call
+                .run(AdminAction::DealOperatorShares, |procedure| {
+                    Box::pin(async move { prepare_operator_shares(procedure, &plan).await })
+                })
+                .await?;
             node.throttles.unseal.put_back(&caller.principal, Instant::now());
             Ok(prepared.encode_to_vec())
         };
@@ -337,12 +324,12 @@ impl Cluster for ClusterApi {
         let (caller, node) = (client_caller(&request)?, Arc::clone(&self.0));
         let commit = |id: Secret, _| {
             run_to_completion(async move {
-                let hosted = node.require_hosted()?;
-                let _request_guard = node.gate.enter()?;
-                let procedure =
-                    AdminProcedure::new(&node, &hosted, &caller, AdminAction::DealOperatorShares);
-                let dealt = procedure.run(commit_operator_shares(&procedure, id.expose())).await?;
-                Ok(dealt.encode_to_vec())
+                // Inside the task, so that a drain waits for the new shares even after a disconnect.
+                let call = ProcedureCall::accept(&node, caller, Quorum::NotRequired, Gate::Enter)?;
+                let dealt = call.run(AdminAction::DealOperatorShares, |procedure| {
+                    Box::pin(async move { commit_operator_shares(procedure, id.expose()).await })
+                });
+                Ok(dealt.await?.encode_to_vec())
             })
         };
         let (method, request) = (Method::CommitOperatorShares, request.get_ref());
@@ -364,22 +351,22 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<AdmitClientsRequest>,
     ) -> Result<Response<AdmitClientsResponse>, Status> {
-        let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
-        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::UndrainNode)
-            .audited_as(AuditAction::AdmitClients.name());
-        Ok(Response::new(procedure.run(admit_clients(&procedure)).await?))
+        let call = self.accept(&request, Gate::Bypass)?.audited_as(AuditAction::AdmitClients);
+        let admitted =
+            call.run(AdminAction::UndrainNode, |procedure| Box::pin(admit_clients(procedure)));
+        Ok(Response::new(admitted.await?))
     }
 
     async fn exclude_node(
         &self,
         request: Request<ExcludeNodeRequest>,
     ) -> Result<Response<ExcludeNodeResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _request_guard = node.gate.enter()?;
+        let call = self.accept(&request, Gate::Enter)?;
         let name = request.into_inner().name;
-        let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::ExcludeNode);
-        procedure.run(exclude_node(&procedure, &name)).await?;
+        call.run(AdminAction::ExcludeNode, |procedure| {
+            Box::pin(async move { exclude_node(procedure, &name).await })
+        })
+        .await?;
         Ok(Response::new(ExcludeNodeResponse {}))
     }
 
@@ -387,15 +374,15 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RaiseFeatureLevelRequest>,
     ) -> Result<Response<RaiseFeatureLevelResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (&self.0, self.0.require_quorum()?);
-        let _request_guard = node.gate.enter()?;
-        let procedure = AdminProcedure::new(node, &hosted, &caller, AdminAction::RaiseFeatureLevel);
+        let call = self.accept(&request, Gate::Enter)?;
+        let action = AdminAction::RaiseFeatureLevel;
         let RaiseFeatureLevelRequest { level, dry_run } = *request.get_ref();
         if dry_run {
-            return Ok(Response::new(procedure.run(list_policy_changes(&procedure, level)).await?));
+            let changes =
+                call.run(action, move |procedure| Box::pin(list_policy_changes(procedure, level)));
+            return Ok(Response::new(changes.await?));
         }
-        procedure.run(raise_feature_level(&procedure, level)).await?;
+        call.run(action, move |procedure| Box::pin(raise_feature_level(procedure, level))).await?;
         Ok(Response::new(RaiseFeatureLevelResponse::default()))
     }
 
@@ -403,16 +390,14 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<DrainNodeRequest>,
     ) -> Result<Response<DrainNodeResponse>, Status> {
-        let caller = client_caller(&request)?;
-        // Bypass the request gate, because a drained node must accept an undrain.
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        // A drained node must accept an undrain.
+        let call = self.accept(&request, Gate::Bypass)?;
         let DrainNodeRequest { name, drained } = request.into_inner();
         let action = if drained { AdminAction::DrainNode } else { AdminAction::UndrainNode };
-        let done = async move {
-            let procedure = AdminProcedure::new(&node, &hosted, &caller, action);
-            procedure.run(set_drained(&procedure, &name, drained)).await
-        };
-        run_to_completion(done).await?;
+        call.run_to_completion(action, move |procedure| {
+            Box::pin(async move { set_drained(procedure, &name, drained).await })
+        })
+        .await?;
         let spare_voters = cluster_status(&self.0, false).await.spare_voters;
         Ok(Response::new(DrainNodeResponse { spare_voters }))
     }
@@ -446,14 +431,4 @@ impl Cluster for ClusterApi {
 
 fn decode_plan<T: Message + Default>(plan: &Secret) -> Result<T, RequestError> {
     T::decode(plan.expose()).map_err(|error| invalid(format!("the plan cannot be read: {error}")))
-}
-
-/// Runs a procedure in its own task, so a disconnect of the caller cannot stop the procedure
-/// halfway.
-async fn run_to_completion<T: Send + 'static>(
-    ceremony: impl Future<Output = Result<T, RequestError>> + Send + 'static,
-) -> Result<T, RequestError> {
-    tokio::spawn(ceremony)
-        .await
-        .unwrap_or_else(|_| Err(internal("the procedure ended unexpectedly; see the node's log")))
 }

@@ -6,49 +6,27 @@ use std::sync::Arc;
 use conclave_api::caller::CallMeta;
 use conclave_api::error::RequestError;
 use conclave_api::grpc::client_caller;
-use conclave_api::grpc::metadata::put_revision;
-use conclave_kms::{AdminAction, Caller};
+use conclave_kms::AdminAction::RunDrill;
 use conclave_proto::v1::drills_server::Drills;
 use conclave_proto::v1::{
     AbortDrillRequest, AbortDrillResponse, FinishDrillRequest, FinishDrillResponse,
     ListDrillsRequest, ListDrillsResponse, StartDrillRequest, StartDrillResponse,
     StartRestoreDrillRequest, StartRestoreDrillResponse,
 };
-use conclave_store::Revision;
 use tonic::{Request, Response, Status};
 
-use crate::admin::procedure::AdminProcedure;
+use super::procedure_call::{Gate, ProcedureCall, Quorum};
 use crate::drill::procedure::{abort_drill, finish_drill, list_drills, start_drill};
 use crate::drill::request::{DrillPlan, ReportedResult, check_id};
 use crate::drill::restore::{RestorePlan, start_restore_drill};
-use crate::hosted::HostedDomain;
 use crate::node::Node;
 
 pub(crate) struct DrillsApi(pub(crate) Arc<Node>);
 
-/// The parts of a call that a procedure borrows.
-struct DrillCall<'a> {
-    node: &'a Arc<Node>,
-    hosted: Arc<HostedDomain>,
-    caller: Caller,
-}
-
 impl DrillsApi {
-    fn accept<T>(&self, request: &Request<T>) -> Result<DrillCall<'_>, RequestError> {
+    fn accept<T>(&self, request: &Request<T>) -> Result<ProcedureCall, RequestError> {
         let caller = client_caller(request, &CallMeta::parse(request.metadata())?)?;
-        Ok(DrillCall { node: &self.0, hosted: self.0.require_quorum()?, caller })
-    }
-}
-
-impl DrillCall<'_> {
-    fn procedure(&self) -> AdminProcedure<'_> {
-        AdminProcedure::new(self.node, &self.hosted, &self.caller, AdminAction::RunDrill)
-    }
-
-    fn respond<T>(&self, message: T, revision: Revision) -> Response<T> {
-        let mut response = Response::new(message);
-        put_revision(response.metadata_mut(), &self.hosted.domain_name(), revision);
-        response
+        ProcedureCall::accept(&self.0, caller, Quorum::Required, Gate::Bypass)
     }
 }
 
@@ -60,8 +38,10 @@ impl Drills for DrillsApi {
     ) -> Result<Response<StartDrillResponse>, Status> {
         let call = self.accept(&request)?;
         let plan = DrillPlan::parse(request.into_inner())?;
-        let procedure = call.procedure();
-        Ok(Response::new(procedure.run(start_drill(&procedure, &plan)).await?))
+        let started = call.run(RunDrill, move |procedure| {
+            Box::pin(async move { start_drill(procedure, &plan).await })
+        });
+        Ok(Response::new(started.await?))
     }
 
     async fn start_restore_drill(
@@ -70,8 +50,7 @@ impl Drills for DrillsApi {
     ) -> Result<Response<StartRestoreDrillResponse>, Status> {
         let call = self.accept(&request)?;
         let plan = RestorePlan::parse(request.into_inner())?;
-        let procedure = call.procedure();
-        procedure.run(start_restore_drill(&procedure, plan)).await?;
+        call.run(RunDrill, |procedure| Box::pin(start_restore_drill(procedure, plan))).await?;
         Ok(Response::new(StartRestoreDrillResponse {}))
     }
 
@@ -82,9 +61,10 @@ impl Drills for DrillsApi {
         let call = self.accept(&request)?;
         let id = Some(request.into_inner().id).filter(|id| !id.is_empty());
         id.as_deref().map(check_id).transpose()?;
-        let procedure = call.procedure();
-        let id = procedure.run(abort_drill(&procedure, id.as_deref())).await?;
-        Ok(Response::new(AbortDrillResponse { id }))
+        let aborted = call.run(RunDrill, move |procedure| {
+            Box::pin(async move { abort_drill(procedure, id.as_deref()).await })
+        });
+        Ok(Response::new(AbortDrillResponse { id: aborted.await? }))
     }
 
     async fn finish_drill(
@@ -93,8 +73,8 @@ impl Drills for DrillsApi {
     ) -> Result<Response<FinishDrillResponse>, Status> {
         let call = self.accept(&request)?;
         let result = ReportedResult::parse(request.into_inner())?;
-        let procedure = call.procedure();
-        let revision = procedure.run(finish_drill(&procedure, result)).await?;
+        let revision =
+            call.run(RunDrill, |procedure| Box::pin(finish_drill(procedure, result))).await?;
         Ok(call.respond(FinishDrillResponse {}, revision))
     }
 
@@ -103,8 +83,8 @@ impl Drills for DrillsApi {
         request: Request<ListDrillsRequest>,
     ) -> Result<Response<ListDrillsResponse>, Status> {
         let call = self.accept(&request)?;
-        let procedure = call.procedure();
-        let (drills, revision) = procedure.run(list_drills(&procedure)).await?;
+        let (drills, revision) =
+            call.run(RunDrill, |procedure| Box::pin(list_drills(procedure))).await?;
         Ok(call.respond(drills, revision))
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod key_service;
 mod links;
 mod members;
 pub(crate) mod peer_listener;
+mod procedure_call;
 pub(crate) mod session_routes;
 pub(crate) mod signed_listener;
 mod standby;
