@@ -12,7 +12,7 @@ use conclave_proto::v1::{ApprovalRequestInfo, ListApprovalsRequest, NameUse, Sta
 use prost::Message;
 use serde_json::{Value, json};
 
-use crate::{calls::all_pages, error::InspectError};
+use crate::{error::InspectError, pages::all_pages};
 
 /// An approval request with the decoded statement.
 pub struct OpenRequest {
@@ -27,13 +27,9 @@ pub struct OpenRequest {
 
 /// The request `id`, or with an empty `id` all requests that the caller may see.
 pub async fn fetch(client: &Client, id: &str) -> Result<Vec<OpenRequest>, InspectError> {
-    let infos = all_pages(client, |marker| async move {
-        let page = client
-            .list_approvals(ListApprovalsRequest { id: id.into(), marker, with_name_uses: false })
-            .await?;
-        Ok((page.value.requests, page.value.next_marker))
-    });
-    infos.await?.into_iter().map(OpenRequest::decode).collect()
+    let request = ListApprovalsRequest { id: id.into(), ..Default::default() };
+    let pages = all_pages(client, request).await?.items;
+    pages.into_iter().flat_map(|page| page.requests).map(OpenRequest::decode).collect()
 }
 
 /// The request `id`. A request for another domain, or with a foreign policy, is
@@ -75,12 +71,10 @@ pub async fn fetch_name_uses(
     client: &Client,
     id: &str,
 ) -> Result<Option<Vec<NameUse>>, InspectError> {
-    let pages = all_pages(client, |marker| async move {
-        let request = ListApprovalsRequest { id: id.into(), marker, with_name_uses: true };
-        let page = client.list_approvals(request).await?.value;
-        Ok((vec![page.name_uses], page.next_marker))
-    });
-    let pages: Option<Vec<_>> = pages.await?.into_iter().collect();
+    let request =
+        ListApprovalsRequest { id: id.into(), with_name_uses: true, ..Default::default() };
+    let pages = all_pages(client, request).await?.items;
+    let pages: Option<Vec<_>> = pages.into_iter().map(|page| page.name_uses).collect();
     Ok(pages.map(|pages| pages.into_iter().flat_map(|page| page.uses).collect()))
 }
 

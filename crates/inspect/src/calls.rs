@@ -34,20 +34,6 @@ pub async fn retry_throttled<T, E: NamedError, F: Future<Output = Result<T, E>>>
     }
 }
 
-/// Collects the items of all pages. `page` takes a marker, and returns items and the next marker.
-pub async fn all_pages<T, F: Future<Output = Result<(Vec<T>, Option<String>), InspectError>>>(
-    client: &Client,
-    page: impl Fn(String) -> F,
-) -> Result<Vec<T>, InspectError> {
-    let (mut items, mut next) = (Vec::new(), Some(String::new()));
-    while let Some(marker) = next {
-        let (more, next_marker) = retry_throttled(client, || page(marker.clone())).await?;
-        items.extend(more);
-        next = next_marker;
-    }
-    Ok(items)
-}
-
 /// Whether `key` is an alias with its prefix, or the ARN of an alias.
 pub fn is_alias(key: &str) -> bool {
     key.starts_with("alias/") || key.contains(":alias/")

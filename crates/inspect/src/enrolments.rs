@@ -7,8 +7,9 @@ use conclave_proto::v1::{
     CertificateInfo, ListCertificatesRequest, ListPrincipalsRequest, PrincipalInfo,
 };
 
-use crate::calls::{all_pages, except};
+use crate::calls::except;
 use crate::error::InspectError;
+use crate::pages::all_pages;
 
 /// The name of the error below the feature level of certificates.
 const TOO_EARLY: &str = Exception::UnsupportedOperation.name();
@@ -20,12 +21,8 @@ pub async fn fetch(client: &Client) -> Result<Enrolments, InspectError> {
 
 /// The whole inventory of certificates.
 pub async fn fetch_inventory(client: &Client) -> Result<Vec<CertificateInfo>, InspectError> {
-    all_pages(client, |marker| async move {
-        let request = ListCertificatesRequest { limit: Some(1000), marker };
-        let page = client.list_certificates(request).await?.value;
-        Ok((page.certificates, page.next_marker))
-    })
-    .await
+    let request = ListCertificatesRequest { limit: Some(1000), ..Default::default() };
+    Ok(all_pages(client, request).await?.items)
 }
 
 /// Like [`fetch_inventory`], but empty in a domain that has no inventory yet.
@@ -35,10 +32,6 @@ pub async fn fetch_inventory_if_any(client: &Client) -> Result<Vec<CertificateIn
 
 /// All principals.
 pub async fn fetch_principals(client: &Client) -> Result<Vec<PrincipalInfo>, InspectError> {
-    all_pages(client, |marker| async move {
-        let request = ListPrincipalsRequest { limit: Some(1000), marker };
-        let page = client.list_principals(request).await?.value;
-        Ok((page.principals, page.next_marker))
-    })
-    .await
+    let request = ListPrincipalsRequest { limit: Some(1000), ..Default::default() };
+    Ok(all_pages(client, request).await?.items)
 }

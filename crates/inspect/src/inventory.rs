@@ -10,8 +10,9 @@ use conclave_proto::v1;
 use futures::{StreamExt, stream};
 
 use crate::access::load_key;
-use crate::calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, retry_throttled};
+use crate::calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, retry_throttled};
 use crate::error::InspectError;
+use crate::pages::all_pages;
 
 /// Concurrent reads share a commit of their audit entries.
 const CONCURRENT_KEYS: usize = 8;
@@ -24,11 +25,8 @@ pub async fn read_inventory(
     mut model: Option<&mut Model>,
     mut on_progress: impl FnMut(usize, usize),
 ) -> Result<Inventory, InspectError> {
-    let listing = all_pages(client, |marker| async move {
-        let page = client.list_keys(v1::ListKeysRequest { limit: Some(1000), marker }).await?.value;
-        Ok((page.keys, page.next_marker))
-    });
-    let listed = listing.await?;
+    let request = v1::ListKeysRequest { limit: Some(1000), ..Default::default() };
+    let listed = all_pages(client, request).await?.items;
     let regions =
         status.nodes.iter().map(|it| if it.region.is_empty() { "no region" } else { &it.region });
     let regions: BTreeSet<String> = regions.map(str::to_owned).collect();
@@ -70,12 +68,8 @@ async fn read_key(
     let rotation = retry_throttled(client, call).await?.value;
     let call = || client.get_key_last_usage(v1::GetKeyLastUsageRequest { key_id: arn.into() });
     let used = retry_throttled(client, call).await?.value;
-    let listing = all_pages(client, |marker| async move {
-        let request =
-            v1::ListKeyRotationsRequest { key_id: arn.into(), marker, ..Default::default() };
-        let page = client.list_key_rotations(request).await?.value;
-        Ok((page.rotations, page.next_marker))
-    });
-    let rotations = if metadata.versions > 1 { listing.await? } else { Vec::new() };
+    let request = v1::ListKeyRotationsRequest { key_id: arn.into(), ..Default::default() };
+    let rotations =
+        if metadata.versions > 1 { all_pages(client, request).await?.items } else { Vec::new() };
     Ok((InventoryKey::new(metadata, &rotation, &rotations, &used, now_ms()), key))
 }

@@ -9,6 +9,8 @@ pub mod enrolments;
 mod error;
 pub mod health;
 mod inventory;
+mod pages;
 
 pub use error::{InspectError, NamedError};
 pub use inventory::read_inventory;
+pub use pages::{Listing, Page, PagedRequest, all_pages, first_items};

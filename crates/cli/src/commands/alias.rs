@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use conclave_client::Client;
+use conclave_inspect::{Listing, all_pages};
 use conclave_proto::v1::{
     AliasListEntry, CreateAliasRequest, DeleteAliasRequest, ListAliasesRequest, UpdateAliasRequest,
 };
@@ -81,21 +82,9 @@ pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError
 
 async fn list(app: &App, client: &Client, key: OptionalKeyArg) -> Result<(), CliError> {
     let key_id = key.resolve(app, client).await?;
-    let mut aliases: Vec<AliasListEntry> = Vec::new();
-    let mut marker = String::new();
-    let read_index = loop {
-        let request = ListAliasesRequest {
-            key_id: key_id.clone(),
-            limit: Some(PAGE_MAX),
-            marker: std::mem::take(&mut marker),
-        };
-        let page = app.wait("listing", client.list_aliases(request)).await?.value;
-        aliases.extend(page.aliases);
-        match page.next_marker {
-            Some(next) => marker = next,
-            None => break page.read_index,
-        }
-    };
+    let request = ListAliasesRequest { key_id, limit: Some(PAGE_MAX), ..Default::default() };
+    let Listing { items: mut aliases, read_index } =
+        app.wait("listing", all_pages(client, request)).await?;
     // The service returns aliases in storage order, which looks random.
     aliases.sort_by(|a, b| a.alias_name.cmp(&b.alias_name));
     let listed: Vec<Value> = aliases.iter().map(to_json).collect();

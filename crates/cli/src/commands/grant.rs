@@ -2,6 +2,7 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 use conclave_client::Client;
+use conclave_inspect::all_pages;
 use conclave_proto::v1::{
     CreateGrantRequest, CreateGrantResponse, GrantConstraints, GrantListEntry, ListGrantsRequest,
     ListRetirableGrantsRequest, RetireGrantRequest, RevokeGrantRequest,
@@ -143,22 +144,14 @@ async fn list(
     key_id: String,
     grantee_principal: String,
 ) -> Result<(), CliError> {
-    let mut request = ListGrantsRequest {
+    let request = ListGrantsRequest {
         key_id,
         grantee_principal,
         limit: Some(PAGE_MAX),
         ..ListGrantsRequest::default()
     };
-    let mut grants = Vec::new();
-    let read_index = loop {
-        let page = app.wait("listing", client.list_grants(request.clone())).await?.value;
-        grants.extend(page.grants);
-        match page.next_marker {
-            Some(next) => request.marker = next,
-            None => break page.read_index,
-        }
-    };
-    show(app, &grants, read_index)
+    let grants = app.wait("listing", all_pages(client, request)).await?;
+    show(app, &grants.items, grants.read_index)
 }
 
 async fn list_retirable(
@@ -166,21 +159,13 @@ async fn list_retirable(
     client: &Client,
     retiring_principal: String,
 ) -> Result<(), CliError> {
-    let mut request = ListRetirableGrantsRequest {
+    let request = ListRetirableGrantsRequest {
         retiring_principal,
         limit: Some(PAGE_MAX),
         ..ListRetirableGrantsRequest::default()
     };
-    let mut grants = Vec::new();
-    let read_index = loop {
-        let page = app.wait("listing", client.list_retirable_grants(request.clone())).await?.value;
-        grants.extend(page.grants);
-        match page.next_marker {
-            Some(next) => request.marker = next,
-            None => break page.read_index,
-        }
-    };
-    show(app, &grants, read_index)
+    let grants = app.wait("listing", all_pages(client, request)).await?;
+    show(app, &grants.items, grants.read_index)
 }
 
 fn show(app: &App, grants: &[GrantListEntry], read_index: u64) -> Result<(), CliError> {

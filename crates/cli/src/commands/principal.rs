@@ -1,6 +1,7 @@
 //! `conclave principal`: manages principals and their roles.
 
 use clap::Subcommand;
+use conclave_inspect::all_pages;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{
     CreatePrincipalRequest, DeletePrincipalRequest, ListPrincipalsRequest, PrincipalInfo,
@@ -139,18 +140,9 @@ pub(crate) fn warn_of_unknown_names(app: &App, names: &[String]) {
 /// Reads all pages. Also returns the log index of the last page.
 pub(crate) async fn all_principals(app: &App) -> Result<(Vec<PrincipalInfo>, u64), CliError> {
     let client = app.client()?;
-    let mut principals: Vec<PrincipalInfo> = Vec::new();
-    let mut marker = String::new();
-    loop {
-        let request =
-            ListPrincipalsRequest { limit: Some(1000), marker: std::mem::take(&mut marker) };
-        let page = app.wait("listing", client.list_principals(request)).await?.value;
-        principals.extend(page.principals);
-        match page.next_marker {
-            Some(next) => marker = next,
-            None => return Ok((principals, page.read_index)),
-        }
-    }
+    let request = ListPrincipalsRequest { limit: Some(1000), ..Default::default() };
+    let principals = app.wait("listing", all_pages(&client, request)).await?;
+    Ok((principals.items, principals.read_index))
 }
 
 async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {

@@ -19,9 +19,10 @@ use conclave_proto::{CertificateState, Feature};
 use conclave_proto::{record, v1};
 
 use crate::{
-    calls::{ACCESS_DENIED, NOT_FOUND, all_pages, describe_key, except, retry_throttled},
-    enrolments::fetch_inventory,
+    calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, retry_throttled},
+    enrolments::{fetch_inventory, fetch_principals},
     error::InspectError,
+    pages::all_pages,
 };
 
 /// Reads the `required` parts, the other parts if the caller's roles allow, and the folder's keys.
@@ -64,11 +65,7 @@ pub async fn load(
             Settings::parse(info).map_err(|_| InspectError::Protocol("invalid settings"))?;
         (model.settings, model.known.settings) = (Arc::new(parsed), true);
     }
-    let call = all_pages(client, |marker| async move {
-        let request = v1::ListPrincipalsRequest { limit: Some(1000), marker };
-        let page = client.list_principals(request).await?.value;
-        Ok((page.principals, page.next_marker))
-    });
+    let call = fetch_principals(client);
     if let Some(all) = read(&model, required.principals, "ListPrincipals", call).await? {
         model.principals.extend(all.into_iter().map(|info| (info.name.clone(), info)));
         model.known.principals = true;
@@ -151,14 +148,9 @@ pub async fn load_key(client: &Client, name: &str) -> Result<Key, InspectError> 
     let policy = Policy::parse(&policy_text, PolicyKind::Key)
         .map_err(|_| InspectError::Protocol("a key policy is invalid"))?;
     let arn = &metadata.arn;
-    let grants = all_pages(client, |marker| async move {
-        let key_id = arn.clone();
-        let request =
-            v1::ListGrantsRequest { key_id, marker, limit: Some(100), ..Default::default() };
-        let page = client.list_grants(request).await?.value;
-        Ok((page.grants, page.next_marker))
-    });
-    let grants = except(ACCESS_DENIED, grants.await)?;
+    let request =
+        v1::ListGrantsRequest { key_id: arn.clone(), limit: Some(100), ..Default::default() };
+    let grants = except(ACCESS_DENIED, all_pages(client, request).await)?.map(|it| it.items);
     Ok(Key {
         metadata,
         policy_text,
@@ -187,11 +179,7 @@ async fn read<T>(
 
 /// The built-in and the stored roles.
 pub async fn all_roles(client: &Client) -> Result<Vec<v1::RoleInfo>, InspectError> {
-    all_pages(client, |marker| async move {
-        let page = client.list_roles(v1::ListRolesRequest { limit: None, marker }).await?.value;
-        Ok((page.roles, page.next_marker))
-    })
-    .await
+    Ok(all_pages(client, v1::ListRolesRequest::default()).await?.items)
 }
 
 /// Reads the access settings.
@@ -208,12 +196,9 @@ pub async fn list_violations(
     if rules.is_empty() {
         return Ok(Vec::new());
     }
-    all_pages(client, |marker| async move {
-        let request = v1::ListResidencyViolationsRequest { rules: rules.to_vec(), marker };
-        let page = client.list_residency_violations(request).await?.value;
-        Ok((page.violations, page.next_marker))
-    })
-    .await
+    let request =
+        v1::ListResidencyViolationsRequest { rules: rules.to_vec(), ..Default::default() };
+    Ok(all_pages(client, request).await?.items)
 }
 
 async fn read_rules<'a>(

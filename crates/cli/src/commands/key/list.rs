@@ -6,6 +6,7 @@ use std::io::{ErrorKind, Write};
 use clap::Args;
 use conclave_analysis::Copies;
 use conclave_client::Client;
+use conclave_inspect::first_items;
 use conclave_proto::Exception;
 use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
 use futures::{StreamExt, stream};
@@ -103,20 +104,11 @@ pub(super) async fn list_ids(
     client: &Client,
     limit: Option<u64>,
 ) -> Result<(Vec<KeyListEntry>, u64), CliError> {
-    let mut left = limit.unwrap_or(u64::MAX);
-    let mut keys = Vec::new();
-    let mut marker = String::new();
-    loop {
-        let limit = Some(i32::try_from(left).unwrap_or(PAGE_MAX).min(PAGE_MAX));
-        let request = ListKeysRequest { limit, marker };
-        let page = retry_throttled(client, || client.list_keys(request.clone())).await?.value;
-        left = left.saturating_sub(page.keys.len() as u64);
-        keys.extend(page.keys);
-        match page.next_marker {
-            Some(next) if left > 0 => marker = next,
-            _ => return Ok((keys, page.read_index)),
-        }
-    }
+    let keys_max = limit.and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX);
+    let page_size = i32::try_from(keys_max).unwrap_or(PAGE_MAX).min(PAGE_MAX);
+    let request = ListKeysRequest { limit: Some(page_size), ..Default::default() };
+    let keys = first_items(client, request, keys_max).await?;
+    Ok((keys.items, keys.read_index))
 }
 
 async fn describe_all(

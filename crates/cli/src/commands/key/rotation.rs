@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Subcommand;
 use conclave_analysis::{Copies, is_multi_region};
 use conclave_client::Client;
+use conclave_inspect::all_pages;
 use conclave_proto::v1::{
     DisableKeyRotationRequest, EnableKeyRotationRequest, GetKeyRotationStatusRequest, KeyMetadata,
     ListKeyRotationsRequest, RotateKeyOnDemandRequest, RotationsListEntry,
@@ -135,22 +136,13 @@ async fn status(app: &App, key_id: String) -> Result<(), CliError> {
 
 async fn list(app: &App, key_id: String) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
-    let mut versions: Vec<RotationsListEntry> = Vec::new();
-    let mut marker = String::new();
-    loop {
-        let request = ListKeyRotationsRequest {
-            key_id: key_id.clone(),
-            include_key_material: "ALL_KEY_MATERIAL".to_owned(),
-            limit: Some(1000),
-            marker: std::mem::take(&mut marker),
-        };
-        let page = app.wait("listing", client.list_key_rotations(request)).await?.value;
-        versions.extend(page.rotations);
-        match page.next_marker {
-            Some(next) => marker = next,
-            None => break,
-        }
-    }
+    let request = ListKeyRotationsRequest {
+        key_id: key_id.clone(),
+        include_key_material: "ALL_KEY_MATERIAL".to_owned(),
+        limit: Some(1000),
+        ..Default::default()
+    };
+    let versions = app.wait("listing", all_pages(&client, request)).await?.items;
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let entry = |version: &RotationsListEntry| -> Value {
         json!({
