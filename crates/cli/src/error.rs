@@ -224,6 +224,25 @@ impl CliError {
     }
 }
 
+impl conclave_inspect::NamedError for CliError {
+    fn name(&self) -> &str {
+        self.name()
+    }
+}
+
+impl From<conclave_inspect::InspectError> for CliError {
+    fn from(error: conclave_inspect::InspectError) -> Self {
+        use conclave_inspect::InspectError as Cause;
+        match error {
+            Cause::Client(error) => Self::Client(error),
+            Cause::Protocol(defect) => Self::Protocol(defect),
+            Cause::Invalid(message) => Self::Usage(message),
+            Cause::Unproven(message) => Self::Unproven(message),
+            Cause::NotDone(message) => Self::NotDone(message),
+        }
+    }
+}
+
 fn unreachable_hint() -> String {
     let has_profiles = std::env::var_os("CONCLAVE_PROFILES").is_some_and(|path| !path.is_empty());
     let source = if has_profiles { "the endpoints of this domain" } else { "CONCLAVE_ENDPOINTS" };

@@ -8,7 +8,6 @@ mod agent;
 mod app;
 mod args;
 mod bench;
-mod calls;
 mod commands;
 mod dev;
 mod error;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use conclave_client::Client;
 use conclave_proto::Exception;
 use conclave_proto::v1::{DescribeKeyRequest, KeyMetadata};
+use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::error::{InspectError, NamedError};
 
@@ -44,6 +45,22 @@ pub async fn describe_key(client: &Client, key: &str) -> Result<KeyMetadata, Ins
     let request = DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
     let reply = client.describe_key(request).await?;
     reply.value.key_metadata.ok_or(InspectError::Protocol("the key is missing"))
+}
+
+/// Describes the `listed` keys by their ids, in order. Leaves out a key that was destroyed after
+/// the listing. A key that the caller may not describe stays as it is, so a denial hides no other key.
+pub async fn describe_keys(
+    client: &Client,
+    listed: Vec<KeyMetadata>,
+    concurrent_calls: usize,
+) -> Result<Vec<KeyMetadata>, InspectError> {
+    let calls = stream::iter(listed).map(|key| async move {
+        let described = retry_throttled(client, || describe_key(client, &key.key_id)).await;
+        let described = except(ACCESS_DENIED, described).map(|it| it.unwrap_or(key));
+        except(NOT_FOUND, described)
+    });
+    let keys: Vec<_> = calls.buffered(concurrent_calls).try_collect().await?;
+    Ok(keys.into_iter().flatten().collect())
 }
 
 /// Turns the error with the given name into `None`.

@@ -4,10 +4,9 @@
 //! fixed number of aliases or keys, and says so. A whole alias, id or ARN is always found at once.
 
 use conclave_client::Client;
-use conclave_inspect::calls::{describe_key, retry_throttled};
+use conclave_inspect::calls::{describe_key, describe_keys, retry_throttled};
 use conclave_proto::Exception;
 use conclave_proto::v1::{KeyMetadata, ListAliasesRequest, ListKeysRequest};
-use futures::{StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -109,18 +108,8 @@ async fn search_aliases(client: &Client, text: &str, marker: String) -> Result<K
 
 /// A key that the person may not describe has only its id, as in `conclave key list`.
 async fn describe_all(client: &Client, ids: Vec<String>) -> Result<Vec<KeyMetadata>, CallError> {
-    let calls = stream::iter(ids).map(|key_id| async move {
-        match retry_throttled(client, || describe_key(client, &key_id)).await {
-            // The key was destroyed after the listing.
-            Err(error) if error.name() == Exception::NotFound.name() => Ok(None),
-            Err(error) if error.name() == Exception::AccessDenied.name() => {
-                Ok(Some(KeyMetadata { key_id, ..Default::default() }))
-            }
-            described => described.map(Some),
-        }
-    });
-    let keys: Vec<_> = calls.buffered(CONCURRENT_CALLS).try_collect().await?;
-    Ok(keys.into_iter().flatten().collect())
+    let if_denied = ids.into_iter().map(|key_id| KeyMetadata { key_id, ..Default::default() });
+    Ok(describe_keys(client, if_denied.collect(), CONCURRENT_CALLS).await?)
 }
 
 fn mentions(key: &KeyMetadata, lower: &str) -> bool {

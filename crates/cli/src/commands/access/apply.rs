@@ -7,15 +7,15 @@ use conclave_analysis::access::{Call, Kinds, Manifest, Model, Plan, ReplayReport
 use conclave_client::Client;
 use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{list_violations, load, load_links, load_rules};
-use conclave_inspect::calls::{ACCESS_DENIED, except};
+use conclave_inspect::calls::{ACCESS_DENIED, except, retry_throttled};
 use conclave_kms::residency::{Loosening, RuleChange, Rules};
 use conclave_proto::v1::ResidencyViolation;
 use serde_json::{Value, json};
 
 use super::{manifest::read_manifest, replay::replay, step::send};
 use crate::{
-    app::App, calls::retry_throttled, commands::operator::approvals::ApprovalArgs, error::CliError,
-    files, output::indented, time::now_ms,
+    app::App, commands::operator::approvals::ApprovalArgs, error::CliError, files,
+    output::indented, time::now_ms,
 };
 
 /// The text lists this many violations of residency rules, and JSON lists all.

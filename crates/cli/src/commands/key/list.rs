@@ -6,17 +6,13 @@ use std::io::{ErrorKind, Write};
 use clap::Args;
 use conclave_analysis::Copies;
 use conclave_client::Client;
-use conclave_inspect::first_items;
-use conclave_proto::Exception;
+use conclave_inspect::{calls::describe_keys, first_items};
 use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
-use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
 use crate::{
     app::{App, progress::Progress},
-    calls::retry_throttled,
     error::CliError,
-    key_arg::describe_key,
     output::{Format, or_dash, stdout_for_json, table},
 };
 
@@ -115,25 +111,13 @@ async fn describe_all(
     client: &Client,
     keys: &[KeyListEntry],
 ) -> Result<Vec<KeyMetadata>, CliError> {
-    let calls =
-        keys.iter().map(|key| retry_throttled(client, || describe_key(client, &key.key_id)));
-    let mut results = stream::iter(calls).buffered(CONCURRENT_CALLS);
-    let mut described = Vec::new();
-    for KeyListEntry { key_id, key_arn } in keys {
-        let Some(result) = results.next().await else { break };
-        match result {
-            // The key was destroyed after the listing.
-            Err(error) if error.name() == Exception::NotFound.name() => {}
-            // A denial for a single key must not hide the remaining keys.
-            Err(error) if error.name() == Exception::AccessDenied.name() => {
-                let (key_id, arn, key_state) =
-                    (key_id.clone(), key_arn.clone(), "AccessDenied".into());
-                described.push(KeyMetadata { key_id, arn, key_state, ..Default::default() });
-            }
-            result => described.push(result?),
-        }
-    }
-    Ok(described)
+    let if_denied = keys.iter().map(|key| KeyMetadata {
+        key_id: key.key_id.clone(),
+        arn: key.key_arn.clone(),
+        key_state: "AccessDenied".into(),
+        ..Default::default()
+    });
+    Ok(describe_keys(client, if_denied.collect(), CONCURRENT_CALLS).await?)
 }
 
 fn to_row(key: &KeyMetadata) -> [String; 5] {

@@ -11,6 +11,7 @@ use std::{
 use clap::Args;
 use conclave_analysis::{Copies, is_multi_region};
 use conclave_client::{Client, ClientError};
+use conclave_inspect::calls::{self, retry_throttled};
 use conclave_proto::v1::{KeyMetadata, UpdatePrimaryRegionRequest};
 use conclave_proto::{Exception, RefusalCause};
 use futures::{StreamExt, stream};
@@ -19,7 +20,6 @@ use serde_json::{Value, json};
 use super::{list::list_ids, replicate::update_primary};
 use crate::{
     app::App,
-    calls::retry_throttled,
     error::CliError,
     key_arg::{OptionalKeyArg, describe_key},
     output::{or_dash, printable, table},
@@ -110,7 +110,7 @@ async fn promote_listed(client: &Client, key_id: &str, is_unreachable: &AtomicBo
         return KeyOutcome { key_id, aliases, outcome };
     }
     let attempt = async {
-        let key = retry_throttled(client, || describe_key(client, &key_id)).await?;
+        let key = retry_throttled(client, || calls::describe_key(client, &key_id)).await?;
         aliases.clone_from(&key.aliases);
         promote_if_lost(client, &key).await
     };
@@ -141,10 +141,10 @@ async fn promote_if_lost(client: &Client, key: &KeyMetadata) -> Result<Outcome, 
     };
     match retry_throttled(client, || client.update_primary_region(request.clone())).await {
         Ok(_) => Ok(Outcome::Promoted { old_primary: primary }),
-        Err(CliError::Client(error)) if error.cause() == Some(RefusalCause::PrimaryNotLost) => {
+        Err(error) if error.cause() == Some(RefusalCause::PrimaryNotLost) => {
             Ok(Outcome::PrimaryNotLost { primary })
         }
-        Err(error) => Err(error),
+        Err(error) => Err(error.into()),
     }
 }
 
