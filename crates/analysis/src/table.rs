@@ -31,6 +31,14 @@ impl Table {
         Self { title: title.to_owned(), columns: columns.into(), rows, notes: Vec::new() }
     }
 
+    /// A table without a header, such as names with their values, or a list with a single column.
+    pub fn without_header<const N: usize>(
+        title: &str,
+        rows: impl IntoIterator<Item = [String; N]>,
+    ) -> Self {
+        Self { columns: Vec::new(), ..Self::new(title, [""; N], rows) }
+    }
+
     /// Appends notes.
     pub fn with_notes(mut self, notes: &[impl ToString]) -> Self {
         self.notes.extend(notes.iter().map(ToString::to_string));

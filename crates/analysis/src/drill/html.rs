@@ -1,11 +1,9 @@
 //! The HTML report: a single file with an inline SVG plot, and without scripts or links.
 
 use super::report::{Report, SAMPLE_MS};
+use crate::html::{Badge, begin_page, render_section};
+use crate::table::Table;
 use crate::text::escape_html;
-
-const STYLE: &str = "body{font:15px/1.5 sans-serif;max-width:920px;margin:2em auto;color:#222}\
-    td,th{text-align:left;padding:.1em 1.5em .1em 0;vertical-align:top}svg{width:100%}\
-    .succeeded{color:#17703a}.failed{color:#b3261e}.interrupted,.blocked{color:#9a6700}";
 
 /// The layout of the plot, in pixels.
 const LEFT: f64 = 170.0;
@@ -18,45 +16,26 @@ const DECADES: [&str; 5] = ["1 ms", "10 ms", "100 ms", "1 s", "10 s"];
 
 /// The report as a web page.
 pub fn render(report: &Report) -> String {
-    let title = escape_html(&format!("Conclave {} drill in {}", report.kind, report.origin.domain));
+    let title = format!("Conclave {} drill in {}", report.kind, report.origin.domain);
     let verdict = report.verdict.as_str();
-    let mut page = format!(
-        "<!DOCTYPE html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{title}</title>\n\
-         <style>{STYLE}</style>\n<h1>{title}: <span class=\"{verdict}\">{verdict}</span></h1>\n"
-    );
+    let mut page = begin_page(&title, Some(Badge { class: verdict, text: verdict }));
     for finding in &report.findings {
         page += &format!("<p class=\"{verdict}\">{}</p>\n", escape_html(finding));
     }
-    page += &table("Result", None, report.facts().map(|(name, value)| [name.to_owned(), value]));
+    let facts = report.facts().map(|(name, value)| [name.to_owned(), value]);
+    page += &render_section(&Table::without_header("Result", facts));
     if !report.spans.is_empty() || !report.slowest_calls_ms.is_empty() {
         page += &format!("<h2>Timeline</h2>\n{}", plot(report));
     }
-    page += &table("Latency of the canary", Some(Report::LATENCY_COLUMNS), report.latency_rows());
     let events = report.events.iter();
     let events = events.map(|it| [format!("{:.1} s", it.at_ms as f64 / 1000.0), it.text.clone()]);
-    page += &table("Events", None, events);
-    page += &table("Preflight", Some(Report::CHECK_COLUMNS), report.check_rows());
+    let tables = [
+        Table::new("Latency of the canary", Report::LATENCY_COLUMNS, report.latency_rows()),
+        Table::without_header("Events", events),
+        Table::new("Preflight", Report::CHECK_COLUMNS, report.check_rows()),
+    ];
+    page.extend(tables.iter().map(render_section));
     page + "</html>\n"
-}
-
-/// A table with a heading. Empty if there are no rows.
-fn table<const N: usize>(
-    heading: &str,
-    columns: Option<[&str; N]>,
-    rows: impl IntoIterator<Item = [String; N]>,
-) -> String {
-    let row = |tag: &str, cells: [String; N]| {
-        format!(
-            "<tr>{}</tr>\n",
-            cells.map(|it| format!("<{tag}>{}</{tag}>", escape_html(&it))).concat()
-        )
-    };
-    let body: String = rows.into_iter().map(|cells| row("td", cells)).collect();
-    if body.is_empty() {
-        return body;
-    }
-    let head = columns.map(|columns| row("th", columns.map(str::to_owned))).unwrap_or_default();
-    format!("<h2>{heading}</h2>\n<table>\n{head}{body}</table>\n")
 }
 
 /// Draws the slowest call of each interval on a logarithmic axis, and a row for each span.

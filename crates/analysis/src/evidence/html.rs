@@ -1,16 +1,15 @@
 //! The report as a single HTML file, which runs no script and loads nothing.
 
+use crate::html::{begin_page, render_table};
 use crate::table::Table;
 use crate::text::escape_html;
 
+/// The start of the title. [`is_report`] knows the files of earlier releases by it.
+const TITLE: &str = "Key management report: ";
 /// A browser stays fast with tables of this length. The commands have no limit.
 pub(super) const ROWS_MAX: usize = 2_000;
 /// The title of a table with the keys for which a chapter has no room.
 pub(super) const KEYS_LEFT_OUT: &str = "Keys that this chapter leaves out";
-/// The start of a note that stands out.
-pub(super) const WARNING: &str = "WARNING: ";
-/// A date or a name of this length keeps to one line.
-const UNBROKEN_BYTES_MAX: usize = 24;
 
 /// The titles of the chapters to which findings refer.
 #[expect(missing_docs, reason = "the values are self-explanatory")]
@@ -39,7 +38,7 @@ pub struct Chapter {
 
 /// Whether `start`, the first kilobyte of a file, is from [`render`].
 pub fn is_report(start: &[u8]) -> bool {
-    String::from_utf8_lossy(start).contains("<title>Key management report: ")
+    String::from_utf8_lossy(start).contains(&format!("<title>{TITLE}"))
 }
 
 /// A sentence for each chapter that has no room for its whole answer.
@@ -51,17 +50,12 @@ pub fn describe_cuts(chapters: &[Chapter]) -> Vec<String> {
 
 /// Renders the page, with the table `attention` first.
 pub fn render(domain: &str, attention: &Table, scope: &Table, chapters: &[Chapter]) -> String {
-    let title = escape_html(&format!("Key management report: {domain}"));
-    let style = include_str!("report.css");
-    let mut html = format!(
-        "<!DOCTYPE html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width\">\n\
-         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\n\
-         <title>{title}</title>\n<style>\n{style}</style>\n<h1>{title}</h1>\n\
-         <h2>{}</h2>\n{}<h2>Scope</h2>\n{}<h2>Summary</h2>\n<table class=\"facts\">\n",
+    let mut html = begin_page(&format!("{TITLE}{domain}"), None);
+    html += &format!(
+        "<h2>{}</h2>\n{}<h2>Scope</h2>\n{}<h2>Summary</h2>\n<table class=\"facts\">\n",
         escape_html(&attention.title),
-        render_table(attention),
-        render_table(scope)
+        render_table(attention, ROWS_MAX),
+        render_table(scope, ROWS_MAX)
     );
     for (number, Chapter { title, summary, .. }) in (1..).zip(chapters) {
         let summary = escape_html(summary);
@@ -78,64 +72,11 @@ pub fn render(domain: &str, attention: &Table, scope: &Table, chapters: &[Chapte
             if !table.title.is_empty() && table.title != *title {
                 html += &format!("<h3>{}</h3>\n", escape_html(&table.title));
             }
-            html += &render_table(table);
+            html += &render_table(table, ROWS_MAX);
         }
     }
     html + "<footer>This report is evidence, and no certification. The file is not signed: to check it, \
             run <code>conclave report</code> with your own certificate and audit key.</footer>\n</html>\n"
-}
-
-fn render_table(table: &Table) -> String {
-    let Table { columns, rows, notes, .. } = table;
-    let mut html = String::new();
-    if rows.is_empty() {
-        html += "<p>None.</p>\n";
-    } else {
-        let head: String = columns.iter().map(|name| format!("<th>{name}</th>")).collect();
-        html += &match head.is_empty() {
-            true => "<div><table class=\"facts\">\n".to_owned(),
-            false => format!("<div class=\"scroll\"><table>\n<thead><tr>{head}</tr></thead>\n"),
-        };
-        for row in rows.iter().take(ROWS_MAX) {
-            let cells = row
-                .iter()
-                .enumerate()
-                .map(|(at, it)| render_cell(it, columns.get(at) == Some(&"DIFF")));
-            html += &format!("<tr>{}</tr>\n", cells.collect::<String>());
-        }
-        html += "</table></div>\n";
-    }
-    let cut = (rows.len() > ROWS_MAX).then(|| {
-        format!(
-            "INCOMPLETE: the table shows {ROWS_MAX} of {} rows; use the command line for the rest.",
-            rows.len()
-        )
-    });
-    for note in cut.iter().chain(notes) {
-        let class = if note.starts_with("INCOMPLETE") || note.starts_with(WARNING) {
-            "gap"
-        } else {
-            "note"
-        };
-        html += &format!("<p class=\"{class}\">{}</p>\n", escape_html(note));
-    }
-    html
-}
-
-fn render_cell(text: &str, is_diff: bool) -> String {
-    if !is_diff {
-        let class = if text.len() <= UNBROKEN_BYTES_MAX { " class=\"short\"" } else { "" };
-        return format!("<td{class}>{}</td>", escape_html(text));
-    }
-    let lines = text.lines().map(|line| {
-        let tag = match line.chars().next() {
-            Some('+') => "ins",
-            Some('-') => "del",
-            _ => "span",
-        };
-        format!("<{tag}>{}</{tag}>\n", escape_html(line))
-    });
-    format!("<td><pre>{}</pre></td>", lines.collect::<String>())
 }
 
 #[cfg(test)]
@@ -149,6 +90,9 @@ mod tests {
             .with_notes(&[text()]);
         let chapter = Chapter { title: "A", summary: text(), command: "a", tables: vec![table] };
         let html = render(&text(), &Table::default(), &Table::default(), &[chapter]);
+        assert!(
+            is_report(&html.as_bytes()[..1024]) && is_report(b"<title>Key management report: a")
+        );
         assert!(!html.contains("<script") && html.contains("shows 2000 of 2001 rows"));
         assert_eq!(html.matches("&lt;script&gt;").count(), 2 * ROWS_MAX + 5);
     }

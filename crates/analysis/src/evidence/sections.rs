@@ -10,10 +10,11 @@ use conclave_proto::DrillVerdict;
 use conclave_proto::v1::StatusResponse;
 
 use super::changes::ChangeRow;
-use super::html::{Chapter, KEYS_LEFT_OUT, ROWS_MAX, WARNING, title};
+use super::html::{Chapter, KEYS_LEFT_OUT, ROWS_MAX, title};
 use super::log::LogEvidence;
 use crate::access::{Model, who_can};
 use crate::health::restart_readiness;
+use crate::html::WARNING;
 use crate::inventory::Inventory;
 use crate::table::Table;
 use crate::text::{key_id, utc};

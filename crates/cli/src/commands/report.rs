@@ -6,6 +6,7 @@ use clap::Args;
 use conclave_analysis::evidence::{
     Evidence, Finding, LogEvidence, describe_cuts, is_report, render,
 };
+use conclave_analysis::residency::{Page, Part};
 use conclave_audit::{
     VerifierKey,
     export::Line,
@@ -14,10 +15,7 @@ use conclave_audit::{
 use serde_json::{Value, json};
 
 use super::answers::keys::{read_keys, read_model};
-use super::residency::{
-    logs::{DomainExpectation, LogReaders, check_output_path},
-    page::{Page, Part},
-};
+use super::residency::logs::{DomainExpectation, LogReaders, check_output_path};
 use crate::{
     app::App,
     error::CliError,

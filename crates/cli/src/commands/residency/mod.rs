@@ -1,8 +1,6 @@
 //! `conclave residency`: evidence of the places where keys could have been.
 
-mod html;
 pub(super) mod logs;
-pub(super) mod page;
 mod report;
 
 use clap::Subcommand;

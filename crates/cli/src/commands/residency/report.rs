@@ -1,23 +1,23 @@
 //! `conclave residency report`: verifies the audit log, and folds the same entries into a report.
 
+use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
+use conclave_analysis::residency::{Page, Part, all_regions, is_complete};
 use conclave_audit::{
     Checkpoint, VerifierKey,
     residency::{LIMITS, Verdict, report_domains},
 };
 use serde_json::{Value, json};
 
-use super::html;
 use super::logs::{DomainExpectation, LogReaders, check_output_path};
-use super::page::{Page, Part, all_regions, is_complete};
 use crate::{
     app::App,
     error::CliError,
     files::{SECRET, write_output},
     key_arg::OptionalKeyArg,
-    output::printable,
+    output::{printable, table},
 };
 
 #[derive(Debug, Args)]
@@ -62,15 +62,38 @@ pub(super) async fn run(app: &App, args: ReportArgs) -> Result<(), CliError> {
         .collect();
     let page = Page::new(&parts);
     if let Some(path) = &args.html {
-        write_output(Some(path), html::render(&page).as_bytes(), SECRET)?;
+        write_output(Some(path), page.to_html().as_bytes(), SECRET)?;
     }
-    app.show(&to_json(&page, &parts), |out| page.write_text(out))?;
+    app.show(&to_json(&page, &parts), |out| write_text(&page, out))?;
     let problem = match page.verdict {
         Verdict::Ok => return Ok(()),
         Verdict::Incomplete => "the report is incomplete, so a key may have been in other places",
         Verdict::Violated => "the report shows a violation of the allowed regions or of a rule",
     };
     Err(CliError::NotDone(problem.to_owned()))
+}
+
+fn write_text(page: &Page, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "{}", printable(&page.title))?;
+    for (name, value) in &page.facts {
+        writeln!(out, "{:12}{}", format!("{name}:"), printable(value))?;
+    }
+    for section in &page.sections {
+        writeln!(out, "\n{}", printable(&section.title))?;
+        if section.columns.is_empty() {
+            for item in section.rows.iter().flatten() {
+                writeln!(out, "- {}", printable(item))?;
+            }
+            continue;
+        }
+        let mut text = table([], []);
+        text.set_header(&section.columns);
+        for row in &section.rows {
+            text.add_row(row.iter().map(|cell| printable(cell)));
+        }
+        writeln!(out, "{text}")?;
+    }
+    Ok(())
 }
 
 /// The result has a list of domains, because each domain has its own log and checkpoint.
@@ -95,4 +118,29 @@ fn to_json(page: &Page, parts: &[Part<'_>]) -> Value {
         "domains": parts.iter().map(describe).collect::<Vec<_>>(),
         "limits": LIMITS,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_analysis::table::Table;
+
+    use super::*;
+
+    #[test]
+    fn text_from_the_log_cannot_drive_a_terminal() {
+        let hostile = || "a\u{1b}\u{202e}\n".to_owned();
+        let page = Page {
+            title: hostile(),
+            verdict: Verdict::Ok,
+            facts: vec![("regions", hostile())],
+            sections: vec![
+                Table::without_header("Imports", [[hostile()]]),
+                Table::new("Nodes", ["NODE"], [[hostile()]]),
+            ],
+        };
+        let mut text = Vec::new();
+        write_text(&page, &mut text).unwrap();
+        let text = String::from_utf8(text).unwrap();
+        assert_eq!(text.matches("a\u{fffd}\u{fffd}\u{fffd}").count(), 4, "{text:?}");
+    }
 }

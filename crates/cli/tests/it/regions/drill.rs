@@ -92,7 +92,7 @@ fn a_drill_takes_a_region_away_unless_the_domain_would_stop() {
     assert_eq!(fields.map(|field| report[field].as_str().unwrap()), expected);
     let html = cluster.dir.path().join(report["html_file"].as_str().unwrap());
     let html = std::fs::read_to_string(html).unwrap();
-    for part in ["<td>run by</td><td>dev</td>", domain_id, VERSION] {
+    for part in [r#">run by</td><td class="short">dev</td>"#, domain_id, VERSION] {
         assert!(html.contains(part), "{part}: {html}");
     }
     let started = audited(&cluster, "step=start");

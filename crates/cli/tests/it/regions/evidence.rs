@@ -219,7 +219,10 @@ fn the_stored_log_of_the_release_gives_a_complete_report() {
     let key = report(&["snapshot-imported-hmac_256", "--html", html.to_str().unwrap()]);
     assert_eq!((key.0, key.1["imports"].as_array().unwrap().len()), (0, 1));
     let page = fs::read_to_string(&html).unwrap();
-    assert!(page.contains("<td>n3</td><td>eu</td>") && page.contains("cannot prove"), "{page}");
+    assert!(
+        page.contains(r#">n3</td><td class="short">eu</td>"#) && page.contains("cannot prove"),
+        "{page}"
+    );
 
     assert_eq!(summary(&report(&["no-such-key"])), "1:");
     assert_eq!(summary(&report(&["--html", log.to_str().unwrap()])), "2:");

@@ -1,12 +1,7 @@
-//! The wording of a report for people. The terminal and the HTML file show the same page.
+//! The wording of a residency report. The terminal and the HTML file show the same page.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 
-use conclave_analysis::{
-    evidence::{Chapter, title},
-    table::Table,
-};
 use conclave_audit::{
     Checkpoint,
     residency::{
@@ -14,39 +9,36 @@ use conclave_audit::{
     },
 };
 
-use crate::{
-    output::{or_dash, printable, table},
-    time::utc,
-};
+use crate::evidence::{Chapter, title};
+use crate::html::{Badge, begin_page, render_section, render_table};
+use crate::table::Table;
+use crate::text::{or_dash, utc};
 
 /// A report as plain texts, none of them escaped.
-pub(crate) struct Page {
-    pub(super) title: String,
-    pub(super) verdict: Verdict,
-    pub(super) facts: Vec<(&'static str, String)>,
-    pub(super) sections: Vec<Section>,
-}
-
-pub(super) struct Section {
-    pub(super) heading: String,
-    pub(super) body: SectionBody,
-}
-
-pub(super) enum SectionBody {
-    Table { columns: [&'static str; 5], rows: Vec<[String; 5]> },
-    List(Vec<String>),
+pub struct Page {
+    /// Names the key and the domain.
+    pub title: String,
+    /// The worst verdict of all domains.
+    pub verdict: Verdict,
+    /// The names and values at the top of the page.
+    pub facts: Vec<(&'static str, String)>,
+    /// Each has rows. A section without columns is a list.
+    pub sections: Vec<Table>,
 }
 
 /// The report on one domain, with the verification of its log.
-pub(crate) struct Part<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) report: &'a DomainReport,
-    pub(crate) verified: &'a conclave_audit::Report,
+pub struct Part<'a> {
+    /// The name of the domain.
+    pub name: &'a str,
+    /// What its log shows.
+    pub report: &'a DomainReport,
+    /// How far its log is verified.
+    pub verified: &'a conclave_audit::Report,
 }
 
 impl Page {
     /// `parts` is not empty. The sections of all parts but the first have the domain in the heading.
-    pub(crate) fn new(parts: &[Part<'_>]) -> Self {
+    pub fn new(parts: &[Part<'_>]) -> Self {
         let Part { report: first, verified, .. } = parts[0];
         let subject = match &first.key {
             Some(key) => format!("the key {}", key.key_id),
@@ -79,7 +71,7 @@ impl Page {
             ];
             for mut section in own.into_iter().flatten() {
                 if position > 0 {
-                    section.heading = format!("Domain {name}: {}", section.heading);
+                    section.title = format!("Domain {name}: {}", section.title);
                 }
                 sections.push(section);
             }
@@ -95,7 +87,7 @@ impl Page {
     }
 
     /// The page as a part of `conclave report`.
-    pub(crate) fn into_chapter(self) -> Chapter {
+    pub fn into_chapter(self) -> Chapter {
         let main = self.facts.into_iter().filter(|(name, _)| ["verdict", "regions"].contains(name));
         let rows: Vec<_> = main.map(|(name, value)| vec![name.to_owned(), value]).collect();
         let summary = rows.iter().map(|row| row.join(": ")).collect::<Vec<_>>().join("; ");
@@ -103,42 +95,36 @@ impl Page {
             Table { rows, ..Table::default() }
                 .with_notes(&["This chapter covers the whole log, and not only the period."]),
         ];
-        tables.extend(self.sections.into_iter().map(|Section { heading, body }| match body {
-            SectionBody::Table { columns, rows } => Table::new(&heading, columns, rows),
-            SectionBody::List(items) => {
-                let rows = items.into_iter().map(|item| vec![item]).collect();
-                Table { title: heading, rows, ..Table::default() }
-            }
-        }));
+        tables.extend(self.sections);
         Chapter { title: title::RESIDENCY, summary, command: "residency report", tables }
     }
 
-    pub(super) fn write_text(&self, out: &mut dyn Write) -> io::Result<()> {
-        writeln!(out, "{}", printable(&self.title))?;
-        for (name, value) in &self.facts {
-            writeln!(out, "{:12}{}", format!("{name}:"), printable(value))?;
-        }
-        for Section { heading, body } in &self.sections {
-            writeln!(out, "\n{}", printable(heading))?;
-            match body {
-                SectionBody::Table { columns, rows } => {
-                    writeln!(out, "{}", table(*columns, rows.iter().cloned()))?;
-                }
-                SectionBody::List(items) => {
-                    items.iter().try_for_each(|item| writeln!(out, "- {}", printable(item)))?;
-                }
-            }
-        }
-        Ok(())
+    /// The page as a file of its own, with all rows.
+    pub fn to_html(&self) -> String {
+        let badge = match self.verdict {
+            Verdict::Ok => Badge { class: "ok", text: "no violation" },
+            Verdict::Incomplete => Badge { class: "incomplete", text: "incomplete" },
+            Verdict::Violated => Badge { class: "violated", text: "violated" },
+        };
+        let facts = self.facts.iter().map(|(name, value)| [(*name).to_owned(), value.clone()]);
+        let mut html = begin_page(&self.title, Some(badge));
+        html += &render_table(&Table::without_header("", facts), usize::MAX);
+        html.extend(self.sections.iter().map(render_section));
+        let version = env!("CARGO_PKG_VERSION");
+        html + &format!(
+            "<footer>Made by Conclave {version}. This page is not signed: to check the page, run \
+             <code>conclave residency report</code> on the same exports.</footer>\n</html>\n"
+        )
     }
 }
 
-pub(super) fn is_complete(parts: &[Part<'_>]) -> bool {
+/// Whether no report has a gap.
+pub fn is_complete(parts: &[Part<'_>]) -> bool {
     parts.iter().all(|part| part.report.gaps.is_empty())
 }
 
 /// The regions of the holders and of the copies, in all domains.
-pub(super) fn all_regions(parts: &[Part<'_>]) -> BTreeSet<String> {
+pub fn all_regions(parts: &[Part<'_>]) -> BTreeSet<String> {
     let of_copies = parts.iter().flat_map(|it| &it.report.copies).flat_map(|it| &it.regions);
     parts.iter().flat_map(|it| &it.report.regions).chain(of_copies).cloned().collect()
 }
@@ -185,7 +171,7 @@ fn log_facts(verified: &conclave_audit::Report) -> [(&'static str, String); 3] {
     ]
 }
 
-fn copies(report: &DomainReport) -> Option<Section> {
+fn copies(report: &DomainReport) -> Option<Table> {
     let row = |copy: &CopyHolder| {
         let until = match (copy.destroyed_ms, copy.unlisted_ms) {
             (Some(ms), _) => format!("{} (destroyed)", utc(ms)),
@@ -213,12 +199,11 @@ fn table_section(
     heading: &str,
     columns: [&'static str; 5],
     rows: Vec<[String; 5]>,
-) -> Option<Section> {
-    let heading = heading.to_owned();
-    (!rows.is_empty()).then_some(Section { heading, body: SectionBody::Table { columns, rows } })
+) -> Option<Table> {
+    (!rows.is_empty()).then(|| Table::new(heading, columns, rows))
 }
 
-fn holders(heading: &'static str, name: &'static str, holdings: &[&Holding]) -> Option<Section> {
+fn holders(heading: &'static str, name: &'static str, holdings: &[&Holding]) -> Option<Table> {
     let row = |holding: &&Holding| {
         let region = match holding.region.as_deref() {
             None => "(unknown)",
@@ -240,7 +225,7 @@ fn holders(heading: &'static str, name: &'static str, holdings: &[&Holding]) -> 
     table_section(heading, columns, holdings.iter().map(row).collect())
 }
 
-fn pins(pins: &[PinVerdict]) -> Option<Section> {
+fn pins(pins: &[PinVerdict]) -> Option<Table> {
     let row = |pin: &PinVerdict| {
         let verdict = match pin.verdict {
             Verdict::Ok => "no violation".to_owned(),
@@ -254,10 +239,9 @@ fn pins(pins: &[PinVerdict]) -> Option<Section> {
     table_section("Pinned keys", columns, pins.iter().map(row).collect())
 }
 
-fn list(heading: &'static str, items: impl IntoIterator<Item = String>) -> Option<Section> {
-    let items: Vec<String> = items.into_iter().collect();
-    (!items.is_empty())
-        .then_some(Section { heading: heading.to_owned(), body: SectionBody::List(items) })
+fn list(heading: &'static str, items: impl IntoIterator<Item = String>) -> Option<Table> {
+    let list = Table::without_header(heading, items.into_iter().map(|item| [item]));
+    (!list.rows.is_empty()).then_some(list)
 }
 
 fn violations(report: &DomainReport) -> impl Iterator<Item = String> {
@@ -322,4 +306,27 @@ fn time(at: Moment) -> String {
 
 fn end(until: Option<Moment>) -> String {
     until.map_or("now".to_owned(), time)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_has_every_row_and_text_from_the_log_cannot_drive_a_browser() {
+        let hostile = || "<script>&\u{1b}\u{202e}\n".to_owned();
+        let page = Page {
+            title: hostile(),
+            verdict: Verdict::Ok,
+            facts: vec![("regions", hostile())],
+            sections: vec![
+                Table::without_header("Imports", [[hostile()]]),
+                Table::new("Nodes", ["NODE"], vec![[hostile()]; 3_000]),
+            ],
+        };
+        let html = page.to_html();
+        assert_eq!(html.matches("&lt;script&gt;&amp;").count(), 3_004);
+        assert!(!html.contains("<script") && !html.contains(['\u{1b}', '\u{202e}']));
+        assert!(html.contains("default-src 'none'"));
+    }
 }
