@@ -29,6 +29,9 @@
 //!
 //! To follow a request, read `operations/table.rs`, `engine/decide.rs`,
 //! `operations/encryption/encrypt.rs` and `engine/txn_builder.rs`.
+//!
+//! An *operation* is a request that has passed TLS and parsing and that an open node decides. Every
+//! operation is audited.
 
 pub mod ciphertext;
 mod engine;

@@ -30,6 +30,38 @@
 //!
 //! **Architecture invariant:** this crate never reads the content of a record. The store validates
 //! commands and parses the start of the kept audit history, and the audit crate validates chain entries.
+//!
+//! # What we rely on in openraft
+//!
+//! Check this table, and the requirements in [`log`], against the source before an upgrade.
+//!
+//! | openraft | so Conclave |
+//! |---|---|
+//! | lets a restarted leader start an election at once, before the node has checked its disk | turns `enable_leader_restore` off |
+//! | gives a restarted follower a full lease, in which it grants no vote | ends that lease after `election_ms_min` of silence, like any other |
+//! | changes a single voter without a joint entry, and then drops the joint entry's payload | writes both entries itself, with `append_membership` |
+//! | lets a candidate of a leadership transfer override only the lease of the leader that it names | sends a flag, as older nodes do. The voter takes it for its own leader if the candidate's term is the next one |
+//! | sets no time limit on a call, and polls a closed replication session to its end | limits every call, and the wait for the end of a stream |
+//! | answers a heartbeat before later entries are on the disk | counts a follower with a slow disk towards the quorum; only commits wait for it |
+//! | builds a `Membership` with an empty set of voters | refuses such a set when it decodes an entry or a snapshot |
+//! | offers a hint with each log conflict | sends none, so the leader searches for the end of the common log |
+//! | *grants* the vote in the network's default `pre_vote` | asks the peer. An unreachable peer is an error, not a grant |
+//! | holds either a command or a membership in `EntryPayload` | has its own payload with both |
+//! | ends a lease early only for a leadership transfer | passes a transfer from the leader to the same leader |
+//! | accepts no writes after a failed leadership transfer, and sends no heartbeats | relies on the followers' election timeout |
+//! | does not watch its state machine, and reports *running* after a panic of its core | catches a panic in apply, and takes the closed channel of the metrics as the end |
+//! | applies up to the saved committed index before `Raft::new` returns, without responders | loads the snapshot earlier, so `install_snapshot` sees only snapshots from peers |
+//! | begins the log at index 0, with the membership from `initialize` | reports applied index 0 both before and after this entry |
+//! | returns from a shutdown when its core has ended | expects the last handle of the log to be dropped when the calls in flight have ended |
+//! | treats an error in `install_snapshot` as fatal | first fetches and verifies the file and the missing audit entries, so a vanished leader costs only a retry. A new learner takes the addresses from the snapshot's membership |
+//! | limits the whole transfer of a snapshot with `install_snapshot_timeout`, 200 ms by default | allows ten minutes |
+//! | counts entries between snapshots, not bytes | also takes a snapshot after 256 MiB of commands |
+//! | counts entries in `max_payload_entries`, not bytes | cuts a message at 2 MiB and reports the last entry sent; openraft continues in a new session |
+//! | gives AppendEntries the timeout of a heartbeat, too short for a follower's disk | allows 3 s for a request with entries |
+//! | backs off at once only after `Unreachable` | turns every error of a peer into `Unreachable` |
+//! | blocks its core while the metrics are borrowed | copies the metrics at once |
+//! | names a leader in `current_leader` even without a quorum | tracks the quorum separately |
+//! | means *unknown*, not *failed*, by `LogEntryDiscarded` | proposes the same txn again under the same number |
 
 mod audit_log;
 pub mod clock;

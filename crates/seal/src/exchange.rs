@@ -16,6 +16,14 @@
 //!    ([`ShareRequest::receive`]).
 //!
 //! The exchange does not need Raft, so a domain can open after a restart of all nodes.
+//!
+//! | attack | defence |
+//! |---|---|
+//! | a replayed or relayed request | Only the requester's new private key opens the response. A nonce is valid for a minute, for one requester. |
+//! | a stolen share | The certificate of the connection must name the requesting member. |
+//! | a former member | Only a holder in the newest dealing that the releaser knows gets a share. |
+//! | a stolen TLS key, to keep the member sealed | The releaser stores no nonces, so new challenges displace nothing. Valid requests have no rate limit. |
+//! | a flood of refusals, each with an audit entry | A requester gets 60 refusals at once, and then one a second. |
 
 use conclave_crypto::ed25519::VerifyingKey;
 use conclave_crypto::entropy::Entropy;

@@ -1,4 +1,7 @@
 //! Newtypes for ids and counters, so the compiler catches a mix-up.
+//!
+//! A *Raft id* is a node's number in a domain. Each empty data directory gets a new one, and none
+//! is reused.
 
 use std::fmt;
 

@@ -3,6 +3,17 @@
 //! An *item* passes the rate limit and [`KeyService::execute`] like a single call, and so has its own
 //! txn, audit entry and revision. A batch only saves the cost of the calls, and lets the txns of its
 //! items share Raft entries.
+//!
+//! - The items run in the task of their call, because the transport charges that task's thread time
+//!   to the client. After half a millisecond, the items yield the thread.
+//! - A batch reserves its bytes before the node reads the message, and never waits for that room.
+//!   An unread message would fill the HTTP/2 window of its connection, and block the batches that
+//!   have room.
+//! - Whole batches wait in a queue of their own. Otherwise four batches would fill the principal's
+//!   queue of txns, and its single calls would be refused.
+//! - A slow batch returns its finished items. Otherwise the client could time out and repeat the
+//!   whole batch forever. If a node decides no item, the call fails as a whole, so that a client
+//!   behind a load balancer reconnects.
 
 mod items;
 mod time_slice;

@@ -1,4 +1,19 @@
 //! Brings the index in line with the log, in small steps.
+//!
+//! The first build, new entries and a repair are one procedure, which fills the oldest gap.
+//!
+//! - New entries come from memory, ten times a second. Apply hands over the entries that it would
+//!   otherwise free, up to 4 MiB. The indexer decrypts each entry and picks the terms from the
+//!   encoding, without a read of the disk, a hash of the chain or a decoded message. An indexer
+//!   that waits for idle time would leave a search after a burst with a long backlog.
+//! - A start reads one block for each file, to check the chain hash, and indexes the newest blocks
+//!   again, at most 15.
+//! - No write is atomic, and only large files are synced. A torn file fails its authentication like
+//!   any other damage.
+//! - The index leaves the last 64 MiB of the disk alone. The indexer then waits, searches read the
+//!   newer entries one by one, and after a minute the node reports a finding.
+//! - Archiving removes a run once all of its entries are archived. Until then, the run keeps the
+//!   hashed terms of its archived entries.
 
 use std::ops::Range;
 use std::sync::Arc;

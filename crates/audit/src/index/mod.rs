@@ -12,6 +12,14 @@
 //!
 //! **Invariant:** a search skips a block only on the word of an authentic run. Every block without
 //! such a run is a candidate, so a damaged or missing run costs time, and never a result.
+//!
+//! | threat | defence |
+//! |---|---|
+//! | a reader of the disk | Each page is encrypted under the entry key of the run's last entry. The sizes show roughly how many distinct terms a run has |
+//! | a changed, cut or moved page | The associated data has the domain, the run's place, a random id of the run, and the page's number. The place fixes the number of pages, so an absent page never reads as empty |
+//! | a file of another history, as after a restore | The associated data has the chain hash after the run's last entry. The node takes this hash from its verified log |
+//! | a missing or older file | The blocks have no run, or a smaller run that is still true. No list of files exists that could be rolled back |
+//! | a caller who chooses request ids | The hash is SipHash under a secret key. A block with over 4,096 terms, or with an unreadable entry, is part of every search |
 
 mod host;
 mod indexer;

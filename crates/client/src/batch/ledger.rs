@@ -2,6 +2,10 @@
 //!
 //! An item is *open* until it is *settled* with a result. As for a single call, an item that a node
 //! may have executed never ends as throttled or unreachable, but with an unknown outcome.
+//!
+//! After an attempt without results, the client halves the message, because a node refuses a
+//! request that was under way for seconds. The client does not remember that a node lacks the call:
+//! a refused batch costs little beside its single calls, and an upgrade takes effect at once.
 
 use std::time::Instant;
 

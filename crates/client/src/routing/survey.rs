@@ -3,6 +3,10 @@
 //! Such a client starts at its first endpoint, and moves on only after a failure. So the client may
 //! stay far from the leader, or far from its own region. A *survey* measures the nodes with health
 //! checks, beside the calls. Short-lived clients and clients with fast answers start no survey.
+//!
+//! Under overload, every client has slow calls, and new connections would add to the load. So a
+//! client stays if its TCP handshake was quick and the node reports no distant leader, and the
+//! clients of a process measure one after another.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

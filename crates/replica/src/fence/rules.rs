@@ -2,6 +2,17 @@
 //!
 //! An unfenced node holds a lease, which only a quorum renews. The end of the lease is the start of
 //! the fence. So a paused process wakes up fenced, before any of its tasks has run.
+//!
+//! - The goal counts as soon as it is in the log. A node saves its commit index late, so a start
+//!   also reads the unapplied entries. A majority has every committed change of the goal in its
+//!   logs. A running node begins its lease when it applies the goal, and drops the lease with the
+//!   goal. A change of the goal lifts no fence.
+//! - The voters come from the newest configuration in the log, with both halves of a joint
+//!   configuration. The voters in a member's newer log count too. Older logs do not count, because
+//!   a removed voter would never answer.
+//! - A new node starts unfenced, because its log is empty. The lease needs only contact with a
+//!   quorum, so a long transfer of a snapshot does not end the lease. A single voter answers its
+//!   own poll.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -3,6 +3,13 @@
 //! The list is a file beside the snapshot, and the snapshot's name ends with the list's digest. So
 //! a single rename makes a snapshot and its gaps current, and the snapshot's MAC covers the gaps.
 //! Nobody without the disk key can pass a deleted segment off as a gap.
+//!
+//! | a crash after | the next start |
+//! |---|---|
+//! | the write of the newest segment | has the old snapshot, and removes the segment |
+//! | the rename of the snapshot | has the snapshot and its gap |
+//! | the rename of a fetched segment | has the longer gap, and fetches the segment again |
+//! | the rename of the snapshot to a shorter gap | expects the segment |
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

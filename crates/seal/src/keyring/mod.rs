@@ -16,6 +16,10 @@
 //! - `audit_index` encrypts the search index of the audit log.
 //! - [`rotation`] and [`reencryption`] replace the domain key.
 //! - [`unknown_fields`] keeps the fields of a newer version in rewritten records.
+//!
+//! The *index key* turns names into record ids, so that ids reveal no names, and derives the
+//! idempotency keys. The audit keys of this crate are the secret *entry keys* of the manual, which
+//! encrypt audit entries. There, *audit key* means the public half of the audit signing key.
 
 mod audit_index;
 mod entries;

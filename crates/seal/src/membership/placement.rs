@@ -1,4 +1,6 @@
 //! The allowed regions, the survival goal and the home region of a domain.
+//!
+//! Together they are the domain's *placement*.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -2,8 +2,16 @@
 //!
 //! A recovery can undo revocations. With `--hold-clients`, the txn of the recovery writes the record
 //! `ClientHold`, and the KMS engine then refuses everybody but operators.
+//!
+//! - The hold is a public record, so a sealed node can report it. A refusal guards the record. A
+//!   request without a hold needs no guard, because only the txn of a recovery begins a hold; so
+//!   the hold costs other domains one lookup.
+//! - The refusal stores no reply, so a retry with the same request id succeeds after the hold.
+//! - Only the role `operator` passes. Letting key administrators pass would also admit one whose
+//!   removal was undone. The operator shares are at hand, and give any missing role.
+//! - A hold raises the feature level only on request. An older node must not join a held domain,
+//!   but the raise ends the way back and can change the meaning of a `Deny`.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unfinished};
@@ -34,7 +42,7 @@ pub(crate) async fn admit_clients(
     let revision = procedure.commit_as_audited(Guards::new(), writes, &parameters).await?;
     let deadline = Instant::now() + STEP_TIMEOUT;
     wait_applied(hosted, revision.log_index.0, deadline).await.map_err(unfinished)?;
-    report_hold((Arc::clone(procedure.node), Arc::clone(hosted))).await;
+    report_hold(DomainHost::new(procedure.node, hosted)).await;
     info!(was_held, "clients are admitted");
     Ok(AdmitClientsResponse { was_held })
 }

@@ -9,6 +9,18 @@
 //! 4. The controller measures the effect on clients, and reports the result to `procedure`.
 //!
 //! A restore drill has no fault, and runs on the controller's machine. `restore` audits its region.
+//!
+//! The *preflight* is the safety check before the fault, the *lease* is the time limit of the
+//! fault, and the *canary* is the light stream of requests with which the controller measures the
+//! outage.
+//!
+//! - A drill fences no node, because a fenced target could not take the place of a failed survivor.
+//!   Under the goal `standby`, every target is isolated, and renews the lease of its fence whenever
+//!   a survivor reports a quorum. The preflight limits the fault to 20 s if a target runs another
+//!   version. Passing the lease through `execve` would allow a stop, but a process would no longer
+//!   always start fenced.
+//! - The record names a principal only by the id of the principal's encrypted record, because the
+//!   record of drills is in clear on the disk. `drill list` looks the name up.
 
 mod lease;
 mod preflight;

@@ -8,6 +8,9 @@
 //!
 //! A sender may repeat a call, and an attacker may replay an old call. So a repeated admission with
 //! the same Raft id *resumes*, and an admission with an older Raft id or root key is refused.
+//!
+//! The root key of an admission is encrypted to the *admission key*, a key pair in the memory of
+//! the joining process. Unlike the start key, it never derives from a join token.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,7 @@
 //! Background loops. Each loop compares the node with the replicated records or the clock, and
 //! repairs the difference.
+//!
+//! Such a loop is a *reconciler*.
 
 mod home_leader;
 mod keyring;

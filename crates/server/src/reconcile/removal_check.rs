@@ -4,6 +4,17 @@
 //! `reconcile::keyring` starts the check periodically, unless the node is sealed (has no keys). In
 //! a *recovery*, operators continue the domain on a single node after a loss of quorum. The
 //! nodes of the new group show the operators' signed approvals as evidence.
+//!
+//! An old group that was cut off stops even if either group has changed since:
+//!
+//! | since the cut | why the old group still stops |
+//! |---|---|
+//! | the new group has revoked the old nodes | A revoked node gets the approvals and nothing else: 20 times, and then every 30 s. Its calls are audited as refusals. |
+//! | the old group has revoked the promoted node | The question ignores revocations and allowed regions. |
+//! | either group has renewed certificates | With a proof of any identity key of the domain, the question needs no record of the certificate. |
+//! | the old group has removed the standby | Under the goal `standby`, a voter that was silent at its removal is asked for another 30 days. |
+//! | the new group has new operator shares, or was recovered again | The record keeps the newest 64 approvals, and the identity keys form a chain. |
+//! | the old group has new operator shares | The previous shares count while the missing standby still needs them. |
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,9 @@
 //! An open node has all keys in memory, and would not notice a deleted share file or a lost HSM key
 //! before the next start. So the node reads its share files again, and has the HSM or the KMS
 //! unwrap each share. The result goes into a public record, where every node finds it.
+//!
+//! This is the *share check*. Its counterpart for people is the *share proof*, a signature that
+//! shows that an operator still has an operator share.
 
 use std::time::{Duration, Instant};
 

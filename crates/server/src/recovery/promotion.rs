@@ -7,6 +7,16 @@
 //!
 //! Until `conclave recover finish`, the promotion can be repeated, and then starts from the old
 //! files again.
+//!
+//! - The old files move into a folder of the data directory, which may be a mount point. The new
+//!   domain is built first, and no node starts between the two renames.
+//! - The audit segments are copied, not linked. The node appends to the last segment, and refuses
+//!   links as tampering.
+//!
+//! `Members` keeps the end of the source: the size and the hash of its audit log. An old disk with
+//! that hash has exactly the lost entries after it. Otherwise a leader has replaced the source's
+//! uncommitted entries, and `standby lost-changes` lists everything after the source's commit
+//! index.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

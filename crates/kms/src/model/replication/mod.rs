@@ -6,6 +6,9 @@
 //! A copy that the shared state does not list is *detached*: it serves what it has.
 //!
 //! docs/design/multi-region.md has the invariants and the reasons.
+//!
+//! An *extra version* is one that a second primary has made, and only decrypts. The *permanent id*
+//! of a domain is its first domain id, which later identity keys do not change.
 
 mod link;
 mod merge;

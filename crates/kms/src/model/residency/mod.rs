@@ -6,6 +6,14 @@
 //!
 //! A change *tightens* the rules if every pin remains, with the same regions or fewer. Every other
 //! change *loosens* the rules, and needs the approvals of k operators.
+//!
+//! - A rule that does not cover the domain must say so. Such a rule is useful, because it keeps
+//!   foreign keys out, but a mistyped region looks the same.
+//! - A rule that does not cover the domain still blocks new regions while it pins a key. Narrowing
+//!   a rule needs no approvals, so one operator could otherwise switch the rule off. The check
+//!   scans all keys, but only for such a rule and a new region.
+//! - A rule remembers the alias of each listed key. The destruction of a key deletes its aliases,
+//!   and `apply` must tell that case from a mistyped alias.
 
 mod rule;
 mod rule_change;
