@@ -17,6 +17,7 @@ pub mod steady;
 mod tamper;
 pub mod tls;
 pub mod traffic;
+pub mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};

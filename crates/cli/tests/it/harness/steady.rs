@@ -4,22 +4,20 @@
 //! no keys, so a client's responses determine the final state of its keys.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use conclave_client::Client;
 use conclave_proto::v1;
-use futures::{StreamExt, future, stream};
+use futures::{StreamExt, stream};
 use tokio::runtime::Runtime;
-use tokio::task::JoinHandle;
 
 use super::load::{self, Action, AuditLog, Operation, Outcome, Response, send};
-use super::{Cluster, LONG, wait_for};
+use super::workers::{Worker, Workers};
+use super::{Cluster, LONG};
 
 const CLIENTS: usize = 16;
 /// The number of acknowledged operations that counts as progress.
-const PROGRESS: usize = 64;
+const PROGRESS: u64 = 64;
 /// The pause between operations. The load must allow a debug build to elect in time, yet keep
 /// requests in flight during every fault.
 const PACE: Duration = Duration::from_millis(40);
@@ -32,57 +30,27 @@ const TIMEOUTS: [Duration; 4] = [
 ];
 
 /// The running workload.
-pub struct Load {
-    runtime: Runtime,
-    clients: Vec<JoinHandle<Vec<Operation>>>,
-    progress: Arc<SharedState>,
-}
-
-#[derive(Default)]
-struct SharedState {
-    acknowledged: AtomicUsize,
-    stop: AtomicBool,
-}
+pub struct Load(Workers<Vec<Operation>>);
 
 impl Load {
     /// Starts the clients, spread over the nodes, and waits for progress.
     pub fn start(cluster: &Cluster) -> Self {
-        let runtime = Runtime::new().unwrap();
-        let progress = Arc::new(SharedState::default());
-        let entered = runtime.enter();
-        let clients = (0..CLIENTS)
-            .map(|number| {
-                let client = load::client(cluster, number, TIMEOUTS[number % TIMEOUTS.len()]);
-                runtime.spawn(run_client(client, number, Arc::clone(&progress)))
-            })
-            .collect();
-        drop(entered);
-        let load = Self { runtime, clients, progress };
+        let load = Self(Workers::start(CLIENTS, |worker| {
+            let timeout = TIMEOUTS[worker.number % TIMEOUTS.len()];
+            run_client(load::client(cluster, worker.number, timeout), worker)
+        }));
         load.wait_for_more();
         load
     }
 
-    /// Operations acknowledged so far.
-    pub fn acknowledged(&self) -> usize {
-        self.progress.acknowledged.load(Ordering::Relaxed)
-    }
-
     /// Waits for progress and returns the waiting time.
     pub fn wait_for_more(&self) -> Duration {
-        let began = Instant::now();
-        let goal = self.acknowledged() + PROGRESS;
-        wait_for("more acknowledged operations", LONG, || {
-            (self.acknowledged() >= goal).then_some(())
-        });
-        began.elapsed()
+        self.0.wait_for_more(PROGRESS)
     }
 
     /// Ends the load.
     pub fn stop(self) -> History {
-        self.progress.stop.store(true, Ordering::Relaxed);
-        let ended = self.runtime.block_on(future::join_all(self.clients));
-        let ops = ended.into_iter().flat_map(Result::unwrap).collect();
-        History { runtime: self.runtime, ops }
+        History { ops: self.0.stop().results.into_iter().flatten().collect() }
     }
 
     /// Stops the workload and runs [`verify_history`].
@@ -93,25 +61,24 @@ impl Load {
 
 /// The history of a stopped workload.
 pub struct History {
-    runtime: Runtime,
     ops: Vec<Operation>,
 }
 
 impl History {
     /// Runs [`verify_history`].
     pub fn verify_history(self, cluster: &Cluster) -> Vec<Operation> {
-        self.runtime.block_on(verify_history(cluster, &self.ops));
+        Runtime::new().unwrap().block_on(verify_history(cluster, &self.ops));
         self.ops
     }
 }
 
-async fn run_client(client: Client, number: usize, progress: Arc<SharedState>) -> Vec<Operation> {
+async fn run_client(client: Client, worker: Worker) -> Vec<Operation> {
     let mut ops = Vec::new();
     let mut key: Option<String> = None;
     // The latest plaintext and ciphertext under `key`.
     let mut encrypted: Option<(Vec<u8>, Vec<u8>)> = None;
     let mut step = 0;
-    while !progress.stop.load(Ordering::Relaxed) {
+    while !worker.is_stopped() {
         let action = match (&key, &encrypted, step % 8) {
             (None, ..) | (_, _, 0) => Action::CreateKey,
             (Some(key), _, 3) => Action::DisableKey { key: key.clone() },
@@ -120,7 +87,7 @@ async fn run_client(client: Client, number: usize, progress: Arc<SharedState>) -
                 Action::Decrypt { key: key.clone(), ciphertext: ciphertext.clone() }
             }
             (Some(key), ..) => {
-                let plaintext = format!("client {number}, step {step}").into_bytes();
+                let plaintext = format!("client {}, step {step}", worker.number).into_bytes();
                 Action::Encrypt { key: key.clone(), plaintext }
             }
         };
@@ -141,8 +108,7 @@ async fn run_client(client: Client, number: usize, progress: Arc<SharedState>) -
             }
             _ => {}
         }
-        let acknowledged = usize::from(op.acknowledged().is_some());
-        progress.acknowledged.fetch_add(acknowledged, Ordering::Relaxed);
+        worker.count(u64::from(op.acknowledged().is_some()));
         ops.push(op);
         tokio::time::sleep(PACE).await;
     }

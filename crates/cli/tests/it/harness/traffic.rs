@@ -1,8 +1,7 @@
 //! Steady traffic from several clients with failover. No request may fail.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use conclave_client::{Client, ClientConfig, ClientError};
@@ -11,6 +10,7 @@ use conclave_proto::v1::{DecryptRequest, EncryptRequest};
 use futures::future::join_all;
 use parking_lot::Mutex;
 
+use super::workers::{Worker, Workers};
 use super::{Cluster, LONG, wait_for};
 
 /// The timeout of a request, including retries.
@@ -97,45 +97,37 @@ pub struct TrafficStats {
 
 /// Clients that encrypt and decrypt until they are stopped.
 pub struct Traffic {
-    stop: Arc<AtomicBool>,
-    endpoints: Arc<Mutex<Vec<String>>>,
-    stats: Arc<Mutex<TrafficStats>>,
-    thread: Option<JoinHandle<()>>,
+    shared: Arc<Shared>,
+    workers: Workers<()>,
+}
+
+struct Shared {
+    key: String,
+    tls: TlsMaterial,
+    endpoints: Mutex<Vec<String>>,
+    stats: Mutex<TrafficStats>,
 }
 
 impl Traffic {
     pub fn start(cluster: &Cluster, key: &str, ids: &[&str], clients: usize) -> Self {
-        let mut traffic = Self {
-            stop: Arc::default(),
-            endpoints: Arc::default(),
-            stats: Arc::default(),
-            thread: None,
-        };
-        traffic.add_endpoints(cluster, ids);
-        let (stop, endpoints) = (traffic.stop.clone(), traffic.endpoints.clone());
-        let (stats, tls, key) = (traffic.stats.clone(), tls(cluster), key.to_owned());
-        traffic.thread = Some(std::thread::spawn(move || {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(join_all((0..clients).map(|number| {
-                let worker =
-                    Worker { stop: &stop, endpoints: &endpoints, stats: &stats, tls: &tls };
-                let key = &key;
-                async move { worker.run(number, key).await }
-            })));
-        }));
-        traffic
+        let shared = Arc::new(Shared {
+            key: key.to_owned(),
+            tls: tls(cluster),
+            endpoints: Mutex::new(urls(cluster, ids)),
+            stats: Mutex::default(),
+        });
+        let workers = Workers::start(clients, |worker| Arc::clone(&shared).run(worker));
+        Self { shared, workers }
     }
 
     /// Adds nodes to the endpoints of the running clients.
     pub fn add_endpoints(&self, cluster: &Cluster, ids: &[&str]) {
-        let new = ids.iter().map(|id| format!("https://{}", cluster.node(id).api));
-        self.endpoints.lock().extend(new);
+        self.shared.endpoints.lock().extend(urls(cluster, ids));
     }
 
     /// The number of successful requests so far. Panics if a request has failed.
     pub fn done(&self) -> u64 {
-        let stats = self.stats.lock();
+        let stats = self.shared.stats.lock();
         assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
         stats.done
     }
@@ -146,54 +138,37 @@ impl Traffic {
         wait_for("more requests to succeed", LONG, || (self.done() >= target).then_some(()));
     }
 
-    pub fn stop(mut self) -> TrafficStats {
-        self.end();
-        std::mem::take(&mut *self.stats.lock())
-    }
-
-    fn end(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let ended = thread.join();
-            assert!(ended.is_ok() || std::thread::panicking());
-        }
+    pub fn stop(self) -> TrafficStats {
+        self.workers.stop();
+        std::mem::take(&mut *self.shared.stats.lock())
     }
 }
 
-impl Drop for Traffic {
-    fn drop(&mut self) {
-        self.end();
-    }
+fn urls(cluster: &Cluster, ids: &[&str]) -> Vec<String> {
+    ids.iter().map(|id| format!("https://{}", cluster.node(id).api)).collect()
 }
 
-struct Worker<'a> {
-    stop: &'a AtomicBool,
-    endpoints: &'a Mutex<Vec<String>>,
-    stats: &'a Mutex<TrafficStats>,
-    tls: &'a TlsMaterial,
-}
-
-impl Worker<'_> {
-    async fn run(&self, number: usize, key: &str) {
-        let mut turn = number;
+impl Shared {
+    async fn run(self: Arc<Self>, worker: Worker) {
+        let mut turn = worker.number;
         loop {
             let mut order = self.endpoints.lock().clone();
             let first = turn % order.len();
             order.rotate_left(first);
             turn += 1;
-            let client = client(self.tls, &order, REQUEST_LIMIT);
+            let client = client(&self.tls, &order, REQUEST_LIMIT);
             for _ in 0..ROUNDS_PER_CLIENT {
-                if self.stop.load(Ordering::Relaxed) {
+                if worker.is_stopped() {
                     return;
                 }
-                self.round(&client, key).await;
+                self.round(&client).await;
             }
         }
     }
 
     /// Encrypts and decrypts, possibly at different nodes, and compares the plaintexts.
-    async fn round(&self, client: &Client, key: &str) {
-        let encrypted = self.timed(client.encrypt(encrypt_request(key))).await;
+    async fn round(&self, client: &Client) {
+        let encrypted = self.timed(client.encrypt(encrypt_request(&self.key))).await;
         let Some(encrypted) = encrypted else { return };
         let ciphertext = encrypted.value.ciphertext_blob;
         let request = DecryptRequest { ciphertext_blob: ciphertext, ..DecryptRequest::default() };

@@ -4,16 +4,15 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::harness::workers::{Worker, Workers};
 use crate::harness::{Cluster, LONG, count_from, is_soak_run, json, load, wait_for};
 use conclave_client::Client;
 use conclave_proto::v1;
 use futures::stream::{self, StreamExt};
 use serde_json::Value;
 use tokio::runtime::Runtime;
-use tokio::task::JoinSet;
 
 /// The default for `CONCLAVE_ROTATION_KEYS`.
 const KEYS: usize = 1_200;
@@ -53,17 +52,18 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
     let _inside = runtime.enter();
     let count = count_from("CONCLAVE_ROTATION_KEYS", KEYS);
     let keys: Arc<[Key]> = runtime.block_on(create_keys(&cluster, count)).into();
-    let (mut load, mut rates) = (Load::start(&runtime, &cluster, &keys), Rates::default());
-    load.window();
+    let load = start_load(&cluster, &keys);
+    let mut rates = Rates::default();
+    sample_rate(&load);
     let rotations = count_from("CONCLAVE_ROTATIONS", ROTATIONS) as u64;
     for epoch in 2..2 + rotations {
-        (0..WINDOWS).for_each(|_| rates.quiet.push(load.window()));
+        (0..WINDOWS).for_each(|_| rates.quiet.push(sample_rate(&load)));
         let began = Instant::now();
         rotate(&cluster, epoch);
         // Count only samples that lie entirely within the re-encryption.
         let is_busy = || left(&runtime, &cluster, epoch) != Some(0);
         while is_busy() {
-            let rate = load.window();
+            let rate = sample_rate(&load);
             if is_busy() {
                 rates.busy.push(rate);
             }
@@ -71,9 +71,9 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
         }
         eprintln!("domain key {epoch}: everything sealed again after {:?}", began.elapsed());
     }
-    (0..WINDOWS).for_each(|_| rates.quiet.push(load.window()));
+    (0..WINDOWS).for_each(|_| rates.quiet.push(sample_rate(&load)));
     wait_retired(&cluster, 1 + rotations);
-    let done = load.stop(&runtime);
+    let done = load.stop().done;
     eprintln!("{done} requests, none failed");
     rates.report();
 
@@ -92,7 +92,7 @@ fn a_leader_killed_in_the_middle_leaves_the_rest_to_the_next() {
     let _inside = runtime.enter();
     let count = count_from("CONCLAVE_ROTATION_KEYS", KEYS).min(5_000);
     let keys: Arc<[Key]> = runtime.block_on(create_keys(&cluster, count)).into();
-    let load = Load::start(&runtime, &cluster, &keys);
+    let load = start_load(&cluster, &keys);
     rotate(&cluster, 2);
     let leader = cluster.leader();
     let all = wait_for("the records to be counted", LONG, || {
@@ -107,7 +107,7 @@ fn a_leader_killed_in_the_middle_leaves_the_rest_to_the_next() {
     cluster.restart(&leader);
     cluster.unseal(&leader);
     wait_retired(&cluster, 2);
-    eprintln!("{} requests, none failed", load.stop(&runtime));
+    eprintln!("{} requests, none failed", load.stop().done);
 
     let entries = audited(&cluster, "ReEncryptRecords");
     let by: BTreeSet<&str> = entries.iter().map(|it| it["node"].as_str().unwrap()).collect();
@@ -198,62 +198,35 @@ async fn assert_decrypts(cluster: &Cluster, keys: &[Key]) {
         .await;
 }
 
-/// Clients that encrypt, decrypt old ciphertexts, and occasionally create a key.
-struct Load {
-    stop: Arc<AtomicBool>,
-    done: Arc<AtomicU64>,
-    clients: JoinSet<Result<(), String>>,
+fn start_load(cluster: &Cluster, keys: &Arc<[Key]>) -> Workers<()> {
+    Workers::start(CLIENTS, |worker| {
+        run_client(load::client(cluster, worker.number, REQUEST_LIMIT), Arc::clone(keys), worker)
+    })
 }
 
-impl Load {
-    fn start(runtime: &Runtime, cluster: &Cluster, keys: &Arc<[Key]>) -> Self {
-        let (stop, done) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
-        let mut clients = JoinSet::new();
-        for number in 0..CLIENTS {
-            let client = load::client(cluster, number, REQUEST_LIMIT);
-            let (keys, stop, done) = (keys.clone(), stop.clone(), done.clone());
-            let one = async move {
-                let mut turn = number as u64 * 7_919;
-                while !stop.load(Ordering::Relaxed) {
-                    turn += 1;
-                    // Scatter the requests, to hit keys both before and after their re-encryption.
-                    let at = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-                    let key = &keys[at as usize % keys.len()];
-                    match turn % CREATES_ONE_IN {
-                        0 => {
-                            let created = client.create_key(v1::CreateKeyRequest::default()).await;
-                            created.map(drop).map_err(|error| error.to_string())?;
-                        }
-                        even if even % 2 == 0 => decrypt(&client, key).await?,
-                        _ => drop(encrypt(&client, &key.id).await?),
-                    }
-                    done.fetch_add(1, Ordering::Relaxed);
-                }
-                Ok(())
-            };
-            clients.spawn_on(one, runtime.handle());
+/// Encrypts, decrypts old ciphertexts, and occasionally creates a key. Panics if a request fails.
+async fn run_client(client: Client, keys: Arc<[Key]>, worker: Worker) {
+    let mut turn = worker.number as u64 * 7_919;
+    while !worker.is_stopped() {
+        turn += 1;
+        // Scatter the requests, to hit keys both before and after their re-encryption.
+        let at = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        let key = &keys[at as usize % keys.len()];
+        match turn % CREATES_ONE_IN {
+            0 => drop(client.create_key(v1::CreateKeyRequest::default()).await.unwrap()),
+            even if even % 2 == 0 => decrypt(&client, key).await.unwrap(),
+            _ => drop(encrypt(&client, &key.id).await.unwrap()),
         }
-        Self { stop, done, clients }
+        worker.count(1);
     }
+}
 
-    /// Measures the requests per second during the next [`WINDOW`].
-    fn window(&mut self) -> f64 {
-        let (began, before) = (Instant::now(), self.done.load(Ordering::Relaxed));
-        std::thread::sleep(WINDOW);
-        if let Some(ended) = self.clients.try_join_next() {
-            panic!("a client stopped: {ended:?}");
-        }
-        (self.done.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64()
-    }
-
-    /// Stops the clients and returns the number of requests. Panics if a request failed.
-    fn stop(self, runtime: &Runtime) -> u64 {
-        self.stop.store(true, Ordering::Relaxed);
-        for ended in runtime.block_on(self.clients.join_all()) {
-            ended.unwrap();
-        }
-        self.done.load(Ordering::Relaxed)
-    }
+/// Measures the requests per second during the next [`WINDOW`].
+fn sample_rate(load: &Workers<()>) -> f64 {
+    let began = Instant::now();
+    let before = load.done();
+    std::thread::sleep(WINDOW);
+    (load.done() - before) as f64 / began.elapsed().as_secs_f64()
 }
 
 /// Samples of requests per second, from alternating phases without and with re-encryption.

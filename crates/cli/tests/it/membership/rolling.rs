@@ -1,15 +1,15 @@
 //! A rolling restart under load. No client may need more than one retry or wait long.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::harness::load::{self, Action, Operation, Outcome, Response, send};
-use crate::harness::{Cluster, LONG, count_from, is_soak_run, run, wait_for};
+use crate::harness::workers::{Worker, Workers};
+use crate::harness::{Cluster, count_from, is_soak_run, run};
 use conclave_client::Client;
-use tokio::runtime::Runtime;
 
 const CLIENTS: usize = 16;
+/// The number of operations that counts as progress.
+const PROGRESS: u64 = 64;
 const PACE: Duration = Duration::from_millis(20);
 /// The timeout of an attempt, longer than a node needs to report a failure.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -21,50 +21,38 @@ const GAP_MAX: Duration = Duration::from_millis(300);
 #[test]
 fn a_rolling_restart_costs_nobody_more_than_one_retry() {
     let mut cluster = Cluster::start(3);
-    let load = Load::start(&cluster);
+    let load = start_load(&cluster);
     let ids: Vec<String> = cluster.nodes.iter().map(|node| node.id.clone()).collect();
     let began = Instant::now();
     for _ in 0..count_from("CONCLAVE_ROUNDS", ROUNDS) {
         for id in &ids {
-            load.wait_for_more();
+            load.wait_for_more(PROGRESS);
             eprintln!("stopping {id}; {} leads", cluster.leader());
             cluster.terminate(id);
-            load.wait_for_more();
+            load.wait_for_more(PROGRESS);
             cluster.restart(id);
             cluster.unseal(id);
         }
     }
-    load.wait_for_more();
-    load.verify_history(began);
+    load.wait_for_more(PROGRESS);
+    verify_history(load, began);
 }
 
 #[test]
 fn draining_the_leader_costs_nobody_more_than_one_retry() {
     let cluster = Cluster::start(3);
-    let load = Load::start(&cluster);
+    let load = start_load(&cluster);
     let began = Instant::now();
     for _ in 0..count_from("CONCLAVE_ROUNDS", ROUNDS) * 3 {
-        load.wait_for_more();
+        load.wait_for_more(PROGRESS);
         let leader = cluster.leader();
         run(cluster.cli().args(["node", "drain", &leader]));
         assert_ne!(cluster.leader(), leader);
-        load.wait_for_more();
+        load.wait_for_more(PROGRESS);
         run(cluster.cli().args(["node", "undrain", &leader]));
     }
-    load.wait_for_more();
-    load.verify_history(began);
-}
-
-struct Load {
-    runtime: Runtime,
-    shared: Arc<Shared>,
-    clients: Vec<tokio::task::JoinHandle<Vec<Attempts>>>,
-}
-
-#[derive(Default)]
-struct Shared {
-    stop: AtomicBool,
-    done: AtomicUsize,
+    load.wait_for_more(PROGRESS);
+    verify_history(load, began);
 }
 
 /// The first attempt of an operation, and the retry if needed.
@@ -79,70 +67,47 @@ impl Attempts {
     }
 }
 
-impl Load {
-    fn start(cluster: &Cluster) -> Self {
-        let runtime = Runtime::new().unwrap();
-        let entered = runtime.enter();
-        let shared = Arc::<Shared>::default();
-        let clients = (0..CLIENTS)
-            .map(|number| {
-                // Every client has separate connections to all nodes. The first endpoint varies.
-                let client = load::client(cluster, number, TIMEOUT);
-                runtime.spawn(run_client(client, Arc::clone(&shared)))
-            })
-            .collect();
-        drop(entered);
-        Self { runtime, shared, clients }
-    }
+/// Every client has separate connections to all nodes. The first endpoint varies.
+fn start_load(cluster: &Cluster) -> Workers<Vec<Attempts>> {
+    Workers::start(CLIENTS, |worker| {
+        run_client(load::client(cluster, worker.number, TIMEOUT), worker)
+    })
+}
 
-    fn wait_for_more(&self) {
-        let goal = self.shared.done.load(Ordering::Relaxed) + 64;
-        wait_for("more operations", LONG, || {
-            (self.shared.done.load(Ordering::Relaxed) >= goal).then_some(())
-        });
-    }
-
-    /// Stops the load and checks the retries, and the gaps since `began`.
-    fn verify_history(self, began: Instant) {
-        self.shared.stop.store(true, Ordering::Relaxed);
-        let tried: Vec<Attempts> = self
-            .runtime
-            .block_on(futures::future::join_all(self.clients))
-            .into_iter()
-            .flat_map(Result::unwrap)
-            .collect();
-        let failed: Vec<_> = tried
-            .iter()
-            .filter(|tried| tried.last().acknowledged().is_none())
-            .map(|tried| (&tried.first, &tried.retry))
-            .collect();
-        assert!(failed.is_empty(), "one retry did not heal {}: {:#?}", failed.len(), failed[0]);
-        let mut ends: Vec<Instant> =
-            tried.iter().map(|tried| tried.last().ended).filter(|end| *end >= began).collect();
-        ends.sort_unstable();
-        let gap = ends.windows(2).map(|two| two[1] - two[0]).max().unwrap();
-        let slowest = tried.iter().map(|tried| tried.last().ended - tried.first.began).max();
-        let retried = tried.iter().filter(|tried| tried.retry.is_some()).count();
-        eprintln!(
-            "{} operations, {retried} retried once; longest time without a success {} ms; slowest {} ms",
-            tried.len(),
-            gap.as_millis(),
-            slowest.unwrap().as_millis()
-        );
-        if is_soak_run() {
-            assert!(gap <= GAP_MAX, "no success for {gap:?}");
-        }
+/// Stops the load and checks the retries, and the gaps since `began`.
+fn verify_history(load: Workers<Vec<Attempts>>, began: Instant) {
+    let tried: Vec<Attempts> = load.stop().results.into_iter().flatten().collect();
+    let failed: Vec<_> = tried
+        .iter()
+        .filter(|tried| tried.last().acknowledged().is_none())
+        .map(|tried| (&tried.first, &tried.retry))
+        .collect();
+    assert!(failed.is_empty(), "one retry did not heal {}: {:#?}", failed.len(), failed[0]);
+    let mut ends: Vec<Instant> =
+        tried.iter().map(|tried| tried.last().ended).filter(|end| *end >= began).collect();
+    ends.sort_unstable();
+    let gap = ends.windows(2).map(|two| two[1] - two[0]).max().unwrap();
+    let slowest = tried.iter().map(|tried| tried.last().ended - tried.first.began).max();
+    let retried = tried.iter().filter(|tried| tried.retry.is_some()).count();
+    eprintln!(
+        "{} operations, {retried} retried once; longest time without a success {} ms; slowest {} ms",
+        tried.len(),
+        gap.as_millis(),
+        slowest.unwrap().as_millis()
+    );
+    if is_soak_run() {
+        assert!(gap <= GAP_MAX, "no success for {gap:?}");
     }
 }
 
 /// Creates a key, then encrypts and decrypts. Every attempt goes to a single node.
-async fn run_client(client: Client, shared: Arc<Shared>) -> Vec<Attempts> {
+async fn run_client(client: Client, worker: Worker) -> Vec<Attempts> {
     let nodes: Vec<Client> =
         client.endpoints().map(|endpoint| client.at(endpoint).unwrap()).collect();
     let (mut at, mut tried) = (0, Vec::new());
     let mut key: Option<String> = None;
     let mut encrypted: Option<Vec<u8>> = None;
-    while !shared.stop.load(Ordering::Relaxed) {
+    while !worker.is_stopped() {
         let action = match (&key, encrypted.take()) {
             (None, _) => Action::CreateKey,
             (Some(key), None) => {
@@ -162,7 +127,7 @@ async fn run_client(client: Client, shared: Arc<Shared>) -> Vec<Attempts> {
             Some((_, Response::Plaintext(plaintext))) => assert_eq!(plaintext, b"rolling"),
             None => {}
         }
-        shared.done.fetch_add(1, Ordering::Relaxed);
+        worker.count(1);
         tried.push(one);
         tokio::time::sleep(PACE).await;
     }

@@ -6,11 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::harness::tls::{Ca, Certificate, HTTP_1, HTTP_2, Metrics, connect, refused};
-use crate::harness::{Cluster, LONG, NodeInfo, conclave, json, run};
+use crate::harness::workers::{Worker, Workers};
+use crate::harness::{Cluster, LONG, NodeInfo, conclave, json, run, wait_for};
 use conclave_client::{Client, ClientConfig};
 use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{CreateKeyRequest, DecryptRequest, EncryptRequest};
@@ -27,7 +27,7 @@ async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() 
     let cluster = Cluster::start(3);
     let first = cluster.pki();
     let load = Load::start(&cluster, TlsPaths::of(&first, "dev"));
-    load.wait_for_more(50).await;
+    load.workers.wait_for_more(50);
 
     // New certificates and keys from the same CA.
     for node in &cluster.nodes {
@@ -35,7 +35,7 @@ async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() 
         renew(node, &first, &cluster.dir.path().join("renewed").join(&node.id));
         until(node, &first, "conclave_tls_files_replaced_total", 1).await;
         assert_ne!(served_serial(&node.api, &first).await, before);
-        load.wait_for_more(20).await;
+        load.workers.wait_for_more(20);
     }
 
     // Rotate the CA: trust both CAs, reissue all certificates, then trust only the new CA.
@@ -49,8 +49,8 @@ async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() 
         until(node, &first, "conclave_tls_files_replaced_total", 2).await;
     }
     let old = TlsPaths::of(&first, "dev");
-    load.use_tls(TlsPaths { ca: both.clone(), ..old }).await;
-    load.wait_for_more(50).await;
+    load.use_tls(TlsPaths { ca: both.clone(), ..old });
+    load.workers.wait_for_more(50);
     assert_eq!(counted(&cluster.nodes[0], &first, "conclave_trusted_ca_certificates").await, 2);
 
     issue_client(&second, "dev");
@@ -59,20 +59,20 @@ async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() 
         renew(node, &second, &cluster.dir.path().join("issued-2").join(&node.id));
         send_sighup(&cluster, node);
         until_trusting(node, &both, &second, "conclave_tls_files_replaced_total", 3).await;
-        load.wait_for_more(20).await;
+        load.workers.wait_for_more(20);
     }
-    load.use_tls(TlsPaths { ca: both.clone(), ..TlsPaths::of(&second, "dev") }).await;
-    load.wait_for_more(50).await;
+    load.use_tls(TlsPaths { ca: both.clone(), ..TlsPaths::of(&second, "dev") });
+    load.workers.wait_for_more(50);
 
     let new_ca = fs::read(second.join("ca.pem")).unwrap();
     for node in &cluster.nodes {
         replace(&node_dir(node).join("ca.pem"), &new_ca, 0o644);
         send_sighup(&cluster, node);
         until_trusting(node, &second, &second, "conclave_tls_files_replaced_total", 4).await;
-        load.wait_for_more(20).await;
+        load.workers.wait_for_more(20);
     }
-    load.use_tls(TlsPaths::of(&second, "dev")).await;
-    load.wait_for_more(200).await;
+    load.use_tls(TlsPaths::of(&second, "dev"));
+    load.workers.wait_for_more(200);
 
     // The old CA is no longer accepted, and connections with old certificates are closed.
     let (old_ca, new_ca) = (Ca::of(&first), Ca::of(&second));
@@ -83,8 +83,9 @@ async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() 
         refused(&node.peer, Some(&forged), &new_ca, "its node", HTTP_2).await;
         until(node, &second, "conclave_peer_connections_certificate_expired_total", 1).await;
     }
-    let (done, reconnected) = load.stop().await;
-    println!("{done} requests, {reconnected} clients connected anew, none failed");
+    let finished = load.workers.stop();
+    let reconnected: u64 = finished.results.iter().sum();
+    println!("{} requests, {reconnected} clients connected anew, none failed", finished.done);
 
     // All nodes are still open and reach each other.
     let mut status = cluster.cli();
@@ -288,75 +289,36 @@ impl TlsPaths {
 /// ends the test.
 struct Load {
     shared: Arc<Shared>,
-    workers: Vec<tokio::task::JoinHandle<()>>,
+    workers: Workers<u64>,
 }
 
 struct Shared {
+    endpoints: Vec<String>,
     tls: Mutex<Arc<TlsMaterial>>,
     /// A client that is never recreated, as in a service that runs for months.
     lasting: Client,
-    stop: AtomicBool,
-    done: AtomicU64,
-    connected: AtomicU64,
-    failures: Mutex<Vec<String>>,
 }
 
 impl Load {
     fn start(cluster: &Cluster, paths: TlsPaths) -> Self {
         let endpoints: Vec<String> = cluster.nodes.iter().map(|node| node.api.clone()).collect();
         let tls = paths.load();
-        let shared = Arc::new(Shared {
-            lasting: client(&endpoints, 0, &tls),
-            tls: Mutex::new(Arc::new(tls)),
-            stop: AtomicBool::new(false),
-            done: AtomicU64::new(0),
-            connected: AtomicU64::new(0),
-            failures: Mutex::default(),
-        });
-        let workers = (0..CLIENTS)
-            .map(|number| tokio::spawn(call(Arc::clone(&shared), endpoints.clone(), number)))
-            .collect();
+        let lasting = client(&endpoints, 0, &tls);
+        let shared = Arc::new(Shared { endpoints, tls: Mutex::new(Arc::new(tls)), lasting });
+        let workers = Workers::start(CLIENTS, |worker| call(Arc::clone(&shared), worker));
         Self { shared, workers }
     }
 
     /// Switches to new TLS files, and waits until no client uses the old files.
-    async fn use_tls(&self, paths: TlsPaths) {
+    fn use_tls(&self, paths: TlsPaths) {
         let tls = paths.load();
         self.shared.lasting.replace_tls(&tls).unwrap();
         let former =
             Arc::downgrade(&std::mem::replace(&mut *self.shared.tls.lock(), Arc::new(tls)));
-        let began = Instant::now();
-        while former.strong_count() > 0 {
-            self.assert_none_failed();
-            assert!(began.elapsed() < LONG, "a client goes on with what was replaced");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
-    async fn wait_for_more(&self, more: u64) {
-        let (began, target) = (Instant::now(), self.shared.done.load(Ordering::Relaxed) + more);
-        while self.shared.done.load(Ordering::Relaxed) < target {
-            self.assert_none_failed();
-            assert!(began.elapsed() < LONG, "the load stands still");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        self.assert_none_failed();
-    }
-
-    fn assert_none_failed(&self) {
-        let failures = self.shared.failures.lock();
-        assert!(failures.is_empty(), "{failures:#?}");
-    }
-
-    async fn stop(self) -> (u64, u64) {
-        self.shared.stop.store(true, Ordering::Relaxed);
-        for worker in self.workers {
-            worker.await.unwrap();
-        }
-        let failures = self.shared.failures.lock();
-        assert!(failures.is_empty(), "{failures:#?}");
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        (count(&self.shared.done), count(&self.shared.connected))
+        wait_for("the clients to drop the old TLS files", LONG, || {
+            self.workers.assert_running();
+            (former.strong_count() == 0).then_some(())
+        });
     }
 }
 
@@ -368,44 +330,38 @@ fn client(endpoints: &[String], first: usize, tls: &TlsMaterial) -> Client {
         .unwrap()
 }
 
-async fn call(shared: Arc<Shared>, endpoints: Vec<String>, number: usize) {
-    let key = match shared.lasting.create_key(CreateKeyRequest::default()).await {
-        Ok(reply) => reply.value.key_metadata.unwrap().key_id,
-        Err(error) => return shared.failures.lock().push(format!("{error:?}")),
-    };
-    for connection in number.. {
+/// Returns how often the worker has connected anew.
+async fn call(shared: Arc<Shared>, worker: Worker) -> u64 {
+    let created = shared.lasting.create_key(CreateKeyRequest::default()).await.unwrap();
+    let key = created.value.key_metadata.unwrap().key_id;
+    let mut connections = 0;
+    loop {
         // The first worker keeps using the long-lived client.
-        let (client, _tls) = if number == 0 {
+        let (client, _tls) = if worker.number == 0 {
             (shared.lasting.clone(), None)
         } else {
-            shared.connected.fetch_add(1, Ordering::Relaxed);
+            let first = worker.number + connections;
+            connections += 1;
             let tls = Arc::clone(&shared.tls.lock());
-            (client(&endpoints, connection, &tls), Some(tls))
+            (client(&shared.endpoints, first, &tls), Some(tls))
         };
         for _ in 0..ROUNDS_PER_CONNECTION {
-            if shared.stop.load(Ordering::Relaxed) {
-                return;
+            if worker.is_stopped() {
+                return connections as u64;
             }
-            if let Err(error) = round_trip(&client, &key).await {
-                return shared.failures.lock().push(error);
-            }
-            shared.done.fetch_add(2, Ordering::Relaxed);
+            round_trip(&client, &key).await;
+            worker.count(2);
         }
     }
 }
 
-async fn round_trip(client: &Client, key: &str) -> Result<(), String> {
+async fn round_trip(client: &Client, key: &str) {
     let request = EncryptRequest {
         key_id: key.to_owned(),
         plaintext: b"load".to_vec(),
         ..Default::default()
     };
-    let sealed = client.encrypt(request).await.map_err(|error| format!("{error:?}"))?;
-    let request = DecryptRequest {
-        ciphertext_blob: sealed.value.ciphertext_blob,
-        key_id: String::new(),
-        ..Default::default()
-    };
-    let opened = client.decrypt(request).await.map_err(|error| format!("{error:?}"))?;
-    (opened.value.plaintext == b"load").then_some(()).ok_or_else(|| "another plaintext".to_owned())
+    let ciphertext_blob = client.encrypt(request).await.unwrap().value.ciphertext_blob;
+    let request = DecryptRequest { ciphertext_blob, ..Default::default() };
+    assert_eq!(client.decrypt(request).await.unwrap().value.plaintext, b"load");
 }

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use conclave_client::{Client, ClientError};
 use conclave_proto::v1;
 use parking_lot::Mutex;
-use tokio::runtime::Runtime;
-use tokio::task::JoinHandle;
 
+use crate::harness::workers::{Worker, Workers};
 use crate::harness::{Cluster, LONG, load, wait_for};
 
 pub(super) const CLIENTS: usize = 6;
@@ -25,28 +24,27 @@ type Fields = BTreeMap<String, String>;
 
 /// Clients that rewrite and use their keys without a pause. A failed request ends the test.
 pub(super) struct Load {
-    runtime: Runtime,
-    workers: Vec<(Arc<Worker>, JoinHandle<FieldsByKey>)>,
+    rewriters: Vec<Arc<Rewriter>>,
+    workers: Workers<FieldsByKey>,
 }
 
 type FieldsByKey = BTreeMap<String, Fields>;
 
 #[derive(Default)]
-struct Worker {
+struct Rewriter {
     /// A new client for the next pass over the keys. That pass also creates and rotates keys.
     next_client: Mutex<Option<Client>>,
     /// The number of completed passes with a new client.
     passes: AtomicUsize,
     requests: AtomicUsize,
-    stop: AtomicBool,
 }
 
 impl Load {
     pub(super) fn start(cluster: &Cluster) -> Self {
-        let runtime = Runtime::new().unwrap();
-        let workers = (0..CLIENTS).map(|_| Arc::<Worker>::default());
-        let workers = workers.map(|it| (Arc::clone(&it), runtime.spawn(it.run()))).collect();
-        let load = Self { runtime, workers };
+        let rewriters: Vec<Arc<Rewriter>> = (0..CLIENTS).map(|_| Arc::default()).collect();
+        let workers =
+            Workers::start(CLIENTS, |worker| Arc::clone(&rewriters[worker.number]).run(worker));
+        let load = Self { rewriters, workers };
         load.rewrite_every_key(cluster);
         load
     }
@@ -54,36 +52,33 @@ impl Load {
     /// Spreads the clients over all nodes again, and waits for a complete pass of each client. The
     /// first node of a client varies, so both versions rewrite each key.
     pub(super) fn rewrite_every_key(&self, cluster: &Cluster) {
-        let _entered = self.runtime.enter();
-        let passes = self.workers[0].0.passes.load(Ordering::SeqCst);
-        for (number, (worker, _)) in self.workers.iter().enumerate() {
-            *worker.next_client.lock() = Some(load::client(cluster, number + passes, LONG));
+        let _entered = self.workers.enter();
+        let passes = self.rewriters[0].passes.load(Ordering::SeqCst);
+        for (number, rewriter) in self.rewriters.iter().enumerate() {
+            *rewriter.next_client.lock() = Some(load::client(cluster, number + passes, LONG));
         }
-        for (worker, task) in &self.workers {
+        for rewriter in &self.rewriters {
             wait_for("a pass over the keys", 3 * LONG, || {
-                assert!(!task.is_finished(), "a client has failed");
-                (worker.passes.load(Ordering::SeqCst) > passes).then_some(())
+                self.workers.assert_running();
+                (rewriter.passes.load(Ordering::SeqCst) > passes).then_some(())
             });
         }
     }
 
     /// Returns the additional fields of all keys.
     pub(super) fn stop_and_verify(self) -> BTreeMap<String, Fields> {
-        let (mut keys, mut requests) = (BTreeMap::new(), 0);
-        for (worker, task) in self.workers {
-            worker.stop.store(true, Ordering::SeqCst);
-            keys.extend(self.runtime.block_on(task).unwrap());
-            requests += worker.requests.load(Ordering::SeqCst);
-        }
+        let keys = self.workers.stop().results.into_iter().flatten().collect();
+        let requests: usize =
+            self.rewriters.iter().map(|it| it.requests.load(Ordering::SeqCst)).sum();
         eprintln!("{requests} requests, none failed");
         keys
     }
 }
 
-impl Worker {
-    async fn run(self: Arc<Self>) -> BTreeMap<String, Fields> {
+impl Rewriter {
+    async fn run(self: Arc<Self>, worker: Worker) -> BTreeMap<String, Fields> {
         let (mut client, mut keys) = (None, BTreeMap::<String, Fields>::new());
-        while !self.stop.load(Ordering::SeqCst) {
+        while !worker.is_stopped() {
             let next = self.next_client.lock().take();
             let is_new = next.is_some();
             client = next.or(client);
