@@ -14,9 +14,9 @@ from types import FrameType
 
 from compatibility.add import add_release
 from compatibility.check import PARTS, Candidate, Check
-from compatibility.harness import processes
 from compatibility.release import CHART, RELEASES, ROOT, list_releases
 from compatibility.report import GateError, Report
+from lib.harness import processes
 
 
 def main() -> int:

@@ -9,7 +9,6 @@ from pathlib import Path
 
 from compatibility.check import PARTS, Candidate, Check
 from compatibility.fixture.writing import write_fixture
-from compatibility.harness import processes
 from compatibility.program import check_format, compile_program, find_libraries
 from compatibility.protocols.script import run_protocols
 from compatibility.release import CHART, RELEASES, ROOT, Release
@@ -21,6 +20,8 @@ from compatibility.surface.commands import CommandLine, leaf_commands, read_comm
 from compatibility.surface.facts import Facts
 from compatibility.surface.protos import kms_methods, read_protos
 from compatibility.surface.settings import read_reference
+from lib.harness import processes
+from lib.harness.waiting import HarnessError
 
 NAME_LENGTH = 8
 
@@ -29,7 +30,7 @@ def add_release(revision: str, examples: Sequence[Path], folder: Path, report: R
     """Returns the release's name. The release is added only if its own binary passes the check."""
     try:
         commit = _capture("git", "rev-parse", "--verify", "-q", "--end-of-options", f"{revision}^{{commit}}").strip()
-    except GateError:
+    except HarnessError:
         raise GateError(f"this clone has no commit {revision}") from None
     release = Release(folder / "staged" / commit[:NAME_LENGTH])
     if (RELEASES / release.name).exists():

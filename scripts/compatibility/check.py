@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from compatibility.fixture.opening import open_fixture
-from compatibility.harness import processes
-from compatibility.harness.dev import start_dev
 from compatibility.program import compile_program, find_libraries, run_program
 from compatibility.protocols.script import run_protocols
 from compatibility.release import Release
@@ -20,6 +18,8 @@ from compatibility.surface.facts import compare_facts
 from compatibility.surface.json_shapes import compare_shapes
 from compatibility.surface.protos import compare_protos, kms_methods, read_protos
 from compatibility.surface.settings import SettingsChecker
+from lib.harness import processes
+from lib.harness.dev import start_dev
 
 
 @dataclass(frozen=True)

@@ -6,11 +6,11 @@ import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from compatibility.harness import processes
-from compatibility.harness.client import Client
-from compatibility.harness.processes import Outcome
 from compatibility.release import ROOT
 from compatibility.report import GateError
+from lib.harness import processes
+from lib.harness.client import Client
+from lib.harness.processes import Outcome
 
 # The path of each crate's rlib.
 Libraries = dict[str, Path]

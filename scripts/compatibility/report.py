@@ -5,9 +5,11 @@ import traceback
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
+from lib.harness.waiting import HarnessError
 
-class GateError(Exception):
-    """A part of the gate cannot continue. The message is complete without a traceback."""
+
+class GateError(HarnessError):
+    """A part of the gate cannot continue."""
 
 
 class Report:
@@ -24,7 +26,7 @@ class Report:
         """Turns an exception into a break."""
         try:
             yield
-        except GateError as error:
+        except HarnessError as error:
             self.add(part, [str(error)])
         except Exception as error:  # noqa: BLE001 - a changed output can raise any error in the code that reads it
             place = traceback.extract_tb(error.__traceback__)[-1]

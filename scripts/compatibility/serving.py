@@ -4,10 +4,8 @@ import json
 import shlex
 from contextlib import ExitStack
 
-from compatibility.harness import processes
-from compatibility.harness.client import Client, Json
-from compatibility.harness.processes import wait_for
-from compatibility.report import GateError
+from lib.harness import processes
+from lib.harness.client import Client, Json
 
 
 def start_serving(stack: ExitStack, client: Client, name: str, line: str) -> Json:
@@ -19,9 +17,7 @@ def start_serving(stack: ExitStack, client: Client, name: str, line: str) -> Jso
 
     def find_addresses() -> Json:
         output = log.read_text(errors="replace")
-        if process.poll() is not None:
-            raise GateError(f"`conclave {line}` has exited: {' '.join(output.split())[:500]}")
         objects = [json.loads(text) for text in output.splitlines(keepends=True) if text.endswith("}\n")]
         return next((found for found in objects if "warnings" not in found), None)
 
-    return wait_for(f"`conclave {line}`", find_addresses)
+    return processes.wait_while_running(f"`conclave {line}`", process, log, find_addresses)

@@ -13,11 +13,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from lib.harness import processes, waiting
+from lib.harness.ports import listens
+
 FIXTURE = Path("crates/migrate/tests/format-1.tar.gz").absolute()
 # No outgoing connection takes a port of this address.
 HOST = "127.0.91.1"
 DAY = 86_400
 WAIT_SECONDS = 60
+POLL_SECONDS = 0.05
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME: this script keeps the real clock.
 IGNORE_DATES = 0x200000
 
@@ -29,11 +33,7 @@ def b64(data: bytes) -> str:
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {WAIT_SECONDS} s for {what}")
-        time.sleep(0.05)
+    waiting.wait_for(what, condition, WAIT_SECONDS, POLL_SECONDS)
 
 
 def share_flags(files: list[Path]) -> list[str | Path]:
@@ -72,18 +72,13 @@ class Lab:
 
     def start(self, name: str) -> None:
         """Starts a node, and makes the node the endpoint."""
-        with (self.folder / name / "log").open("ab") as log:
+        log_path = self.folder / name / "log"
+        with log_path.open("ab") as log:
             command = [self.binary, "server", "--config", str(self.folder / name / "conclave.toml")]
             node = self.nodes[name] = subprocess.Popen(command, env=self.env, stdout=log, stderr=log)
         self.endpoint = name
-
-        def listens() -> bool:
-            if node.poll() is not None:
-                raise RuntimeError((self.folder / name / "log").read_text())
-            with socket.socket() as probe:
-                return probe.connect_ex((HOST, self.ports[name][0])) == 0
-
-        wait_for(f"{name} to listen", listens)
+        port = self.ports[name][0]
+        processes.wait_while_running(name, node, log_path, lambda: listens(port, HOST), WAIT_SECONDS, POLL_SECONDS)
 
     def kill(self) -> None:
         for node in self.nodes.values():

@@ -1,1 +1,1 @@
-"""Runs `conclave` processes, and sends requests to the processes."""
+"""Sends the gate's requests in the protocols that the command line does not speak."""

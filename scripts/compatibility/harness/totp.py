@@ -3,7 +3,7 @@
 import base64
 import hmac
 
-from compatibility.harness.clock import REAL_TIME, Clock
+from lib.harness.clock import REAL_TIME, Clock
 
 STEP_SECS = 30
 

@@ -8,10 +8,11 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
-from compatibility.harness import ports, processes, web
-from compatibility.harness.client import Client, Json
-from compatibility.harness.processes import DEADLINE_SECS, wait_for
+from compatibility.harness import web
 from compatibility.report import GateError
+from lib.harness import ports, processes
+from lib.harness.client import Client, Json
+from lib.harness.waiting import DEADLINE_SECS
 
 
 @dataclass(frozen=True)
@@ -60,12 +61,9 @@ def _serve(stack: ExitStack, transit: Transit, argv: Sequence[str], log_path: Pa
         process = stack.enter_context(processes.start(argv, log_path.parent, env, log))
 
     def accepts_token() -> bool:
-        if process.poll() is not None:
-            lines = log_path.read_text(errors="replace").splitlines()
-            raise GateError(f"`{' '.join(argv[:2])}` has exited: {' | '.join(lines[-3:])}")
         try:
             return "error" not in transit.send("auth/token/lookup-self")
         except ConnectionError:
             return False
 
-    wait_for(f"the transit API at {transit.address}", accepts_token)
+    processes.wait_while_running(f"the transit API of `{' '.join(argv[:2])}`", process, log_path, accepts_token)

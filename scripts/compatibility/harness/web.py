@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPSConnection
 
-from compatibility.harness.client import Client, Json
-from compatibility.harness.clock import REAL_TIME, Clock
-from compatibility.harness.processes import DEADLINE_SECS, wait_for
+from lib.harness.client import Client, Json
+from lib.harness.clock import REAL_TIME, Clock
+from lib.harness.waiting import DEADLINE_SECS, wait_for
 
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which Python has no name.
 VERIFY_WITHOUT_DATES = 0x200000

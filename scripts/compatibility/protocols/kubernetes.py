@@ -4,8 +4,8 @@ import grpc
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from compatibility.harness.processes import DEADLINE_SECS, wait_for
 from compatibility.protocols.calls import Calls
+from lib.harness.waiting import DEADLINE_SECS, wait_for
 
 LENGTH_DELIMITED = 2
 SEED = bytes(range(32))

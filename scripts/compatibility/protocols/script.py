@@ -3,13 +3,14 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.harness import ports, web
-from compatibility.harness.dev import start_dev
+from compatibility.harness import web
 from compatibility.protocols import kubernetes, sts, transit, xks
 from compatibility.protocols.calls import Calls, Server
 from compatibility.report import Report
 from compatibility.serving import start_serving
 from compatibility.surface.facts import Facts
+from lib.harness import ports
+from lib.harness.dev import start_dev
 
 
 def run_protocols(binary: Path, folder: Path, report: Report) -> Facts:

@@ -1,8 +1,8 @@
 """Steps for principals, roles, policies, approvals and second factors."""
 
 from compatibility.harness import totp
-from compatibility.harness.client import policy
 from compatibility.session.recorder import Recorder
+from lib.harness.client import policy
 
 ALLOW_ENCRYPT = {"Sid": "Use", "Effect": "Allow", "Action": "kms:Encrypt"}
 ALLOW_ACCOUNT = {"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam::000000000000:root"}, "Action": "kms:*"}

@@ -6,8 +6,8 @@ import threading
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 
-from compatibility.harness import ports
 from compatibility.session.recorder import Recorder
+from lib.harness import ports
 
 # The length of the HTTP/2 preface and of a frame header, an empty SETTINGS frame, and the type of a HEADERS frame.
 PREFACE_BYTES = 24

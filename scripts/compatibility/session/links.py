@@ -3,11 +3,11 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.harness.client import Client, share_flags
-from compatibility.harness.dev import start_dev
-from compatibility.harness.processes import wait_for
 from compatibility.session import routes
 from compatibility.session.recorder import Recorder
+from lib.harness.client import Client, share_flags
+from lib.harness.dev import start_dev
+from lib.harness.waiting import wait_for
 
 SHARES = share_flags("dev/operator-shares", digits=2)
 # Whether a change still waits for the other domain depends on timing.

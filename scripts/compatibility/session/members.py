@@ -3,10 +3,10 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.harness.client import share_flags
-from compatibility.harness.cluster import Cluster, Node
 from compatibility.session import routes
 from compatibility.session.recorder import MEASUREMENTS, Recorder
+from lib.harness.client import share_flags
+from lib.harness.cluster import Cluster, Node
 
 SHARES = share_flags("shares", 2)
 

@@ -2,11 +2,11 @@
 
 from contextlib import ExitStack
 
-from compatibility.harness.client import Json, share_flags
-from compatibility.harness.cluster import settled_status
-from compatibility.harness.processes import wait_for
 from compatibility.serving import start_serving
 from compatibility.session.recorder import MEASUREMENTS, Recorder, has_measurements
+from lib.harness.client import Json, share_flags
+from lib.harness.cluster import settled_status
+from lib.harness.waiting import wait_for
 
 SHARES = share_flags("dev/operator-shares", digits=2)
 # The verdict of a health check depends on the machine's load and disk, but the fields do not.

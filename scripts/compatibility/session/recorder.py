@@ -4,10 +4,10 @@ import json
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 
-from compatibility.harness.client import Client, Json
 from compatibility.report import GateError, Report
 from compatibility.surface.facts import Facts
 from compatibility.surface.json_shapes import read_shape
+from lib.harness.client import Client, Json
 
 # The exit codes of a cluster that does not answer. Each further step would wait for its timeout.
 OUTAGE_CODES = (3, 4)

@@ -6,13 +6,13 @@ import signal
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.harness.client import Client, Json, share_flags
-from compatibility.harness.cluster import ELECTION_TIMEOUTS, settled_status
-from compatibility.harness.dev import start_dev
-from compatibility.harness.processes import wait_for
 from compatibility.session import routes
 from compatibility.session.operations import EITHER_VERDICT
 from compatibility.session.recorder import MEASUREMENTS, Recorder, has_measurements
+from lib.harness.client import Client, Json, share_flags
+from lib.harness.cluster import ELECTION_TIMEOUTS, settled_status
+from lib.harness.dev import start_dev
+from lib.harness.waiting import wait_for
 
 SHARES = share_flags("dev/operator-shares", digits=2)
 TOPOLOGY = "--regions eu,eu,us --survive standby --home eu"

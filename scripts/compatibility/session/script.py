@@ -10,12 +10,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from types import ModuleType
 
-from compatibility.harness.client import Client
-from compatibility.harness.cluster import ELECTION_TIMEOUTS
-from compatibility.harness.dev import start_dev
 from compatibility.report import Report
 from compatibility.session import access, failures, keys, links, members, operations, regions, routes, services, setup
 from compatibility.session.recorder import Observations, Recorder
+from lib.harness.client import Client
+from lib.harness.cluster import ELECTION_TIMEOUTS
+from lib.harness.dev import start_dev
 
 OMITTED_COMMANDS = {
     "completions": "prints a shell script, not JSON",

@@ -3,12 +3,12 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.harness.client import policy, share_flags
-from compatibility.harness.dev import start_dev
 from compatibility.protocols.issuer import ISSUER_FLAGS, SUBJECT, Issuer
 from compatibility.serving import start_serving
 from compatibility.session.access import ALLOW_ACCOUNT, ALLOW_ENCRYPT
 from compatibility.session.recorder import Recorder
+from lib.harness.client import policy, share_flags
+from lib.harness.dev import start_dev
 
 SHARES = share_flags("dev/operator-shares", digits=2)
 TRUST = f"app --issuer test --subject {SUBJECT} --claim team=a"

@@ -3,8 +3,8 @@
 import os
 import pwd
 
-from compatibility.harness import hsm, tools
 from compatibility.session.recorder import Recorder
+from lib.harness import hsm, tools
 
 DESCRIPTION = """\
 cluster = "example"

@@ -8,8 +8,8 @@ from pathlib import Path
 import jsonschema
 import yaml
 
-from compatibility.harness.client import Json
 from compatibility.surface.facts import Facts, compare_facts
+from lib.harness.client import Json
 
 # In a path, the name of any entry of a map.
 ANY_NAME = "*"

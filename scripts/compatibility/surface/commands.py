@@ -7,10 +7,10 @@ Every such question ends with `--help`, so that no command runs.
 import re
 from collections.abc import Callable, Collection
 
-from compatibility.harness.processes import Outcome
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts
 from compatibility.surface.help_page import MANY_VALUES, ONE_VALUE, SWITCH, Argument, HelpPage, parse_help
+from lib.harness.processes import Outcome
 
 ROOT = "conclave"
 COMMAND = "command"

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from compatibility.harness.client import Json
 from compatibility.surface.facts import Facts, compare_facts
+from lib.harness.client import Json
 
 NULL = "null"
 TYPES = {

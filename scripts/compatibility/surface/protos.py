@@ -11,9 +11,9 @@ from pathlib import Path
 
 from google.protobuf import descriptor_pb2 as pb
 
-from compatibility.harness import processes
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts, compare_facts
+from lib.harness import processes
 
 PUBLIC_PACKAGE = "conclave.v1"
 RESERVED = "reserved"

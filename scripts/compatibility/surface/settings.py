@@ -7,10 +7,10 @@ import tomllib
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.harness.client import Client, Json
-from compatibility.harness.processes import Outcome
 from compatibility.report import GateError
 from compatibility.surface.facts import Facts
+from lib.harness.client import Client, Json
+from lib.harness.processes import Outcome
 
 # Settings by their dotted names. `[]` marks an array of tables.
 Settings = dict[str, Json]

@@ -1,7 +1,7 @@
 import unittest
 
-from compatibility.harness.processes import Outcome
 from compatibility.surface.commands import CommandLine, compare_commands, read_commands
+from lib.harness.processes import Outcome
 
 ROOT_HELP = """Usage: conclave <COMMAND>
 

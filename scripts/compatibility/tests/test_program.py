@@ -4,10 +4,10 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from compatibility.harness.client import Client
 from compatibility.program import CRATES, compile_program, find_libraries, run_program
 from compatibility.release import ROOT
 from compatibility.report import GateError
+from lib.harness.client import Client
 
 CLIENT = "pub struct Client; impl Client { pub fn encrypt(&self) -> u8 { 1 } }"
 PROGRAM = 'fn main() { assert!(conclave_client::Client.encrypt() == 1, "another result"); }\n'

@@ -2,13 +2,13 @@
 
 import json
 import os
-import shlex
 import signal
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from integrations.harness.processes import Server, Variables, attempt, listens, run, wait_for
+from lib.harness.dev import read_variables
 
 
 @dataclass
@@ -37,8 +37,7 @@ class Cluster:
             flags += " --node-config sections.toml"
         dev = Server("dev", f"conclave dev --dir demo {flags}")
         dev.wait_until(lambda: "ready" in dev.output().splitlines())
-        words = shlex.split((self.folder / "env").read_text())
-        os.environ.update(dict(word.split("=", 1) for word in words if "=" in word))
+        os.environ.update(read_variables(self.folder))
         self.nodes = [
             Node(node["id"], node["api"], node.get("sigv4"), Path(node["config"]), node["pid"])
             for node in json.loads((self.folder / "cluster.json").read_text())["nodes"]

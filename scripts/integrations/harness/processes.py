@@ -3,19 +3,18 @@
 import os
 import shlex
 import signal
-import socket
 import subprocess
-import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TypeVar
+
+from lib.harness import processes, waiting
+from lib.harness.ports import listens as listens  # noqa: PLC0414 - the lanes import it from here
+from lib.harness.waiting import POLL_SECS, T
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 # Only a stuck process reaches the deadline, even on a loaded machine.
 DEADLINE_SECS = 300
-POLL_SECS = 0.1
 
-T = TypeVar("T")
 # Changes to the lane's environment. None removes a variable.
 Variables = Mapping[str, str | None]
 
@@ -55,18 +54,7 @@ def refused(command: str, reason: str, env: Variables | None = None, stdin: str 
 
 
 def wait_for(subject: str, poll: Callable[[], T | None], pause_secs: float = POLL_SECS) -> T:
-    """Returns the first result of `poll` that is neither None nor empty nor false."""
-    deadline = time.monotonic() + DEADLINE_SECS
-    while not (result := poll()):
-        assert time.monotonic() < deadline, f"waited {DEADLINE_SECS} s in vain for {subject}"
-        time.sleep(pause_secs)
-    return result
-
-
-def listens(address: int | str) -> bool:
-    """Whether a loopback port, or the path of a Unix socket, accepts connections."""
-    with socket.socket(socket.AF_INET if isinstance(address, int) else socket.AF_UNIX) as probe:
-        return probe.connect_ex(("127.0.0.1", address) if isinstance(address, int) else address) == 0
+    return waiting.wait_for(subject, poll, DEADLINE_SECS, pause_secs)
 
 
 class Server:
@@ -84,12 +72,7 @@ class Server:
 
     def wait_until(self, condition: Callable[[], object], pause_secs: float = POLL_SECS) -> None:
         """Waits for `condition`, but fails at once if the process exits."""
-
-        def poll() -> object:
-            assert self.process.poll() is None, f"{self.name} has exited with {self.process.returncode}"
-            return condition()
-
-        wait_for(self.name, poll, pause_secs)
+        processes.wait_while_running(self.name, self.process, self._log, condition, DEADLINE_SECS, pause_secs)
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> int:
         """Returns the exit status."""

@@ -5,7 +5,8 @@ import threading
 import boto3
 import botocore.config
 import urllib3.util.connection
-from compatibility.harness.processes import wait_for
+
+from lib.harness.waiting import wait_for
 
 # For each port, the pause between the calls of each client. The last client is idle during a whole grace.
 PAUSES_SECS = (0.05, 0.05, 0.3, 7)

@@ -6,10 +6,10 @@ import re
 import socket
 from pathlib import Path
 
-from compatibility.harness import ports, processes
-from compatibility.harness.client import share_flags
-from compatibility.harness.cluster import ELECTION_TIMEOUTS, Cluster, Node
-from compatibility.harness.processes import wait_for
+from lib.harness import ports, processes
+from lib.harness.client import share_flags
+from lib.harness.cluster import ELECTION_TIMEOUTS, Cluster, Node
+from lib.harness.waiting import wait_for
 
 GUIDE = Path(__file__).resolve().parents[4] / "docs/guides/load-balancer.md"
 GUIDE_NETWORK = "10.0.0."

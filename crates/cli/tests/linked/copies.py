@@ -8,8 +8,10 @@ import enum
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from domains import expect, refused, wait_for, when_reachable
+from domains import expect, refused, when_reachable
 from ledger import Ledger
+
+from lib.harness.waiting import wait_for_value
 
 INVALID_STATE = "KMSInvalidStateException"
 
@@ -49,7 +51,7 @@ class Copies:
         return {name: self.view(name) for name in self.domains.names}
 
     def wait_for_view(self, name, wanted):
-        wait_for(f"the copy in {name}", lambda: self.view(name), wanted)
+        wait_for_value(f"the copy in {name}", lambda: self.view(name), wanted)
 
     def check(self, what, wanted):
         """Expects these views now, and that every ciphertext so far decrypts."""
@@ -60,7 +62,7 @@ class Copies:
     def settle(self, what, wanted):
         """Heals the link, and expects these views once no change waits."""
         self.domains.wire.heal()
-        wait_for(what, self.views, wanted)
+        wait_for_value(what, self.views, wanted)
         self.domains.wait_until_idle()
         if not any(view == "absent" for view in wanted.values()):
             keys = [client.describe_key(KeyId=self.id)["KeyMetadata"] for client in self.kms.values()]
@@ -113,8 +115,8 @@ class Copies:
                 result.result()
             return wire.is_cut
 
-        wait_for(f"{what}: the cut", is_cut)
-        wait_for(what, self.views, wanted)
+        wait_for_value(f"{what}: the cut", is_cut, True)
+        wait_for_value(what, self.views, wanted)
         self.check(what, wanted)
         return result
 

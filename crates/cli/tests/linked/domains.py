@@ -13,21 +13,14 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from wire import NODES_GID, Wire
 
+from lib.harness.waiting import DEADLINE_SECS, wait_for_value
+
 CONCLAVE = os.environ["CONCLAVE_BIN"]
 ACCOUNT = "000000000000"
-# Ends a wait that would never end.
-WAIT_SECS_MAX = 120
 
 
 def expect(what, got, wanted):
     assert got == wanted, f"{what}: got {got!r}, wanted {wanted!r}"
-
-
-def wait_for(what, observe, wanted=True):
-    deadline = time.monotonic() + WAIT_SECS_MAX
-    while (got := observe()) != wanted and time.monotonic() < deadline:
-        time.sleep(0.1)
-    expect(what, got, wanted)
 
 
 def refused(code, text, call, **arguments):
@@ -42,7 +35,7 @@ def refused(code, text, call, **arguments):
 
 def when_reachable(call, **arguments):
     """Repeats a call whose dry run gets no answer. A link needs a moment after the wire has changed."""
-    deadline = time.monotonic() + WAIT_SECS_MAX
+    deadline = time.monotonic() + DEADLINE_SECS
     while True:
         try:
             return call(**arguments)
@@ -100,7 +93,7 @@ class Domains(contextlib.ExitStack):
             (link,) = json.loads(self.conclave(name, "link", "status", "--output", "json"))["links"]
             return link["state"], link["waiting_changes"]
 
-        wait_for("the links", lambda: [status(name) for name in self.names], [("active", 0)] * 2)
+        wait_for_value("the links", lambda: [status(name) for name in self.names], [("active", 0)] * 2)
 
     def pass_days(self, days):
         """Advances the clocks of all nodes."""

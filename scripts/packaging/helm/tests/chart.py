@@ -4,9 +4,10 @@ import json
 import pathlib
 import re
 import subprocess
-import time
 
 import yaml
+
+from lib.harness import waiting
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[4]
 CHART = REPOSITORY / "scripts/packaging/helm/conclave"
@@ -31,11 +32,7 @@ def refusal(*command, **options):
 
 
 def wait_for(what, condition, seconds=180):
-    deadline = time.monotonic() + seconds
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
-        time.sleep(0.1)
-    return value
+    return waiting.wait_for(what, condition, seconds)
 
 
 def fill(text, placeholders):

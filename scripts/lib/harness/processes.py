@@ -3,23 +3,17 @@
 import os
 import subprocess
 import threading
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
-from compatibility.report import GateError
+from lib.harness.waiting import DEADLINE_SECS, POLL_SECS, HarnessError, T, interrupted, refuse_after_interrupt, wait_for
 
-# Only a stuck process reaches the deadline, even on a loaded machine.
-DEADLINE_SECS = 120
-POLL_SECS = 0.1
-
-T = TypeVar("T")
+LOG_LINES_SHOWN = 5
 
 _running: set[subprocess.Popen[bytes]] = set()
-_interrupted = threading.Event()
 # Reentrant, because a signal handler calls `interrupt` in the main thread.
 _lock = threading.RLock()
 
@@ -39,7 +33,7 @@ def run(argv: Sequence[str | Path], cwd: Path, env: Mapping[str, str] | None = N
         try:
             stdout, stderr = process.communicate(timeout=3 * DEADLINE_SECS)
         except subprocess.TimeoutExpired:
-            raise GateError(f"`{' '.join(map(str, argv))}` does not end") from None
+            raise HarnessError(f"`{' '.join(map(str, argv))}` does not end") from None
     return Outcome(process.returncode, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
 
@@ -50,7 +44,7 @@ def start(
     """Runs a child until the end of the block. The output goes to `log`, or else to pipes."""
     output = log or subprocess.PIPE
     with _lock:
-        _refuse_after_interrupt()
+        refuse_after_interrupt()
         process = subprocess.Popen(
             argv,
             cwd=cwd,
@@ -72,25 +66,34 @@ def start(
 def interrupt() -> None:
     """Kills every child and starts no further child, so that all threads end soon."""
     with _lock:
-        _interrupted.set()
+        interrupted.set()
         for process in _running:
             process.kill()
 
 
-def wait_for(subject: str, poll: Callable[[], T | None]) -> T:
-    """Returns the first result of `poll` that is neither None nor empty nor false."""
-    deadline = time.monotonic() + DEADLINE_SECS
-    while not (result := poll()):
-        _refuse_after_interrupt()
-        if time.monotonic() > deadline:
-            raise GateError(f"waited {DEADLINE_SECS} s in vain for {subject}")
-        time.sleep(POLL_SECS)
-    return result
+def assert_running(name: str, process: subprocess.Popen[bytes] | None, log: Path) -> None:
+    """The error has the end of the process's log."""
+    if process is None or process.poll() is not None:
+        code = "" if process is None else f" with {process.returncode}"
+        lines = log.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
+        raise HarnessError(f"{name} has exited{code}: {' | '.join(lines)}")
 
 
-def _refuse_after_interrupt() -> None:
-    if _interrupted.is_set():
-        raise GateError("interrupted")
+def wait_while_running(
+    name: str,
+    process: subprocess.Popen[bytes] | None,
+    log: Path,
+    condition: Callable[[], T | None],
+    limit_secs: float = DEADLINE_SECS,
+    pause_secs: float = POLL_SECS,
+) -> T:
+    """Like `wait_for`, but fails at once if the process exits."""
+
+    def poll() -> T | None:
+        assert_running(name, process, log)
+        return condition()
+
+    return wait_for(name, poll, limit_secs, pause_secs)
 
 
 def _base_environment() -> dict[str, str]:

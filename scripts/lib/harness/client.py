@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from compatibility.harness import processes
-from compatibility.harness.clock import REAL_TIME, Clock
-from compatibility.harness.processes import DEADLINE_SECS, Outcome
-from compatibility.report import GateError
+from lib.harness import processes
+from lib.harness.clock import REAL_TIME, Clock
+from lib.harness.processes import Outcome
+from lib.harness.waiting import DEADLINE_SECS, HarnessError
 
-# A parsed JSON value. The gate finds the type of such a value at run time.
+# A parsed JSON value. A check finds the type of such a value at run time.
 Json = Any
 
 
@@ -34,7 +34,7 @@ class Client:
         """Returns the result of a command that must succeed."""
         outcome = self.attempt(line)
         if outcome.code != 0:
-            raise GateError(f"`conclave {line}` failed with {outcome}")
+            raise HarnessError(f"`conclave {line}` failed with {outcome}")
         return json.loads(outcome.stdout)
 
     def with_env(self, **variables: str) -> "Client":

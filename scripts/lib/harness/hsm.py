@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from compatibility.harness import processes, tools
-from compatibility.report import GateError
+from lib.harness import processes, tools
+from lib.harness.waiting import HarnessError
 
 # Released fixtures contain the label and the names of the files.
 LABEL = "compat"
@@ -17,7 +17,7 @@ def create_token(node_folder: Path) -> None:
     flags = f"--init-token --free --label {LABEL} --pin {PIN} --so-pin {PIN} --module".split()
     outcome = processes.run([tools.softhsm_util(), *flags, tools.softhsm_module()], node_folder, configure(node_folder))
     if outcome.code != 0:
-        raise GateError(f"softhsm2-util failed with {outcome}")
+        raise HarnessError(f"softhsm2-util failed with {outcome}")
 
 
 def configure(node_folder: Path) -> dict[str, str]:

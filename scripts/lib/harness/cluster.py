@@ -1,4 +1,4 @@
-"""Nodes that the gate configures, starts and unseals, as an operator does."""
+"""Nodes that a check configures, starts and unseals, as an operator does."""
 
 import json
 import os
@@ -8,11 +8,10 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from compatibility.harness import hsm, ports, processes
-from compatibility.harness.client import Client, Json
-from compatibility.harness.clock import REAL_TIME, Clock
-from compatibility.harness.processes import DEADLINE_SECS, wait_for
-from compatibility.report import GateError
+from lib.harness import hsm, ports, processes
+from lib.harness.client import Client, Json
+from lib.harness.clock import REAL_TIME, Clock
+from lib.harness.waiting import DEADLINE_SECS, wait_for
 
 # Released fixtures contain the cluster's name and the fixed ports, so these values never change.
 CLUSTER = "compat"
@@ -50,9 +49,7 @@ class Node:
         )
 
     def assert_running(self) -> None:
-        if self.process is None or self.process.poll() is not None:
-            log = (self.folder / "log").read_text(errors="replace").splitlines()
-            raise GateError(f"node {self.name} has exited: {' | '.join(log[-3:])}")
+        processes.assert_running(f"node {self.name}", self.process, self.folder / "log")
 
     def stop(self) -> None:
         if self.process is not None:

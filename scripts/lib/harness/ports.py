@@ -2,11 +2,10 @@
 
 import random
 import socket
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from compatibility.report import GateError
+from lib.harness.waiting import HarnessError, wait_for
 
 FIRST = 10_000
 END = 1 << 16
@@ -22,16 +21,22 @@ def claim_address(stack: ExitStack) -> str:
     for port in ports:
         if _claim(stack, f"conclave-dev/{port}") and _is_free(port):
             return f"127.0.0.1:{port}"
-    raise GateError("no loopback port is free")
+    raise HarnessError("no loopback port is free")
 
 
 def claim_name(stack: ExitStack, name: str) -> None:
     """Waits until no other process on the machine holds `name`, and holds `name` until `stack` closes."""
-    deadline = time.monotonic() + NAME_WAIT_SECS
-    while not _claim(stack, name):
-        if time.monotonic() > deadline:
-            raise GateError(f"another process holds the abstract socket {name}; see `ss -xap`")
-        time.sleep(0.2)
+    wait_for(
+        f"another process to free the abstract socket {name} (see `ss -xap`)",
+        lambda: _claim(stack, name),
+        NAME_WAIT_SECS,
+    )
+
+
+def listens(address: int | str, host: str = "127.0.0.1") -> bool:
+    """Whether a port, or the path of a Unix socket, accepts connections."""
+    with socket.socket(socket.AF_INET if isinstance(address, int) else socket.AF_UNIX) as probe:
+        return probe.connect_ex((host, address) if isinstance(address, int) else address) == 0
 
 
 def _claim(stack: ExitStack, name: str) -> bool:

@@ -4,8 +4,8 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from compatibility.harness import processes, tools
-from compatibility.report import GateError
+from lib.harness import processes, tools
+from lib.harness.waiting import DEADLINE_SECS, HarnessError
 
 
 @dataclass(frozen=True)
@@ -23,8 +23,8 @@ class Clock:
         # A child tells the machine's time, because this process may itself run under libfaketime.
         env = preload | {"FAKETIME": f"{unix_secs - _read_time(preload | {'FAKETIME': '+0'}):+}"}
         shown = _read_time(env)
-        if abs(shown - unix_secs) > processes.DEADLINE_SECS:
-            raise GateError(f"{preload['LD_PRELOAD']} does not set the clock: a child sees {shown}, not {unix_secs}")
+        if abs(shown - unix_secs) > DEADLINE_SECS:
+            raise HarnessError(f"{preload['LD_PRELOAD']} does not set the clock: a child sees {shown}, not {unix_secs}")
         return Clock(shown - time.time(), env)
 
     def now(self) -> float:

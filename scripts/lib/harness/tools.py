@@ -6,7 +6,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from compatibility.report import GateError
+from lib.harness.waiting import HarnessError
 
 ROOT = Path(__file__).resolve().parents[3]
 TOOLS = ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target") / "tools"
@@ -37,8 +37,8 @@ def _find(pattern: str) -> Path:
         if not (UNPACKED / "complete").exists():
             script = '. scripts/lib/tools.sh; tools="$0"; unpack_packages "$@"'
             if subprocess.run(["bash", "-ec", script, UNPACKED, *PACKAGES], cwd=ROOT, check=False).returncode != 0:
-                raise GateError(f"cannot unpack the Debian packages {', '.join(PACKAGES)}")
+                raise HarnessError(f"cannot unpack the Debian packages {', '.join(PACKAGES)}")
             (UNPACKED / "complete").touch()
     if unpacked := next(UNPACKED.glob(pattern), None):
         return unpacked
-    raise GateError(f"{UNPACKED} lacks {pattern}; delete the folder, and try again")
+    raise HarnessError(f"{UNPACKED} lacks {pattern}; delete the folder, and try again")

@@ -1,0 +1,1 @@
+"""Code that several scripts share. They import it with PYTHONPATH=scripts."""
