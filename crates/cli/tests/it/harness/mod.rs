@@ -14,7 +14,6 @@ mod regions;
 pub mod scanner;
 pub mod softhsm;
 pub mod steady;
-mod tamper;
 pub mod tls;
 pub mod traffic;
 pub mod workers;

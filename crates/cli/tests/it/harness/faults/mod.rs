@@ -8,6 +8,7 @@ pub mod clock;
 pub mod disk;
 pub mod proxy;
 pub mod rot;
+mod tamper;
 pub mod trace;
 
 use std::fs;

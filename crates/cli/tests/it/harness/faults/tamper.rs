@@ -8,7 +8,7 @@ use conclave_replica::types::{Leader, Vote};
 use conclave_seal::DomainId;
 use openraft::storage::RaftLogStorage;
 
-use super::Cluster;
+use crate::harness::Cluster;
 
 impl Cluster {
     /// The directory of the domain on the disk of a node.
