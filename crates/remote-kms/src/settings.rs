@@ -127,13 +127,12 @@ impl ServiceUrl {
         self.0.scheme() == "https"
     }
 
-    pub(crate) fn is_loopback(&self) -> bool {
-        match self.0.host() {
-            Some(Host::Ipv4(address)) => address.is_loopback(),
-            Some(Host::Ipv6(address)) => address.is_loopback(),
-            Some(Host::Domain(name)) => name == "localhost",
-            None => false,
-        }
+    fn is_loopback(&self) -> bool {
+        conclave_transport::is_loopback(&self.0)
+    }
+
+    pub(crate) fn as_url(&self) -> &Url {
+        &self.0
     }
 
     /// The value of the header `Host`.

@@ -6,6 +6,8 @@
 //! - Behind a listed load balancer, a [`ProxyHeader`] gives the client's address.
 //! - [`Certificates`] holds the TLS files and reloads them at run time.
 //! - [`lazy_channel`], [`connect_tls`] and [`call`] are the outgoing side between nodes.
+//! - `Outbound` is the HTTP client for other servers. It needs the feature `reqwest`.
+//! - [`serve_plain`] is the small server of the agent and the console.
 //! - Every outgoing connection of the program gets its addresses from a [`Resolver`].
 //! - [`Isolation`] cuts the process off from the network during a drill.
 
@@ -19,7 +21,10 @@ mod dial;
 mod fair_share;
 mod isolation;
 mod listener;
+#[cfg(feature = "reqwest")]
+mod outbound;
 mod permits;
+mod plain;
 mod profile;
 mod proxy;
 mod shutdown;
@@ -39,7 +44,12 @@ pub use dial::resolver::Resolver;
 pub use dial::{FailingName, LookupError};
 pub use isolation::{IsolatableStream, Isolation, wait_while_isolated};
 pub use listener::{Listener, bind, serve};
+#[cfg(feature = "reqwest")]
+pub use outbound::{
+    Outbound, OutboundError, OutboundLimits, OutboundResponse, OutboundSetupError, is_loopback,
+};
 pub use permits::Quota;
+pub use plain::{Accept, ByteStream, HttpHandler, PlainLimits, accept_until, drain, serve_plain};
 pub use profile::{API_PROFILE, PEER_PROFILE, Profile, SIGV4_PROFILE};
 pub use proxy::{HEADER_BYTES_MAX, Network, NetworkError, ProxyHeader, ProxyHeaderError};
 pub use shutdown::shutdown_requested;

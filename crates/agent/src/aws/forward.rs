@@ -25,6 +25,8 @@ pub(super) struct Forwarder {
 }
 
 impl HttpHandler for Forwarder {
+    type Body = Full<Bytes>;
+
     fn trusts_connections(&self) -> bool {
         matches!(self.admission, Admission::Kernel)
     }

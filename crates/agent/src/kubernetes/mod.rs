@@ -9,6 +9,7 @@ pub mod v2;
 
 use std::path::PathBuf;
 
+use conclave_transport::{accept_until, drain};
 use futures::FutureExt;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -19,7 +20,7 @@ pub use self::key::ProviderKey;
 pub use self::provider::Provider;
 use self::v2::key_management_service_server::KeyManagementServiceServer;
 use crate::error::SetupError;
-use crate::net::{Listener, drain};
+use crate::net::Listener;
 
 /// Kubernetes allows 32 KiB of annotations, and 1 KiB each for the ciphertext and the key id.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
@@ -52,7 +53,7 @@ pub async fn serve(
     let service =
         KeyManagementServiceServer::new(provider).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let connections = GracefulShutdown::new();
-    let accepting = socket.0.accept_until(stop, log, |stream| {
+    let accepting = accept_until(socket.0, stop, log, |stream| {
         let service = TowerToHyperService::new(service.clone());
         let connection = http2::Builder::new(TokioExecutor::new())
             .serve_connection(TokioIo::new(stream), service);

@@ -5,20 +5,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite};
+use conclave_transport::{Accept, ByteStream};
 use tokio::net::{TcpListener, UnixListener, UnixSocket};
 
 use crate::error::SetupError;
 
-/// The pause after a failed accept. Most likely, the file descriptors are exhausted.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) const BACKLOG: u32 = 1_024;
-
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 pub(crate) enum Listener {
     Port(TcpListener, SocketAddr),
@@ -50,42 +43,13 @@ impl Listener {
             Self::Socket(_, path) => format!("unix://{}", path.display()),
         }
     }
+}
 
-    /// Passes each new connection to `serve`, until `stop` completes.
-    pub(crate) async fn accept_until(
-        self,
-        stop: impl Future<Output = ()>,
-        log: &dyn Fn(&str),
-        mut serve: impl FnMut(Box<dyn Stream>),
-    ) {
-        let accepting = async {
-            loop {
-                serve(self.accept(log).await);
-            }
-        };
-        tokio::select! {
-            () = accepting => {}
-            () = stop => {}
-        }
-    }
-
-    /// Waits for the next connection. Reports errors, and tries again.
-    async fn accept(&self, log: &dyn Fn(&str)) -> Box<dyn Stream> {
-        loop {
-            let accepted: io::Result<Box<dyn Stream>> = match self {
-                Self::Port(listener, _) => listener.accept().await.map(|(stream, _)| {
-                    let _ = stream.set_nodelay(true);
-                    Box::new(stream) as _
-                }),
-                Self::Socket(listener, _) => {
-                    listener.accept().await.map(|(stream, _)| Box::new(stream) as _)
-                }
-            };
-            match accepted {
-                Ok(stream) => return stream,
-                Err(error) => log(&format!("warning: cannot accept a connection: {error}")),
-            }
-            tokio::time::sleep(ACCEPT_PAUSE).await;
+impl Accept for Listener {
+    async fn next_stream(&mut self) -> io::Result<Box<dyn ByteStream>> {
+        match self {
+            Self::Port(listener, _) => listener.next_stream().await,
+            Self::Socket(listener, _) => Ok(Box::new(listener.accept().await?.0)),
         }
     }
 }

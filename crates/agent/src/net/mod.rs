@@ -4,6 +4,8 @@ mod connections;
 mod listener;
 mod port;
 
-pub(crate) use self::connections::{HttpHandler, drain, serve_http};
+pub(crate) use conclave_transport::HttpHandler;
+
+pub(crate) use self::connections::serve_http;
 pub(crate) use self::listener::Listener;
 pub use self::port::ReservedPort;

@@ -157,6 +157,8 @@ struct Handler {
 }
 
 impl HttpHandler for Handler {
+    type Body = Full<Bytes>;
+
     fn tls(&self) -> Option<TlsAcceptor> {
         self.credentials
             .certificate

@@ -1,15 +1,17 @@
 //! The sign-in of a team console: the authorization code flow of OpenID Connect, with PKCE.
 //! The console exchanges the ID token for temporary credentials, and the browser sees neither.
 
-use std::error::Error;
 use std::time::Duration;
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use conclave_client::SessionCredentials;
 use conclave_crypto::{Key, SystemEntropy, sha256};
 use conclave_proto::v1::AssumeRoleWithWebIdentityRequest;
-use conclave_transport::Resolver;
-use reqwest::{Certificate, RequestBuilder, redirect::Policy};
+use conclave_transport::{Outbound, OutboundLimits, OutboundSetupError, Resolver};
+use http::{HeaderValue, Request};
 use tokio::sync::Semaphore;
 use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
@@ -18,12 +20,13 @@ use super::oidc_messages::{Expectation, ProviderEndpoints};
 use super::{sessions::Session, ticket::Ticket};
 use crate::domain::Domain;
 use crate::error::{CallError, SetupError};
-use crate::web::{Origin, is_loopback, parse_secure_url};
+use crate::web::{Origin, parse_secure_url};
 
-/// Covers TCP and TLS. The addresses of a name share this time.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_BYTES_MAX: usize = 256 << 10;
+const LIMITS: OutboundLimits = OutboundLimits {
+    connect_timeout: Duration::from_secs(6),
+    request_timeout: Duration::from_secs(10),
+    response_bytes_max: 256 << 10,
+};
 /// Strangers can make the console call the provider, so further sign-ins wait.
 const CONCURRENT_EXCHANGES_MAX: usize = 8;
 
@@ -47,7 +50,8 @@ pub struct ProviderConfig {
 pub struct Provider {
     config: ProviderConfig,
     endpoints: ProviderEndpoints,
-    http: reqwest::Client,
+    /// The client for the token endpoint.
+    http: Outbound,
     /// The resolver of `http`.
     resolver: Resolver,
     ticket_key: Key,
@@ -62,16 +66,17 @@ impl Provider {
             http_client(&parse_secure_url(&config.issuer)?, config.ca_pem.as_deref(), &resolver)?;
         let url =
             format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
-        let document = resolver.repeat_after_slow_lookups(|| fetch(http.get(&url))).await;
+        let document = resolver.repeat_after_slow_lookups(|| http.get(&url)).await;
         let document = document.map_err(|cause| {
             SetupError(format!(
                 "cannot read {url}: {cause}; check the issuer, its CA and the network"
             ))
         })?;
+        let endpoints = ProviderEndpoints::parse(&document, &config.issuer)?;
         Ok(Self {
-            endpoints: ProviderEndpoints::parse(&document, &config.issuer)?,
+            http: http_client(&endpoints.token, config.ca_pem.as_deref(), &resolver)?,
+            endpoints,
             config,
-            http,
             resolver,
             ticket_key: Key::generate(&mut SystemEntropy),
             exchanges: Semaphore::new(CONCURRENT_EXCHANGES_MAX),
@@ -127,31 +132,41 @@ impl Provider {
         };
         let code = expected.parse_callback(query.as_bytes())?;
         let _permit = self.exchanges.acquire().await;
-        let exchange = || fetch(self.token_request(origin, &ticket, &code));
+        let exchange = || self.http.send(self.token_request(origin, &ticket, &code));
         let response =
             self.resolver.repeat_after_slow_lookups(exchange).await.map_err(|cause| {
                 CallError::sign_in_failed(format!("The console cannot reach the provider: {cause}"))
             })?;
-        assume_role(domain, ticket.role, expected.parse_token_response(&response)?).await
+        assume_role(domain, ticket.role, expected.parse_token_response(&response.body)?).await
     }
 
-    fn token_request(&self, origin: &Origin, ticket: &Ticket, code: &str) -> RequestBuilder {
+    fn token_request(
+        &self,
+        origin: &Origin,
+        ticket: &Ticket,
+        code: &str,
+    ) -> http::Result<Request<Vec<u8>>> {
         let ProviderConfig { client_id, client_secret, .. } = &self.config;
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.append_pair("grant_type", "authorization_code")
             .append_pair("code", code)
             .append_pair("redirect_uri", &redirect_uri(origin))
             .append_pair("code_verifier", &ticket.derive(&self.ticket_key, "verifier"));
-        let mut request = self.http.post(self.endpoints.token.clone());
+        let mut request = Request::post(self.endpoints.token.as_str());
         if let Some(secret) = client_secret {
             // RFC 6749, section 2.3.1, encodes both parts.
             let encode =
                 |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
-            request = request.basic_auth(encode(client_id), Some(encode(secret)));
+            let pair = STANDARD.encode(format!("{}:{}", encode(client_id), encode(secret)));
+            let mut value = HeaderValue::from_str(&format!("Basic {pair}"))?;
+            value.set_sensitive(true);
+            request = request.header("authorization", value);
         } else {
             form.append_pair("client_id", client_id);
         }
-        request.header("content-type", "application/x-www-form-urlencoded").body(form.finish())
+        request
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(form.finish().into_bytes())
     }
 }
 
@@ -179,47 +194,18 @@ async fn assume_role(domain: &Domain, role: String, token: String) -> Result<Ses
 }
 
 fn http_client(
-    issuer: &Url,
+    url: &Url,
     ca_pem: Option<&str>,
     resolver: &Resolver,
-) -> Result<reqwest::Client, SetupError> {
-    // A redirect would take the code to a host that the provider's document does not name.
-    let mut builder = reqwest::Client::builder()
-        .redirect(Policy::none())
-        .dns_resolver(resolver.clone())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .timeout(REQUEST_TIMEOUT);
-    if is_loopback(issuer) {
-        builder = builder.no_proxy();
-    }
-    if let Some(pem) = ca_pem {
-        let cas = Certificate::from_pem_bundle(pem.as_bytes()).ok().filter(|cas| !cas.is_empty());
-        let missing = || SetupError("the provider's CA file has no certificate in PEM".to_owned());
-        builder = builder.tls_certs_only(cas.ok_or_else(missing)?);
-    }
-    builder.build().map_err(|error| {
-        let cause = root_cause(error);
-        SetupError(format!("no TLS for {issuer}: {cause}; install ca-certificates, or name a CA"))
+) -> Result<Outbound, SetupError> {
+    Outbound::new(url, ca_pem.map(str::as_bytes), LIMITS, resolver).map_err(|error| {
+        SetupError(match error {
+            OutboundSetupError::NoCertificate => {
+                "the provider's CA file has no certificate in PEM".to_owned()
+            }
+            OutboundSetupError::NoTls(cause) => {
+                format!("no TLS for {url}: {cause}; install ca-certificates, or name a CA")
+            }
+        })
     })
-}
-
-/// Returns the body, whatever the status. The error is the cause for people.
-async fn fetch(request: RequestBuilder) -> Result<Zeroizing<Vec<u8>>, String> {
-    let mut response = request.send().await.map_err(root_cause)?;
-    let mut body = Zeroizing::new(Vec::new());
-    while let Some(chunk) = response.chunk().await.map_err(root_cause)? {
-        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-            return Err(format!("the response is larger than {RESPONSE_BYTES_MAX} bytes"));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok(body)
-}
-
-fn root_cause(error: reqwest::Error) -> String {
-    let mut cause: &dyn Error = &error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
 }

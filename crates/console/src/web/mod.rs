@@ -8,4 +8,4 @@ pub(crate) mod response;
 
 pub use listener::TlsConfig;
 pub use origin::Origin;
-pub(crate) use origin::{is_loopback, parse_secure_url, single_header};
+pub(crate) use origin::{parse_secure_url, single_header};

@@ -2,8 +2,9 @@
 
 use std::str::FromStr;
 
+use conclave_transport::is_loopback;
 use http::HeaderMap;
-use url::{Host, Url};
+use url::Url;
 
 use crate::error::{CallError, SetupError};
 
@@ -89,14 +90,6 @@ pub(crate) fn parse_secure_url(text: &str) -> Result<Url, SetupError> {
         "https" => Ok(url),
         "http" if is_loopback(&url) => Ok(url),
         _ => Err(SetupError(format!("{text:?} needs https://; http:// is only for loopback"))),
-    }
-}
-
-pub(crate) fn is_loopback(url: &Url) -> bool {
-    match url.host() {
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        host => host == Some(Host::Domain("localhost")),
     }
 }
 

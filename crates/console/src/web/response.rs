@@ -17,7 +17,8 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::error::CallError;
 
-pub(crate) type Response = http::Response<UnsyncBoxBody<Bytes, Infallible>>;
+pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
+pub(crate) type Response = http::Response<ResponseBody>;
 pub(crate) type CallResult = Result<Value, CallError>;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(400);

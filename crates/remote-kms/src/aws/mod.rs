@@ -11,12 +11,12 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_aws::sigv4::Signer;
 use conclave_crypto::{Key, Secret};
 use conclave_seal::kms::{KmsContext, KmsKeyArn};
-use conclave_transport::Resolver;
+use conclave_transport::{OutboundResponse, Resolver};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use self::credentials::AwsCredentials;
-use self::http_client::{HttpClient, HttpOptions, HttpResponse};
+use self::http_client::{HttpClient, HttpOptions};
 use self::sources::fetch_credentials;
 use crate::error::KmsError;
 use crate::settings::{AwsSettings, ServiceUrl};
@@ -99,7 +99,7 @@ impl AwsSession {
         })
     }
 
-    async fn send(&self, operation: &str, body: &[u8]) -> Result<HttpResponse, KmsError> {
+    async fn send(&self, operation: &str, body: &[u8]) -> Result<OutboundResponse, KmsError> {
         let AwsCredentials { access_key_id, secret, session_token, .. } = &self.credentials;
         let mut request = http::Request::post(self.endpoint.as_str())
             .header("host", self.endpoint.authority())
@@ -115,7 +115,7 @@ impl AwsSession {
     }
 }
 
-fn is_transient(response: &HttpResponse) -> bool {
+fn is_transient(response: &OutboundResponse) -> bool {
     let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     response.status.is_server_error()
         || response.status == StatusCode::TOO_MANY_REQUESTS
@@ -124,7 +124,7 @@ fn is_transient(response: &HttpResponse) -> bool {
 
 /// The name of the exception, and the first line of its message. After a wrong signature, AWS quotes
 /// the request with its session token.
-fn describe_refusal(response: &HttpResponse, session_token: Option<&String>) -> String {
+fn describe_refusal(response: &OutboundResponse, session_token: Option<&String>) -> String {
     let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let Some(name) = json["__type"].as_str().and_then(|name| name.rsplit('#').next()) else {
         return format!("HTTP {}; check that the endpoint is a KMS", response.status);

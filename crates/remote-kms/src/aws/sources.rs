@@ -3,12 +3,13 @@
 use std::env;
 use std::path::Path;
 
+use conclave_transport::OutboundResponse;
 use http::{Request, StatusCode};
 use url::form_urlencoded::Serializer;
 use zeroize::Zeroizing;
 
 use super::credentials::{AwsCredentials, check_token, xml_text};
-use super::http_client::{HttpClient, HttpOptions, HttpResponse};
+use super::http_client::{HttpClient, HttpOptions};
 use crate::error::KmsError;
 use crate::files::{blocking, read_private_text, read_text};
 use crate::settings::{AwsSettings, CredentialSource, ServiceUrl};
@@ -79,7 +80,7 @@ async fn from_sts(
     let request = Request::post(endpoint.as_str())
         .header("content-type", "application/x-www-form-urlencoded")
         .body(form.into_bytes());
-    let HttpResponse { status, body } =
+    let OutboundResponse { status, body } =
         HttpClient::new(endpoint, options).await?.send(request).await?;
     let xml = String::from_utf8_lossy(&body);
     if status != StatusCode::OK {
@@ -147,8 +148,8 @@ async fn fetch(
     request: http::request::Builder,
 ) -> Result<Zeroizing<Vec<u8>>, KmsError> {
     match client.send(request.body(Vec::new())).await? {
-        HttpResponse { status: StatusCode::OK, body } => Ok(body),
-        HttpResponse { status, .. } => Err(KmsError::new(format!(
+        OutboundResponse { status: StatusCode::OK, body } => Ok(body),
+        OutboundResponse { status, .. } => Err(KmsError::new(format!(
             "{url} answered {status}; check the endpoint, and that a role is attached"
         ))),
     }

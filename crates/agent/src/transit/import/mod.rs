@@ -12,7 +12,7 @@ mod transfer;
 use std::ops::RangeInclusive;
 
 use conclave_proto::v1::{self, KeyMetadata};
-use reqwest::Method;
+use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use conclave_kms::Exception;
 use conclave_kms::ciphertext::transit::CONTEXT;
 use conclave_proto::v1::{self, KeyMetadata};
-use reqwest::Method;
+use hyper::Method;
 use serde_json::json;
 
 use super::error::ImportError;

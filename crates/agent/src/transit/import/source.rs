@@ -1,28 +1,30 @@
 //! The HTTP client for the Vault or OpenBao that has the key.
 
-use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
 use conclave_input::{Input, read_pem};
-use conclave_transport::Resolver;
+use conclave_transport::{
+    Outbound, OutboundError, OutboundLimits, OutboundSetupError, Resolver, is_loopback,
+};
 use futures::future::BoxFuture;
-use reqwest::header::{HeaderMap, HeaderValue};
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Method, StatusCode};
+use hyper::header::{HeaderMap, HeaderValue};
+use hyper::{Method, Request, StatusCode};
 use serde_json::Value;
-use url::{Host, Url};
+use url::Url;
 use zeroize::Zeroizing;
 
 use super::error::ImportError;
 use crate::error::SetupError;
 use crate::transit::token::TOKEN_FILE;
 
-/// Covers a slow DNS lookup, TCP and TLS. The addresses of a name share this time.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(40);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Far more than 100 versions of the largest key.
-const RESPONSE_BYTES_MAX: usize = 4 << 20;
+const LIMITS: OutboundLimits = OutboundLimits {
+    // Long enough for a slow DNS lookup.
+    connect_timeout: Duration::from_secs(40),
+    request_timeout: Duration::from_secs(60),
+    // Far more than 100 versions of the largest key.
+    response_bytes_max: 4 << 20,
+};
 
 /// A server with a transit engine.
 pub trait Source: Sync {
@@ -37,7 +39,8 @@ pub trait Source: Sync {
 
 /// A running Vault or OpenBao.
 pub struct VaultClient {
-    client: Client,
+    client: Outbound,
+    headers: HeaderMap,
     address: String,
 }
 
@@ -66,31 +69,17 @@ impl VaultClient {
                     .ok_or_else(|| invalid("the namespace must be one word in ASCII"))?,
             );
         }
-        // A redirect would take the token to a host that the user has not named.
-        let mut builder = Client::builder()
-            .redirect(Policy::none())
-            .dns_resolver(Resolver::system())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(REQUEST_TIMEOUT)
-            .default_headers(headers);
-        if is_loopback(&url) {
-            builder = builder.no_proxy();
-        }
-        if let Some(path) = ca {
-            let cas = Certificate::from_pem_bundle(read_pem(path)?.as_bytes())
-                .ok()
-                .filter(|cas| !cas.is_empty());
-            builder = builder.tls_certs_only(cas.ok_or_else(|| {
-                invalid(&format!("{} has no certificate in PEM", path.display()))
-            })?);
-        } else if url.scheme() == "http" {
-            // A container may have no CAs at all.
-            builder = builder.tls_certs_only([]);
-        }
-        let client = builder.build().map_err(|error| {
-            invalid(&format!("no TLS for Vault: {}; give --vault-ca", root_cause(&error)))
+        let pem = ca.map(read_pem).transpose()?;
+        let pem = pem.as_ref().map(|pem| pem.as_bytes());
+        let client = Outbound::new(&url, pem, LIMITS, &Resolver::system()).map_err(|error| {
+            invalid(&match (error, ca) {
+                (OutboundSetupError::NoCertificate, Some(path)) => {
+                    format!("{} has no certificate in PEM", path.display())
+                }
+                (cause, _) => format!("no TLS for Vault: {cause}; give --vault-ca"),
+            })
         })?;
-        Ok(Self { client, address: url.as_str().trim_end_matches('/').to_owned() })
+        Ok(Self { client, headers, address: url.as_str().trim_end_matches('/').to_owned() })
     }
 
     /// Reads a file such as `~/.vault-token`.
@@ -99,27 +88,19 @@ impl VaultClient {
     }
 
     async fn exchange(&self, method: Method, url: &str, body: Value) -> Result<Value, String> {
-        let broken = |error: reqwest::Error| {
-            format!(
-                "{}; check --vault-addr, its http:// or https://, and --vault-ca",
-                root_cause(&error)
-            )
-        };
-        let mut request = self.client.request(method, url);
-        if !body.is_null() {
-            request = request.body(body.to_string());
+        // The parser escapes what a name may contain, and a URI may not.
+        let url = Url::parse(url).map_err(|error| error.to_string())?;
+        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
+        let mut request = Request::builder().method(method).uri(url.as_str());
+        for (name, value) in &self.headers {
+            request = request.header(name, value);
         }
-        let mut response = request.send().await.map_err(broken)?;
-        let mut bytes = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(broken)? {
-            if bytes.len() + chunk.len() > RESPONSE_BYTES_MAX {
-                return Err(format!(
-                    "the response is larger than {RESPONSE_BYTES_MAX} bytes; check --vault-addr"
-                ));
-            }
-            bytes.extend_from_slice(&chunk);
-        }
-        parse_response(response.status(), &bytes)
+        let request = request.body(body);
+        let response = self.client.send(request).await.map_err(|error| match error {
+            OutboundError::TooLarge(_) => format!("{error}; check --vault-addr"),
+            _ => format!("{error}; check --vault-addr, its http:// or https://, and --vault-ca"),
+        })?;
+        parse_response(response.status, &response.body)
     }
 }
 
@@ -170,16 +151,4 @@ fn is_safe(url: &Url) -> bool {
     (url.scheme() == "https" || (url.scheme() == "http" && is_loopback(url)))
         && url.username().is_empty()
         && [url.password(), url.query(), url.fragment()] == [None; 3]
-}
-
-fn is_loopback(url: &Url) -> bool {
-    match url.host() {
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        host => host == Some(Host::Domain("localhost")),
-    }
-}
-
-fn root_cause(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }

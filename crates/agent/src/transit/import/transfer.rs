@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use conclave_proto::v1::{self, KeyMetadata, TransitVersion};
-use reqwest::Method;
+use hyper::Method;
 use serde_json::{Value, json};
 
 use super::error::ImportError;
