@@ -11,6 +11,7 @@ use conclave_proto::v1::{BackupState, NodeShareState, NodeStatus, StatusResponse
 use conclave_seal::SealKind;
 
 use super::advice::{explain_no_quorum, find_outdated_reporter};
+use super::code::Code;
 use super::findings;
 use super::kms_seals::{check_kms_seals, kms_failure};
 use super::nodes::check_nodes;
@@ -23,15 +24,6 @@ use crate::text::{utc, utc_secs};
 const NOTICE_SECONDS: i64 = 21 * 24 * 60 * 60;
 const DISK_FREE_PERCENT_MIN: u64 = 10;
 const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
-
-/// The code of the problem that has its own exit code.
-pub const NO_QUORUM: &str = "no-quorum";
-/// The code of the problem that the answering node is empty.
-pub const NOT_INITIALIZED: &str = "not-initialized";
-/// The code of the problem that is normal during a rolling upgrade.
-pub(super) const MIXED_VERSIONS: &str = "mixed-versions";
-/// The code of the problem that clients cause at any time, by creating a key.
-pub(super) const BACKUP_LACKS_KEY: &str = "backup-lacks-key";
 
 /// Everything that the checks look at.
 pub struct Observation {
@@ -93,15 +85,15 @@ fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
     let status = &seen.status;
     if !status.initialized {
         let message = "the answering node belongs to no initialized domain".to_owned();
-        problems.push(Problem::failure(NOT_INITIALIZED, "", message, EMPTY_NODE_ADVICE));
+        problems.push(Problem::failure(Code::NotInitialized, "", message, EMPTY_NODE_ADVICE));
     } else if !has_quorum(status) || find_outdated_reporter(status).is_some() {
         let message = "no quorum: the domain serves no request".to_owned();
-        problems.push(Problem::failure(NO_QUORUM, "", message, &explain_no_quorum(status)));
+        problems.push(Problem::failure(Code::NoQuorum, "", message, &explain_no_quorum(status)));
     }
     if seen.is_unproven {
         let message = "no endpoint has proved to be an open node, so this report may come from another machine".to_owned();
         let next = "check the endpoints and the domain id. Delete nothing because of this report";
-        problems.push(Problem::failure("report-unproven", "", message, next));
+        problems.push(Problem::failure(Code::ReportUnproven, "", message, next));
     }
 }
 
@@ -124,7 +116,7 @@ fn check_replicas(Observation { status, .. }: &Observation, problems: &mut Vec<P
             format!("the {what} differ at position {position}: {}", groups.join(" against "));
         let next =
             "keep all disks, and run `conclave audit verify`. Replace the nodes of the minority";
-        problems.push(Problem::failure("replicas-differ", what, message, next));
+        problems.push(Problem::failure(Code::ReplicasDiffer, what, message, next));
     }
 }
 
@@ -134,7 +126,7 @@ fn check_versions(Observation { status, .. }: &Observation, problems: &mut Vec<P
         let versions: Vec<_> =
             nodes().map(|node| format!("{} {}", node.id, node.version_with_commit())).collect();
         let message = format!("the nodes run different versions: {}", versions.join(", "));
-        problems.push(Problem::warning(MIXED_VERSIONS, "", message, "finish the upgrade"));
+        problems.push(Problem::warning(Code::MixedVersions, "", message, "finish the upgrade"));
     }
 }
 
@@ -154,14 +146,14 @@ fn check_certificates(seen: &Observation, problems: &mut Vec<Problem>) {
         let own = expiry(node.certificate_not_after, node.certificate_renew_after);
         let next =
             "run `conclave pki issue node`, and replace the files; the node needs no restart";
-        check("certificate-expiry", id, format!("the certificate of {id}"), own, next);
+        check(Code::CertificateExpiry, id, format!("the certificate of {id}"), own, next);
         let issuers = expiry(node.ca_not_after, node.ca_renew_after);
         let next = "replace the CA or the intermediate CA; see docs/guides/certificates.md";
-        check("ca-expiry", id, format!("the CA of {id}"), issuers, next);
+        check(Code::CaExpiry, id, format!("the CA of {id}"), issuers, next);
     }
     let (what, next) = ("your client certificate".to_owned(), "run `conclave pki issue client`");
     if let Some(expiry) = seen.client_expiry {
-        check("client-certificate-expiry", "", what, expiry, next);
+        check(Code::ClientCertificateExpiry, "", what, expiry, next);
     }
 }
 
@@ -174,7 +166,7 @@ fn check_disks(Observation { status, .. }: &Observation, problems: &mut Vec<Prob
                 size >> 20
             );
             let next = "enlarge the disk, or free space outside the data directory";
-            problems.push(Problem::warning("disk-nearly-full", id, message, next));
+            problems.push(Problem::warning(Code::DiskNearlyFull, id, message, next));
         }
     }
 }
@@ -191,7 +183,7 @@ fn check_clocks(seen: &Observation, problems: &mut Vec<Problem>) {
                 offset / 1000
             );
             let next = "repair NTP on the node. If all nodes are named, check this machine first";
-            problems.push(Problem::warning("clock-wrong", id, message, next));
+            problems.push(Problem::warning(Code::ClockWrong, id, message, next));
         }
     }
 }
@@ -203,7 +195,7 @@ fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mu
         let (epoch, missing) = (status.pending_epoch, status.pending_missing.join(", "));
         let message = format!("root key {epoch} is pending, and waits for {missing}");
         let next = "start and unseal these nodes, or run `conclave node remove`";
-        problems.push(Problem::warning("dealing-pending", "", message, next));
+        problems.push(Problem::warning(Code::DealingPending, "", message, next));
     }
     let Some(readiness) = &status.restart_readiness else { return };
     for share in readiness.operator_shares.iter().filter(|share| !share.is_proved) {
@@ -213,7 +205,7 @@ fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mu
             ms => format!("{subject} was not proved since {}", utc(ms)),
         };
         let next = "the holder runs `conclave operator prove`. If the share is lost, run `conclave operator deal`";
-        problems.push(Problem::warning("share-not-proved", &subject, message, next));
+        problems.push(Problem::warning(Code::ShareNotProved, &subject, message, next));
     }
     for share in &readiness.node_shares {
         let (id, since) = (&share.node, utc(share.checked_ms));
@@ -226,19 +218,19 @@ fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mu
         let seal = if with_kms.is_some() { "KMS" } else { "HSM" };
         problems.push(match share.state() {
             NodeShareState::HsmFailed => Problem::failure(
-                "hsm-failed",
+                Code::HsmFailed,
                 id,
                 format!("the HSM of {id} does not unwrap the node's share, since {since}"),
                 "keep the node running, and read the reason in its log. Repair the HSM. If the HSM has lost the node's key, run `conclave operator rotate-root` while the node is open; replace a sealed node",
             ),
             NodeShareState::Damaged => Problem::failure(
-                "share-file-damaged",
+                Code::ShareFileDamaged,
                 id,
                 format!("the share file of {id} is missing or changed, since {since}"),
                 "keep the node running, and check its disk. `conclave operator rotate-root` writes a new file",
             ),
             NodeShareState::Unchecked => Problem::warning(
-                "hsm-unchecked",
+                Code::HsmUnchecked,
                 id,
                 format!("the {seal} of {id} has passed no check in the last 24 hours"),
                 &format!("open the node; an open node with a quorum checks its {seal} at once"),
@@ -253,25 +245,25 @@ fn check_backup(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
     let time = utc(readiness.backup_ms);
     let (code, message) = match readiness.backup() {
         BackupState::Fresh if readiness.backup_lacks_key_version => (
-            BACKUP_LACKS_KEY,
+            Code::BackupLacksKey,
             format!(
                 "the newest verified backup, from {time}, lacks a key or a key version: data under that key would be lost with the cluster"
             ),
         ),
         BackupState::Fresh => return,
-        BackupState::Old => ("backup-old", format!("the newest verified backup is from {time}")),
+        BackupState::Old => (Code::BackupOld, format!("the newest verified backup is from {time}")),
         BackupState::SharesReplaced => (
-            "backup-old",
+            Code::BackupOld,
             format!(
                 "the newest verified backup, from {time}, needs operator shares that were replaced"
             ),
         ),
         BackupState::BeforeRecovery => (
-            "backup-old",
+            Code::BackupOld,
             "the domain has no verified backup since its last recovery, restore or promotion"
                 .to_owned(),
         ),
-        _ => ("backup-missing", "the domain has no verified backup".to_owned()),
+        _ => (Code::BackupMissing, "the domain has no verified backup".to_owned()),
     };
     let next = "run `conclave backup create --to DIR`, and check `[backup]` in the configuration";
     problems.push(Problem::warning(code, "", message, next));
@@ -286,17 +278,17 @@ fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &
     if readiness.ways.is_empty() {
         let message = format!("no proved way to open again after a restart: {counts}");
         let next = format!("keep the nodes running, and {next}");
-        problems.push(Problem::failure("no-way-to-reopen", "", message, &next));
+        problems.push(Problem::failure(Code::NoWayToReopen, "", message, &next));
     } else if proved < needed as usize {
         let message =
             format!("only the HSMs can open the domain, and no backup can be restored: {counts}");
-        problems.push(Problem::warning("too-few-operators", "", message, next));
+        problems.push(Problem::warning(Code::TooFewOperators, "", message, next));
     }
     if !readiness.single_losses.is_empty() {
         let losses = readiness.single_losses.join(" or ");
         let message = format!("the domain could not open again after the loss of {losses}");
         let next = "add a margin: prove more operator shares, repair the HSMs, and make a backup";
-        problems.push(Problem::warning("single-loss", "", message, next));
+        problems.push(Problem::warning(Code::SingleLoss, "", message, next));
     }
 }
 

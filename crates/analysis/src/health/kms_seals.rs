@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_proto::v1::{KmsSealStatus, NodeStatus, StatusResponse};
 use conclave_seal::kms::KmsKeyArn;
 
+use super::code::Code;
 use super::problem::Problem;
 use crate::text::utc_secs;
 
@@ -18,23 +19,23 @@ pub(super) fn check_kms_seals(status: &StatusResponse, now: i64) -> Vec<Problem>
     for nodes in find_sharers(status, key_id) {
         let message = format!("{nodes} use the same KMS key, so one key opens several shares");
         let next = "give each node its own key, with `conclave operator change-seal`. Then run `conclave operator rotate-root`";
-        problems.push(Problem::warning("kms-key-shared", &nodes, message, next));
+        problems.push(Problem::warning(Code::KmsKeyShared, &nodes, message, next));
     }
     for nodes in find_sharers(status, |seal| seal.credential_ids.clone()) {
         let message =
             format!("{nodes} use the same KMS credentials, so one theft opens several shares");
         let next = "give each node its own principal or role, which may use only the node's key";
-        problems.push(Problem::warning("kms-credentials-shared", &nodes, message, next));
+        problems.push(Problem::warning(Code::KmsCredentialsShared, &nodes, message, next));
     }
     for (id, _) in seals(status).filter(|(_, seal)| seal.needs_own_domain) {
         let message = format!("{id} is sealed by a domain that needs this domain to open");
         let next = "change the seals of one of the domains. If both stop, neither opens without `conclave operator recover`";
-        problems.push(Problem::warning("kms-seal-circle", id, message, next));
+        problems.push(Problem::warning(Code::KmsSealCircle, id, message, next));
     }
     for (id, _) in seals(status).filter(|(_, seal)| seal.credentials_on_data_disk) {
         let message = format!("the KMS credentials of {id} are on the disk with the node's share");
         let next = "move the credentials to a tmpfs, a systemd credential or a mounted secret, and replace them";
-        problems.push(Problem::warning("kms-credentials-on-data-disk", id, message, next));
+        problems.push(Problem::warning(Code::KmsCredentialsOnDataDisk, id, message, next));
     }
     for (id, seal) in seals(status) {
         if seal.certificate_not_after != 0 && now > seal.certificate_renew_after {
@@ -43,7 +44,7 @@ pub(super) fn check_kms_seals(status: &StatusResponse, now: i64) -> Vec<Problem>
                 format!("the certificate of {id} for its sealing domain is valid only until {end}");
             let next =
                 "renew the certificate in the sealing domain, and replace the files of [seal.kms]";
-            problems.push(Problem::warning("kms-certificate-expiry", id, message, next));
+            problems.push(Problem::warning(Code::KmsCertificateExpiry, id, message, next));
         }
     }
     problems
@@ -57,7 +58,7 @@ pub(super) fn kms_failure(node: &NodeStatus, since: &str) -> Problem {
         message += &format!(": {}", seal.problem);
     }
     let next = "keep the node running, and repair the KMS, the credentials or the network. If the key is lost, replace the node; see docs/guides/auto-unseal.md";
-    Problem::failure("kms-failed", id, message, next)
+    Problem::failure(Code::KmsFailed, id, message, next)
 }
 
 fn seals(status: &StatusResponse) -> impl Iterator<Item = (&str, &KmsSealStatus)> {

@@ -3,6 +3,7 @@
 mod advice;
 mod baseline;
 mod checks;
+mod code;
 mod findings;
 mod kms_seals;
 mod nodes;
@@ -14,7 +15,8 @@ mod status;
 
 pub use advice::{advise_sealed, cause_of, explain_no_quorum, find_outdated_reporter};
 pub use baseline::Baseline;
-pub use checks::{NO_QUORUM, NOT_INITIALIZED, Observation, run_checks};
+pub use checks::{Observation, run_checks};
+pub use code::Code;
 pub use problem::{Problem, Severity};
 pub use report::Report;
 pub use status::{

@@ -4,6 +4,7 @@ use conclave_proto::v1::{NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 
 use super::advice::{advise_sealed, find_outdated_reporter, has_standby};
+use super::code::Code;
 use super::problem::Problem;
 use super::status::{fence, has_quorum};
 
@@ -29,13 +30,13 @@ pub(super) fn check_nodes(status: &StatusResponse, problems: &mut Vec<Problem>) 
         let id = &node.id;
         problems.push(match node.node_state() {
             Some(NodeState::Unreachable) => Problem::failure(
-                "node-down",
+                Code::NodeDown,
                 id,
                 format!("{id} does not answer {}", status.answered_by),
                 advise_down(status),
             ),
             Some(NodeState::Unproven) => Problem::failure(
-                "node-unproven",
+                Code::NodeUnproven,
                 id,
                 format!("{id} claims to be open, without proof"),
                 "find out which machine answers at the node's peer address",
@@ -49,24 +50,24 @@ pub(super) fn check_nodes(status: &StatusResponse, problems: &mut Vec<Problem>) 
         if !node.has_quorum && has_quorum(status) {
             let message = format!("{id} is open, but cannot commit ({detail})");
             let next = "check the node's peer connections in both directions, and read its log";
-            problems.push(Problem::failure("node-cut-off", id, message, next));
+            problems.push(Problem::failure(Code::NodeCutOff, id, message, next));
         } else if lag > LAG_ENTRIES_MAX {
             let message = format!("{id} is {lag} log entries behind");
             let next =
                 "wait until the node has caught up; otherwise check its disk and its network";
-            problems.push(Problem::failure("node-lagging", id, message, next));
+            problems.push(Problem::failure(Code::NodeLagging, id, message, next));
         } else if let Some(ms) = node.lag_ms.filter(|ms| has_standby && *ms > STANDBY_LAG_MS_MAX) {
             let message = format!("{id} lacks the writes of the last {ms} ms");
             let next = "check the node's disk and network. A promotion would lose these writes";
-            problems.push(Problem::warning("standby-lagging", id, message, next));
+            problems.push(Problem::warning(Code::StandbyLagging, id, message, next));
         } else if node.has_quorum && !detail.is_empty() {
             let message = format!("{id} reports: {detail}");
-            problems.push(Problem::warning("node-notice", id, message, "read the node's log"));
+            problems.push(Problem::warning(Code::NodeNotice, id, message, "read the node's log"));
         }
         if node.drained {
             let message = format!("{id} is drained and serves no clients");
             let next = "after the maintenance, run `conclave node undrain`";
-            problems.push(Problem::warning("node-drained", id, message, next));
+            problems.push(Problem::warning(Code::NodeDrained, id, message, next));
         }
     }
     for NodeStatus { id, .. } in
@@ -74,14 +75,14 @@ pub(super) fn check_nodes(status: &StatusResponse, problems: &mut Vec<Problem>) 
     {
         let message = format!("{id} is admitted, but is not a voter yet");
         let next = "repeat `conclave node add`, or run `conclave node remove`";
-        problems.push(Problem::warning("node-not-voter", id, message, next));
+        problems.push(Problem::warning(Code::NodeNotVoter, id, message, next));
     }
 }
 
 fn sealed_problem(node: &NodeStatus) -> Problem {
     let NodeStatus { id, state, detail, .. } = node;
     let message = format!("{id} is {state} ({detail})");
-    Problem::failure("node-sealed", id, message, &advise_sealed(node, None))
+    Problem::failure(Code::NodeSealed, id, message, &advise_sealed(node, None))
 }
 
 /// A replacement needs a quorum. The other nodes hear nothing from a node with a refused certificate.

@@ -4,6 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::code::Code;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -26,9 +28,9 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub fn failure(code: &str, subject: &str, message: String, next_step: &str) -> Self {
+    pub fn failure(code: Code, subject: &str, message: String, next_step: &str) -> Self {
         Self {
-            code: code.to_owned(),
+            code: code.as_str().to_owned(),
             subject: subject.to_owned(),
             severity: Severity::Failure,
             message,
@@ -36,8 +38,12 @@ impl Problem {
         }
     }
 
-    pub fn warning(code: &str, subject: &str, message: String, next_step: &str) -> Self {
+    pub fn warning(code: Code, subject: &str, message: String, next_step: &str) -> Self {
         Self { severity: Severity::Warning, ..Self::failure(code, subject, message, next_step) }
+    }
+
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.as_str()
     }
 
     /// Whether both values describe the same problem, possibly with other numbers.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::checks::{BACKUP_LACKS_KEY, MIXED_VERSIONS, NO_QUORUM, NOT_INITIALIZED};
+use super::code::Code;
 use super::problem::{Problem, Severity};
 
 /// The result of a run.
@@ -24,7 +24,7 @@ impl Report {
     }
 
     pub fn is_serving(&self) -> bool {
-        !self.problems().iter().any(|it| [NO_QUORUM, NOT_INITIALIZED].contains(&it.code.as_ref()))
+        !self.problems().iter().any(|it| it.is(Code::NoQuorum) || it.is(Code::NotInitialized))
     }
 
     /// Lists new and solved problems as changes. A new warning is a failure of the change, except
@@ -34,7 +34,7 @@ impl Report {
         let solved = before.iter().filter(|old| !now.iter().any(|new| new.is_same(old)));
         self.changes.extend(solved.map(|old| format!("solved: {}", old.message)));
         for problem in self.checks.iter_mut().flat_map(|(_, problems)| problems) {
-            let is_expected = [MIXED_VERSIONS, BACKUP_LACKS_KEY].contains(&problem.code.as_str());
+            let is_expected = problem.is(Code::MixedVersions) || problem.is(Code::BackupLacksKey);
             if !is_expected && !before.iter().any(|old| old.is_same(problem)) {
                 problem.severity = Severity::Failure;
                 self.changes.push(format!("new: {}", problem.message));

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conclave_analysis::health::{
-    Baseline, NO_QUORUM, Observation, Problem, Report, Severity, find_outdated_reporter,
+    Baseline, Code, Observation, Problem, Report, Severity, find_outdated_reporter,
     restart_readiness, run_checks,
 };
 use conclave_input::{Limit, read_text};
@@ -50,7 +50,7 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
         Err(error) => {
             let message = format!("no node answers: {error}");
             let next = "start the nodes, and check the endpoints, the network and your certificate";
-            let problem = Problem::failure(NO_QUORUM, "", message, next);
+            let problem = Problem::failure(Code::NoQuorum, "", message, next);
             let report = Report { checks: vec![("quorum", vec![problem])], ..Report::default() };
             return finish(&report, app, args, None);
         }
@@ -109,7 +109,7 @@ fn finish(
         }
         writeln!(out, "{counts}")
     })?;
-    if problems.iter().any(|problem| problem.code == NO_QUORUM) {
+    if problems.iter().any(|problem| problem.is(Code::NoQuorum)) {
         return Err(CliError::NoQuorum("follow the next steps in the report".to_owned()));
     }
     match is_ok {
@@ -153,18 +153,22 @@ fn write_baseline(baseline: &Baseline, path: &Path) -> Result<(), CliError> {
 
 #[cfg(test)]
 mod tests {
-    use conclave_analysis::health::NOT_INITIALIZED;
-
     use super::*;
 
     #[test]
     fn no_check_is_called_ok_while_the_cluster_does_not_serve() {
-        for (code, is_ok) in [(NO_QUORUM, false), (NOT_INITIALIZED, false), ("node-down", true)] {
+        for (code, is_ok) in
+            [(Code::NoQuorum, false), (Code::NotInitialized, false), (Code::NodeDown, true)]
+        {
             let problem = Problem::failure(code, "", String::new(), "");
             let checks = vec![("quorum", vec![problem]), ("backup", Vec::new())];
             let mut text = Vec::new();
             write_checks(&Report { checks, ..Report::default() }, &mut text).unwrap();
-            assert_eq!(String::from_utf8(text).unwrap().contains("ok    backup"), is_ok, "{code}");
+            assert_eq!(
+                String::from_utf8(text).unwrap().contains("ok    backup"),
+                is_ok,
+                "{code:?}"
+            );
         }
     }
 }

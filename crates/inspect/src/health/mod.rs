@@ -4,7 +4,7 @@ mod policies;
 
 use std::time::{Duration, Instant};
 
-use conclave_analysis::health::{Baseline, Problem, has_quorum, is_current};
+use conclave_analysis::health::{Baseline, Code, Problem, has_quorum, is_current};
 use conclave_client::{Client, ClientError};
 use conclave_proto::Exception;
 use conclave_proto::v1::{AuditHeadRequest, StatusRequest, StatusResponse};
@@ -93,7 +93,7 @@ pub async fn check_history(
         let message =
             "the file is from another cluster, or this cluster was initialized again".to_owned();
         let next = "check the file and the endpoints";
-        return Some(Problem::failure("other-cluster", "", message, next));
+        return Some(Problem::failure(Code::OtherCluster, "", message, next));
     }
     let is_shorter = status.nodes.iter().all(|node| node.audit_size < size);
     if !is_shorter {
@@ -103,12 +103,12 @@ pub async fn check_history(
             Err(error) => {
                 let message = format!("cannot compare the audit log: {error}");
                 let next = "open a majority of the nodes, and repeat the command";
-                return Some(Problem::failure("history-unchecked", "", message, next));
+                return Some(Problem::failure(Code::HistoryUnchecked, "", message, next));
             }
         }
     }
     let message =
         format!("the audit log does not begin with the {size} entries from before the change");
     let next = "unless you have restored a backup on purpose, keep all disks and run `conclave audit verify`";
-    Some(Problem::failure("history-lost", "", message, next))
+    Some(Problem::failure(Code::HistoryLost, "", message, next))
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use conclave_analysis::health::Problem;
+use conclave_analysis::health::{Code, Problem};
 use conclave_client::Client;
 use conclave_proto::CaState;
 use conclave_proto::v1::{GetIssuingCaRequest, GetIssuingCaResponse};
@@ -33,7 +33,7 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
         for warning in policy.warnings.iter().filter(|warning| warning.is_defect) {
             let subject = format!("{}#{}", policy.place, warning.statement);
             let message = format!("{}: {warning}", policy.place);
-            problems.push(Problem::warning("policy-ineffective", &subject, message, NEXT_STEP));
+            problems.push(Problem::warning(Code::PolicyIneffective, &subject, message, NEXT_STEP));
         }
     }
     match client.get_issuing_ca(GetIssuingCaRequest {}).await {
@@ -51,5 +51,5 @@ fn check_enrolment_rule(ca: &GetIssuingCaResponse) -> Option<Problem> {
     let next_step =
         "let k operators choose a rule; `conclave certificate ca status` prints the command";
     let is_open = ca.is_in(CaState::Active) && ca.offers_enrolment_rule && ca.enrolment.is_empty();
-    is_open.then(|| Problem::warning("enrolment-rule-missing", "", message.to_owned(), next_step))
+    is_open.then(|| Problem::warning(Code::EnrolmentRuleMissing, "", message.to_owned(), next_step))
 }

@@ -1,0 +1,70 @@
+//! The codes of the problems that the checks find. A node's findings have their own codes, in
+//! `FindingKind`. Each code needs a remedy in `docs/guides/troubleshooting.md`.
+
+macro_rules! codes {
+    ($($variant:ident = $name:literal,)*) => {
+        /// A kind of problem.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Code {
+            $(#[doc = concat!("`", $name, "`")] $variant,)*
+        }
+
+        impl Code {
+            /// All codes of this version.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The stable name for scripts, which is also the anchor of the remedy.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    NoQuorum = "no-quorum",
+    NotInitialized = "not-initialized",
+    ReportUnproven = "report-unproven",
+    NodeDown = "node-down",
+    NodeUnproven = "node-unproven",
+    NodeSealed = "node-sealed",
+    NodeCutOff = "node-cut-off",
+    NodeLagging = "node-lagging",
+    StandbyLagging = "standby-lagging",
+    NodeNotice = "node-notice",
+    NodeDrained = "node-drained",
+    NodeNotVoter = "node-not-voter",
+    GoalNotMet = "goal-not-met",
+    ZoneLossStopsDomain = "zone-loss-stops-domain",
+    ReplicasDiffer = "replicas-differ",
+    MixedVersions = "mixed-versions",
+    CertificateExpiry = "certificate-expiry",
+    CaExpiry = "ca-expiry",
+    ClientCertificateExpiry = "client-certificate-expiry",
+    DiskNearlyFull = "disk-nearly-full",
+    ClockWrong = "clock-wrong",
+    DealingPending = "dealing-pending",
+    ShareNotProved = "share-not-proved",
+    ShareFileDamaged = "share-file-damaged",
+    HsmFailed = "hsm-failed",
+    HsmUnchecked = "hsm-unchecked",
+    KmsFailed = "kms-failed",
+    KmsKeyShared = "kms-key-shared",
+    KmsCredentialsShared = "kms-credentials-shared",
+    KmsCredentialsOnDataDisk = "kms-credentials-on-data-disk",
+    KmsSealCircle = "kms-seal-circle",
+    KmsCertificateExpiry = "kms-certificate-expiry",
+    BackupMissing = "backup-missing",
+    BackupOld = "backup-old",
+    BackupLacksKey = "backup-lacks-key",
+    NoWayToReopen = "no-way-to-reopen",
+    TooFewOperators = "too-few-operators",
+    SingleLoss = "single-loss",
+    OtherCluster = "other-cluster",
+    HistoryUnchecked = "history-unchecked",
+    HistoryLost = "history-lost",
+    PolicyIneffective = "policy-ineffective",
+    EnrolmentRuleMissing = "enrolment-rule-missing",
+}
