@@ -1,5 +1,6 @@
 # Prometheus alert rules for Conclave; see ../guides/monitoring.md.
 # Use one scrape job for each cluster, with a name that begins with "conclave".
+# Each runbook_url leads into the installed manual. If you serve the book on the web, replace the part up to book/.
 groups:
   - name: conclave-availability
     rules:
@@ -8,6 +9,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenoquorum"
           summary: "{{ $labels.job }} has no quorum and serves no request"
           description: "Run `conclave doctor`, which names the next step for each node."
       - alert: ConclaveNodeDown
@@ -15,6 +17,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenodedown"
           summary: "{{ $labels.instance }} does not answer"
           description: "Start the node, or repair the network. If all nodes are named, check the scraper's certificate."
       - alert: ConclaveNodeSealed
@@ -22,6 +25,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenodesealed"
           summary: "{{ $labels.instance }} is sealed"
           description: "Run `conclave doctor`. The node may wait for operator shares, its HSM or KMS, or `conclave recover finish`."
       - alert: ConclaveNodeFenced
@@ -29,6 +33,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenodefenced"
           summary: "{{ $labels.instance }} is fenced, and takes no part in Raft"
           description: "If a standby was promoted, stop this node for good. Otherwise start and open all voters, or run `conclave standby resume`."
       - alert: ConclaveClientsHeld
@@ -36,6 +41,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveclientsheld"
           summary: "{{ $labels.job }} lets only operators through after a recovery"
           description: "Repair the undone changes, and run `conclave recover admit-clients`."
       - alert: ConclaveNodeNotReady
@@ -43,6 +49,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenodenotready"
           summary: "{{ $labels.instance }} serves no clients"
           description: "The node is drained, cut off, out of disk space or in no domain. Run `conclave doctor`."
       - alert: ConclaveNoSpareVoter
@@ -50,6 +57,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenosparevoter"
           summary: "{{ $labels.job }} stops if one more node fails"
           description: "Start and unseal the missing nodes before any other maintenance."
       - alert: ConclaveNodeLagging
@@ -57,6 +65,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenodelagging"
           summary: "{{ $labels.peer }} is {{ $value }} log entries behind"
           description: "Check the node's disk and network."
       - alert: ConclaveStandbyLagging
@@ -65,6 +74,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavestandbylagging"
           summary: "A promotion of {{ $labels.peer }} would lose the writes of {{ $value | humanizeDuration }}"
           description: "Check that the node is open, and check its disk and network."
       - alert: ConclaveLinkBroken
@@ -72,6 +82,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavelinkbroken"
           summary: "The link from {{ $labels.job }} to {{ $labels.link }} carries no keys"
           description: "Encryption goes on, but rotations of multi-region keys wait. `conclave link status` names the cause."
       - alert: ConclaveLinkBehind
@@ -79,6 +90,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavelinkbehind"
           summary: "A change in {{ $labels.job }} has waited {{ $value | humanizeDuration }} for {{ $labels.link }}"
           description: "`conclave link status` names the key and the cause."
       - alert: ConclaveResidencyViolated
@@ -86,6 +98,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveresidencyviolated"
           summary: "{{ $value }} keys in {{ $labels.job }} violate the residency rule {{ $labels.subject }}"
           description: "`conclave doctor` names the keys; see docs/guides/pin-keys.md."
       - alert: ConclaveKeyCopyFault
@@ -93,6 +106,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeycopyfault"
           summary: "The key {{ $labels.key }} in {{ $labels.job }} has the fault {{ $labels.kind }}, with the domain {{ $labels.subject }}"
           description: "`conclave doctor` has the next step, and counts all such keys; see docs/guides/lose-a-domain.md."
       - alert: ConclaveFrequentElections
@@ -100,6 +114,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavefrequentelections"
           summary: "{{ $labels.job }} keeps electing leaders"
           description: "Look for slow disks and slow networks on the dashboard."
       - alert: ConclaveRequestsFailing
@@ -107,6 +122,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaverequestsfailing"
           summary: "More than 1 % of the requests to {{ $labels.job }} fail"
           description: "Clients retry at other nodes. Run `conclave doctor`, and look at the queues on the dashboard."
       - alert: ConclaveSlowCommits
@@ -114,6 +130,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveslowcommits"
           summary: "Commits at {{ $labels.instance }} take more than 500 ms"
           description: "Compare fsync times and peer round trips on the dashboard."
       - alert: ConclaveSlowDisk
@@ -121,6 +138,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveslowdisk"
           summary: "Durable writes at {{ $labels.instance }} take more than 100 ms"
           description: "Move other work off the disk, or use a faster disk."
 
@@ -132,6 +150,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavecertificateexpiring"
           summary: "The certificate of {{ $labels.instance }} expires soon"
           description: "Run `conclave pki issue node`, and replace the files. The node needs no restart."
       - alert: ConclaveCaExpiring
@@ -139,6 +158,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavecaexpiring"
           summary: "The CA or an intermediate CA of {{ $labels.instance }} expires soon"
           description: "Replace the CA; see docs/guides/certificates.md."
       - alert: ConclaveClientCertificatesExpiring
@@ -146,6 +166,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveclientcertificatesexpiring"
           summary: "Client certificates of {{ $labels.job }} are in use and expire soon"
           description: "`conclave certificate list` names them. Renew or replace them."
       - alert: ConclaveNameUnresolved
@@ -153,6 +174,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenameunresolved"
           summary: "{{ $labels.instance }} cannot look up a name in DNS"
           description: "Do not restart the node, which may depend on a kept address. `conclave doctor` shows the name."
       - alert: ConclaveRenewalFailing
@@ -160,6 +182,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaverenewalfailing"
           summary: "{{ $labels.instance }} cannot renew its certificate"
           description: "`conclave doctor` names the cause. Remove it before the certificate ends."
       - alert: ConclaveXksCertificateEnding
@@ -167,6 +190,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavexkscertificateending"
           summary: "The XKS certificate of {{ $labels.instance }} ends soon, or has ended"
           description: "Replace the files of [xks]. Without a valid certificate, AWS cannot use its external keys."
       - alert: ConclaveIssuingCaEnding
@@ -174,6 +198,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveissuingcaending"
           summary: "The issuing CA of {{ $labels.job }} ends soon, or is retired"
           description: "Enable the next issuing CA; see docs/guides/certificates.md."
       - alert: ConclaveLinkCertificateExpiring
@@ -181,6 +206,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavelinkcertificateexpiring"
           summary: "The certificate for the link from {{ $labels.job }} to {{ $labels.link }} expires soon"
           description: "Get a new certificate from the other domain's CA, and replace the files in links/NAME/ on every node."
       - alert: ConclaveDiskNearlyFull
@@ -188,6 +214,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavedisknearlyfull"
           summary: "A disk of {{ $labels.instance }} has less than 10 % free space"
           description: "Enlarge the disk, or free space outside the data directory."
       - alert: ConclaveClockWrong
@@ -195,6 +222,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveclockwrong"
           summary: "The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
           description: "Repair NTP on the node. If all nodes are named, check the clock of Prometheus first."
       - alert: ConclaveSecretsUnlocked
@@ -202,6 +230,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesecretsunlocked"
           summary: "{{ $labels.instance }} has secrets in memory that is not locked"
           description: "Raise LimitMEMLOCK, and restart the node."
       - alert: ConclaveNodeWouldNotRestart
@@ -209,6 +238,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenodewouldnotrestart"
           summary: "{{ $labels.instance }} would not start again: {{ $labels.kind }}"
           description: "Keep the node running. `conclave server --check` on its machine names the file to correct."
       - alert: ConclaveGoalNotMet
@@ -216,6 +246,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavegoalnotmet"
           summary: "The members do not meet the survival goal {{ $labels.goal }}"
           description: "`conclave domain show` says which voters to add."
       - alert: ConclaveRegionMismatch
@@ -223,6 +254,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveregionmismatch"
           summary: "The certificate of {{ $labels.instance }} names another region than its member record"
           description: "Run `conclave doctor`; see docs/guides/regions.md."
       - alert: ConclaveSettingIgnored
@@ -230,6 +262,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesettingignored"
           summary: "{{ $labels.instance }} has a setting or a process limit that needs a correction"
           description: "`conclave doctor` names the setting."
       - alert: ConclaveJobFailing
@@ -237,6 +270,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavejobfailing"
           summary: "A background job of {{ $labels.instance }} does not work"
           description: "`conclave doctor` names the job, and the node's log has the reason."
       - alert: ConclavePanic
@@ -244,6 +278,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavepanic"
           summary: "{{ $labels.instance }} has hit a bug"
           description: "Search the node's log for `panicked`, and report the line."
       - alert: ConclaveFalsePeerProofs
@@ -251,6 +286,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavefalsepeerproofs"
           summary: "A machine falsely tells {{ $labels.instance }} that it is an open node"
           description: "Stop any removed node. Otherwise a node certificate is stolen; `conclave status` names the serial."
 
@@ -262,6 +298,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenowaytoreopen"
           summary: "{{ $labels.job }} has no proved way to open again after a restart"
           description: "Keep the nodes running. Have all holders run `conclave operator prove`, and repair the HSMs."
       - alert: ConclaveSingleLossFromLockout
@@ -269,6 +306,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesinglelossfromlockout"
           summary: "{{ $labels.job }} could not open again after the loss of {{ $labels.loss }}"
           description: "Prove more operator shares, repair the HSMs, and make a backup."
       - alert: ConclaveTooFewOperators
@@ -276,6 +314,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavetoofewoperators"
           summary: "Only the HSMs can open {{ $labels.job }}, and no backup can be restored"
           description: "Have all holders run `conclave operator prove`."
       - alert: ConclaveShareNotProved
@@ -283,6 +322,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesharenotproved"
           summary: "Operator share {{ $labels.share }} was not proved in time"
           description: "The holder runs `conclave operator prove`. If the share is lost, run `conclave operator deal`."
       - alert: ConclaveHsmDoesNotUnwrap
@@ -290,6 +330,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavehsmdoesnotunwrap"
           summary: "The HSM of {{ $labels.node }} has failed or missed its check"
           description: "Keep the node running, read the reason in its log, and repair the HSM."
       - alert: ConclaveShareFileDamaged
@@ -297,6 +338,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavesharefiledamaged"
           summary: "The share file of {{ $labels.node }} is missing or changed"
           description: "Keep the node running, and check its disk. `conclave operator rotate-root` writes a new file."
       - alert: ConclaveBackupOld
@@ -304,6 +346,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavebackupold"
           summary: "{{ $labels.job }} has no recent verified backup"
           description: "Run `conclave backup create --to DIR`, and check [backup] in the configuration."
       - alert: ConclaveBackupLacksKey
@@ -311,6 +354,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavebackuplackskey"
           summary: "{{ $labels.job }} has a key version that no backup has"
           description: "Run `conclave backup create --to DIR`. If clients create keys all day, make a backup at least hourly."
       - alert: ConclaveBackupJobFailing
@@ -318,6 +362,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavebackupjobfailing"
           summary: "The backup job of {{ $labels.instance }} fails"
           description: "Read the reason in the node's log, and check the destination in [backup]."
 
@@ -328,6 +373,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveaudithistorypartial"
           summary: "{{ $labels.instance }} has yet to fetch older audit entries"
           description: "The node answers no search and makes no backup. Keep the disks of the other nodes. If the number does not fall, `conclave doctor` names the cause."
       - alert: ConclaveAuditShippingFailing
@@ -335,6 +381,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveauditshippingfailing"
           summary: "The audit target {{ $labels.target }} of {{ $labels.job }} gets no events"
           description: "Read the reason in the leader's log. The nodes keep the events until the target is back."
       - alert: ConclaveAuditShippingStalled
@@ -342,5 +389,6 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveauditshippingstalled"
           summary: "An audit target of {{ $labels.job }} acknowledges no events"
           description: "`conclave doctor` names the target and the cause. The nodes keep the events until the target is back."

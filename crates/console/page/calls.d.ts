@@ -39,7 +39,13 @@ export type Page<Item> = { items: Item[]; next: string | null };
 export type Pair = { name: string; value: string };
 export type Progress = { text: string; fraction: number | null };
 export type Session = { is_team: boolean; principal: string; domains: string[]; version: string };
-export type Problem = { code: string; severity: "failure" | "warning"; message: string; next_step: string };
+export type Problem = {
+  code: string;
+  severity: "failure" | "warning";
+  message: string;
+  next_step: string;
+  runbook: string;
+};
 
 export interface Health {
   domain: string;

@@ -3,7 +3,7 @@
 use conclave_proto::v1::{Finding, FindingKind, StatusResponse};
 
 use super::advice::FENCE_ADVICE;
-use super::problem::{Problem, Severity};
+use super::problem::{Problem, Severity, runbook};
 
 /// The check of the links to other domains.
 pub(super) const LINKS: &str = "links";
@@ -26,8 +26,10 @@ pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> 
                 KEYS => "keys",
                 _ => node.id.as_str(),
             };
+            let code = finding.kind().code();
             problems.push(Problem {
-                code: finding.kind().code(),
+                runbook: runbook(&code),
+                code,
                 subject: format!("{owner} {subject}").trim_end().to_owned(),
                 severity: meaning.severity,
                 message: format!("{} {}", node.id, parts.collect::<Vec<_>>().join(": ")),

@@ -25,6 +25,9 @@ pub struct Problem {
     pub severity: Severity,
     pub message: String,
     pub next_step: String,
+    /// The section of the manual with the remedy. A baseline of version 0.3 or older has none.
+    #[serde(default)]
+    pub runbook: String,
 }
 
 impl Problem {
@@ -35,6 +38,7 @@ impl Problem {
             severity: Severity::Failure,
             message,
             next_step: next_step.to_owned(),
+            runbook: runbook(code.as_str()),
         }
     }
 
@@ -50,4 +54,9 @@ impl Problem {
     pub fn is_same(&self, other: &Self) -> bool {
         (&self.code, &self.subject) == (&other.code, &other.subject)
     }
+}
+
+/// The section of the manual with the remedy for the problems with this code.
+pub(super) fn runbook(code: &str) -> String {
+    format!("docs/guides/troubleshooting.md#{code}")
 }

@@ -10,6 +10,7 @@ mod disaster_advice;
 mod history;
 mod month;
 mod one_call;
+mod remedies;
 mod report;
 mod rights;
 mod teams;

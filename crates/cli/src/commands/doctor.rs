@@ -129,12 +129,13 @@ fn write_checks(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         } else if problems.is_empty() && has_data {
             writeln!(out, "ok    {name}")?;
         }
-        for group in problems.chunk_by(|a, b| a.next_step == b.next_step) {
+        for group in problems.chunk_by(|a, b| a.code == b.code && a.next_step == b.next_step) {
             for Problem { severity, message, .. } in group {
                 let mark = if *severity == Severity::Failure { "FAIL" } else { "WARN" };
                 writeln!(out, "{mark}  {name}: {}", printable(message))?;
             }
             writeln!(out, "      Next: {}", group[0].next_step)?;
+            writeln!(out, "      See:  {}", group[0].runbook)?;
         }
     }
     Ok(())
@@ -170,5 +171,24 @@ mod tests {
                 "{code:?}"
             );
         }
+    }
+
+    #[test]
+    fn problems_with_the_same_next_step_each_keep_the_link_to_their_remedy() {
+        let problems = [Code::BackupOld, Code::BackupOld, Code::BackupLacksKey]
+            .map(|code| Problem::warning(code, "", "stale".to_owned(), "back up"));
+        let checks = vec![("backup", problems.to_vec())];
+        let mut text = Vec::new();
+        write_checks(&Report { checks, ..Report::default() }, &mut text).unwrap();
+        let expected = [
+            "WARN  backup: stale",
+            "WARN  backup: stale",
+            "      Next: back up",
+            "      See:  docs/guides/troubleshooting.md#backup-old",
+            "WARN  backup: stale",
+            "      Next: back up",
+            "      See:  docs/guides/troubleshooting.md#backup-lacks-key",
+        ];
+        assert_eq!(String::from_utf8(text).unwrap().lines().collect::<Vec<_>>(), expected);
     }
 }

@@ -78,14 +78,15 @@ function tile(name, value, detail, needsAttention) {
 }
 
 /**
- * Failures come first, and problems with the same next step share a row.
+ * Failures come first, and problems with the same code and next step share a row.
  * @param {Problem[]} problems
  * @param {string} whenEmpty
  */
 function problemList(problems, whenEmpty) {
   if (problems.length === 0) return h("p.empty", {}, whenEmpty);
   const sorted = problems.toSorted((a, b) => a.severity.localeCompare(b.severity));
-  const rows = [...Map.groupBy(sorted, (problem) => problem.next_step)].map(([step, group]) =>
+  const groups = Map.groupBy(sorted, (problem) => `${problem.code} ${problem.next_step}`);
+  const rows = [...groups.values()].map((group) =>
     h(
       "li",
       {},
@@ -94,7 +95,7 @@ function problemList(problems, whenEmpty) {
         "div",
         {},
         group.map((problem) => h("p", {}, prose(problem.message))),
-        notes(`Next: ${step}`),
+        notes(`Next: ${group[0].next_step}`, `See \`${group[0].runbook}\``),
       ),
     ),
   );

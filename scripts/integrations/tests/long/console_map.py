@@ -115,6 +115,7 @@ def lose_region_and_quorum(tab, cluster):
     run("conclave random --bytes 8 --output json")
     for problem in json.loads(attempt("conclave doctor --output json").stdout)["problems"]:
         tab.see(problem["next_step"].replace("`", ""))
+        tab.see(problem["runbook"])
     tab.photograph("lost-region")
     tab.page.set_viewport_size({"width": 1280, "height": 710})
     tab.page.screenshot(path="screens/console.png")
