@@ -118,6 +118,7 @@ make_tar() {
   local name="conclave-$version"
   copy_payload "$work/tar/$name"
   sed -i 's|/usr/bin/conclave|/usr/local/bin/conclave|' "$work/tar/$name"/lib/systemd/system/*
+  sed -i 's|file:///usr/share/|file:///usr/local/share/|' "$work/tar/$name"/share/conclave/*.yml
   tar --create --directory "$work/tar" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$name" |
     gzip --no-name "-$gzip_level" >"$work/out/$name-linux-x86_64.tar.gz"
 }
