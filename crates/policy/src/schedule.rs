@@ -29,7 +29,7 @@ pub enum ScheduleError {
     NoDays,
     #[error("'{0}' is not a day; use mon, tue, wed, thu, fri, sat or sun")]
     Day(String),
-    #[error("'{0}' is not a time from 00:00 to 23:59")]
+    #[error("'{0}' is not a time as HH:MM, with two digits each, from 00:00 to 23:59")]
     Opens(String),
     #[error("A schedule stays open for 1 to {WEEK_MINUTES} minutes, not {0}")]
     Minutes(u32),

@@ -89,10 +89,20 @@ pub fn parse_duration_setting(text: &str) -> Result<(Duration, Option<TimeError>
 /// # Errors
 /// For a text that is neither a number nor such a duration.
 pub fn parse_count(text: &str, unit: Duration) -> Result<u64, TimeError> {
-    if let Ok(count) = trim(text)?.parse() {
+    let text = trim(text)?;
+    if let Ok(count) = text.parse() {
         return Ok(count);
     }
-    let (total_ns, unit_ns) = (parse_duration(text)?.as_nanos(), unit.as_nanos());
+    let unit_ns = unit.as_nanos();
+    let total_ns = match parse_duration(text) {
+        // The flag supplies the unit of a plain number, also of `0.5`.
+        Err(TimeError::NoUnit)
+            if split_while(text, |c| c.is_ascii_digit() || c == '.').1.is_empty() =>
+        {
+            multiply(text, unit_ns)?
+        }
+        duration => duration?.as_nanos(),
+    };
     if unit_ns == 0 || !total_ns.is_multiple_of(unit_ns) {
         let names = UNITS.iter().find(|(ns, _)| *ns == unit_ns).and_then(|(_, names)| names.last());
         return Err(TimeError::NotWhole { unit: names.copied().unwrap_or("units") });

@@ -57,6 +57,8 @@ pub enum TimeError {
     NoSuchDay,
     #[error("write the time of day as 00:00:00 to 23:59:59")]
     TimeOfDay,
+    #[error("write hours and minutes of the 24-hour clock, without a zone, such as 08:00 or 17:30")]
+    NoMinuteOfDay,
     #[error("a time of day needs its date, such as 2026-03-01T12:00:00Z")]
     TimeWithoutDate,
     #[error(

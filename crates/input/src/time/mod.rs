@@ -20,7 +20,7 @@ pub use self::clock::{
 pub use self::duration::{parse_count, parse_duration, parse_duration_setting};
 pub use self::error::TimeError;
 use self::scan::trim;
-pub use self::timestamp::{Precision, Timestamp, parse_date};
+pub use self::timestamp::{Precision, Timestamp, parse_date, parse_minute_of_day};
 
 /// The side of the present on which a duration counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -38,6 +38,7 @@ fn every_printed_time_is_read() {
         ("2026-03-01 11:30:00 -0030", NOON_MS, Second),
         ("\u{feff}2026-03-01 12:00 UTC", NOON_MS, Second),
         ("2026-03-01t14:00+02", NOON_MS, Second),
+        ("2026-03-01 4:00 -8:00", NOON_MS, Second),
         ("20260301", MIDNIGHT_MS, Day),
         ("+2026-03-01", MIDNIGHT_MS, Day),
     ] {
@@ -145,10 +146,24 @@ fn a_duration_counts_only_in_the_direction_of_its_flag() {
 #[test]
 fn a_count_is_a_number_or_a_duration_of_whole_units() {
     let day = Duration::from_secs(86_400);
-    for text in ["14", "14d", "2w", "336h"] {
+    for text in ["14", "14.0", "14d", "2w", "336h"] {
         assert_eq!(parse_count(text, day), Ok(14), "{text}");
     }
-    assert_eq!(parse_count("36h", day), Err(TimeError::NotWhole { unit: "days" }));
+    for text in ["36h", "0.5", "1.5"] {
+        assert_eq!(parse_count(text, day), Err(TimeError::NotWhole { unit: "days" }), "{text}");
+    }
+    assert_eq!(parse_count("1d12", day), Err(TimeError::NoUnit));
+    assert_eq!(parse_count("99999999999999999999", day), Err(TimeError::Overflow));
+}
+
+#[test]
+fn a_time_of_day_needs_no_leading_zero_and_no_seconds() {
+    for text in ["8:05", "08:05", " 08:05 ", "08:05:00", "0805"] {
+        assert_eq!(parse_minute_of_day(text), Ok(8 * 60 + 5), "{text}");
+    }
+    for text in ["", "8", "805", "8:5", "8.05", "24:00", "08:60", "8:05 PM", "08:05:30", "08:05Z"] {
+        assert_eq!(parse_minute_of_day(text), Err(TimeError::NoMinuteOfDay), "{text}");
+    }
 }
 
 proptest! {

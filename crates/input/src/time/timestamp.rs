@@ -67,6 +67,19 @@ pub fn parse_date(text: &str) -> Result<Date, TimeError> {
     })
 }
 
+/// Parses a time of day such as `8:00` or `17:30` into the minutes after midnight.
+///
+/// # Errors
+/// Also for a time within a minute, or with a zone.
+pub fn parse_minute_of_day(text: &str) -> Result<u32, TimeError> {
+    match parse_time_of_day(trim(text)?) {
+        Ok((time, Precision::Second, "")) if time.second() == 0 => {
+            Ok(u32::from(time.hour()) * 60 + u32::from(time.minute()))
+        }
+        _ => Err(TimeError::NoMinuteOfDay),
+    }
+}
+
 /// Whether `text` is meant as a time of the calendar, and not as a duration.
 pub(super) fn begins_like_timestamp(text: &str) -> bool {
     let (digits, rest) = split_digits(text.strip_prefix('+').unwrap_or(text));
@@ -137,7 +150,8 @@ fn parse_zone(text: &str) -> Result<UtcOffset, TimeError> {
     UtcOffset::from_hms(hours, minutes, seconds).map_err(|_| TimeError::Offset)
 }
 
-/// Splits off one to three numbers of two digits, with colons or without.
+/// Splits off one to three numbers of two digits, with colons or without. Before a colon, the hour
+/// may have one digit.
 fn split_clock(text: &str) -> Option<(Vec<u8>, &str)> {
     let length = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b':').count();
     let (clock, rest) = text.split_at(length);
@@ -146,7 +160,9 @@ fn split_clock(text: &str) -> Option<(Vec<u8>, &str)> {
     } else {
         (0..length).step_by(2).map(|at| &clock[at..length.min(at + 2)]).collect()
     };
-    if !(1..=3).contains(&fields.len()) || fields.iter().any(|field| field.len() != 2) {
+    let has_short_hour = clock.find(':') == Some(1);
+    let mut full_fields = fields.iter().skip(usize::from(has_short_hour));
+    if !(1..=3).contains(&fields.len()) || full_fields.any(|field| field.len() != 2) {
         return None;
     }
     Some((fields.iter().map(|field| field.parse().ok()).collect::<Option<_>>()?, rest))

@@ -1,6 +1,7 @@
 //! `conclave schedule`: manages the weekly schedules in the access settings.
 
 use clap::{Args, Subcommand};
+use conclave_input::time::parse_minute_of_day;
 use conclave_inspect::access::load_settings;
 use conclave_proto::v1::Schedule;
 use serde::Deserialize;
@@ -14,7 +15,10 @@ use crate::{
     time::{duration, parse_seconds},
 };
 
-const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+const DAYS: [&str; 7] =
+    ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+/// The cluster names a day by this many letters.
+const DAY_LETTERS: usize = 3;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ScheduleCommand {
@@ -55,13 +59,14 @@ pub(crate) struct ScheduleArgs {
 
 impl ScheduleArgs {
     pub(super) fn to_proto(&self) -> Result<Schedule, String> {
-        let seconds = parse_seconds(&self.duration)?;
+        let seconds = parse_seconds(&self.duration).map_err(|error| format!("for: {error}"))?;
+        let opens = parse_minute_of_day(&self.opens).map_err(|error| format!("opens: {error}"))?;
         if !seconds.is_multiple_of(60) {
             return Err("a schedule lasts a whole number of minutes".to_owned());
         }
         Ok(Schedule {
             days: parse_days(&self.days).ok_or("write the days as mon-fri or mon,wed,sat-sun")?,
-            opens: self.opens.clone(),
+            opens: format!("{:02}:{:02}", opens / 60, opens % 60),
             minutes: seconds / 60,
             time_zone: self.time_zone.clone(),
         })
@@ -96,7 +101,10 @@ pub(crate) async fn run(app: &App, command: ScheduleCommand) -> Result<(), CliEr
 
 /// Expands days and ranges into distinct days, from Monday on. A range can wrap, as in `sun-thu`.
 fn parse_days(text: &str) -> Option<Vec<String>> {
-    let number = |day: &str| DAYS.iter().position(|name| name.eq_ignore_ascii_case(day.trim()));
+    let number = |day: &str| {
+        let day = day.trim().to_ascii_lowercase();
+        DAYS.iter().position(|name| day.len() >= DAY_LETTERS && name.starts_with(&day))
+    };
     let mut is_open = [false; 7];
     for part in text.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -105,7 +113,9 @@ fn parse_days(text: &str) -> Option<Vec<String>> {
             is_open[(first + offset) % 7] = true;
         }
     }
-    Some((0..7).filter(|day| is_open[*day]).map(|day| DAYS[day].to_owned()).collect())
+    Some(
+        (0..7).filter(|day| is_open[*day]).map(|day| DAYS[day][..DAY_LETTERS].to_owned()).collect(),
+    )
 }
 
 #[cfg(test)]
@@ -115,6 +125,21 @@ mod tests {
     #[test]
     fn ranges_of_days_wrap_around_the_week() {
         assert_eq!(parse_days("sat-mon,Wed,mon").unwrap(), ["mon", "wed", "sat", "sun"]);
-        assert_eq!([parse_days(""), parse_days("mon-"), parse_days("monday")], [None, None, None]);
+        assert_eq!([parse_days(""), parse_days("mon-"), parse_days("month")], [None, None, None]);
+    }
+
+    #[test]
+    fn the_cluster_gets_the_usual_spellings_in_its_own_form() {
+        let schedule = |opens: &str| ScheduleArgs {
+            days: "Monday-Tues".to_owned(),
+            opens: opens.to_owned(),
+            duration: "10h".to_owned(),
+            time_zone: "UTC".to_owned(),
+        };
+        let sent = schedule("8:00").to_proto().unwrap();
+        assert_eq!(sent.days, ["mon", "tue"]);
+        assert_eq!(sent.opens, "08:00");
+        let error = schedule("8:00 PM").to_proto().unwrap_err();
+        assert!(error.starts_with("opens: ") && error.contains("24-hour clock"), "{error}");
     }
 }
