@@ -5,6 +5,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
 
 use crate::identity::{self, Identity, IdentityError, hosts, printable, sha256};
+use crate::pem_content::PemContent;
 
 /// The unverified contents of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +37,8 @@ pub fn inspect(pem: &str) -> Result<Vec<CertificateSummary>, InspectError> {
         .collect::<Result<_, _>>()
         .map_err(|_| InspectError::Pem)?;
     if certificates.is_empty() {
-        return Err(InspectError::None);
+        let found = PemContent::Certificate.find_substitute(pem.as_bytes());
+        return Err(found.map_or(InspectError::None, InspectError::Other));
     }
     certificates
         .iter()
@@ -72,8 +74,11 @@ pub enum InspectError {
     #[error("the file is not intact PEM; copy it again from where it was issued")]
     Pem,
     /// The input contains no PEM certificate.
-    #[error("the file holds no PEM certificate; give a certificate file, not a key")]
+    #[error("the file holds no PEM certificate; {PEM_ADVICE}")]
     None,
+    /// The input contains something else.
+    #[error("the file holds no PEM certificate, but {0}")]
+    Other(PemContent),
     /// A certificate is malformed.
     #[error("certificate {number} of the file: {source}")]
     Certificate {

@@ -379,7 +379,9 @@ pub enum IssueError {
     #[error("a node's certificate needs 1 to {HOSTS_MAX} host names or addresses, not {0}")]
     HostCount(usize),
     /// A host is not a DNS name or an IP address.
-    #[error("{0:?} is neither a DNS name nor an IP address; give it without port, scheme or `*`")]
+    #[error(
+        "{0:?} is neither a DNS name nor an IP address; write one host, without port, scheme or `*`"
+    )]
     Host(String),
     /// The CA file is not PEM, or does not hold exactly one certificate.
     #[error("the CA file must hold exactly one PEM certificate; give the CA's own file")]

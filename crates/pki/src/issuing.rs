@@ -43,6 +43,11 @@ pub enum IssuingError {
     SameKey,
     #[error("the chain of the CA is not 1 to 4 certificates in PEM of at most 16 KiB")]
     Chain,
+    #[error(
+        "the chain is in the wrong order: move the certificate of the issuing CA to the top, and \
+         let the CAs above it follow"
+    )]
+    Order,
     #[error("the certificate of the issuing CA {0}; `conclave pki sign-ca` makes a fitting one")]
     Unfit(&'static str),
     #[error("the certificate cannot be made: {0}")]
@@ -134,6 +139,9 @@ impl IssuingChain {
         }
         let parsed: Result<Vec<_>, _> = certificates.iter().map(identity::parse).collect();
         let parsed = parsed.map_err(|_| IssuingError::Chain)?;
+        if let Some(1..) = parsed.iter().position(|it| identity::is_issuing_ca(it.subject())) {
+            return Err(IssuingError::Order);
+        }
         let may_issue_nodes = check_ca(&parsed[0])?;
         let (mut not_before, mut not_after) = (i64::MIN, i64::MAX);
         for certificate in &parsed {

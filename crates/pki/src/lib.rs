@@ -26,6 +26,7 @@ pub mod lineage;
 mod material;
 mod name;
 mod path;
+mod pem_content;
 mod provider;
 mod tls;
 
@@ -46,10 +47,11 @@ pub use issue::{
 pub use material::server_certificate::ServerCertificate;
 pub use material::{
     MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem, TrustedCas, is_for_host,
-    verify_certificate,
+    parse_certified_key, verify_certificate,
 };
 pub use name::{ClusterName, NameError, NodeName, PrincipalName, RegionName};
 pub use path::{CaChainError, ChainError, Flaw, check_ca_chain, mask_certificate};
+pub use pem_content::PemContent;
 pub use tls::config::{
     ConfigError, api_client_config, api_server_config, distrustful_client_config,
     peer_client_config, peer_server_config, peer_server_name, session_client_config,

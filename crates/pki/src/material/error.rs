@@ -8,6 +8,7 @@ use crate::{
     files::FileError,
     identity::{Identity, IdentityError, IdentityKind},
     path::ChainError,
+    pem_content::PemContent,
 };
 
 /// Why TLS material cannot be used.
@@ -20,6 +21,30 @@ pub enum MaterialError {
     /// A file holds no readable certificate.
     #[error("the {0} file holds no intact PEM certificate; copy it again from where it was issued")]
     Certificates(TlsFileKind),
+    /// A file holds something else than certificates.
+    #[error("the {file} file holds no PEM certificate, but {found}")]
+    NoCertificate { file: TlsFileKind, found: PemContent },
+    /// The local certificate, counted from 1, is not the first one in its file.
+    #[error(
+        "the certificate file is in the wrong order: move its certificate {number} to the top, \
+         and let the certificates of the CAs follow"
+    )]
+    Order { number: usize },
+    /// The certificate file has only certificates of CAs.
+    #[error(
+        "the certificate file holds only the certificate of a CA; check whether it is swapped \
+         with the CA file"
+    )]
+    OnlyCa,
+    /// The CA file has only certificates of clients or nodes.
+    #[error(
+        "the CA file holds the certificate of a client or a node, and none of a CA; use the \
+         cluster's ca.pem"
+    )]
+    NoCa,
+    /// The key file holds something else than a plain private key.
+    #[error("the key file holds no usable PEM private key, but {0}")]
+    NoKey(PemContent),
     /// The key is missing or has an unknown type.
     #[error(
         "the key file holds no usable PEM private key; give the file issued with the certificate, without a passphrase"

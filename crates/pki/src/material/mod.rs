@@ -5,6 +5,7 @@
 //! the files again ([`TlsPem`]), check them together, and build new configurations.
 
 mod error;
+mod parse;
 pub(crate) mod server_certificate;
 
 use std::{
@@ -14,21 +15,21 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use conclave_input::pem_text;
 use rustls::{
     SignatureScheme, client::verify_server_name, server::ParsedCertificate, sign::CertifiedKey,
 };
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use zeroize::Zeroizing;
 
 pub use self::error::{MaterialError, TlsFileKind};
+pub use self::parse::parse_certified_key;
+use self::parse::{certificates, certified_key, own_identity, private_key};
 use crate::{
     dates::{day, unix_secs},
     expiry::Expiry,
     files::{self, FileError},
-    identity::{Identity, IdentityKind, peer_identity},
+    identity::{Identity, IdentityKind},
     path::{ChainError, Flaw, Trust, Usage, mask_certificate, secs},
-    provider::provider,
 };
 
 /// The schemes of [`TlsMaterial::sign`], in the order of preference.
@@ -127,7 +128,7 @@ impl TlsPem {
     /// # Errors
     /// If the file has no certificate, or the first certificate names no client or node.
     pub fn identity(&self) -> Result<Identity, MaterialError> {
-        Ok(peer_identity(&certificates(&self.cert, TlsFileKind::Certificate)?)?)
+        own_identity(&certificates(&self.cert, TlsFileKind::Certificate)?)
     }
 }
 
@@ -179,8 +180,8 @@ impl TlsMaterial {
     ) -> Result<Self, MaterialError> {
         let cas = certificates(ca, TlsFileKind::Ca)?;
         let chain = certificates(cert, TlsFileKind::Certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&pem_text(key)).map_err(|_| MaterialError::Key)?;
-        let identity = peer_identity(&chain)?;
+        let key = private_key(key)?;
+        let identity = own_identity(&chain)?;
         if !kinds.contains(&identity.kind()) {
             return Err(MaterialError::Kind { identity: Box::new(identity) });
         }
@@ -188,7 +189,12 @@ impl TlsMaterial {
         let untrusted = chain.iter().filter(|certificate| !cas.contains(certificate));
         let flaws: Vec<_> = untrusted.flat_map(|certificate| Flaw::find_in(certificate)).collect();
         let trust = Arc::new(trust_cas(&cas, &flaws)?);
-        check_chain(&identity, &chain, &trust, now).map_err(|it| chain_error(&identity, it))?;
+        check_chain(&identity, &chain, &trust, now).map_err(|reason| {
+            match cas.iter().all(|ca| Identity::from_der(ca).is_ok()) {
+                true => MaterialError::NoCa,
+                false => chain_error(&identity, reason),
+            }
+        })?;
         let strict_error = match flaws.is_empty() {
             true => None,
             false => check_chain(&identity, &chain, &trust_cas(&cas, &[])?, now).err(),
@@ -335,7 +341,7 @@ pub fn verify_certificate(
 ) -> Result<Identity, MaterialError> {
     let trust = trust_cas(&certificates(ca, TlsFileKind::Ca)?, &[])?;
     let chain = certificates(cert, TlsFileKind::Certificate)?;
-    let identity = peer_identity(&chain)?;
+    let identity = own_identity(&chain)?;
     let now = unix_time(now).ok_or(MaterialError::Clock)?;
     check_chain(&identity, &chain, &trust, now).map_err(|it| chain_error(&identity, it))?;
     Ok(identity)
@@ -350,34 +356,8 @@ pub fn is_for_host(identity: &Identity, host: &str) -> bool {
         if verify_server_name(&certificate, &name).is_ok())
 }
 
-fn certificates(
-    pem: &[u8],
-    part: TlsFileKind,
-) -> Result<Vec<CertificateDer<'static>>, MaterialError> {
-    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem_text(pem))
-        .collect::<Result<_, _>>()
-        .map_err(|_| MaterialError::Certificates(part))?;
-    if certificates.is_empty() {
-        return Err(MaterialError::Certificates(part));
-    }
-    Ok(certificates)
-}
-
 fn trust_cas(cas: &[CertificateDer<'static>], tolerated: &[Flaw]) -> Result<Trust, MaterialError> {
     Trust::new(cas, tolerated).ok_or(MaterialError::Certificates(TlsFileKind::Ca))
-}
-
-/// Pairs a chain with the key of its first certificate.
-fn certified_key(
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<CertifiedKey, MaterialError> {
-    let masked = vec![mask_certificate(&chain[0]).into_owned()];
-    match CertifiedKey::from_der(masked, key, &provider()) {
-        Ok(checked) => Ok(CertifiedKey::new(chain, checked.key)),
-        Err(rustls::Error::InconsistentKeys(_)) => Err(MaterialError::KeyMismatch),
-        Err(_) => Err(MaterialError::Key),
-    }
 }
 
 fn unix_time(now: SystemTime) -> Option<UnixTime> {

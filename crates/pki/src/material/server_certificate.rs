@@ -3,13 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use conclave_input::pem_text;
 use rustls::ServerConfig;
 use rustls::sign::SingleCertAndKey;
-use rustls_pki_types::PrivateKeyDer;
-use rustls_pki_types::pem::PemObject;
 
-use super::{MaterialError, TlsFileKind, certificates, certified_key, expiry_of};
+use super::{MaterialError, TlsFileKind, certificates, certified_key, expiry_of, private_key};
 use crate::expiry::Expiry;
 use crate::files;
 use crate::provider::provider;
@@ -30,8 +27,7 @@ impl ServerCertificate {
     /// If a file is unreadable or malformed, or the key is not the certificate's.
     pub fn load(cert: &Path, key: &Path) -> Result<Self, MaterialError> {
         let chain = certificates(&files::read(cert)?, TlsFileKind::Certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&pem_text(&files::read_private(key)?));
-        let key = key.map_err(|_| MaterialError::Key)?;
+        let key = private_key(&files::read_private(key)?)?;
         let mut expiry = expiry_of(&chain[0])?;
         for issuer in &chain[1..] {
             expiry = expiry.and(expiry_of(issuer)?);

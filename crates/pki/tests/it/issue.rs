@@ -179,7 +179,7 @@ fn material_fits_together() {
     assert!(matches!(load(&ca, certificate, ""), Err(MaterialError::Key)));
     // A CA certificate has no client or node identity.
     let root = load(&ca, &ca.issued.certificate_pem, ca.issued.key_pem.expose());
-    assert!(matches!(root, Err(MaterialError::Identity(_))));
+    assert!(matches!(root, Err(MaterialError::OnlyCa)));
 }
 
 #[test]

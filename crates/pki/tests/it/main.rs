@@ -7,5 +7,6 @@ mod company_ca;
 mod expiry;
 mod handshake;
 mod issue;
+mod mixed_up;
 mod replace;
 mod sign;

@@ -5,10 +5,8 @@ use std::{env, fs};
 
 use conclave_backup::{Location, Repository};
 use rustix::fs::Access;
-use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::sign::CertifiedKey;
 
 use crate::config::audit::Destination;
 use crate::config::{Config, ConfigError, Warnings};
@@ -96,12 +94,9 @@ pub(crate) fn describe_unread_certificates(path: &Path) -> Option<String> {
 }
 
 fn check_identity(cert: &Path, key: &Path) -> Result<(), String> {
-    // The parser's error could quote the key.
-    let private = PrivateKeyDer::from_pem_slice(read_pem(key)?.as_bytes())
-        .map_err(|_| format!("cannot read a private key in PEM format from {}", key.display()))?;
-    CertifiedKey::from_der(read_certificates(cert)?, private, &aws_lc_rs::default_provider())
+    conclave_pki::parse_certified_key(read_pem(cert)?.as_bytes(), read_pem(key)?.as_bytes())
         .map(drop)
-        .map_err(|error| format!("{} does not fit {}: {error}", key.display(), cert.display()))
+        .map_err(|error| format!("{} and {}: {error}", cert.display(), key.display()))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

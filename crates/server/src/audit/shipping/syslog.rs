@@ -18,14 +18,16 @@ use std::time::{Duration, Instant};
 
 use conclave_audit::Utc;
 use conclave_input::read_pem;
+use conclave_pki::parse_certified_key;
 use conclave_transport::{Resolver, TcpConnection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use self::receiver_trust::ReceiverTrust;
 use crate::audit::shipping::batch::BATCH_BYTES_MAX;
@@ -148,12 +150,12 @@ fn load_tls(settings: &SyslogSettings) -> io::Result<ClientConfig> {
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(trust));
     let Some((cert, key)) = &settings.identity else { return Ok(builder.with_no_client_auth()) };
-    // The parser's error could quote the key.
-    let private =
-        PrivateKeyDer::from_pem_slice(read_pem(key).map_err(io::Error::other)?.as_bytes());
-    let private = private.map_err(|_| unusable(key, "cannot read a private key in PEM format"))?;
-    let chain = read_certificates(cert)?;
-    builder.with_client_auth_cert(chain, private).map_err(|error| unusable(cert, error))
+    let chain = read_pem(cert).map_err(io::Error::other)?;
+    let private = read_pem(key).map_err(io::Error::other)?;
+    let own = parse_certified_key(chain.as_bytes(), private.as_bytes()).map_err(|error| {
+        io::Error::other(format!("{} and {}: {error}", cert.display(), key.display()))
+    })?;
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
 }
 
 fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
