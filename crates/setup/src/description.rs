@@ -13,6 +13,7 @@ use conclave_kms::access::BuiltInRole;
 use conclave_pki::{ClusterName, NodeName, PrincipalName, RegionName};
 use conclave_proto::record;
 use conclave_seal::init::is_region_name;
+use conclave_seal::members::MEMBERS_MAX;
 use conclave_seal::membership::Placement;
 use serde::Deserialize;
 use toml::Table;
@@ -25,7 +26,6 @@ pub const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
 /// The name in the certificate of Prometheus, which needs no principal.
 pub const MONITOR: &str = "prometheus";
 
-const NODES_MAX: usize = 32;
 const CLIENTS_MAX: usize = 64;
 const BALANCER_ADDRESSES_MAX: usize = 16;
 const PORTS_DEFAULT: Ports = Ports { api: 7400, peer: 7401, probe: 7402 };
@@ -135,8 +135,11 @@ impl Description {
         if raw.account.len() != 12 || !raw.account.bytes().all(|byte| byte.is_ascii_digit()) {
             return refuse("account: write 12 digits");
         }
-        if !(1..=NODES_MAX).contains(&raw.nodes.len()) {
-            return refuse(format!("nodes: list 1 to {NODES_MAX} nodes, not {}", raw.nodes.len()));
+        if !(1..=MEMBERS_MAX).contains(&raw.nodes.len()) {
+            return refuse(format!(
+                "nodes: list 1 to {MEMBERS_MAX} nodes, not {}",
+                raw.nodes.len()
+            ));
         }
         if raw.clients.len() > CLIENTS_MAX {
             return refuse(format!("clients: list at most {CLIENTS_MAX}, and create more later"));

@@ -41,7 +41,6 @@ one certificate | # => kms/src/model/certificate_family.rs MEMBERS_MAX
 signing request | # => pki/src/issuing.rs REQUEST_BYTES_MAX
 issuing CA | # => pki/src/issuing.rs CHAIN_BYTES_MAX
 description of a cluster | #, => setup/src DESCRIPTION_BYTES_MAX
-with # nodes => setup/src NODES_MAX
 # clients and => setup/src CLIENTS_MAX
 # addresses of balancers => setup/src BALANCER_ADDRESSES_MAX
 a setup file | # => setup/src SETUP_BYTES_MAX
