@@ -57,19 +57,33 @@ impl FromStr for Endpoint {
 
     /// Parses `https://host:port`, or `host:port` as in status responses.
     fn from_str(text: &str) -> Result<Self, EndpointError> {
-        let refused = || EndpointError { found: text.chars().take(128).collect() };
+        let refused = |fault| EndpointError { found: text.chars().take(128).collect(), fault };
         let bare = text.trim();
         let bare = bare.strip_prefix("https://").unwrap_or(bare);
         let bare = bare.strip_suffix('/').unwrap_or(bare);
-        let authority: Authority = bare.parse().map_err(|_| refused())?;
-        let port = authority.port_u16().filter(|port| *port != 0).ok_or_else(refused)?;
+        if bare.contains([' ', ';', ',']) {
+            return Err(refused("it has a separator; only a list takes several, with commas"));
+        }
+        if bare.contains("://") {
+            return Err(refused("the scheme is not https"));
+        }
+        if bare.contains(['/', '?', '#', '@']) {
+            return Err(refused("it has a path or a user name"));
+        }
+        if !bare.starts_with('[') && bare.matches(':').count() > 1 {
+            return Err(refused("an IPv6 address needs brackets"));
+        }
+        let invalid_host = || refused("the host is invalid");
+        let authority: Authority = bare.parse().map_err(|_| invalid_host())?;
+        let port = authority.port_u16().filter(|port| *port != 0);
+        let port = port.ok_or_else(|| refused("it has no port from 1 to 65535"))?;
         let host = authority.host();
         let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             Some(address) => address.parse::<Ipv6Addr>().is_ok(),
             None => !host.is_empty(),
         };
-        if !is_host || authority.as_str().contains('@') {
-            return Err(refused());
+        if !is_host {
+            return Err(invalid_host());
         }
         Ok(Self { authority, port, cause: None })
     }
@@ -83,9 +97,12 @@ impl fmt::Display for Endpoint {
 
 /// The error for an invalid endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{found:?} is not a valid endpoint; write https://HOST:PORT, the API address of a node")]
+#[error(
+    "{found:?} is not a valid endpoint ({fault}); write https://HOST:PORT, the API address of a node"
+)]
 pub struct EndpointError {
     found: String,
+    fault: &'static str,
 }
 
 #[cfg(test)]
@@ -117,5 +134,20 @@ mod tests {
             assert!(bad.parse::<Endpoint>().is_err(), "{bad}");
         }
         assert_eq!("a:1".parse::<Endpoint>().unwrap().to_string(), "https://a:1");
+    }
+
+    #[test]
+    fn a_refusal_names_the_fault() {
+        for (text, fault) in [
+            ("http://a:1", "the scheme"),
+            ("https://a", "no port"),
+            ("https://a:1/v1", "a path"),
+            ("https://a:1 https://b:1", "commas"),
+            ("https://::1:7400", "brackets"),
+            ("[a]:1", "the host"),
+        ] {
+            let error = text.parse::<Endpoint>().unwrap_err().to_string();
+            assert!(error.contains(fault), "{error}");
+        }
     }
 }

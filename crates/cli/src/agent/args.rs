@@ -109,6 +109,8 @@ impl RenewalMode {
 }
 
 fn parse_loopback(text: &str) -> Result<SocketAddr, &'static str> {
-    let address = text.parse().ok().filter(|address: &SocketAddr| address.ip().is_loopback());
+    let address = text.parse::<SocketAddr>();
+    let address = address.map_err(|_| "write an IP address and a port, such as 127.0.0.1:7480")?;
+    let address = Some(address).filter(|address| address.ip().is_loopback());
     address.ok_or("this port has no TLS, so give a loopback address such as 127.0.0.1:7480")
 }

@@ -31,7 +31,7 @@ pub(crate) enum UpgradeCommand {
     Finalize {
         /// The new feature level of the domain, as `conclave upgrade status` suggests. Levels in
         /// between are skipped.
-        #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+        #[arg(value_parser = parse_level)]
         level: u32,
         /// Only list the policy statements whose effect would change.
         #[arg(long, conflicts_with = "yes")]
@@ -40,6 +40,11 @@ pub(crate) enum UpgradeCommand {
         #[arg(long)]
         yes: bool,
     },
+}
+
+fn parse_level(text: &str) -> Result<u32, &'static str> {
+    let level = text.parse().ok().filter(|level| *level > 0);
+    level.ok_or("a feature level is a whole number from `conclave upgrade status`, not a version")
 }
 
 pub(crate) async fn run(app: &App, command: UpgradeCommand) -> Result<(), CliError> {
