@@ -66,7 +66,13 @@ impl Exchange {
             return Err(AwsError::refusal("RequestEntityTooLargeException", message));
         }
         if head.method != "POST" || head.uri.path() != "/" {
-            let message = "the AWS API takes only POST /; give the endpoint without a path";
+            let message = match head.uri.path() {
+                "/" => "the AWS API takes only POST",
+                path if path.contains("/kms/xks/") => {
+                    "this port serves no XKS; call the XKS listener"
+                }
+                _ => "the AWS API takes only POST /; give the endpoint without a path",
+            };
             let unknown = AwsError::refusal("UnknownOperationException", message);
             return Err(AwsError { status: StatusCode::NOT_FOUND, ..unknown });
         }

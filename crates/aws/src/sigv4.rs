@@ -52,15 +52,17 @@ impl<'a> Signature<'a> {
     /// If the header is missing or malformed, or the signature leaves out a required header.
     pub fn parse(head: &'a Parts, body: &[u8]) -> Result<Self, AwsError> {
         let Some(authorization) = header_text(head, "authorization") else {
-            let message = "The request is not signed; give the client an access key";
-            return Err(AwsError::refusal("MissingAuthenticationTokenException", message));
+            return Err(explain_missing_header(head));
         };
         let malformed = || incomplete(format!("Authorization is not a header of {ALGORITHM}"));
         let [credential, signed_headers, tag] =
             split_fields(authorization).ok_or_else(malformed)?;
         let credential: Vec<&str> = credential.split('/').collect();
         let [access_key_id, day, region, service, SCOPE_END] = credential[..] else {
-            return Err(malformed());
+            return Err(incomplete(
+                "Credential is not ID/DAY/REGION/SERVICE/aws4_request; check that the access key \
+                 id and the secret are not swapped",
+            ));
         };
         let tag = hex::decode(tag).map_err(|_| malformed())?;
         let date = header_text(head, DATE).unwrap_or_default();
@@ -175,6 +177,21 @@ pub(crate) fn scope_region(head: &Parts) -> Option<&str> {
 pub(crate) fn header_text<'a>(head: &'a Parts, name: &str) -> Option<&'a str> {
     let mut values = head.headers.get_all(name).into_iter();
     values.next().filter(|_| values.next().is_none())?.to_str().ok()
+}
+
+/// The refusal of a request without exactly one readable `Authorization` header.
+fn explain_missing_header(head: &Parts) -> AwsError {
+    let message = if head.headers.contains_key("authorization") {
+        "Authorization is repeated or is not ASCII; check the access key id, and that no proxy adds \
+         the header"
+    } else if head.uri.query().is_some_and(|query| query.contains("X-Amz-Signature=")) {
+        "Presigned URLs are not supported; sign with the header Authorization"
+    } else if head.headers.contains_key(DATE) {
+        "The request has X-Amz-Date, but no Authorization; a proxy may have removed the header"
+    } else {
+        "The request is not signed; give the client an access key"
+    };
+    AwsError::refusal("MissingAuthenticationTokenException", message)
 }
 
 /// The values of `Credential`, `SignedHeaders` and `Signature`.

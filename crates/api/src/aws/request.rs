@@ -125,6 +125,7 @@ fn parse_sts_request(request: &AwsRequest) -> Result<Request, RequestError> {
             "only the SigV4 listener of a node offers AssumeRoleWithWebIdentity; set AWS_ENDPOINT_URL_STS"
         }
         true => "of STS, only GetCallerIdentity is offered here",
+        false if request.target.is_empty() => "the header X-Amz-Target is missing or repeated",
         false => "X-Amz-Target names no operation that is offered here",
     };
     Err(RequestError::named(ErrorKind::InvalidArgument, "UnknownOperationException", message))

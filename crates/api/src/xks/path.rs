@@ -25,6 +25,12 @@ impl<'a> XksPath<'a> {
     pub fn parse(path: &'a str) -> Result<Self, XksError> {
         match Self::split_base(path) {
             Some((base, operation)) if is_base(base) => Ok(operation),
+            _ if path == "/" => Err(XksException::InvalidUriPath.because(format!(
+                "this port serves only XKS, below {BASE_END}; clients of AWS KMS call the SigV4 listener"
+            ))),
+            _ if path.contains('?') => {
+                Err(XksException::InvalidUriPath.because("an XKS call has no query string"))
+            }
             _ => Err(XksException::InvalidUriPath.because(format!(
                 "the path must be [/PREFIX]{BASE_END}, followed by /health, or by /keys/KEY_ID and \
                  /metadata, /encrypt or /decrypt; check XksProxyUriPath and XksKeyId"
@@ -58,4 +64,21 @@ fn is_base(text: &str) -> bool {
 fn is_part(text: &str, punctuation: &[u8]) -> bool {
     (1..=PART_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || punctuation.contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_path_is_refused_with_its_cause() {
+        for (path, cause) in [
+            ("/", "the SigV4 listener"),
+            ("/kms/xks/v1/health?a=b", "no query string"),
+            ("/kms/xks/v2/health", "XksProxyUriPath"),
+        ] {
+            let body = XksPath::parse(path).unwrap_err().body().to_string();
+            assert!(body.contains(cause), "{path}: {body}");
+        }
+    }
 }

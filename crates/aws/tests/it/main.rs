@@ -84,6 +84,20 @@ fn a_signature_must_cover_the_host_the_date_and_the_operation() {
 }
 
 #[test]
+fn an_unusable_signature_is_refused_with_its_cause() {
+    for (request, cause) in [
+        ("POST / HTTP/1.1\nHost:h\n\n".to_owned(), "give the client an access key"),
+        ("POST /?X-Amz-Signature=ab HTTP/1.1\nHost:h\n\n".to_owned(), "Presigned URLs"),
+        (vanilla().replace("Authorization:", "X-Other:"), "a proxy may have removed"),
+        (vanilla().replace("Host:", "Authorization:Basic a\nHost:"), "is repeated"),
+        (vanilla().replace("Credential=", "Credential=a/"), "not swapped"),
+    ] {
+        let error = verify(&request, Some(SECRET)).unwrap_err();
+        assert!(error.contains(cause), "{cause}: {error}");
+    }
+}
+
+#[test]
 fn a_signature_counts_for_15_minutes_and_for_its_service() {
     let check = |service: &str, is_sts, now_ms| {
         let text = vanilla().replace("/service/", &format!("/{service}/"));

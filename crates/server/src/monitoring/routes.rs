@@ -20,10 +20,17 @@ use tokio::sync::Mutex;
 use crate::monitoring::metrics::collect_metrics;
 use crate::node::Node;
 
+const METRICS_OFF: &str = "this port serves no metrics; set `metrics = true` in [probe], or scrape \
+    the API port with a certificate\n";
+const NOT_A_PROBE: &str =
+    "this is the probe port, with /healthz and /readyz; clients call the API port\n";
+
 pub(crate) fn monitoring_router(node: Arc<Node>) -> Router {
     Router::new()
         .route("/healthz", get(healthy))
+        .route("/health", get(healthy))
         .route("/readyz", get(ready))
+        .route("/ready", get(ready))
         .route("/metrics", get(metrics))
         .with_state(node)
 }
@@ -35,8 +42,12 @@ pub(crate) fn probe_router(node: Arc<Node>, with_metrics: bool) -> Router {
         .route("/health", get(healthy))
         .route("/readyz", get(ready_without_reason))
         .route("/ready", get(ready_without_reason));
-    let router = if with_metrics { router.route("/metrics", get(metrics)) } else { router };
-    router.with_state(node)
+    let metrics =
+        if with_metrics { get(metrics) } else { get((StatusCode::NOT_FOUND, METRICS_OFF)) };
+    router
+        .route("/metrics", metrics)
+        .fallback((StatusCode::NOT_FOUND, NOT_A_PROBE))
+        .with_state(node)
 }
 
 /// The routes for callers without a certificate, while the node loads its state.

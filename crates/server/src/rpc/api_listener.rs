@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request as HttpRequest, State};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::{Extension, Router};
@@ -17,7 +17,7 @@ use conclave_api::error::{ErrorKind, RequestError};
 use conclave_api::grpc::KmsService;
 use conclave_api::grpc::metadata::connection_of;
 use conclave_api::recovery_time::OldGroup;
-use conclave_aws::REQUEST_BYTES_MAX;
+use conclave_aws::{Exchange, REQUEST_BYTES_MAX};
 use conclave_pki::{Identity, IdentityKind, domain};
 use conclave_proto::LEADER_DISTANCE_HEADER;
 use conclave_proto::link::links_server::{self, LinksServer};
@@ -57,6 +57,8 @@ use crate::rpc::standby::recovery_time::{compare_recovery_times, serve_unless_ol
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 const HEALTH_CHECK_PATH: &str = "/grpc.health.v1.Health/Check";
+const UNKNOWN_PATH: &str =
+    "no such path; this port serves /healthz, /readyz, /metrics, gRPC, and the AWS API at /\n";
 
 /// The requests that a handler has begun to read, with up to 64 KiB each, or 1 MiB from a linked
 /// domain. Flow control holds back the bodies of waiting requests.
@@ -214,8 +216,29 @@ fn api_router(node: &Arc<Node>, service: Arc<NodeService>) -> Router {
         .into_axum_router()
         .merge(aws_router(service))
         .merge(monitoring_router(Arc::clone(node)))
+        .fallback(refuse_unknown_path)
         .layer(from_fn_with_state(Arc::clone(node), compare_recovery_times))
         .layer(from_fn_with_state(Arc::clone(node), admit_request))
+}
+
+/// gRPC reports an unknown path with the status 200, which any other client would take for success.
+async fn refuse_unknown_path(request: HttpRequest) -> HttpResponse {
+    if is_grpc(&request) {
+        return Status::unimplemented("this node has no such service").into_http();
+    }
+    let (head, body) = request.into_parts();
+    let exchange = Exchange::new(&head);
+    match exchange.read(&head, body).await {
+        Err(error) if head.method == Method::POST => {
+            exchange.respond(Err(error), None).into_response()
+        }
+        _ => (StatusCode::NOT_FOUND, UNKNOWN_PATH).into_response(),
+    }
+}
+
+fn is_grpc(request: &HttpRequest) -> bool {
+    let media_type = request.headers().get(http::header::CONTENT_TYPE);
+    media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Waits for the principal's turn. A key operation checks the certificate in its decision, and all
@@ -249,11 +272,9 @@ async fn pass_gate(
     next: Next,
 ) -> HttpResponse {
     let is_link = request.uri().path().split('/').nth(1) == Some(links_server::SERVICE_NAME);
-    let media_type = request.headers().get(http::header::CONTENT_TYPE);
-    let is_grpc = media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
     match admit_call(&node, &connection, is_link).await {
         Ok(()) => guard_stream(node, connection, next.run(request).await),
-        Err(error) if is_grpc => Status::from(error).into_http(),
+        Err(error) if is_grpc(&request) => Status::from(error).into_http(),
         Err(error) => {
             let status = match error.kind {
                 ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,

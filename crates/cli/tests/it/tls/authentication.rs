@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::harness::tls::{
-    Ca, Certificate, HTTP_1, HTTP_2, Metrics, attempt, channel, get, handshake, http_1, refused,
+    Ca, Certificate, HTTP_1, HTTP_2, Metrics, attempt, channel, connect, get, handshake, http_1,
+    refused,
 };
 use crate::harness::{Cluster, json, run, run_with_input};
 use conclave_pki::{
@@ -78,6 +79,22 @@ async fn nobody_uninvited_reaches_a_request() {
     assert!(attempt(&node.peer, Some(&n1), &ca, HTTP_2).await.unwrap().starts_with(b"\0\0"));
     let last = Metrics::read(&node.api, &invited, &ca).await;
     assert_eq!(last.value(api_requests) - after.value(api_requests), 4);
+
+    // A mistyped path must not look healthy, and an AWS client must get an error that it can read.
+    let response = get(&node.api, Some(&invited), &ca, "/metric").await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 404") && response.contains("/metrics"), "{response}");
+    let response = get(&node.api, Some(&invited), &ca, "/ready").await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("ready\n"), "{response}");
+    let request =
+        b"POST /kms HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
+    let mut stream = connect(&node.api, Some(&invited), &ca, request).await.unwrap();
+    stream.write_all(request).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(
+        response.starts_with("HTTP/1.1 404") && response.contains("without a path"),
+        "{response}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

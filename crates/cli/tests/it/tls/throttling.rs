@@ -64,6 +64,8 @@ fn a_principal_over_its_rate_is_throttled_counted_and_summed_up() {
         let got = send(request);
         assert!(got.starts_with(response) && !got.contains("200 OK"), "{request:?}: {got:?}");
     }
+    assert!(send("GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").contains("`metrics = true`"));
+    assert!(send("GET / HTTP/1.1\r\nhost: x\r\n\r\n").contains("this is the probe port"));
 
     let results = runtime.block_on(encrypt_at_once(&cluster, "key-user", &key));
     let done = results.iter().filter(|result| result.is_ok()).count() as u64;
