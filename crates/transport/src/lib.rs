@@ -41,6 +41,7 @@ pub use dial::peer::{
 };
 pub use dial::race::{DialError, TcpConnection};
 pub use dial::resolver::Resolver;
+pub use dial::status::explain_foreign_status;
 pub use dial::{FailingName, LookupError};
 pub use isolation::{IsolatableStream, Isolation, wait_while_isolated};
 pub use listener::{Listener, bind, serve};

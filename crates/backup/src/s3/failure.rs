@@ -4,6 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 use std::{io, iter};
 
+use conclave_transport::explain_foreign_status;
 use http::StatusCode;
 use rustls::CertificateError;
 
@@ -86,6 +87,11 @@ impl Failure {
             }
             (400 | 501, _) => (Unsupported, "check the settings of the bucket, and the endpoint"),
             _ => (Permanent, CHECK_ENDPOINT),
+        };
+        let is_from_proxy = error.is_web_page || matches!(status.as_u16(), 407 | 413);
+        let advice = match error.code.is_empty() && is_from_proxy {
+            true => explain_foreign_status(status.as_u16()),
+            false => advice,
         };
         let cause = match (error.code.as_str(), error.message.as_str()) {
             ("", _) => format!("{host} answered {status}"),

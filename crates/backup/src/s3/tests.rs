@@ -163,6 +163,10 @@ async fn each_refusal_is_named_with_its_next_step() {
         (Response::error(404, "NoSuchBucket"), "create the bucket"),
         (Response::error(507, "XMinioStorageFull"), "free space"),
         (Response::new(200, "<html></html>"), "the S3 port"),
+        (Response::new(403, "<html>Blocked</html>"), "a proxy or a firewall"),
+        (Response::new(401, "<html>Sign in</html>"), "a proxy or a firewall"),
+        (Response::new(407, ""), "the proxy requires credentials"),
+        (Response::new(413, "<html></html>"), "limits the size of requests"),
         (Response::new(200, vec![b' '; 17 << 20]), "16 MiB"),
         (Response::new(307, "").with_header("location", &store.endpoint()), "307"),
     ] {

@@ -13,6 +13,8 @@ pub struct StoreError {
     pub code: String,
     /// One line of printable ASCII. May be empty.
     pub message: String,
+    /// Whether the body is HTML, which no store sends as its own error.
+    pub is_web_page: bool,
 }
 
 impl StoreError {
@@ -29,7 +31,8 @@ impl StoreError {
             let letters = text.trim().chars().take(QUOTE_CHARS_MAX);
             letters.map(|letter| if letter.is_ascii_graphic() { letter } else { ' ' }).collect()
         };
-        Self { code: quote("Code"), message: quote("Message") }
+        let is_web_page = body.as_bytes().windows(5).any(|it| it.eq_ignore_ascii_case(b"<html"));
+        Self { code: quote("Code"), message: quote("Message"), is_web_page }
     }
 }
 
@@ -86,7 +89,8 @@ mod tests {
         assert_eq!([error.code, error.message], ["SignatureDoesNotMatch", "Don't  [2J"]);
         let long = format!("<Message>{}</Message>", "a".repeat(5_000));
         assert_eq!(StoreError::parse(long.as_bytes()).message.len(), QUOTE_CHARS_MAX);
-        assert_eq!(StoreError::parse(b"<html>\xff"), StoreError::default());
+        let page = StoreError { is_web_page: true, ..StoreError::default() };
+        assert_eq!(StoreError::parse(b"<HTML>\xff"), page);
     }
 
     #[test]

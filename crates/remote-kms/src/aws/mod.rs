@@ -2,6 +2,7 @@
 
 pub(crate) mod credentials;
 mod http_client;
+mod refusal;
 mod sources;
 
 use std::time::{Duration, SystemTime};
@@ -127,7 +128,8 @@ fn is_transient(response: &OutboundResponse) -> bool {
 fn describe_refusal(response: &OutboundResponse, session_token: Option<&String>) -> String {
     let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let Some(name) = json["__type"].as_str().and_then(|name| name.rsplit('#').next()) else {
-        return format!("HTTP {}; check that the endpoint is a KMS", response.status);
+        let advice = conclave_transport::explain_foreign_status(response.status.as_u16());
+        return format!("HTTP {}; {advice}", response.status);
     };
     let message = json["message"].as_str().or(json["Message"].as_str());
     let text = match message.and_then(|message| message.lines().next()) {

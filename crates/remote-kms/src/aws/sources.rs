@@ -8,8 +8,9 @@ use http::{Request, StatusCode};
 use url::form_urlencoded::Serializer;
 use zeroize::Zeroizing;
 
-use super::credentials::{AwsCredentials, check_token, xml_text};
+use super::credentials::{AwsCredentials, check_token};
 use super::http_client::{HttpClient, HttpOptions};
+use super::refusal::{describe_sts_refusal, explain_agent_status};
 use crate::error::KmsError;
 use crate::files::{blocking, read_private_text, read_text};
 use crate::settings::{AwsSettings, CredentialSource, ServiceUrl};
@@ -83,12 +84,9 @@ async fn from_sts(
     let OutboundResponse { status, body } =
         HttpClient::new(endpoint, options).await?.send(request).await?;
     let xml = String::from_utf8_lossy(&body);
-    if status != StatusCode::OK {
-        // The message of STS may quote the token.
-        let code = xml_text(&xml, "Code").unwrap_or(status.as_str());
-        return Err(KmsError::new(format!(
-            "{endpoint} refused the token with {code}; check role_arn, and the role's trust policy"
-        )));
+    // The login page of a proxy comes with the status 200.
+    if status != StatusCode::OK || !xml.contains("<Credentials") {
+        return Err(KmsError::new(format!("{endpoint} {}", describe_sts_refusal(status, &xml))));
     }
     Ok(AwsCredentials::from_sts(&xml)?.with_role(Some(role_arn)))
 }
@@ -149,9 +147,9 @@ async fn fetch(
 ) -> Result<Zeroizing<Vec<u8>>, KmsError> {
     match client.send(request.body(Vec::new())).await? {
         OutboundResponse { status: StatusCode::OK, body } => Ok(body),
-        OutboundResponse { status, .. } => Err(KmsError::new(format!(
-            "{url} answered {status}; check the endpoint, and that a role is attached"
-        ))),
+        OutboundResponse { status, .. } => {
+            Err(KmsError::new(format!("{url} answered {status}; {}", explain_agent_status(status))))
+        }
     }
 }
 

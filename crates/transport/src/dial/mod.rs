@@ -5,6 +5,7 @@ mod name_state;
 pub(crate) mod peer;
 pub(crate) mod race;
 pub(crate) mod resolver;
+pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 

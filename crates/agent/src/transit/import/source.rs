@@ -123,17 +123,21 @@ fn parse_response(status: StatusCode, bytes: &[u8]) -> Result<Value, String> {
     if status == StatusCode::NO_CONTENT {
         return Ok(Value::Null);
     }
-    if status.is_redirection() {
+    if status == StatusCode::TEMPORARY_REDIRECT {
         return Err("the server redirects; give the address of the active node".to_owned());
     }
-    let Ok(mut body @ Value::Object(_)) = serde_json::from_slice(bytes) else {
-        return Err(format!("status {status}, without Vault's JSON; check --vault-addr"));
-    };
+    let mut body: Value = serde_json::from_slice(bytes).unwrap_or_default();
+    // A gateway has JSON too, and its 404 does not mean that the key is missing.
+    if ["data", "errors"].iter().all(|field| body.get(field).is_none()) {
+        let advice = conclave_transport::explain_foreign_status(status.as_u16());
+        return Err(format!("status {status}, without Vault's JSON: {advice}"));
+    }
     let errors = body["errors"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let errors = errors.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
     match status {
         StatusCode::OK => Ok(body["data"].take()),
         StatusCode::NOT_FOUND if errors.is_empty() => Ok(Value::Null),
+        StatusCode::NOT_FOUND => Err(format!("{errors:.500}; check --mount and the namespace")),
         StatusCode::FORBIDDEN => {
             Err(format!("{errors:.500}; check the token, and that its policy allows this path"))
         }
@@ -151,4 +155,31 @@ fn is_safe(url: &Url) -> bool {
     (url.scheme() == "https" || (url.scheme() == "http" && is_loopback(url)))
         && url.username().is_empty()
         && [url.password(), url.query(), url.fragment()] == [None; 3]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_vaults_own_answer_speaks_of_the_key_or_the_token() {
+        let parse = |status, body: &str| {
+            parse_response(StatusCode::from_u16(status).unwrap(), body.as_bytes())
+        };
+        assert_eq!(parse(404, r#"{"errors":[]}"#), Ok(Value::Null));
+        for (status, body, cause) in [
+            (404, r#"{"errors":["no handler for route"]}"#, "check --mount"),
+            (403, r#"{"errors":["permission denied"]}"#, "check the token"),
+            (503, r#"{"errors":["Vault is sealed"]}"#, "Vault is sealed"),
+            (307, "", "the active node"),
+            (302, "", "the final address"),
+            (404, r#"{"message":"no route"}"#, "another service"),
+            (200, r#"{"status":"ok"}"#, "another service"),
+            (403, r#"{"message":"Forbidden"}"#, "a proxy or a firewall"),
+            (502, "<html></html>", "down or overloaded"),
+        ] {
+            let error = parse(status, body).unwrap_err();
+            assert!(error.contains(cause), "{status} {body}: {error}");
+        }
+    }
 }

@@ -115,7 +115,7 @@ fn kms_seal_inputs() -> Vec<Vec<u8>> {
 
 /// An error is short and safe for a log, and a filtered listing never grows.
 fn s3_response(input: &[u8]) -> bool {
-    let StoreError { code, message } = StoreError::parse(input);
+    let StoreError { code, message, .. } = StoreError::parse(input);
     for text in [&code, &message] {
         assert!(text.len() <= 300 && text.bytes().all(|byte| (b' '..=b'~').contains(&byte)));
     }
