@@ -36,8 +36,10 @@ impl Cli {
     pub(crate) fn parse_or_exit() -> Self {
         let build = || help::lay_out(choose_domain_variable(Self::command()));
         let words: Vec<_> = std::env::args_os().collect();
-        let (command, matches) =
-            old_syntax::parse(build, &words).unwrap_or_else(|error| exit_with(&error));
+        let (command, matches) = old_syntax::parse(build, &words).unwrap_or_else(|mut error| {
+            help::correct_tips(&Self::command(), &words, &mut error);
+            exit_with(&error)
+        });
         let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let mut warnings = find_warnings(&command, &matches);
         warnings.extend(find_ignored_domain_variable());

@@ -1,9 +1,19 @@
-//! The layout of the help texts.
+//! The layout of the help texts, their examples, and the tips after an unknown name.
+
+mod examples;
+mod other_names;
+#[cfg(test)]
+mod suggestion_tests;
+mod suggestions;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Write;
 
 use clap::{Args, Command};
 
+use self::examples::find_examples;
+pub(crate) use self::suggestions::correct_tips;
 use crate::global::GlobalOptions;
 
 /// The headings of `conclave --help`, each with its commands. clap has only a single list.
@@ -71,7 +81,8 @@ With --output json, results are one JSON object on stdout and errors are one JSO
 /// Groups the commands at the top level, and shows the global options on a page of their own.
 pub(crate) fn lay_out(command: Command) -> Command {
     let groups = render_groups(&command);
-    hide_global_options(command)
+    let name = command.get_name().to_owned();
+    add_footers(command, &name)
         .help_template(format!(
             "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}Options:\n{{options}}{{after-help}}"
         ))
@@ -105,28 +116,19 @@ fn render_groups(command: &Command) -> String {
     text
 }
 
-/// Replaces the global options with [`OPTIONS_POINTER`] in the help of a whole command tree.
-fn hide_global_options(command: Command) -> Command {
+/// Ends the help of a whole command tree with the examples, and with [`OPTIONS_POINTER`] in place of
+/// the global options. `path` has the words of `command`.
+fn add_footers(command: Command, path: &str) -> Command {
+    let examples = if command.has_subcommands() { Vec::new() } else { find_examples(path) };
+    let footer = match examples.is_empty() {
+        true => OPTIONS_POINTER.to_owned(),
+        false => format!("Examples:\n  {}\n\n{OPTIONS_POINTER}", examples.join("\n  ")),
+    };
     command
         .mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg })
-        .after_help(OPTIONS_POINTER)
-        .mut_subcommands(hide_global_options)
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::CommandFactory;
-
-    use super::*;
-    use crate::args::Cli;
-
-    #[test]
-    fn every_command_is_in_exactly_one_group() {
-        let command = Cli::command();
-        let mut all: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
-        let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
-        all.sort_unstable();
-        grouped.sort_unstable();
-        assert_eq!(grouped, all);
-    }
+        .after_help(footer)
+        .mut_subcommands(|below| {
+            let path = format!("{path} {}", below.get_name());
+            add_footers(below, &path)
+        })
 }

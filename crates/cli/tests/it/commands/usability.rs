@@ -53,6 +53,14 @@ fn global_options_are_shown_once() {
 }
 
 #[test]
+fn another_name_of_a_command_is_refused_with_the_right_name() {
+    let output = conclave().args(["key", "show", "k"]).output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(error.contains("tip: use `conclave key describe`"), "{error}");
+}
+
+#[test]
 fn the_reference_has_the_exit_codes_of_the_help() {
     let help = stdout(conclave(), "--help");
     let lines = help.lines().skip_while(|line| *line != "Exit codes:").skip(1);
