@@ -12,6 +12,7 @@ mod mfa;
 mod policies;
 mod recipes;
 mod roles;
+mod roles_page;
 mod unknown_names;
 
 use conclave_input::time::DAY_MS;
