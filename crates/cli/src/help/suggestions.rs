@@ -16,15 +16,15 @@ use super::other_names::{
 
 /// Replaces the tips in an error of `root` about the command line `words`.
 pub(crate) fn correct_tips(root: &Command, words: &[OsString], error: &mut clap::Error) {
-    let place = Place::find(root, words);
+    let known = KnownCommand::find(root, words);
     let text_of = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let tip = match error.kind() {
         ErrorKind::InvalidSubcommand => {
-            let tip = place.advise_on_command(&text_of(ContextKind::InvalidSubcommand));
+            let tip = known.advise_on_command(&text_of(ContextKind::InvalidSubcommand));
             if let Some(ContextValue::Strings(mut names)) =
                 error.remove(ContextKind::SuggestedSubcommand)
             {
-                names.retain(|name| tip.is_none() && place.is_harmless_command(name));
+                names.retain(|name| tip.is_none() && known.is_harmless_command(name));
                 if !names.is_empty() {
                     error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));
                 }
@@ -32,9 +32,9 @@ pub(crate) fn correct_tips(root: &Command, words: &[OsString], error: &mut clap:
             tip
         }
         ErrorKind::UnknownArgument => {
-            let tip = place.advise_on_flag(&text_of(ContextKind::InvalidArg));
+            let tip = known.advise_on_flag(&text_of(ContextKind::InvalidArg));
             let similar = text_of(ContextKind::SuggestedArg);
-            if !similar.is_empty() && (tip.is_some() || !place.is_harmless_flag(&similar)) {
+            if !similar.is_empty() && (tip.is_some() || !known.is_harmless_flag(&similar)) {
                 error.remove(ContextKind::SuggestedArg);
                 // The usage line has the suggested flag too.
                 error.remove(ContextKind::Usage);
@@ -49,31 +49,31 @@ pub(crate) fn correct_tips(root: &Command, words: &[OsString], error: &mut clap:
 }
 
 /// The last known command or group of a command line.
-struct Place<'a> {
+struct KnownCommand<'a> {
     root: &'a Command,
     command: &'a Command,
     /// The words after `conclave`.
     path: Vec<&'a str>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> KnownCommand<'a> {
     fn find(root: &'a Command, words: &[OsString]) -> Self {
-        let mut place = Self { root, command: root, path: Vec::new() };
+        let mut known = Self { root, command: root, path: Vec::new() };
         let mut words = words.iter().skip(1).map(|word| word.to_string_lossy());
         while let Some(word) = words.next() {
             if let Some(flag) = word.strip_prefix("--") {
                 let (name, value) = flag.split_once('=').unzip();
-                let Some(known) = place.find_flag(name.unwrap_or(flag)) else { break };
-                if value.is_none() && known.get_action().takes_values() {
+                let Some(found) = known.find_flag(name.unwrap_or(flag)) else { break };
+                if value.is_none() && found.get_action().takes_values() {
                     words.next();
                 }
             } else if word != "help" {
-                let Some(below) = place.command.find_subcommand(&*word) else { break };
-                place.command = below;
-                place.path.push(below.get_name());
+                let Some(below) = known.command.find_subcommand(&*word) else { break };
+                known.command = below;
+                known.path.push(below.get_name());
             }
         }
-        place
+        known
     }
 
     /// A flag of the command, or a global one.
