@@ -112,3 +112,22 @@ async fn an_interrupted_deletion_continues_and_frees_the_name() {
         }
     }
 }
+
+/// Clients in C# and Java read these fields into numbers and booleans.
+#[tokio::test]
+async fn no_field_of_a_key_is_null_and_a_hidden_period_is_left_out() {
+    let admin = Transit::with_key(json!({ "auto_rotate_period": "2400h0m0s" })).await;
+    admin.write("keys/signer", json!({ "type": "ecdsa-p256" })).await;
+    admin.write("keys/mac", json!({ "type": "hmac", "key_size": 32 })).await;
+    admin.write("keys/hidden", json!({})).await;
+    admin.cluster.deny("alias/transit/hidden", "kms:GetKeyRotationStatus");
+    let reader = Transit::new(admin.cluster.domain.clone(), "admin");
+    let periods = [("k", Some(8_640_000)), ("signer", Some(0)), ("mac", Some(0)), ("hidden", None)];
+    for (name, period) in periods {
+        let (status, body) = reader.send("GET", &format!("keys/{name}"), Value::Null).await;
+        assert_eq!(status, 200, "{body}");
+        assert!(!body["data"].to_string().contains(":null"), "{body}");
+        assert_eq!(body["data"].get("auto_rotate_period"), period.map(Value::from).as_ref());
+        assert_eq!(body["warnings"].is_array(), period.is_none(), "{body}");
+    }
+}

@@ -51,10 +51,12 @@ pub(crate) async fn read(keys: &KeyDirectory, name: &KeyName) -> Result<Reply> {
         "supports_derivation": key.is_symmetric(),
         "exportable": false, "allow_plaintext_backup": false, "soft_deleted": false,
         "min_available_version": 0, "min_decryption_version": 1, "min_encryption_version": 0,
-        "auto_rotate_period": 0,
     });
     if key.is_derived() {
         data["convergent_encryption"] = json!(false);
+    }
+    if !key.is_symmetric() {
+        data["auto_rotate_period"] = json!(0);
     }
     let mut warnings = Vec::from_iter(key.require_enabled().err().map(|error| error.message));
     match key.key_type.family {
@@ -70,6 +72,7 @@ pub(crate) async fn read(keys: &KeyDirectory, name: &KeyName) -> Result<Reply> {
 }
 
 /// Adds the dates of the versions, and the period of rotation. Returns a warning if they are hidden.
+/// A hidden period is left out, because typed clients fail on a `null` in place of a number.
 async fn add_versions(
     keys: &KeyDirectory,
     key: &TransitKey,
@@ -87,7 +90,6 @@ async fn add_versions(
             Err(error) => return Err(error.into()),
         }
     }
-    data["auto_rotate_period"] = Value::Null;
     Ok(Some("without kms:GetKeyRotationStatus and kms:ListKeyRotations, auto_rotate_period is unknown, and each version shows the date of the key".to_owned()))
 }
 
@@ -143,6 +145,7 @@ async fn read_public_keys(cluster: &dyn Cluster, key: &TransitKey) -> Result<Val
             i128::from(metadata.creation_date_ms) * 1_000_000,
         );
         let created = created.ok().and_then(|time| time.format(&Rfc3339).ok());
+        let created = created.ok_or_else(CallError::malformed)?;
         versions[version.to_string()] = json!({
             "name": name, "public_key": public_key, "creation_time": created, "certificate_chain": "",
         });
