@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::keys::{self, KeyDirectory};
 use super::operations;
-use super::wire::{Fields, KeyAction, KeyName, Mount, Reply, Result, Route, invalid};
+use super::wire::{Fields, KeyAction, KeyName, Mount, Reply, Result, Route, decode_path, invalid};
 use crate::cluster::Cluster;
 
 /// The transit API without HTTP and without the token.
@@ -21,17 +21,28 @@ impl Engine {
         Self { keys: KeyDirectory::new(cluster), mounts }
     }
 
-    /// `target` is the path with its query.
+    /// `target` is the path with its query, and `body` is JSON.
     pub async fn execute(&self, method: &str, target: &str, body: &[u8]) -> Reply {
-        self.try_execute(method, target, body).await.unwrap_or_else(Reply::from)
+        self.try_execute(method, target, Fields::from_body(body)).await.unwrap_or_else(Reply::from)
     }
 
-    async fn try_execute(&self, method: &str, target: &str, body: &[u8]) -> Result<Reply> {
+    /// Executes a request whose `Content-Type` names a form. As in Vault, a body that begins like
+    /// JSON still counts as JSON, because curl sends this type by default.
+    pub async fn execute_form(&self, method: &str, target: &str, body: &[u8]) -> Reply {
+        let fields = match body.trim_ascii() {
+            b"null" | [b'{' | b'[', ..] => Fields::from_body(body),
+            form => Fields::from_form(form),
+        };
+        self.try_execute(method, target, fields).await.unwrap_or_else(Reply::from)
+    }
+
+    async fn try_execute(&self, method: &str, target: &str, body: Result<Fields>) -> Result<Reply> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let mut fields = Fields::from_query(query)?;
+        let path = &decode_path(path)?;
+        let mut fields = Fields::from_form(query.as_bytes())?;
         let is_list = matches!(method, "GET" | "LIST") && fields.flag("list")? == Some(true);
         let route = Route::parse(if is_list { "LIST" } else { method }, path, &self.mounts)?;
-        let mut unused = Fields::from_body(body)?;
+        let mut unused = body?;
         if matches!(method, "POST" | "PUT") {
             std::mem::swap(&mut fields, &mut unused);
             unused.refuse_context("it belongs into the body, not into the query")?;

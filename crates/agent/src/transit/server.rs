@@ -222,8 +222,19 @@ impl Handler {
         };
         check_headers(&head.headers)?;
         let target = head.uri.path_and_query().map_or("", |target| target.as_str());
-        Ok(self.engine.execute(head.method.as_str(), target, &body).await)
+        let method = head.method.as_str();
+        Ok(match is_form(&head.headers) {
+            true => self.engine.execute_form(method, target, &body).await,
+            false => self.engine.execute(method, target, &body).await,
+        })
     }
+}
+
+fn is_form(headers: &HeaderMap) -> bool {
+    let media_type =
+        headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    media_type
+        .is_some_and(|name| name.trim().eq_ignore_ascii_case("application/x-www-form-urlencoded"))
 }
 
 /// Ignoring these headers would mix the keys of tenants, or show a plaintext to a mere courier.

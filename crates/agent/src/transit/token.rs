@@ -34,8 +34,12 @@ impl Token {
     }
 
     pub(super) fn admits(&self, headers: &HeaderMap) -> bool {
-        let bearer = || headers.get(AUTHORIZATION)?.as_bytes().strip_prefix(b"Bearer ");
-        let given = headers.get("x-vault-token").map(|value| value.as_bytes()).or_else(bearer);
-        given.is_some_and(|token| self.0.ct_eq(&sha256(&[token])))
+        let own = headers.get("x-vault-token").map(|value| value.as_bytes());
+        let bearer = headers
+            .get_all(AUTHORIZATION)
+            .into_iter()
+            .find_map(|value| value.as_bytes().strip_prefix(b"Bearer "));
+        let given = own.filter(|token| !token.is_empty()).or(bearer);
+        given.is_some_and(|token| self.0.ct_eq(&sha256(&[token.trim_ascii()])))
     }
 }

@@ -176,7 +176,10 @@ async fn a_bad_request_names_its_cause_and_creates_no_key() {
     let good = json!({ "plaintext": "YQ==" });
     for (path, change, status, text) in [
         ("encrypt/typo", json!({}), 400, "alias/transit/typo"),
-        ("encrypt/a%2Fb", json!({}), 404, "invalid key name"),
+        ("encrypt/a%20b", json!({}), 404, "invalid key name"),
+        ("encrypt/a%2Fb", json!({}), 404, "unsupported path"),
+        ("encrypt/k%2", json!({}), 400, "hexadecimal digits"),
+        ("random/seal", json!({}), 400, "no source seal"),
         ("export/encryption-key/k", json!({}), 403, "never exports"),
         ("encrypt/k?context=YQ==", json!({}), 400, "query"),
         ("encrypt/k", json!({ "nonce": "YQ==" }), 400, "nonce"),
@@ -202,4 +205,23 @@ async fn a_bad_request_names_its_cause_and_creates_no_key() {
         );
     }
     assert_eq!(transit.cluster.count_keys(), 1);
+}
+
+#[tokio::test]
+async fn a_request_may_have_any_encoding_that_vault_reads() {
+    let transit = Transit::with_key(json!({})).await;
+    for (target, body) in [
+        ("/v1/transit/encrypt/k", r#"{"plaintext":"YR==","context":"+/9="}"#),
+        ("/v1/transit/encrypt/k", r#"{"plaintext":"YQ\r\n==","context":"\u002B\/8="}"#),
+        ("/v1/transit/encrypt/k", "plaintext=YQ%3D%3D&context=%2B%2F8=&key_version=0x1"),
+        ("/v1/transit/encrypt/k", "plaintext=YQ==&context=%2B/8=&type=aes256-gcm96\n"),
+        ("/v1/tr%61nsit%2Fencrypt/%6b", r#" {"plaintext":"YQ==","context":"+/8="}"#),
+    ] {
+        let reply = transit.engine.execute_form("POST", target, body.as_bytes()).await;
+        assert!(reply.status == 200 && reply.body["warnings"].is_null(), "{body}: {}", reply.body);
+        let request = json!({ "ciphertext": reply.body["data"]["ciphertext"], "context": "+/8=" });
+        assert_eq!(transit.write("decrypt/k", request).await["plaintext"], "YQ==", "{body}");
+    }
+    let random = transit.write("random/all/5", json!({})).await;
+    assert_eq!(decode(&random["random_bytes"]).len(), 5);
 }

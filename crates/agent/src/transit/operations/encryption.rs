@@ -14,6 +14,8 @@ pub(crate) async fn encrypt(
     fields: &mut Fields,
 ) -> Result<Reply> {
     fields.refuse_flag("convergent_encryption", "every ciphertext has a random nonce")?;
+    // Typed clients always send the type for a missing key, which only Vault would create.
+    fields.text("type")?;
     let collector = &Collector::new(&*keys.cluster);
     let cipher = &Cipher::find(keys, name, collector).await?;
     let batch = Batch::parse(fields, |item| {

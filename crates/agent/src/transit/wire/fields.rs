@@ -26,7 +26,7 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
-    /// Parses a JSON object, whatever `Content-Type` says.
+    /// Parses a JSON object.
     pub(crate) fn from_body(body: &[u8]) -> Result<Self> {
         match body.trim_ascii() {
             b"" | b"null" => Ok(Self::default()),
@@ -42,9 +42,10 @@ impl Fields {
         }
     }
 
-    pub(crate) fn from_query(query: &str) -> Result<Self> {
+    /// Parses a query, or a form in the body.
+    pub(crate) fn from_form(form: &[u8]) -> Result<Self> {
         let mut fields = Self::default();
-        for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
+        for (name, value) in url::form_urlencoded::parse(form) {
             let value = to_raw_value(&value).expect("a string is JSON");
             fields.insert(name.into_owned(), value).map_err(invalid)?;
         }
@@ -71,7 +72,9 @@ impl Fields {
 
     pub(crate) fn number(&mut self, name: &str) -> Result<Option<u32>> {
         let parse = |text: String| {
-            text.parse().map_err(|_| invalid(format!("{name} must be a whole number from 0 on")))
+            parse_number(&text).ok_or_else(|| {
+                invalid(format!("{name} must be a whole number from 0 to {}", u32::MAX))
+            })
         };
         self.text(name)?.map(parse).transpose()
     }
@@ -166,6 +169,18 @@ impl Fields {
         }
         self.values.insert(name, value);
         Ok(())
+    }
+}
+
+/// Takes Go's prefixes and booleans, as Vault does. Unlike there, a leading zero is not octal.
+fn parse_number(text: &str) -> Option<u32> {
+    match text.split_at_checked(2) {
+        _ if text == "true" => Some(1),
+        _ if text == "false" => Some(0),
+        Some(("0x" | "0X", digits)) => u32::from_str_radix(digits, 16).ok(),
+        Some(("0o" | "0O", digits)) => u32::from_str_radix(digits, 8).ok(),
+        Some(("0b" | "0B", digits)) => u32::from_str_radix(digits, 2).ok(),
+        _ => text.parse().ok(),
     }
 }
 

@@ -13,6 +13,6 @@ pub(super) use self::fields::Fields;
 pub use self::name::{KeyName, Mount};
 pub use self::reply::Reply;
 pub(super) use self::reply::{Result, TransitError, invalid};
-pub(super) use self::route::{KeyAction, Route};
+pub(super) use self::route::{KeyAction, Route, decode_path};
 pub(super) use self::signature::{der_to_jws, jws_to_der};
 pub(super) use self::versioned::{Versioned, public_key_pem, to_base64};

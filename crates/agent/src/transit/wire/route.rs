@@ -66,8 +66,11 @@ impl<'a> Route<'a> {
         let hash = segments.get(2).copied();
         let (expected, name, action) = match *segments {
             ["keys"] => return Ok(("LIST", Self::ListKeys(mount))),
-            ["random"] | ["random", "platform"] => return Ok(("POST", Self::Random(None))),
-            ["random", count] | ["random", "platform", count] => {
+            ["random", "seal", ..] => {
+                return Err(invalid("there is no source seal; the bytes come from the cluster"));
+            }
+            ["random"] | ["random", "platform" | "all"] => return Ok(("POST", Self::Random(None))),
+            ["random", count] | ["random", "platform" | "all", count] => {
                 return Ok(("POST", Self::Random(Some(count))));
             }
             ["keys", name] if method == "GET" => ("GET", name, KeyAction::Read),
@@ -100,6 +103,19 @@ impl<'a> Route<'a> {
         let name = KeyName::new(mount, name).map_err(|rule| TransitError::new(status, rule))?;
         Ok((expected, Self::Key(name, action)))
     }
+}
+
+/// Replaces each `%XX` by its byte. Some clients escape the slash of a mount such as `team/transit`.
+pub(crate) fn decode_path(path: &str) -> Result<String> {
+    let mut pieces = path.split('%');
+    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
+    for piece in pieces {
+        let malformed = || invalid("in the path, two hexadecimal digits must follow each %");
+        let (digits, rest) = piece.split_at_checked(2).ok_or_else(malformed)?;
+        bytes.extend(hex::decode(digits).map_err(|_| malformed())?);
+        bytes.extend(rest.bytes());
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The longest mount at the start of `segments`, and the remaining segments.

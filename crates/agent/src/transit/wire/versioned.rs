@@ -1,10 +1,16 @@
 //! Binary values as text: base64, PEM, and `vault:vN:BASE64`.
 
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, PAD};
+use base64::{Engine, alphabet};
 use pem::{EncodeConfig, LineEnding, Pem};
 
 use super::reply::{Result, invalid};
+
+// Like Go's decoders, these two ignore the unused bits of the last character.
+static STANDARD: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+static URL_SAFE_NO_PAD: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// A ciphertext, a signature or an HMAC, with the version of its key.
 pub(crate) struct Versioned {
@@ -22,7 +28,7 @@ impl Versioned {
     /// Parses a signature with the base64 of JWS.
     pub(crate) fn parse_jws(text: &str) -> Result<Self> {
         let parsed =
-            Self::parse_with(text, |text| URL_SAFE_NO_PAD.decode(text.trim_ascii_end()).ok());
+            Self::parse_with(text, |text| decode_lines(&URL_SAFE_NO_PAD, text.trim_ascii_end()));
         parsed.ok_or_else(|| {
             invalid("invalid signature: expected vault:vN:BASE64URL, without padding")
         })
@@ -47,9 +53,13 @@ pub(crate) fn to_base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Skips line breaks, as Go does. The command `base64` writes them.
 pub(super) fn from_base64(text: &str) -> Option<Vec<u8>> {
-    STANDARD.decode(text).or_else(|_| STANDARD.decode(text.replace(['\r', '\n'], ""))).ok()
+    decode_lines(&STANDARD, text)
+}
+
+/// Skips line breaks, as Go does. The command `base64` writes them.
+fn decode_lines(engine: &GeneralPurpose, text: &str) -> Option<Vec<u8>> {
+    engine.decode(text).or_else(|_| engine.decode(text.replace(['\r', '\n'], ""))).ok()
 }
 
 pub(crate) fn public_key_pem(spki: &[u8]) -> String {

@@ -55,6 +55,7 @@ fn transit_requests() -> Vec<Vec<u8>> {
     let requests = [
         "GET /v1/auth/token/lookup-self ",
         "GET /v1/t/keys/aes?list=false&a=%41 ",
+        "PUT /v1/t%2Fencrypt/%61es plaintext=YQ%3D%3D&key_version=0x1",
         r#"PUT /v1/t/keys/aes {"type":"aes128-gcm96","derived":1,"auto_rotate_period":"8760h"}"#,
         r#"PUT /v1/t/encrypt/aes {"batch_input":[{"plaintext":"YQ==","context":"Yg=="}]}"#,
         r#"PUT /v1/t/decrypt/aes {"ciphertext":"vault:v1:AAAA","associated_data":"YQ=="}"#,
@@ -75,7 +76,7 @@ fn transit_request(input: &[u8]) -> bool {
     let [method, target, body] = parts[..] else { return false };
     let [method, target] = [method, target].map(String::from_utf8_lossy);
     let engine = Engine::new(Arc::new(FixedCluster), vec![mount()]);
-    let reply = complete(engine.execute(&method, &target, body));
+    let reply = complete(engine.execute_form(&method, &target, body));
     assert!(reply.body["data"].is_object() != reply.body["errors"].is_array());
     reply.status.is_success()
 }
