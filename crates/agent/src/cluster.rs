@@ -28,6 +28,11 @@ pub trait Cluster: Send + Sync {
     fn execute_batch(&self, calls: Vec<EncodedCall>) -> BoxFuture<'_, Vec<EncodedResult>> {
         Box::pin(execute_singly(self, calls))
     }
+
+    /// Whether a node could serve when it was last checked. Calls no node, so anybody may ask.
+    fn is_ready(&self) -> bool {
+        true
+    }
 }
 
 /// An outage ends all calls, because each call would wait for its own timeout.
@@ -130,6 +135,10 @@ macro_rules! operations {
 
             fn execute_batch(&self, calls: Vec<EncodedCall>) -> BoxFuture<'_, Vec<EncodedResult>> {
                 Box::pin(send_batch(self, calls))
+            }
+
+            fn is_ready(&self) -> bool {
+                self.has_ready_node()
             }
         }
     };

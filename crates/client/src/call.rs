@@ -14,6 +14,7 @@
 //! cannot send a proof, so only a few calls, such as Unseal and Status, accept a sealed node.
 
 mod earlier_id;
+mod readiness;
 
 use std::{
     future::Future,

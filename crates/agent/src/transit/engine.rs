@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::keys::{self, KeyDirectory};
-use super::operations;
 use super::wire::{Fields, KeyAction, KeyName, Mount, Reply, Result, Route, decode_path, invalid};
+use super::{operations, status};
 use crate::cluster::Cluster;
 
 /// The transit API without HTTP and without the token.
@@ -19,6 +19,11 @@ impl Engine {
     /// Serves only the aliases under `mounts`.
     pub fn new(cluster: Arc<dyn Cluster>, mounts: Vec<Mount>) -> Self {
         Self { keys: KeyDirectory::new(cluster), mounts }
+    }
+
+    /// Answers a request that needs no token, such as `sys/health`. `None` for any other request.
+    pub fn answer_status(&self, method: &str, target: &str) -> Option<Reply> {
+        status::answer(method, target, !self.keys.cluster.is_ready())
     }
 
     /// `target` is the path with its query, and `body` is JSON.

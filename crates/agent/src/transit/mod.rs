@@ -11,6 +11,7 @@ pub mod import;
 mod keys;
 mod operations;
 mod server;
+mod status;
 mod token;
 mod wire;
 

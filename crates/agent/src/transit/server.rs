@@ -190,6 +190,11 @@ impl Handler {
         is_authenticated: &AtomicBool,
     ) -> Result<Reply> {
         let (head, body) = request.into_parts();
+        let method = head.method.as_str();
+        let target = head.uri.path_and_query().map_or("", |target| target.as_str());
+        if let Some(reply) = self.engine.answer_status(method, target) {
+            return Ok(reply);
+        }
         let mut body = Limited::new(body, BODY_BYTES_MAX);
         let is_admitted = self
             .credentials
@@ -221,8 +226,6 @@ impl Handler {
             }
         };
         check_headers(&head.headers)?;
-        let target = head.uri.path_and_query().map_or("", |target| target.as_str());
-        let method = head.method.as_str();
         Ok(match is_form(&head.headers) {
             true => self.engine.execute_form(method, target, &body).await,
             false => self.engine.execute(method, target, &body).await,

@@ -40,6 +40,11 @@ impl Health {
         std::mem::replace(&mut self.is_ready, check.is_some()) != check.is_some()
     }
 
+    /// Whether the node has had a check, and has passed the last one.
+    pub(crate) fn has_passed(&self) -> bool {
+        self.is_ready && !self.samples.is_empty()
+    }
+
     /// `None` if the node is not ready. A node without a successful check is the most distant.
     pub(crate) fn distance(&self) -> Option<Distance> {
         let newest = self.samples.back().copied().unwrap_or(Distance::UNKNOWN);
@@ -111,7 +116,9 @@ mod tests {
     #[test]
     fn single_slow_checks_keep_a_node_near_and_one_failure_takes_it_out() {
         let mut health = Health::new();
+        assert!(!health.has_passed());
         assert!(!health.record(ms(1)));
+        assert!(health.has_passed());
         for _ in 1..SAMPLES_MAX {
             health.record(ms(40));
         }
@@ -120,6 +127,7 @@ mod tests {
         assert_eq!(health.distance(), ms(40));
         assert!(health.record(None) && !health.record(None));
         assert_eq!(health.distance(), None);
+        assert!(!health.has_passed());
         assert!(health.record(way(300, 7)));
         assert_eq!(health.distance(), way(40, 7));
     }

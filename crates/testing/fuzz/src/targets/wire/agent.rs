@@ -54,6 +54,7 @@ fn transit_requests() -> Vec<Vec<u8>> {
     let jws = "A".repeat(86);
     let requests = [
         "GET /v1/auth/token/lookup-self ",
+        "GET /v1/sys/health?activecode=299 ",
         "GET /v1/t/keys/aes?list=false&a=%41 ",
         "PUT /v1/t%2Fencrypt/%61es plaintext=YQ%3D%3D&key_version=0x1",
         r#"PUT /v1/t/keys/aes {"type":"aes128-gcm96","derived":1,"auto_rotate_period":"8760h"}"#,
@@ -76,6 +77,9 @@ fn transit_request(input: &[u8]) -> bool {
     let [method, target, body] = parts[..] else { return false };
     let [method, target] = [method, target].map(String::from_utf8_lossy);
     let engine = Engine::new(Arc::new(FixedCluster), vec![mount()]);
+    if let Some(reply) = engine.answer_status(&method, &target) {
+        return reply.status.is_success();
+    }
     let reply = complete(engine.execute_form(&method, &target, body));
     assert!(reply.body["data"].is_object() != reply.body["errors"].is_array());
     reply.status.is_success()
