@@ -17,13 +17,11 @@ use tokio_rustls::TlsAcceptor;
 
 use super::engine::Engine;
 use super::token::Token;
-use super::wire::{Reply, Result, TransitError, invalid};
+use super::wire::{BODY_BYTES_MAX, Reply, Result, TransitError, invalid};
 use crate::error::SetupError;
 use crate::net::{HttpHandler, Listener, ReservedPort, serve_http};
 use crate::private_file;
 
-/// Vault's default.
-const BODY_BYTES_MAX: usize = 32 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -49,7 +49,7 @@ impl FailureStyle {
 impl<T> Batch<T> {
     pub(super) fn parse(
         fields: &mut Fields,
-        parse: impl Fn(&mut Fields) -> Result<T>,
+        mut parse: impl FnMut(&mut Fields) -> Result<T>,
     ) -> Result<Self> {
         let Some(list) = fields.batch()? else { return parse(fields).map(Self::Single) };
         fields.refuse_context("beside batch_input it would bind nothing; put it into each item")?;

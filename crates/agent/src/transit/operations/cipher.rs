@@ -274,3 +274,28 @@ fn check_version(text: Versioned, requested: Option<u32>) -> Result<Versioned> {
     }
     Ok(text)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transit::wire::{BODY_BYTES_MAX, INPUT_BYTES_MAX, PLAINTEXTS_BYTES_MAX};
+
+    /// The length of the longest compact request that decrypts a plaintext of `len` bytes.
+    fn decrypt_request_len(len: usize) -> usize {
+        let data_key = [&[0xC0, 0x4E, 0x56, 1][..], &[0x44; 16], &[0, 0, 0, 1], &[0; 72]].concat();
+        let message = encrypt_message(&[1; 32], b"", &mut SystemEntropy).unwrap();
+        let envelope_len = Ciphertext::encode_enveloped(&data_key, &message).unwrap().bytes.len();
+        let base64_len = |len: usize| len.div_ceil(3) * 4;
+        r#"{"ciphertext":"vault:v100:","context":"YQ==","associated_data":""}"#.len()
+            + base64_len(envelope_len + len)
+            + base64_len(CONTEXT_BYTES_MAX)
+    }
+
+    #[test]
+    fn the_largest_ciphertexts_fit_into_a_request() {
+        assert!(decrypt_request_len(PLAINTEXTS_BYTES_MAX) <= 32 << 20, "of an earlier agent");
+        // Earlier agents encrypted nearly this much. Of 64 characters, one is a `+`, which .NET
+        // writes as six, and one is a `/`, which PHP writes as two.
+        assert!(decrypt_request_len(INPUT_BYTES_MAX) / 64 * 70 <= BODY_BYTES_MAX);
+    }
+}

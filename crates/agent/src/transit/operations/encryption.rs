@@ -6,7 +6,9 @@ use super::batch::{Batch, FailureStyle};
 use super::cipher::Cipher;
 use super::collector::Collector;
 use crate::transit::keys::KeyDirectory;
-use crate::transit::wire::{Fields, KeyName, Reply, Result, Versioned, invalid, to_base64};
+use crate::transit::wire::{
+    Fields, KeyName, PLAINTEXTS_BYTES_MAX, Reply, Result, Versioned, invalid, to_base64,
+};
 
 pub(crate) async fn encrypt(
     keys: &KeyDirectory,
@@ -18,9 +20,15 @@ pub(crate) async fn encrypt(
     fields.text("type")?;
     let collector = &Collector::new(&*keys.cluster);
     let cipher = &Cipher::find(keys, name, collector).await?;
+    let mut room = PLAINTEXTS_BYTES_MAX;
     let batch = Batch::parse(fields, |item| {
         let plaintext =
             item.bytes("plaintext")?.ok_or_else(|| invalid("missing plaintext to encrypt"))?;
+        room = room.checked_sub(plaintext.len()).ok_or_else(|| {
+            invalid(format!(
+                "one request may encrypt {PLAINTEXTS_BYTES_MAX} bytes, because decrypt must take the result; encrypt locally, with a key from datakey"
+            ))
+        })?;
         Ok((plaintext, cipher.parse_context(item)?, item.key_version()?))
     })?;
     let perform = |(plaintext, pairs, version)| async move {

@@ -4,7 +4,9 @@ use conclave_crypto::Hash;
 
 use crate::cluster::CallError;
 use crate::transit::keys::{KeyAlgorithm, TransitKey};
-use crate::transit::wire::{Fields, Result, Versioned, der_to_jws, invalid, jws_to_der};
+use crate::transit::wire::{
+    Fields, INPUT_BYTES_MAX, Result, Versioned, der_to_jws, invalid, jws_to_der,
+};
 
 /// The limit of Sign and GenerateMac for a message that the agent cannot hash.
 const MESSAGE_BYTES_MAX: usize = 4_096;
@@ -135,7 +137,13 @@ pub(super) fn parse_short_input(fields: &mut Fields) -> Result<Vec<u8>> {
 
 fn parse_input(fields: &mut Fields) -> Result<Vec<u8>> {
     fields.refuse_context("this key cannot bind it; make it a part of input")?;
-    fields.bytes("input")?.ok_or_else(|| invalid("missing input"))
+    let input = fields.bytes("input")?.ok_or_else(|| invalid("missing input"))?;
+    if input.len() > INPUT_BYTES_MAX {
+        return Err(invalid(format!(
+            "input may have {INPUT_BYTES_MAX} bytes; send its hash, with prehashed=true"
+        )));
+    }
+    Ok(input)
 }
 
 /// Whether any length is allowed. 0 and -1 are Go's numbers for `auto` and `hash`.

@@ -2,6 +2,7 @@
 
 mod ciphertext;
 mod fields;
+mod limits;
 mod name;
 mod reply;
 mod route;
@@ -10,6 +11,7 @@ mod versioned;
 
 pub(super) use self::ciphertext::{Ciphertext, decrypt_message, encrypt_message};
 pub(super) use self::fields::Fields;
+pub(super) use self::limits::{BODY_BYTES_MAX, INPUT_BYTES_MAX, PLAINTEXTS_BYTES_MAX};
 pub use self::name::{KeyName, Mount};
 pub use self::reply::Reply;
 pub(super) use self::reply::{Result, TransitError, invalid};
