@@ -8,21 +8,22 @@ use std::time::Duration;
 
 use conclave_input::time::now_ms;
 use conclave_pki::ServerCertificate;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, Request, Response, StatusCode};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
+use super::body::{BodyBudget, Room, discard};
 use super::engine::Engine;
 use super::token::Token;
-use super::wire::{BODY_BYTES_MAX, Reply, Result, TransitError, invalid};
+use super::wire::{Reply, Result, TransitError, invalid};
 use crate::error::SetupError;
 use crate::net::{HttpHandler, Listener, ReservedPort, serve_http};
 use crate::private_file;
 
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Where the agent listens.
@@ -96,7 +97,7 @@ pub async fn serve(
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {
-    let handler = Arc::new(Handler { credentials, engine });
+    let handler = Arc::new(Handler { credentials, engine, budget: BodyBudget::new() });
     tokio::select! {
         () = serve_http(listener, Arc::clone(&handler), log, stop) => {}
         () = handler.credentials.reload_forever(log) => {}
@@ -152,6 +153,7 @@ impl Credentials {
 struct Handler {
     credentials: Credentials,
     engine: Engine,
+    budget: BodyBudget,
 }
 
 impl HttpHandler for Handler {
@@ -170,10 +172,10 @@ impl HttpHandler for Handler {
         request: Request<Incoming>,
         is_authenticated: &AtomicBool,
     ) -> Response<Full<Bytes>> {
-        let Reply { status, body } =
-            self.execute(request, is_authenticated).await.unwrap_or_else(Reply::from);
-        let mut response =
-            Response::new(if body.is_null() { Full::default() } else { body.to_string().into() });
+        let (head, body) = request.into_parts();
+        let (Reply { status, body }, room) = self.answer(&head, body, is_authenticated).await;
+        let bytes = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
+        let mut response = Response::new(Full::new(room.hold_for(bytes)));
         *response.status_mut() = status;
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -182,18 +184,39 @@ impl HttpHandler for Handler {
 }
 
 impl Handler {
-    async fn execute(
+    async fn answer(
         &self,
-        request: Request<Incoming>,
+        head: &Parts,
+        mut body: Incoming,
         is_authenticated: &AtomicBool,
-    ) -> Result<Reply> {
-        let (head, body) = request.into_parts();
+    ) -> (Reply, Room) {
         let method = head.method.as_str();
         let target = head.uri.path_and_query().map_or("", |target| target.as_str());
         if let Some(reply) = self.engine.answer_status(method, target) {
-            return Ok(reply);
+            return (reply, Room::default());
         }
-        let mut body = Limited::new(body, BODY_BYTES_MAX);
+        let (bytes, room) = match self.admit_and_read(head, &mut body, is_authenticated).await {
+            Ok(read) => read,
+            Err(error) => {
+                if error.status != StatusCode::REQUEST_TIMEOUT {
+                    discard(body).await;
+                }
+                return (error.into(), Room::default());
+            }
+        };
+        let reply = match is_form(&head.headers) {
+            true => self.engine.execute_form(method, target, &bytes).await,
+            false => self.engine.execute(method, target, &bytes).await,
+        };
+        (reply, room)
+    }
+
+    async fn admit_and_read(
+        &self,
+        head: &Parts,
+        body: &mut Incoming,
+        is_authenticated: &AtomicBool,
+    ) -> Result<(Vec<u8>, Room)> {
         let is_admitted = self
             .credentials
             .token
@@ -201,33 +224,11 @@ impl Handler {
             .as_ref()
             .is_some_and(|token| token.admits(&head.headers));
         if !is_admitted {
-            // A client that is still sending would see a reset, and not the refusal.
-            let discarding = async { while let Some(Ok(_)) = body.frame().await {} };
-            let _ = tokio::time::timeout(BODY_TIMEOUT, discarding).await;
             return Err(TransitError::new(StatusCode::FORBIDDEN, "permission denied"));
         }
         is_authenticated.store(true, Ordering::Relaxed);
-        let body = match tokio::time::timeout(BODY_TIMEOUT, body.collect()).await {
-            Ok(Ok(body)) => body.to_bytes(),
-            Ok(Err(error)) if error.is::<LengthLimitError>() => {
-                let message = format!(
-                    "the body is larger than {BODY_BYTES_MAX} bytes; encrypt locally, with a key from datakey"
-                );
-                return Err(TransitError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
-            }
-            Ok(Err(_)) => return Err(invalid("the body is incomplete")),
-            Err(_) => {
-                return Err(TransitError::new(
-                    StatusCode::REQUEST_TIMEOUT,
-                    "the body took too long",
-                ));
-            }
-        };
         check_headers(&head.headers)?;
-        Ok(match is_form(&head.headers) {
-            true => self.engine.execute_form(method, target, &body).await,
-            false => self.engine.execute(method, target, &body).await,
-        })
+        self.budget.read(body).await
     }
 }
 
