@@ -53,7 +53,15 @@ impl LocalAccessKey {
         valid_from_ms: u64,
     ) -> Result<(), AwsError> {
         let signature = Signature::parse(head, &request.body)?;
-        if !signature.is_valid((signature.access_key_id == ID).then_some(&self.secret)) {
+        // The id is the same for every agent, so this refusal reveals nothing.
+        if signature.access_key_id != ID {
+            let message = "The access key is not the agent's. Use the agent's credentials file, and unset AWS_ACCESS_KEY_ID and AWS_PROFILE, which override it";
+            return Err(AwsError {
+                message: message.to_owned(),
+                ..AwsError::unrecognized_client()
+            });
+        }
+        if !signature.is_valid(Some(&self.secret)) {
             return Err(AwsError::unrecognized_client());
         }
         signature.check_scope(request, now_ms())?;

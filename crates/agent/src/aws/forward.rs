@@ -69,8 +69,14 @@ impl Forwarder {
         body: Incoming,
     ) -> Result<AwsRequest, AwsError> {
         let slow = |_| AwsError::refusal("RequestTimeoutException", "the body took too long");
-        let request =
-            tokio::time::timeout(BODY_TIMEOUT, exchange.read(head, body)).await.map_err(slow)??;
+        let read = tokio::time::timeout(BODY_TIMEOUT, exchange.read(head, body)).await;
+        let request = read.map_err(slow)?.map_err(|mut error| {
+            if error.status == StatusCode::NOT_FOUND && head.uri.path().starts_with("/v1/") {
+                error.message +=
+                    ". For clients of Vault, start the agent with --transit-listen instead";
+            }
+            error
+        })?;
         self.admission.check(head, &request)?;
         Ok(request)
     }

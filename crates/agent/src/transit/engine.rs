@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hyper::StatusCode;
 use serde_json::json;
 
 use super::keys::{self, KeyDirectory};
@@ -48,21 +49,19 @@ impl Engine {
         let is_list = matches!(method, "GET" | "LIST") && fields.flag("list")? == Some(true);
         let route = Route::parse(if is_list { "LIST" } else { method }, path, &self.mounts)?;
         let mut unused = body?;
-        if matches!(method, "POST" | "PUT") {
+        let is_write = matches!(method, "POST" | "PUT");
+        if is_write {
             std::mem::swap(&mut fields, &mut unused);
             unused.refuse_context("it belongs into the body, not into the query")?;
         }
+        let has_only_query = is_write && fields.unread().is_empty() && !unused.unread().is_empty();
         fields.add_unread(&unused);
-        let mut reply = match route {
-            Route::LookUpToken => describe_token(),
-            // Vault's answer for a token without an expiry. Clients then stop renewing.
-            Route::RenewToken => return Err(invalid("lease is not renewable")),
-            Route::ListKeys(mount) => keys::list(&*self.keys.cluster, mount, &mut fields).await?,
-            Route::Random(count) => {
-                operations::random(&*self.keys.cluster, count, &mut fields).await?
+        let mut reply = self.follow(route, &mut fields).await.map_err(|mut error| {
+            if has_only_query && error.status == StatusCode::BAD_REQUEST {
+                error.message += "; parameters in the URL are ignored, so send them in the body";
             }
-            Route::Key(name, action) => self.use_key(&name, action, &mut fields).await?,
-        };
+            error
+        })?;
         let unread = fields.unread();
         if !unread.is_empty() {
             reply.warn(format!(
@@ -71,6 +70,17 @@ impl Engine {
             ));
         }
         Ok(reply)
+    }
+
+    async fn follow(&self, route: Route<'_>, fields: &mut Fields) -> Result<Reply> {
+        match route {
+            Route::LookUpToken => Ok(describe_token()),
+            // Vault's answer for a token without an expiry. Clients then stop renewing.
+            Route::RenewToken => Err(invalid("lease is not renewable")),
+            Route::ListKeys(mount) => keys::list(&*self.keys.cluster, mount, fields).await,
+            Route::Random(count) => operations::random(&*self.keys.cluster, count, fields).await,
+            Route::Key(name, action) => self.use_key(&name, action, fields).await,
+        }
     }
 
     async fn use_key(

@@ -10,7 +10,7 @@ use conclave_input::time::now_ms;
 use conclave_pki::ServerCertificate;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Request, Response, StatusCode};
 use tokio::sync::watch;
@@ -224,11 +224,24 @@ impl Handler {
             .as_ref()
             .is_some_and(|token| token.admits(&head.headers));
         if !is_admitted {
-            return Err(TransitError::new(StatusCode::FORBIDDEN, "permission denied"));
+            return Err(TransitError::new(StatusCode::FORBIDDEN, explain_refusal(head)));
         }
         is_authenticated.store(true, Ordering::Relaxed);
         check_headers(&head.headers)?;
         self.budget.read(body).await
+    }
+}
+
+/// The message for a request without the token. It depends on nothing but the request itself.
+fn explain_refusal(head: &Parts) -> &'static str {
+    let path = head.uri.path();
+    let authorization = head.headers.get(AUTHORIZATION);
+    if authorization.is_some_and(|value| value.as_bytes().starts_with(b"AWS4-")) {
+        "permission denied: this address serves Vault's transit API; for AWS clients, start the agent with --listen"
+    } else if path.starts_with("/v1/auth/") && path.split('/').any(|segment| segment == "login") {
+        "permission denied: the agent has no login methods; send the token from its --transit-token-file"
+    } else {
+        "permission denied"
     }
 }
 

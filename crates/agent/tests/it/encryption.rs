@@ -182,6 +182,8 @@ async fn a_bad_request_names_its_cause_and_creates_no_key() {
         ("random/seal", json!({}), 400, "no source seal"),
         ("export/encryption-key/k", json!({}), 403, "never exports"),
         ("encrypt/k?context=YQ==", json!({}), 400, "query"),
+        ("encrypt/k", json!({ "plaintext": "-_8=" }), 400, "alphabet"),
+        ("encrypt/k", json!({ "plaintext": " /8=" }), 400, "%2B"),
         ("encrypt/k", json!({ "nonce": "YQ==" }), 400, "nonce"),
         ("encrypt/k", json!({ "key_version": 2 }), 400, "latest version"),
         ("encrypt/k", json!({ "context": {} }), 400, "context must be"),
@@ -203,6 +205,14 @@ async fn a_bad_request_names_its_cause_and_creates_no_key() {
             "{}",
             reply.body
         );
+    }
+    for (target, cause) in [
+        ("/v1/transit/encrypt/k?plaintext=YQ==", "parameters in the URL"),
+        ("/v1/auth/approle/login", "no login methods"),
+        ("/vault/v1/transit/encrypt/k", "begins with /v1/"),
+    ] {
+        let reply = transit.engine.execute("POST", target, b"").await;
+        assert!(reply.body["errors"][0].to_string().contains(cause), "{}", reply.body);
     }
     assert_eq!(transit.cluster.count_keys(), 1);
 }

@@ -54,6 +54,7 @@ pub(crate) async fn create(
     };
     if let Some((key, days)) = created.as_ref().zip(days) {
         set_rotation(&*keys.cluster, key.arn.clone(), days).await.map_err(|error| {
+            // A status that invites a retry would hide the failure, because the key then exists.
             invalid(format!("the key is created, but does not rotate; write auto_rotate_period to keys/{name}/config: {error}"))
         })?;
     }

@@ -65,7 +65,14 @@ impl Fields {
     /// Decodes base64. An empty field has zero bytes.
     pub(crate) fn bytes(&mut self, name: &str) -> Result<Option<Vec<u8>>> {
         let decode = |text: String| {
-            from_base64(&text).ok_or_else(|| invalid(format!("{name} is not base64 with padding")))
+            from_base64(&text).ok_or_else(|| {
+                let hint = match text.bytes().find(|byte| b" -_".contains(byte)) {
+                    Some(b' ') => "; it has a space, so encode it, and in a form write + as %2B",
+                    Some(_) => "; it has - or _, so encode it with the alphabet that has + and /",
+                    None => "",
+                };
+                invalid(format!("{name} is not base64 with padding{hint}"))
+            })
         };
         self.scalar(name)?.map(decode).transpose()
     }

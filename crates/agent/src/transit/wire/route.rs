@@ -42,11 +42,19 @@ impl<'a> Route<'a> {
             }
             ["v1", "auth", "token", "lookup-self"] => ("GET", Self::LookUpToken),
             ["v1", "auth", "token", "renew-self"] => ("POST", Self::RenewToken),
+            ["v1", "auth", ..] => {
+                let message = "unsupported path; the agent has one token, and no login methods";
+                return Err(TransitError::new(StatusCode::NOT_FOUND, message));
+            }
+            ["v1", "sys", ..] => return Err(unsupported_path()),
             ["v1", ref rest @ ..] => {
                 let (mount, rest) = split_mount(rest, mounts)?;
                 Self::in_mount(method, mount, rest)?
             }
-            _ => return Err(unsupported_path()),
+            _ => {
+                let message = "unsupported path; every path begins with /v1/, so pass the agent's address without a path";
+                return Err(TransitError::new(StatusCode::NOT_FOUND, message));
+            }
         };
         if method != expected {
             return Err(TransitError::new(
