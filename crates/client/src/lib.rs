@@ -7,6 +7,22 @@
 //! A client that has met a recovered or promoted node never goes back to the old group.
 //!
 //! The client has no cache, holds no keys, and follows no redirects between domains.
+//!
+//! ```
+//! use conclave_client::{Client, ClientConfig, TIMEOUT_DEFAULT};
+//! use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
+//! use conclave_proto::v1::EncryptRequest;
+//!
+//! async fn encrypt(plaintext: Vec<u8>) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
+//!     let files = TlsFiles { ca: "ca.pem".into(), cert: "app.pem".into(), key: "app.key".into() };
+//!     let tls = TlsMaterial::load(&files, &[IdentityKind::Client], std::time::SystemTime::now())?;
+//!     let endpoints = vec!["https://kms-1:7400".parse()?, "https://kms-2:7400".parse()?];
+//!     let domain = Some(std::env::var("CONCLAVE_DOMAIN_ID")?.parse()?);
+//!     let client = Client::new(ClientConfig { endpoints, domain, tls, timeout: TIMEOUT_DEFAULT })?;
+//!     let request = EncryptRequest { key_id: "alias/orders".into(), plaintext, ..Default::default() };
+//!     Ok(client.encrypt(request).await?.value.ciphertext_blob)
+//! }
+//! ```
 
 mod attempt;
 mod batch;
