@@ -3,8 +3,7 @@
 //! The agent appears as a single Vault that is *sealed* while no node of the cluster is ready. The
 //! answers call no node, and name no domain, key or version.
 
-use std::time::UNIX_EPOCH;
-
+use conclave_input::time::now_ms;
 use hyper::StatusCode;
 use serde_json::json;
 
@@ -48,11 +47,10 @@ fn describe_health(query: &str, is_sealed: bool) -> Result<Reply> {
             .ok_or_else(|| invalid(format!("{parameter} must be an HTTP status from 200 to 599")))
     };
     let status = Fields::from_form(query.as_bytes())?.number(parameter)?.map(parse).transpose()?;
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let body = json!({
         "initialized": true, "sealed": is_sealed, "standby": false, "performance_standby": false,
         "replication_performance_mode": "disabled", "replication_dr_mode": "disabled",
-        "server_time_utc": now, "version": "",
+        "server_time_utc": now_ms() / 1000, "version": "",
     });
     Ok(Reply { status: status.unwrap_or(default), body })
 }

@@ -101,7 +101,6 @@ async fn add_rotations(
     let key_id = key.metadata.arn.clone();
     let status = cluster.call(v1::GetKeyRotationStatusRequest { key_id: key_id.clone() }).await?;
     let days = status.rotation_period_in_days.filter(|_| status.key_rotation_enabled).unwrap_or(0);
-    data["auto_rotate_period"] = json!(u64::from(days.unsigned_abs()) * DAY_SECS);
     if key.latest > 1 {
         let request = v1::ListKeyRotationsRequest {
             key_id,
@@ -115,6 +114,7 @@ async fn add_rotations(
             }
         }
     }
+    data["auto_rotate_period"] = json!(u64::from(days.unsigned_abs()) * DAY_SECS);
     Ok(())
 }
 

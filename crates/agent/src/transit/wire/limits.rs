@@ -1,6 +1,6 @@
 //! The sizes of requests. Whatever the agent encrypts or signs must fit into a later request.
 
-/// The limit of Vault, and of the agents up to 0.2, for a body.
+/// The limit of Vault, and of the agents up to 0.3, for a body.
 const VAULT_BODY_BYTES_MAX: usize = 32 << 20;
 
 /// A quarter more than in Vault. That leaves room for clients that escape `+` and `/` in JSON or
