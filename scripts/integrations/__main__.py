@@ -1,6 +1,6 @@
 """Finds the lanes, installs their counterparts, and runs each lane in its own namespaces.
 
-A lane is a file in tests/short or tests/long with a function `main`. The optional list `NEEDS` names the lane's
+A lane is a file below tests/short or tests/long with a function `main`. The optional list `NEEDS` names the lane's
 counterparts: the programs from counterparts.py.
 """
 
@@ -27,7 +27,8 @@ def main() -> int:
     parser.add_argument("names", nargs="*", metavar="LANE", help="NAME, short/NAME or long/NAME; by default, all")
     arguments = parser.parse_args()
     tiers = ["short"] if arguments.short else ["short", "long"]
-    lanes = [f"{tier}/{file.stem}" for tier in tiers for file in sorted(TESTS.glob(f"{tier}/*.py"))]
+    files = {f"{tier}/{file.stem}": file for tier in tiers for file in sorted(TESTS.glob(f"{tier}/**/*.py"))}
+    lanes = list(files)
     for name in arguments.names:
         if not any(has_name(lane, name) for lane in lanes):
             parser.error(f"there is no lane {name}; choose from: {' '.join(lanes)}")
@@ -43,7 +44,7 @@ def main() -> int:
     failed = []
     for lane in lanes:
         try:
-            if not run_lane(lane, binary, unshare, arguments.keep):
+            if not run_lane(lane, files[lane], binary, unshare, arguments.keep):
                 failed.append(lane)
         except counterparts.MissingInstallerError as error:
             print(f"!! Skipped, {error}: the integration {lane}")
@@ -56,9 +57,9 @@ def has_name(lane: str, name: str) -> bool:
     return name in (lane, lane.partition("/")[2])
 
 
-def run_lane(lane: str, binary: Path, unshare: list[str], keep: bool) -> bool:
+def run_lane(lane: str, file: Path, binary: Path, unshare: list[str], keep: bool) -> bool:
     print(f"\n{lane}")
-    module = f"integrations.tests.{lane.replace('/', '.')}"
+    module = ".".join(["integrations.tests", *file.relative_to(TESTS).with_suffix("").parts])
     programs = {"conclave": binary}
     for name in getattr(importlib.import_module(module), "NEEDS", []):
         programs[name] = counterparts.install(name, Path(os.environ["COUNTERPARTS"]))
