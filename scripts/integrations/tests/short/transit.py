@@ -5,12 +5,12 @@ from pathlib import Path
 
 import hvac
 from integrations.harness.cluster import Cluster, audit
-from integrations.harness.processes import ok, run
+from integrations.harness.processes import ok, run, wait_for
 from integrations.harness.transit import encode, start_transit_agent
 from integrations.harness.web import send
 
 TEXT, OTHER = encode(b"hello"), encode(b"other")
-BODY_BYTES_MAX = 32 << 20
+BODY_BYTES_MAX = 40 << 20
 
 
 def main():
@@ -21,7 +21,12 @@ def main():
     check_encryption(client.secrets.transit)
     check_signatures(client.secrets.transit)
     check_token(agent)
+    check_requests_without_token(agent)
     check_refusals(agent, client.secrets.transit)
+    cluster.kill(cluster.nodes[0])
+    wait_for("the agent to report the outage", lambda: send("GET", f"{agent.url}/v1/sys/health").status == 503)
+    assert client.sys.is_sealed()
+    ok("without a ready node, the agent looks like a sealed Vault")
 
 
 def check_encryption(transit):
@@ -61,6 +66,17 @@ def check_token(agent):
     ok("a missing or wrong token gets 403, and does not reach the cluster")
 
 
+def check_requests_without_token(agent):
+    system = hvac.Client(agent.url, token="").sys
+    wait_for("a healthy agent", lambda: system.read_health_status().status_code == 200)
+    assert system.is_initialized() and system.read_leader_status()["ha_enabled"] is False
+    login = send("POST", f"{agent.url}/v1/auth/approle/login", {"role_id": "app"})
+    assert login.status == 403 and b"no login methods" in login.body
+    signed = send("POST", f"{agent.url}/", {}, {"Authorization": "AWS4-HMAC-SHA256 Credential=test"})
+    assert signed.status == 403 and b"--listen" in signed.body
+    ok("health needs no token, and a login or an AWS client learns why it is refused")
+
+
 def check_refusals(agent, transit):
     def status(path, **fields):
         return agent.send("POST", f"transit/{path}", fields).status
@@ -70,6 +86,8 @@ def check_refusals(agent, transit):
     assert agent.send("GET", "transit/export/encryption-key/data").status == 403
     bound = agent.write("encrypt/data", plaintext=TEXT, context=TEXT)["ciphertext"]
     assert [status("decrypt/data", ciphertext=bound, context=text) for text in (TEXT, OTHER, "")] == [200, 400, 400]
+    too_large = agent.send("POST", "transit/encrypt/data", b'{"plaintext":"%s"}' % (b"AAAA" * ((8 << 20) - 16)))
+    assert too_large.status == 400 and b"decrypt must take the result" in too_large.body
     assert agent.send("POST", "transit/encrypt/data", b" " * (BODY_BYTES_MAX + 1)).status == 413
     ok("a typing error creates no key, an export and an oversized body are refused, and a context binds")
 

@@ -104,6 +104,13 @@ def http(r):
     form = token | {"Content-Type": "application/x-www-form-urlencoded"}
     r.send("body-json-as-form", "POST", "encrypt/k", good, form)
     r.send("body-form", "POST", "encrypt/k", b"plaintext=YWJj", form)
+    r.send("body-form-escaped", "POST", "encrypt/k", b"plaintext=%2B%2F8%3D&key_version=1", form)
+    r.send("body-form-duplicate", "POST", "encrypt/k", b"plaintext=YWJj&plaintext=YWJk", form)
+    r.send("body-form-untyped", "POST", "encrypt/k", b"plaintext=YWJj")
+    r.send("body-byte-order-mark", "POST", "encrypt/k", b'\xef\xbb\xbf{"plaintext": "YQ=="}')
+    r.post("parameter-in-query", "encrypt/k?plaintext=YWJj")
+    r.post("parameter-type", "encrypt/k", plaintext=TEXT, type="aes256-gcm96", partial_failure_response_code=400)
+    r.post("path-escaped", "/v1/transit%2Fencrypt/%6B", **good)
     r.post("unknown-parameter", "encrypt/k", plaintext=TEXT, colour="red")
     r.post("path-unknown", "nothing/k")
     r.post("path-no-name", "encrypt", **good)
@@ -112,9 +119,13 @@ def http(r):
     r.send("namespace", "POST", "encrypt/k", good, token | {"X-Vault-Namespace": "team"})
     r.send("response-wrapping", "POST", "encrypt/k", good, token | {"X-Vault-Wrap-TTL": "60"})
     r.send("health", "GET", "/v1/sys/health", headers={})
+    r.send("health-own-status", "GET", "/v1/sys/health?activecode=299&standbyok=true", headers={})
+    for path in ("init", "seal-status", "leader"):
+        r.send(path, "GET", f"/v1/sys/{path}", headers={})
     r.post("hash", "hash", input=TEXT)
     r.post("random", "random")
     r.post("random-hex", "random/16", format="hex")
+    r.post("random-all", "random/all/16")
     r.post("random-large", "random", bytes=2000)
     r.post("random-zero", "random", bytes=0)
     r.post("random-bad-format", "random", format="octal")
@@ -125,6 +136,8 @@ def tokens(r):
     r.send("token-missing", "POST", "encrypt/k", good, {})
     r.send("token-wrong", "POST", "encrypt/k", good, {"X-Vault-Token": "wrong"})
     r.send("token-bearer", "POST", "encrypt/k", good, {"Authorization": f"Bearer {r.server.token}"})
+    spaced = {"X-Vault-Token": "", "Authorization": f"Bearer  {r.server.token}"}
+    r.send("token-bearer-spaced", "POST", "encrypt/k", good, spaced)
     r.send("token-missing-unknown-path", "GET", "nothing", None, {})
     r.send("token-lookup", "GET", "/v1/auth/token/lookup-self")
     r.send("token-lookup-wrong", "GET", "/v1/auth/token/lookup-self", None, {"X-Vault-Token": "wrong"})
@@ -133,11 +146,14 @@ def tokens(r):
 
 
 def encryption(r):
-    for name, plaintext in {"empty": "", "large": LARGE, "lines": "aGVs\nbG8=\n", "binary": BINARY}.items():
+    readable = {"empty": "", "large": LARGE, "lines": "aGVs\nbG8=\n", "unused-bits": "YR==", "binary": BINARY}
+    for name, plaintext in readable.items():
         ciphertext = r.post(f"encrypt-{name}", "encrypt/k", plaintext=plaintext).get("ciphertext")
         r.post(f"decrypt-{name}", "decrypt/k", ciphertext=ciphertext)
     for name, plaintext in {"not-base64": "%%", "unpadded": "YQ", "null": None, "object": {}, "number": 1234}.items():
         r.post(f"encrypt-{name}", "encrypt/k", plaintext=plaintext)
+    r.post("encrypt-url-alphabet", "encrypt/k", plaintext="-_8=")
+    r.post("encrypt-spaces", "encrypt/k", plaintext="YWJj YWJj")
     r.post("encrypt-missing-key", "encrypt/typo", plaintext=TEXT)
     r.post("encrypt-nonce", "encrypt/k", plaintext=TEXT, nonce=encode(bytes(12)))
     r.post("encrypt-signing-key", "encrypt/ecdsa-p256", plaintext=TEXT)
@@ -190,7 +206,7 @@ def data_keys(r):
     key = r.post("datakey", "datakey/plaintext/k")
     assert r.post("datakey-decrypt", "decrypt/k", ciphertext=key["ciphertext"])["plaintext"] == key["plaintext"]
     r.post("datakey-wrapped", "datakey/wrapped/k")
-    for bits in (128, "512", 192, 0):
+    for bits in (128, "512", 192, 0, "0x100", "0400", 256.0):
         r.post(f"datakey-bits-{bits}", "datakey/plaintext/k", bits=bits)
     r.post("datakey-derived", "datakey/plaintext/derived", context=TEXT)
     r.post("datakey-derived-without", "datakey/plaintext/derived")

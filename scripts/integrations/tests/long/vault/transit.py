@@ -1,17 +1,21 @@
 """Unmodified clients of the transit API, each with the actions that the guide names. The quick lane has hvac."""
 
+import json
+import re
 import secrets
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit, conclave, start_agent
 from integrations.harness.guide import Guide
 from integrations.harness.processes import attempt, ok, refused, run, wait_for
-from integrations.harness.transit import start_transit_agent
+from integrations.harness.transit import Transit, encode, start_transit_agent
 from integrations.tests.support.cosign import VERIFY, sign_and_verify
 from integrations.tests.support.sealed_server import SealedServer
 
 NEEDS = ["bao", "cosign", "sops", "tofu"]
 WRONG_TOKEN = {"VAULT_TOKEN": "wrong"}
+PLAINTEXT_BYTES_MAX = (24 << 20) - (8 << 10)
 MAIN_TF = """
 terraform {
   encryption {
@@ -39,6 +43,7 @@ def main():
     run("cosign generate-key-pair --kms hashivault://signer", administrator.variables())
     check_cosign(connect("cosign", 8104, "signer", "kms:GetPublicKey", "kms:Sign", "kms:Verify"))
     check_listeners()
+    check_large_bodies()
 
 
 def check_seal(cluster):
@@ -113,3 +118,28 @@ def check_listeners():
     token.unlink()
     wait_for("the revocation", lambda: "Code: 403" in attempt(encrypt, env).stderr, 1)
     ok("without a restart, a new token replaces the old token, and a deleted file refuses everybody")
+
+
+def check_large_bodies():
+    process = start_agent("--transit-listen 127.0.0.1:8106 --transit-token-file large.token", 8106).process
+    agent = Transit("http://127.0.0.1:8106", Path("large.token").read_text().strip())
+    largest, context = encode(secrets.token_bytes(PLAINTEXT_BYTES_MAX)), encode(bytes(6000))
+    old = agent.write("encrypt/app", plaintext=largest, context=context)["ciphertext"]
+    new = agent.write("rewrap/app", ciphertext=old, context=context)["ciphertext"]
+    escaped = json.dumps({"ciphertext": new, "context": context}).replace("+", r"\u002B").replace("/", r"\/")
+    assert agent.send("POST", "transit/decrypt/app", escaped.encode()).json()["data"]["plaintext"] == largest
+    batch = agent.send("POST", "transit/encrypt/app", {"batch_input": [{"plaintext": largest}, {"plaintext": "YQ=="}]})
+    assert batch.status == 400 and ["error" in item for item in batch.json()["data"]["batch_results"]] == [False, True]
+    ok("the largest plaintext rewraps, and decrypts with the escapes of .NET and PHP; a batch takes no byte more")
+
+    def read_peak_kib():
+        return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[1])
+
+    single_kib, body = read_peak_kib(), json.dumps({"plaintext": largest}).encode()
+    with ThreadPoolExecutor(16) as pool:
+        calls = [pool.submit(lambda: agent.send("POST", "transit/encrypt/app", body).status) for _ in range(16)]
+        while not all(call.done() for call in calls):
+            agent.write("encrypt/app", plaintext="YQ==")
+    assert {call.result() for call in calls} - {429} == {200}
+    assert read_peak_kib() < 3 * single_kib, f"{read_peak_kib()} KiB, and {single_kib} KiB for one request"
+    ok(f"16 such requests at once take {read_peak_kib() >> 10} MiB, and small calls succeed beside them")
