@@ -32,7 +32,7 @@ pub(super) struct BodyBudget {
 
 /// A request's part of the budget, which is free again on drop.
 #[derive(Default)]
-pub(super) struct Room(Option<OwnedSemaphorePermit>);
+pub(super) struct Reservation(Option<OwnedSemaphorePermit>);
 
 impl BodyBudget {
     pub(super) fn new() -> Self {
@@ -46,11 +46,11 @@ impl BodyBudget {
     pub(super) async fn read(
         &self,
         body: &mut (impl Body<Data = Bytes> + Unpin),
-    ) -> Result<(Vec<u8>, Room)> {
+    ) -> Result<(Vec<u8>, Reservation)> {
         let announced = body.size_hint().exact().map(|len| len.try_into().unwrap_or(usize::MAX));
         let mut deadline = Instant::now() + BODY_TIMEOUT;
         let mut bytes = Vec::new();
-        let mut room = Room::default();
+        let mut room = Reservation::default();
         while let Some(data) = next_data(body, deadline).await? {
             let needed = announced.unwrap_or(0).max(bytes.len() + data.len());
             if needed > room.bytes() {
@@ -67,7 +67,7 @@ impl BodyBudget {
 
     /// A body that may still grow takes the maximum of its class at once. If it took its room piece
     /// by piece, two bodies could wait for each other.
-    async fn reserve(&self, needed: usize, is_final: bool) -> Result<Room> {
+    async fn reserve(&self, needed: usize, is_final: bool) -> Result<Reservation> {
         let (pool, class_max) = if needed <= MEDIUM_BYTES_MAX {
             (&self.medium, MEDIUM_BYTES_MAX)
         } else if needed <= BODY_BYTES_MAX {
@@ -81,7 +81,7 @@ impl BodyBudget {
         let bytes = if is_final { needed } else { class_max };
         let permits = u32::try_from(bytes).expect("no class has gigabytes");
         match timeout(ROOM_TIMEOUT, Arc::clone(pool).acquire_many_owned(permits)).await {
-            Ok(permit) => Ok(Room(Some(permit.expect("nothing closes a pool")))),
+            Ok(permit) => Ok(Reservation(Some(permit.expect("nothing closes a pool")))),
             Err(_) => Err(TransitError::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "the agent is busy with other large requests; retry, or send fewer at once",
@@ -90,7 +90,7 @@ impl BodyBudget {
     }
 }
 
-impl Room {
+impl Reservation {
     /// Keeps the room until the connection has written `response`, or has closed.
     pub(super) fn hold_for(self, response: Vec<u8>) -> Bytes {
         Bytes::from_owner(HeldResponse { bytes: response, _room: self })
@@ -107,7 +107,7 @@ impl Room {
 
 struct HeldResponse {
     bytes: Vec<u8>,
-    _room: Room,
+    _room: Reservation,
 }
 
 impl AsRef<[u8]> for HeldResponse {
@@ -147,14 +147,14 @@ mod tests {
 
     use super::*;
 
-    async fn read_announced(budget: &BodyBudget, len: usize) -> Result<Room> {
+    async fn read_announced(budget: &BodyBudget, len: usize) -> Result<Reservation> {
         let (bytes, room) = budget.read(&mut Full::new(Bytes::from(vec![0; len]))).await?;
         assert_eq!(bytes.len(), len);
         Ok(room)
     }
 
     /// Reads a body without a length, in pieces of the largest small body.
-    async fn read_chunked(budget: &BodyBudget, pieces: usize) -> Result<Room> {
+    async fn read_chunked(budget: &BodyBudget, pieces: usize) -> Result<Reservation> {
         let piece = Bytes::from(vec![0; SMALL_BYTES_MAX]);
         let frames = (0..pieces).map(|_| Ok::<_, Infallible>(Frame::data(piece.clone())));
         let (bytes, room) = budget.read(&mut StreamBody::new(stream::iter(frames))).await?;

@@ -16,7 +16,7 @@ use hyper::{HeaderMap, Request, Response, StatusCode};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use super::body::{BodyBudget, Room, discard};
+use super::body::{BodyBudget, Reservation, discard};
 use super::engine::Engine;
 use super::token::Token;
 use super::wire::{Reply, Result, TransitError, invalid};
@@ -189,11 +189,11 @@ impl Handler {
         head: &Parts,
         mut body: Incoming,
         is_authenticated: &AtomicBool,
-    ) -> (Reply, Room) {
+    ) -> (Reply, Reservation) {
         let method = head.method.as_str();
         let target = head.uri.path_and_query().map_or("", |target| target.as_str());
         if let Some(reply) = self.engine.answer_status(method, target) {
-            return (reply, Room::default());
+            return (reply, Reservation::default());
         }
         let (bytes, room) = match self.admit_and_read(head, &mut body, is_authenticated).await {
             Ok(read) => read,
@@ -201,7 +201,7 @@ impl Handler {
                 if error.status != StatusCode::REQUEST_TIMEOUT {
                     discard(body).await;
                 }
-                return (error.into(), Room::default());
+                return (error.into(), Reservation::default());
             }
         };
         let reply = match is_form(&head.headers) {
@@ -216,7 +216,7 @@ impl Handler {
         head: &Parts,
         body: &mut Incoming,
         is_authenticated: &AtomicBool,
-    ) -> Result<(Vec<u8>, Room)> {
+    ) -> Result<(Vec<u8>, Reservation)> {
         let is_admitted = self
             .credentials
             .token
