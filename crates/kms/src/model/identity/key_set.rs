@@ -9,7 +9,7 @@ use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::text::is_plain;
+use super::text::{is_plain, quote};
 use crate::model::refusal::identity::IdentityRefusal;
 
 /// The longest key set, in bytes. Some providers add a certificate to each key.
@@ -17,6 +17,9 @@ pub const KEY_SET_BYTES_MAX: usize = 48 << 10;
 const KEYS_MAX: usize = 16;
 /// A stranger can cause a verification, so the size has an upper limit too.
 const RSA_BITS: RangeInclusive<usize> = 2048..=4096;
+/// A random coordinate has more zero bytes at its start once in 2^40 keys, so it was cut off.
+const LEADING_ZEROS_MAX: usize = 4;
+const PROBLEMS_SHOWN_MAX: usize = 3;
 
 /// A parsed key set.
 #[derive(Debug)]
@@ -49,10 +52,11 @@ pub struct Jwk {
 }
 
 impl KeySet {
-    /// Parses the document at an issuer's `jwks_uri`.
+    /// Parses the document at an issuer's `jwks_uri`. An unusable key is skipped (RFC 7517, 5), so
+    /// that it cannot lock out the subjects of the other keys.
     ///
     /// # Errors
-    /// If the set is malformed, has a private key, or has no key for signatures.
+    /// If the set is malformed, has a private key, or has no usable key or too many.
     pub fn parse(text: &str) -> Result<Self, IdentityRefusal> {
         Self::read(text).map_err(IdentityRefusal::KeySet)
     }
@@ -68,6 +72,7 @@ impl KeySet {
         if text.len() > KEY_SET_BYTES_MAX {
             return Err(format!("the limit is {KEY_SET_BYTES_MAX} bytes; {ADVICE}"));
         }
+        let text = text.trim_start_matches('\u{feff}');
         let document: Value = serde_json::from_str(text).map_err(|error| {
             format!("no JSON in line {} at column {}; {ADVICE}", error.line(), error.column())
         })?;
@@ -76,32 +81,49 @@ impl KeySet {
             listed.ok_or_else(|| format!("the list \"keys\" is missing or empty; {ADVICE}"))?;
         let mut set = Self { keys: Vec::new(), skipped: Vec::new() };
         for (number, members) in (1..).zip(listed) {
-            if ["d", "k", "p", "priv"].iter().any(|name| !members[name].is_null()) {
+            if ["d", "k", "p", "priv"].iter().any(|name| is_present(&members[name])) {
                 return Err(format!("key {number} is a private or symmetric key; {ADVICE}"));
             }
-            let key = Jwk::deserialize(members).ok().filter(|_| members["kty"].is_string());
-            let key = key.ok_or_else(|| format!("key {number} is not a JSON Web Key; {ADVICE}"))?;
-            if !is_for_signatures(members) {
-                set.skipped.push(format!("key {number} is not for signatures"));
-            } else if key.algorithms().is_empty() {
-                set.skipped.push(format!("key {number} has an unsupported type or algorithm"));
-            } else {
-                key.check().map_err(|problem| format!("key {number} {problem}"))?;
-                set.keys.push(key);
+            match Jwk::read(members) {
+                Ok(key) => set.add(key),
+                Err(problem) => set.skipped.push(format!("key {number} {problem}")),
             }
         }
+        set.skip_ambiguous_keys();
         set.keys.sort_by(|a, b| a.kid.cmp(&b.kid));
-        set.keys.dedup();
-        if !(1..=KEYS_MAX).contains(&set.keys.len()) {
-            return Err(format!(
-                "give 1 to {KEYS_MAX} signature keys of RSA, P-256, P-384 or Ed25519"
-            ));
+        match set.keys.len() {
+            0 => Err(format!(
+                "{}; a set needs signature keys of RSA, P-256, P-384 or Ed25519",
+                set.skipped[..set.skipped.len().min(PROBLEMS_SHOWN_MAX)].join("; ")
+            )),
+            1..=KEYS_MAX => Ok(set),
+            count => Err(format!("it has {count} signature keys; give 1 to {KEYS_MAX}")),
         }
-        let is_ambiguous = |pair: &[Jwk]| pair[0].kid.is_empty() || pair[0].kid == pair[1].kid;
-        if set.keys.windows(2).any(is_ambiguous) {
-            return Err("each of several keys needs a \"kid\" of its own".to_owned());
+    }
+
+    /// Some issuers list a key once for each algorithm. It then counts as a key without `alg`.
+    fn add(&mut self, key: Jwk) {
+        let is_same =
+            |old: &Jwk| old.kid == key.kid && old.crv == key.crv && old.numbers() == key.numbers();
+        match self.keys.iter().position(is_same) {
+            Some(index) if self.keys[index].alg != key.alg => self.keys[index].alg.clear(),
+            Some(_) => {}
+            None => self.keys.push(key),
         }
-        Ok(set)
+    }
+
+    /// A token chooses among several keys by `kid` alone.
+    fn skip_ambiguous_keys(&mut self) {
+        let all = std::mem::take(&mut self.keys);
+        for key in &all {
+            let has_twin = all.iter().filter(|other| other.kid == key.kid).count() > 1;
+            if has_twin || (key.kid.is_empty() && all.len() > 1) {
+                let thumbprint = key.thumbprint();
+                self.skipped.push(format!("key {thumbprint} lacks a \"kid\" of its own"));
+            } else {
+                self.keys.push(key.clone());
+            }
+        }
     }
 }
 
@@ -139,28 +161,122 @@ impl Jwk {
         }
     }
 
-    fn check(&self) -> Result<(), &'static str> {
-        if !self.kid.is_empty() && !is_plain(&self.kid) {
-            return Err("needs a \"kid\" of at most 255 printable ASCII characters");
-        }
-        let numbers = [&self.n, &self.e, &self.x, &self.y].map(|it| URL_SAFE_NO_PAD.decode(it));
-        let [Ok(n), Ok(e), Ok(x), Ok(y)] = numbers else {
-            return Err("has a number that is not base64url without padding");
+    fn numbers(&self) -> [&String; 4] {
+        [&self.n, &self.e, &self.x, &self.y]
+    }
+
+    /// Reads a key into the form of RFC 7518, in which every version of a node accepts it. The error
+    /// completes a sentence about the key.
+    fn read(members: &Value) -> Result<Self, String> {
+        let kty = members["kty"].as_str().ok_or("is not a JSON Web Key")?.to_owned();
+        check_purpose(members)?;
+        let mut key = Self {
+            kid: read_text(members, "kid")?.to_owned(),
+            alg: read_text(members, "alg")?.to_owned(),
+            crv: if kty == "RSA" { "" } else { read_text(members, "crv")? }.to_owned(),
+            kty,
+            ..Self::default()
         };
-        match (self.crv.as_str(), n.first(), e.len(), x.len(), y.len()) {
-            ("P-256", None, 0, 32, 32)
-            | ("P-384", None, 0, 48, 48)
-            | ("Ed25519", None, 0, 32, 0) => Ok(()),
-            ("", Some(first @ 1..), 1..=4, 0, 0) => {
-                let bits = 8 * n.len() - first.leading_zeros() as usize;
-                if RSA_BITS.contains(&bits) { Ok(()) } else { Err("needs 2048 to 4096 bits") }
-            }
-            _ => Err("lacks a number, or has a number of the wrong length"),
+        if key.algorithms().is_empty() {
+            let names = [&key.kty, &key.crv, &key.alg].into_iter().filter(|name| !name.is_empty());
+            let names: Vec<String> = names.map(|name| quote(name)).collect();
+            return Err(format!("has an unsupported type or algorithm ({})", names.join(", ")));
         }
+        if !key.kid.is_empty() && !is_plain(&key.kid) {
+            return Err("needs a \"kid\" of at most 255 printable ASCII characters".to_owned());
+        }
+        match key.crv.as_str() {
+            "" => {
+                key.n = read_modulus(members)?;
+                key.e = read_exponent(members)?;
+            }
+            "Ed25519" => {
+                let point = read_bytes(members, "x")?;
+                if point.len() != 32 {
+                    return Err(wrong_length("x"));
+                }
+                key.x = URL_SAFE_NO_PAD.encode(point);
+            }
+            curve => {
+                let len = if curve == "P-256" { 32 } else { 48 };
+                key.x = read_coordinate(members, "x", len)?;
+                key.y = read_coordinate(members, "y", len)?;
+            }
+        }
+        Ok(key)
     }
 }
 
-fn is_for_signatures(members: &Value) -> bool {
-    members.get("use").is_none_or(|usage| usage == "sig")
-        && members["key_ops"].as_array().is_none_or(|all| all.iter().any(|it| it == "verify"))
+/// Serializers write an absent member as null, as an empty text or as an empty list.
+fn is_present(member: &Value) -> bool {
+    !(member.is_null() || member == "" || member.as_array().is_some_and(Vec::is_empty))
+}
+
+fn check_purpose(members: &Value) -> Result<(), String> {
+    // A SPIFFE bundle marks the keys that sign tokens with `jwt-svid`.
+    let usage = read_text(members, "use")?;
+    if !["", "sig", "jwt-svid"].contains(&usage) {
+        return Err(format!("is not for signatures (its \"use\" is {})", quote(usage)));
+    }
+    match members["key_ops"].as_array() {
+        Some(all) if !all.is_empty() && !all.iter().any(|it| it == "verify") => {
+            Err("is not for signatures (its \"key_ops\" lack \"verify\")".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An absent member is empty.
+fn read_text<'a>(members: &'a Value, name: &str) -> Result<&'a str, String> {
+    match &members[name] {
+        Value::Null => Ok(""),
+        Value::String(text) => Ok(text),
+        _ => Err(format!("has a member {name:?} that is not a string")),
+    }
+}
+
+/// Also takes padding, and the alphabet of plain base64.
+fn read_bytes(members: &Value, name: &str) -> Result<Vec<u8>, String> {
+    let text = read_text(members, name)?.trim_end_matches('=').replace('+', "-").replace('/', "_");
+    match URL_SAFE_NO_PAD.decode(text) {
+        Ok(bytes) if bytes.is_empty() => Err(format!("lacks the number {name:?}")),
+        Ok(bytes) => Ok(bytes),
+        Err(_) => Err(format!("has a number {name:?} that is not base64url")),
+    }
+}
+
+/// A big-endian number without leading zeros. Java's `BigInteger` adds one for the sign.
+fn read_number(members: &Value, name: &str) -> Result<Vec<u8>, String> {
+    Ok(read_bytes(members, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
+}
+
+fn read_modulus(members: &Value) -> Result<String, String> {
+    let modulus = read_number(members, "n")?;
+    let unused_bits = modulus.first().map_or(0, |first| first.leading_zeros() as usize);
+    let bits = 8 * modulus.len() - unused_bits;
+    if !RSA_BITS.contains(&bits) {
+        return Err(format!("has {bits} bits instead of 2048 to 4096"));
+    }
+    Ok(URL_SAFE_NO_PAD.encode(modulus))
+}
+
+fn read_exponent(members: &Value) -> Result<String, String> {
+    let exponent = read_number(members, "e")?;
+    if !(1..=4).contains(&exponent.len()) {
+        return Err(wrong_length("e"));
+    }
+    Ok(URL_SAFE_NO_PAD.encode(exponent))
+}
+
+/// A coordinate of exactly `len` bytes. Some issuers drop its leading zeros.
+fn read_coordinate(members: &Value, name: &str, len: usize) -> Result<String, String> {
+    let number = read_number(members, name)?;
+    if !(len - LEADING_ZEROS_MAX..=len).contains(&number.len()) {
+        return Err(wrong_length(name));
+    }
+    Ok(URL_SAFE_NO_PAD.encode([vec![0; len - number.len()], number].concat()))
+}
+
+fn wrong_length(name: &str) -> String {
+    format!("has a number {name:?} of the wrong length")
 }

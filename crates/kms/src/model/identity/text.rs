@@ -13,6 +13,27 @@ pub(crate) fn is_plain(text: &str) -> bool {
         && text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
 }
 
+/// A text from a token or a key set, in quotes and of limited length, for a message.
+pub(crate) fn quote(text: &str) -> String {
+    format!("\"{}\"", to_plain(text))
+}
+
+/// The text with escapes for all but printable ASCII, cut to the length of a plain text.
+pub(crate) fn to_plain(text: &str) -> String {
+    let mut plain = String::new();
+    for character in text.chars() {
+        match character {
+            '\'' => plain.push(character),
+            _ => plain.extend(character.escape_default()),
+        }
+        if plain.len() > TEXT_BYTES_MAX {
+            plain.truncate(TEXT_BYTES_MAX - "...".len());
+            return plain + "...";
+        }
+    }
+    plain
+}
+
 pub(crate) fn check_plain(field: &'static str, text: &str) -> Result<(), IdentityRefusal> {
     let rule = "write 1 to 255 printable ASCII characters, without a space at either end";
     require(is_plain(text), field, text, rule)

@@ -3,6 +3,7 @@
 
 mod changes;
 mod formats;
+mod key_sets;
 mod sessions;
 mod tokens;
 

@@ -1,4 +1,4 @@
-//! Tokens, key sets, and the subjects that a trust covers.
+//! Tokens, and the subjects that a trust covers.
 
 use super::*;
 
@@ -71,27 +71,4 @@ fn a_trust_covers_only_its_issuer_subject_claims_and_account() {
     for role in ["key-user", "missing", "arn:aws:iam::999999999999:role/app"] {
         assert_fails(service.assume(role, &token(1, json!({}))), "no trust");
     }
-}
-
-#[test]
-fn a_key_set_has_only_strong_public_keys() {
-    let parse = |keys: Value| KeySet::parse(&json!({ "keys": keys }).to_string());
-    let rsa = |bytes| json!({ "kty": "RSA", "e": "AQAB", "n": BASE64.encode(vec![0xff; bytes]) });
-    for (keys, problem) in [
-        (json!([]), "missing or empty"),
-        (json!([7]), "not a JSON Web Key"),
-        (json!([changed(jwk(1), json!({ "d": "s3cret" }))]), "private"),
-        (json!([jwk(1), { "kty": "oct", "k": "s3cret" }]), "key 2 is a private"),
-        (json!([rsa(255)]), "2048 to 4096"),
-        (json!([rsa(513)]), "2048 to 4096"),
-        (json!([changed(rsa(256), json!({ "alg": "HS256" }))]), "signature keys"),
-        (json!([changed(jwk(1), json!({ "x": "AAAA" }))]), "wrong length"),
-        (json!([jwk(1), changed(jwk(2), json!({ "kid": "k1" }))]), "of its own"),
-        ((0..17).map(jwk).collect(), "1 to 16"),
-    ] {
-        let message = parse(keys).unwrap_err().to_string();
-        assert!(message.contains(problem) && !message.contains("s3cret"), "{message}");
-    }
-    let set = parse(json!([changed(rsa(256), json!({ "use": "enc" })), jwk(1)])).unwrap();
-    assert_eq!((set.keys.len(), set.skipped), (1, strings(&["key 1 is not for signatures"])));
 }
