@@ -62,6 +62,8 @@ define_features! {
     TransitVersions: 8, "the binding of transit versions to their name";
     /// An enrolment token for an existing name, whose use revokes the name's other certificates.
     ReplacementTokens: 9, "a token for an existing name";
+    /// A trust names a claim by a JSON Pointer. An older node would take the pointer for a name.
+    NestedClaims: 10, "a trust for a nested claim";
 }
 
 impl Feature {

@@ -247,6 +247,7 @@ pub(crate) fn log_in(domain: &TestDomain, role: &str, pattern: &str) -> Caller {
         subject: pattern.into(),
         claims: [].into(),
         duration_seconds_max: 3_600,
+        has_claim_paths: false,
     };
     let info = list_roles(domain).into_iter().find(|it| it.name == role).unwrap();
     let approvals = domain.approve(&IdentityChange::add_trust(issuer, &trust, &info).to_action());

@@ -219,7 +219,8 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
                 issuer: name(),
                 subject: name(),
                 claims: [].into(),
-                duration_seconds_max: 900
+                duration_seconds_max: 900,
+                has_claim_paths: false
             }),
             approvals: Vec::new()
         },

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use conclave_kms::identity::{IdentityChange, check_trust};
+use conclave_kms::identity::{ClaimName, IdentityChange, check_trust};
 use conclave_proto::Exception;
 use conclave_proto::v1::{AddTrustRequest, RemoveTrustRequest, RoleInfo, TrustInfo};
 use serde_json::{Value, json};
@@ -17,6 +17,9 @@ use crate::{
     values::Pair,
 };
 
+/// Twice the time before the expiry from which botocore renews credentials.
+const SDK_SESSION_SECONDS_MIN: u32 = 30 * 60;
+
 #[derive(Debug, Args)]
 pub(crate) struct SubjectArgs {
     /// The name of the role.
@@ -28,6 +31,9 @@ pub(crate) struct SubjectArgs {
     #[arg(long)]
     subject: String,
     /// A further claim that must equal or list the value, such as groups=audit; repeat for several.
+    ///
+    /// Name a nested claim by a path that begins with /, such as /realm_access/roles=admin. Inside
+    /// the names of a path, write ~1 for / and ~0 for ~.
     #[arg(long = "claim", value_name = "NAME=VALUE")]
     claims: Vec<Pair>,
 }
@@ -36,7 +42,7 @@ pub(crate) struct SubjectArgs {
 pub(crate) struct TrustArgs {
     #[command(flatten)]
     pub(crate) subjects: SubjectArgs,
-    /// The longest life of the credentials, from 15m to 12h.
+    /// The longest life of the credentials, from 15m to 12h. Allow AWS SDKs at least 30m.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_seconds)]
     max_duration: u32,
     #[command(flatten)]
@@ -47,15 +53,37 @@ pub(crate) async fn add(app: &App, role: &RoleInfo, args: TrustArgs) -> Result<(
     let SubjectArgs { issuer, subject, claims, .. } = args.subjects;
     let terms = issuer::terms_of(issuer::find(app, &issuer).await?)?;
     let claims = distinct_claims(claims)?;
-    let trust = TrustInfo { issuer, subject, claims, duration_seconds_max: args.max_duration };
+    let has_claim_paths = claims.keys().any(|name| name.starts_with('/'));
+    let duration_seconds_max = args.max_duration;
+    let trust = TrustInfo { issuer, subject, claims, duration_seconds_max, has_claim_paths };
     check_trust(&trust).map_err(|refusal| CliError::Usage(refusal.to_string()))?;
+    // Before the approvals, because a correction needs k operators again.
+    let warnings = find_warnings(&trust);
+    for warning in &warnings {
+        app.print_warning(&format!("warning: {warning}"));
+    }
     let change = IdentityChange::add_trust(terms, &trust, role);
     let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
     let request =
         AddTrustRequest { role: role.name.clone(), trust: Some(trust.clone()), approvals };
     let reply = app.wait("adding the trust", app.client()?.add_trust(request)).await?;
-    let json = with_meta(json!({ "name": role.name, "trust": to_json(&trust) }), &reply);
-    app.show(&json, |out| writeln!(out, "role {} trusts {}", role.name, describe(&trust)))
+    let json = json!({ "name": role.name, "trust": to_json(&trust), "warnings": warnings });
+    app.show(&with_meta(json, &reply), |out| {
+        writeln!(out, "role {} trusts {}", role.name, describe(&trust))
+    })
+}
+
+fn find_warnings(trust: &TrustInfo) -> Vec<String> {
+    let names = trust.claims.keys().map(|name| ClaimName::new(name, trust.has_claim_paths));
+    let mut warnings: Vec<String> = names.filter_map(ClaimName::find_warning).collect();
+    if trust.duration_seconds_max < SDK_SESSION_SECONDS_MIN {
+        warnings.push(
+            "some AWS SDKs, such as boto3 1.40, renew credentials 15 minutes before they expire. \
+             With a --max-duration below 30m they log in often, and with 15m before every call"
+                .to_owned(),
+        );
+    }
+    warnings
 }
 
 /// `read_role` runs after the removal, so that a missing right to list roles cannot keep a trust.
@@ -113,7 +141,7 @@ fn overlap(first: &str, second: &str) -> bool {
 }
 
 pub(crate) fn describe(trust: &TrustInfo) -> String {
-    let TrustInfo { issuer, subject, claims, duration_seconds_max } = trust;
+    let TrustInfo { issuer, subject, claims, duration_seconds_max, .. } = trust;
     let claims =
         if claims.is_empty() { String::new() } else { format!(" with {}", pair_list(claims)) };
     format!("{subject} of {issuer}{claims}, for {} at a time", duration(*duration_seconds_max))
@@ -124,6 +152,7 @@ pub(crate) fn to_json(trust: &TrustInfo) -> Value {
         "issuer": trust.issuer,
         "subject": trust.subject,
         "claims": trust.claims,
+        "has_claim_paths": trust.has_claim_paths,
         "max_duration_seconds": trust.duration_seconds_max,
     })
 }
@@ -143,7 +172,15 @@ fn distinct_claims(pairs: Vec<Pair>) -> Result<BTreeMap<String, String>, CliErro
 
 #[cfg(test)]
 mod tests {
-    use super::overlap;
+    use super::{TrustInfo, find_warnings, overlap};
+
+    #[test]
+    fn a_session_that_an_sdk_renews_at_once_gets_a_warning() {
+        for (minutes, warnings) in [(15, 1), (29, 1), (30, 0), (60, 0)] {
+            let trust = TrustInfo { duration_seconds_max: minutes * 60, ..Default::default() };
+            assert_eq!(find_warnings(&trust).len(), warnings, "{minutes}");
+        }
+    }
 
     #[test]
     fn patterns_overlap_if_a_subject_can_match_both() {

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use super::claim::ClaimName;
 use super::issuer::{Issuer, IssuerKey};
 use super::text::is_plain;
 
@@ -94,8 +95,12 @@ impl VerifiedToken {
         subject_name(&self.issuer, &self.subject)
     }
 
-    pub(crate) fn has_claim(&self, name: &str, value: &str) -> bool {
-        self.other_claims.get(name).is_some_and(|claim| equals_or_lists(claim, value))
+    pub(crate) fn claim(&self, name: ClaimName<'_>) -> Option<&Value> {
+        name.find_in(&self.other_claims)
+    }
+
+    pub(crate) fn has_claim(&self, name: ClaimName<'_>, value: &str) -> bool {
+        self.claim(name).is_some_and(|claim| equals_or_lists(claim, value))
     }
 
     /// The claim `jti`, which leads to the issuer's own log.

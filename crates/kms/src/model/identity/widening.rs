@@ -9,6 +9,7 @@ use conclave_proto::{seal, v1};
 use conclave_seal::approval::Action;
 use serde::{Deserialize, Serialize};
 
+use super::claim::ClaimName;
 use super::issuer::IssuerTerms;
 use super::key_set::Jwk;
 
@@ -28,6 +29,9 @@ pub enum IdentityChange {
         issuer: IssuerTerms,
         subject: String,
         claims: BTreeMap<String, String>,
+        /// Left out if false, so that the hash of every other trust stays the same.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        has_claim_paths: bool,
         duration_seconds_max: u32,
         role: String,
         policies: BTreeMap<String, String>,
@@ -42,10 +46,19 @@ pub enum IdentityChange {
 impl IdentityChange {
     /// A new trust. The policy of a built-in role depends on the node's version, and is left out.
     pub fn add_trust(issuer: IssuerTerms, trust: &v1::TrustInfo, role: &v1::RoleInfo) -> Self {
-        let v1::TrustInfo { subject, claims, duration_seconds_max, .. } = trust.clone();
+        let v1::TrustInfo { subject, claims, has_claim_paths, duration_seconds_max, .. } =
+            trust.clone();
         let policies = if role.built_in { BTreeMap::new() } else { role.policies.clone() };
         let role = role.name.clone();
-        Self::AddTrust { issuer, subject, claims, duration_seconds_max, role, policies }
+        Self::AddTrust {
+            issuer,
+            subject,
+            claims,
+            has_claim_paths,
+            duration_seconds_max,
+            role,
+            policies,
+        }
     }
 
     /// The action that operators sign.
@@ -83,6 +96,7 @@ impl fmt::Display for IdentityChange {
             Self::AddTrust {
                 subject,
                 claims,
+                has_claim_paths,
                 duration_seconds_max: seconds,
                 role,
                 policies,
@@ -94,7 +108,11 @@ impl fmt::Display for IdentityChange {
                 }
                 writeln!(f, " may take the role {role:?}, for {seconds} s at a time.")?;
                 for (name, value) in claims {
-                    writeln!(f, "The claim {name:?} must have the value {value:?}.")?;
+                    let noun = match ClaimName::new(name, *has_claim_paths) {
+                        ClaimName::TopLevel(_) => "claim",
+                        ClaimName::Path(_) => "nested claim at",
+                    };
+                    writeln!(f, "The {noun} {name:?} must have the value {value:?}.")?;
                 }
                 policies
             }

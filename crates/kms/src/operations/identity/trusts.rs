@@ -34,12 +34,18 @@ impl Operation for AddTrust {
     fn describe(&self, audit: &mut AuditFields<'_>) {
         describe_trust(audit, &self.role, &self.trust);
         audit.put("DurationSecondsMax", &self.trust.duration_seconds_max.to_string());
+        if self.trust.has_claim_paths {
+            audit.put("HasClaimPaths", "true");
+        }
     }
 }
 
 impl WriteOperation for AddTrust {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let issuer = find_issuer(txn, &self.trust.issuer)?;
+        if self.trust.has_claim_paths {
+            txn.require(Feature::NestedClaims)?;
+        }
         let role = txn.reads.role(&self.role)?;
         let role = role.ok_or_else(|| Refusal::UnknownRole { name: self.role.clone() })?;
         let mut stored = txn.reads.live_trusts(&self.role)?;
@@ -69,6 +75,7 @@ impl WriteOperation for AddTrust {
                 .map(|(key, value)| record::Tag { key, value })
                 .collect(),
             duration_seconds_max: trust.duration_seconds_max,
+            has_claim_paths: trust.has_claim_paths,
         });
         txn.put_message(txn.reads.trusts_record_id(&self.role), &stored);
         Ok(WriteOutcome::empty(txn.now_ms))
@@ -82,7 +89,7 @@ impl WriteOperation for AddTrust {
 #[derive(Debug)]
 pub(crate) struct RemoveTrust {
     role: String,
-    /// Without a duration.
+    /// Only the issuer, the subject and the claims, as they are written in the trust.
     trust: v1::TrustInfo,
 }
 
@@ -91,7 +98,7 @@ impl RemoveTrust {
         let v1::RemoveTrustRequest { role, issuer, subject, claims } = request;
         check_name("role", &role)?;
         check_texts(&issuer, &subject, &claims)?;
-        Ok(Self { role, trust: v1::TrustInfo { issuer, subject, claims, duration_seconds_max: 0 } })
+        Ok(Self { role, trust: v1::TrustInfo { issuer, subject, claims, ..Default::default() } })
     }
 
     fn removes(&self, old: &record::Trust) -> bool {

@@ -34,7 +34,9 @@ fn golden_records_and_session_token() {
         subject: "s".into(),
         claims: vec![record::Tag { key: "k".into(), value: "v".into() }],
         duration_seconds_max: 6,
+        has_claim_paths: false,
     };
+    check(&record::Trust { has_claim_paths: true, ..Default::default() }, "3801");
     check(
         &record::RoleTrusts { trusts: vec![trust], changed_ms: 2 },
         "0a220901000000000000001201691903000000000000002201732a060a016b12017630061002",
@@ -80,6 +82,8 @@ fn golden_approvals() {
     assert_eq!(keys[0].thumbprint(), "kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k");
     let role =
         v1::RoleInfo { name: "r".into(), policies: pairs(&[("p", "t")]), ..Default::default() };
+    let claims = pairs(&[("/a/b", "c")]);
+    let nested = v1::TrustInfo { claims, has_claim_paths: true, ..trust("s") };
     for (change, digest) in [
         (
             IdentityChange::PutIssuer { issuer: terms("k8s"), keys },
@@ -88,6 +92,10 @@ fn golden_approvals() {
         (
             IdentityChange::add_trust(terms("k8s"), &trust("s"), &role),
             "5deeb06b9dba3482d523559e30c235a53fa2d6fbce617ba9adbfd0b9cedb27f0",
+        ),
+        (
+            IdentityChange::add_trust(terms("k8s"), &nested, &role),
+            "ec5d6d93d05edb60d2154eb268a16d5493008c87fd25ab1f0854cac0b9cdfc49",
         ),
         (
             IdentityChange::UpdateRole { role: role.name, policies: role.policies },

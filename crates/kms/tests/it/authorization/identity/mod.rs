@@ -2,6 +2,7 @@
 //! protocols, and the tokens of an independent signer.
 
 mod changes;
+mod claim_names;
 mod formats;
 mod key_sets;
 mod sessions;
@@ -68,6 +69,7 @@ pub(crate) fn trust(subject: &str) -> v1::TrustInfo {
         subject: subject.into(),
         claims: [].into(),
         duration_seconds_max: 7200,
+        has_claim_paths: false,
     }
 }
 

@@ -135,8 +135,8 @@ fn keys() -> [Value; 3] {
 fn changes() -> Vec<Vec<u8>> {
     let issuer = json!({ "name": "i", "url": "u", "audience": "c" });
     let trust = json!({
-        "issuer": issuer, "subject": "s*", "claims": { "g": "1" }, "duration_seconds_max": 900,
-        "role": "r", "policies": { "p": "{}" },
+        "issuer": issuer, "subject": "s*", "claims": { "/g": "1" }, "duration_seconds_max": 900,
+        "has_claim_paths": true, "role": "r", "policies": { "p": "{}" },
     });
     let changes = [
         json!({ "put_issuer": { "issuer": issuer, "keys": keys() } }),
