@@ -12,12 +12,29 @@ use serde_json::Value;
 
 use super::claim::ClaimName;
 use super::issuer::{Issuer, IssuerKey};
-use super::text::is_plain;
+use super::text::{is_plain, to_plain};
 
 /// The longest token, as in AWS STS.
 pub const TOKEN_BYTES_MAX: usize = 20_000;
 /// The tolerated lead of an issuer's clock. The expiry has no such tolerance.
 const CLOCK_LEAD_MS: u64 = 60_000;
+/// A subject may be opaque, or stand for many people, and the token is gone after the login. The
+/// list is short, because nothing can be erased from the audit log.
+const IDENTIFYING_CLAIMS: [&str; 9] = [
+    // OpenID Connect Core, 5.1: Keycloak, Okta, Auth0, Google, Dex and others.
+    "preferred_username",
+    "email",
+    // Entra ID: the object in the directory, its tenant, and the name in tokens of version 1.
+    "oid",
+    "tid",
+    "upn",
+    // Who has started the job, at GitHub and at GitLab.
+    "actor",
+    "user_login",
+    // Dex: the id at the upstream provider.
+    "/federated_claims/user_id",
+    "/kubernetes.io/pod/name",
+];
 
 /// Why a token identifies nobody. Only a genuine token learns anything about the issuers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -103,9 +120,19 @@ impl VerifiedToken {
         self.claim(name).is_some_and(|claim| equals_or_lists(claim, value))
     }
 
-    /// The claim `jti`, which leads to the issuer's own log.
+    /// The claim `jti`, or Entra ID's `uti`, which leads to the issuer's own log.
     pub(crate) fn id(&self) -> Option<&str> {
-        self.other_claims.get("jti")?.as_str().filter(|id| is_plain(id))
+        ["jti", "uti"]
+            .into_iter()
+            .find_map(|name| self.other_claims.get(name)?.as_str().filter(|id| is_plain(id)))
+    }
+
+    /// The claims that tell an auditor who is behind the subject, with printable values.
+    pub(crate) fn identifying_claims(&self) -> impl Iterator<Item = (&'static str, String)> {
+        IDENTIFYING_CLAIMS.into_iter().filter_map(|name| {
+            let value = self.claim(ClaimName::new(name, true))?.as_str()?;
+            Some((name, to_plain(value)))
+        })
     }
 
     fn accept(

@@ -137,6 +137,9 @@ impl Operation for AssumeRole {
         audit.put("RoleArn", &self.terms.role_arn);
         audit.put(SESSION_NAME, &self.terms.name);
         audit.put_non_empty("TokenId", self.token.id().unwrap_or_default());
+        for (name, value) in self.token.identifying_claims() {
+            audit.put_non_empty(&format!("Token.{name}"), &value);
+        }
     }
 }
 

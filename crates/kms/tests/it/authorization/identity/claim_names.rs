@@ -1,6 +1,6 @@
 //! The claims of real issuers: how trusts reach them, and what the audit log keeps of them.
 
-use conclave_proto::feature::Feature;
+use conclave_proto::Feature;
 
 use super::*;
 
@@ -93,5 +93,41 @@ fn a_path_that_can_never_match_is_refused_and_a_name_like_a_path_gets_a_warning(
         ("/kubernetes.io/namespace", false),
     ] {
         assert_eq!(ClaimName::new(name, true).find_warning().is_some(), has_warning, "{name}");
+    }
+}
+
+#[test]
+fn the_entry_of_a_login_leads_to_the_person_behind_the_subject() {
+    let mut service = trusting();
+    let long = format!("{}...", "a".repeat(252));
+    for (claims, expected) in [
+        (
+            json!({ "oid": "6f1c", "tid": "72f9", "uti": "kXq3", "name": "Ada", "nonce": "n" }),
+            vec![("Token.oid", "6f1c"), ("Token.tid", "72f9"), ("TokenId", "kXq3")],
+        ),
+        (
+            json!({ "jti": "j", "uti": "u", "email": "a@b.test", "preferred_username": "zoë\n" }),
+            vec![
+                ("Token.email", "a@b.test"),
+                ("Token.preferred_username", r"zo\u{eb}\n"),
+                ("TokenId", "j"),
+            ],
+        ),
+        (
+            json!({ "kubernetes.io": { "pod": { "name": "app-0" } } }),
+            vec![("Token./kubernetes.io/pod/name", "app-0")],
+        ),
+        (json!({ "actor": "a".repeat(900), "upn": [1] }), vec![("Token.actor", long.as_str())]),
+    ] {
+        for (role, is_granted) in [("app", true), ("key-user", false)] {
+            let result = service.assume(role, &token(1, claims.clone()));
+            assert_eq!(result.reply.is_ok(), is_granted);
+            let mut recorded = Vec::new();
+            for pair in result.entry.parameters.iter().filter(|it| it.name.starts_with("Token")) {
+                recorded.push((pair.name.as_str(), pair.value.as_str()));
+            }
+            recorded.sort_unstable();
+            assert_eq!(recorded, expected);
+        }
     }
 }
