@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use conclave_crypto::Secret;
+use conclave_kms::identity::HiddenCause;
 use conclave_kms::{AccessKeyId, Caller, DecideError, Request, RequestContext, Response};
 use conclave_store::Revision;
+use conclave_transport::RemoteAddress;
 
 use crate::error::RequestError;
 
@@ -57,6 +59,9 @@ pub trait KeyService: Send + Sync + 'static {
 
     /// Counts a request without valid credentials, which has no audit entry of its own.
     fn count_unauthenticated(&self);
+
+    /// Writes the cause of a refusal to the node's log, at a limited rate for each kind.
+    fn log_refusal(&self, remote: RemoteAddress, cause: HiddenCause);
 
     /// The name of the domain, which AWS clients call the region.
     fn domain_name(&self) -> Result<String, RequestError>;

@@ -1,18 +1,19 @@
 //! Identifies the callers with a token or with temporary credentials, for the AWS API and for gRPC.
 //!
 //! Anybody can send such requests. A forged or expired credential is only counted. A genuine token
-//! that no trust covers gets an audit entry, within a low limit for its whole issuer.
+//! that no trust covers gets an audit entry, within a low limit for its whole issuer. In both
+//! cases, only the node's log has the exact cause.
 
 use std::sync::Arc;
 
 use conclave_crypto::Secret;
 use conclave_kms::RequestContext;
 use conclave_kms::identity::{
-    AssumeRole, RoleQuota, Session, SessionTerms, TokenError, VerifiedToken, find_session,
-    find_session_end, read_issuers,
+    AssumeRole, HiddenCause, RoleQuota, Session, SessionTerms, TokenError, VerifiedToken,
+    find_form_problem, find_session, find_session_end, read_issuers,
 };
 use conclave_proto::v1::AssumeRoleWithWebIdentityRequest;
-use conclave_transport::{AnonymousConnection, refused_quota_name};
+use conclave_transport::{AnonymousConnection, RemoteAddress, refused_quota_name};
 
 use crate::caller::{CallMeta, named_caller};
 use crate::error::{ErrorKind, RequestError};
@@ -36,7 +37,7 @@ impl AdmittedToken {
     ) -> Result<Self, RequestError> {
         let terms =
             SessionTerms::parse(request).inspect_err(|_| service.count_unauthenticated())?;
-        let token = verify_token(service, &request.web_identity_token).await?;
+        let token = verify_token(service, connection.remote, &request.web_identity_token).await?;
         let operation = AssumeRole { terms, token };
         let find_quota = || service.look_up(|ctx| operation.find_quota(ctx)).map_err(hide_reason);
         let mut quota = find_quota()?;
@@ -51,6 +52,9 @@ impl AdmittedToken {
                 service.admit(name)?;
             }
             RoleQuota::Stranger(name) => {
+                if let Ok(cause) = service.look_up(|ctx| operation.find_cause(ctx)) {
+                    service.log_refusal(connection.remote, cause);
+                }
                 service.admit_stranger(name).map_err(explain_throttling)?
             }
         }
@@ -94,6 +98,7 @@ impl VerifiedSession {
 /// The unexpired session in `token`, if `has_secret` accepts the caller's proof of the secret.
 pub(crate) async fn verify_session(
     service: &impl KeyService,
+    remote: RemoteAddress,
     token: &str,
     has_secret: impl Fn(&Session, &Secret) -> bool,
 ) -> Result<VerifiedSession, RequestError> {
@@ -109,7 +114,9 @@ pub(crate) async fn verify_session(
         service.refresh_records().await.map_err(hide_reason)?;
         found = find()?;
     }
+    let owner = found.as_ref().map(|(it, _)| Arc::clone(&it.session));
     let Some((verified, _)) = found.filter(|(it, secret)| has_secret(&it.session, secret)) else {
+        service.log_refusal(remote, explain_unrecognized(owner.as_deref()));
         return Err(unrecognized(
             "The temporary credentials are incomplete or wrong, belong to another domain, or are \
              older than a recovery or than their issuer; get new credentials",
@@ -128,6 +135,7 @@ pub(crate) fn unrecognized(message: &str) -> RequestError {
 
 async fn verify_token(
     service: &impl KeyService,
+    remote: RemoteAddress,
     token: &str,
 ) -> Result<VerifiedToken, RequestError> {
     // A lookup holds locks, so the signature is verified afterwards.
@@ -141,11 +149,42 @@ async fn verify_token(
         service.refresh_records().await.map_err(hide_reason)?;
         verified = verify().map_err(hide_reason)?;
     }
-    verified.map_err(|error| {
-        service.count_unauthenticated();
-        let name = if error == TokenError::Expired { EXPIRED } else { "InvalidIdentityToken" };
-        RequestError::named(ErrorKind::Unauthenticated, name, error.to_string())
-    })
+    verified.map_err(|error| refuse_token(service, remote, token, error))
+}
+
+fn refuse_token(
+    service: &impl KeyService,
+    remote: RemoteAddress,
+    token: &str,
+    error: TokenError,
+) -> RequestError {
+    service.count_unauthenticated();
+    if let Ok(issuers) = service.look_up(read_issuers) {
+        service.log_refusal(remote, HiddenCause::of_token(token, &issuers, error));
+    }
+    let name = if error == TokenError::Expired { EXPIRED } else { "InvalidIdentityToken" };
+    let problem = if error == TokenError::Malformed { find_form_problem(token) } else { None };
+    let message = problem.unwrap_or_else(|| error.to_string());
+    RequestError::named(ErrorKind::Unauthenticated, name, message)
+}
+
+/// `session` is the content of the session token, if the token is genuine.
+fn explain_unrecognized(session: Option<&Session>) -> HiddenCause {
+    match session {
+        Some(session) => HiddenCause {
+            kind: "the secret, the access key id or the signature does not fit the session token",
+            details: format!(
+                "the session is {} of {}",
+                session.access_key_id(),
+                session.principal()
+            ),
+        },
+        None => HiddenCause {
+            kind: "no issuer's session key opens the session token",
+            details: "it is damaged, from elsewhere, or older than a recovery or its issuer"
+                .to_owned(),
+        },
+    }
 }
 
 fn explain_throttling(error: RequestError) -> RequestError {

@@ -33,10 +33,13 @@ impl Exchange {
     /// Begins the exchange for a request.
     pub fn new(head: &Parts) -> Self {
         let sent = header_text(head, INVOCATION_ID).and_then(|id| Uuid::try_parse(id).ok());
-        let is_form = header_text(head, "content-type").is_some_and(|it| it.starts_with(FORM));
+        let media_type = header_text(head, "content-type").and_then(|it| it.get(..FORM.len()));
+        let is_form = media_type.is_some_and(|it| it.eq_ignore_ascii_case(FORM));
+        let has_action = |query: &str| sts::has_parameter(query.as_bytes(), "Action");
+        let is_query = head.uri.query().is_some_and(has_action);
         Self {
             request_id: sent.unwrap_or_else(Uuid::new_v4).to_string(),
-            is_sts: is_form && !head.headers.contains_key(TARGET),
+            is_sts: (is_form || is_query) && !head.headers.contains_key(TARGET),
         }
     }
 
@@ -46,7 +49,8 @@ impl Exchange {
     /// body, and closing a socket with unread bytes would discard the response.
     ///
     /// # Errors
-    /// If the body is too large or incomplete, or the request is not `POST /`.
+    /// If the body is too large or incomplete, the request is not `POST /`, or the parameters of STS
+    /// are not a form in the body.
     pub async fn read(
         &self,
         head: &Parts,
@@ -64,6 +68,12 @@ impl Exchange {
         if len > REQUEST_BYTES_MAX {
             let message = format!("a request has at most {REQUEST_BYTES_MAX} bytes");
             return Err(AwsError::refusal("RequestEntityTooLargeException", message));
+        }
+        if self.is_sts {
+            sts::check_query(head.uri.query().unwrap_or_default(), &bytes)?;
+        } else if !head.headers.contains_key(TARGET) && sts::is_assume_role(&bytes) {
+            let message = format!("a request of STS needs the Content-Type {FORM}");
+            return Err(AwsError::refusal("ValidationError", message));
         }
         if head.method != "POST" || head.uri.path() != "/" {
             let message = match head.uri.path() {

@@ -10,6 +10,8 @@ use time::UtcDateTime;
 use crate::error::AwsError;
 
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+const PARAMETERS: [&str; 6] =
+    ["Action", "Version", "RoleArn", "RoleSessionName", "WebIdentityToken", "DurationSeconds"];
 
 /// Whether the form in `body` asks for GetCallerIdentity.
 pub fn is_get_caller_identity(body: &[u8]) -> bool {
@@ -59,12 +61,7 @@ pub fn parse_assume_role(body: &[u8]) -> Result<AssumeRoleWithWebIdentityRequest
             }
             // The SDKs write an empty list in this way.
             "PolicyArns" if value.is_empty() => {}
-            _ => {
-                return Err(invalid(
-                    "Only RoleArn, RoleSessionName, WebIdentityToken and DurationSeconds are \
-                     supported. Instead of a session policy, use a narrower role",
-                ));
-            }
+            unknown => return Err(invalid(&explain_unknown(unknown))),
         }
         if let Some(repeated) = names.replace(name) {
             return Err(invalid(&format!("{repeated} is given twice")));
@@ -75,6 +72,39 @@ pub fn parse_assume_role(body: &[u8]) -> Result<AssumeRoleWithWebIdentityRequest
         Some(missing) => Err(invalid(&format!("{missing} is missing"))),
         None => Ok(request),
     }
+}
+
+/// Refuses a form that names another action than the two that are offered.
+///
+/// # Errors
+/// Also if the form has a token, but no action.
+pub fn check_action(body: &[u8]) -> Result<(), AwsError> {
+    let is_meant_for_sts = has_parameter(body, "Action") || has_parameter(body, "WebIdentityToken");
+    if !is_meant_for_sts || is_assume_role(body) || is_get_caller_identity(body) {
+        return Ok(());
+    }
+    let message = "Action must be AssumeRoleWithWebIdentity or GetCallerIdentity";
+    Err(AwsError::refusal("InvalidAction", message))
+}
+
+pub(crate) fn has_parameter(form: &[u8], name: &str) -> bool {
+    form_urlencoded::parse(form).any(|(found, _)| found == name)
+}
+
+/// Refuses a parameter that is only in the URL, where AWS would read it. Proxies log URLs, so a
+/// token does not belong there.
+pub(crate) fn check_query(query: &str, body: &[u8]) -> Result<(), AwsError> {
+    let in_body: BTreeSet<_> = form_urlencoded::parse(body).map(|(name, _)| name).collect();
+    let is_misplaced = form_urlencoded::parse(query.as_bytes()).any(|(name, _)| {
+        let is_known = PARAMETERS.contains(&&*name) || is_session_policy(&name);
+        is_known && name != "Version" && !in_body.contains(&name)
+    });
+    if !is_misplaced {
+        return Ok(());
+    }
+    let message = "STS parameters in the URL's query are not supported; send them in the body of \
+                   POST /, as application/x-www-form-urlencoded";
+    Err(AwsError::refusal("ValidationError", message))
 }
 
 /// The XML with new temporary credentials.
@@ -112,6 +142,24 @@ pub(crate) fn error_body(error: &AwsError, request_id: &str) -> Vec<u8> {
          <RequestId>{id}</RequestId></ErrorResponse>"
     )
     .into()
+}
+
+fn is_session_policy(name: &str) -> bool {
+    name == "Policy" || name.starts_with("PolicyArns")
+}
+
+/// Never quotes `name`, which in a broken form may be the token.
+fn explain_unknown(name: &str) -> String {
+    if is_session_policy(name) {
+        return "Session policies are not supported; use a narrower role".to_owned();
+    }
+    if name == "ProviderId" {
+        return "ProviderId is not supported; leave it out, and send an ID token".to_owned();
+    }
+    match PARAMETERS.iter().find(|known| known.eq_ignore_ascii_case(name.trim())) {
+        Some(known) => format!("A parameter is misspelled; write exactly {known}"),
+        None => format!("A parameter is unknown; the form takes only {}", PARAMETERS.join(", ")),
+    }
 }
 
 fn elements<const N: usize>(texts: [(&str, &String); N]) -> String {

@@ -74,6 +74,7 @@ pub mod links {
 /// Workload identity: issuers of tokens, the trusts of roles, and temporary credentials.
 pub mod identity {
     pub use crate::model::identity::claim::ClaimName;
+    pub use crate::model::identity::diagnosis::{HiddenCause, find_form_problem};
     pub use crate::model::identity::issuer::{Issuer, IssuerTerms};
     pub use crate::model::identity::key_set::{Jwk, KEY_SET_BYTES_MAX, KeySet};
     pub use crate::model::identity::session::{Session, is_own_grant};

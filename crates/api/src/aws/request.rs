@@ -124,8 +124,10 @@ fn parse_sts_request(request: &AwsRequest) -> Result<Request, RequestError> {
         true if sts::is_assume_role(&request.body) => {
             "only the SigV4 listener of a node offers AssumeRoleWithWebIdentity; set AWS_ENDPOINT_URL_STS"
         }
-        true => "of STS, only GetCallerIdentity is offered here",
         false if request.target.is_empty() => "the header X-Amz-Target is missing or repeated",
+        true => {
+            "of STS, only GetCallerIdentity is offered, and at a SigV4 listener AssumeRoleWithWebIdentity"
+        }
         false => "X-Amz-Target names no operation that is offered here",
     };
     Err(RequestError::named(ErrorKind::InvalidArgument, "UnknownOperationException", message))

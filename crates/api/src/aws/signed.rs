@@ -14,7 +14,7 @@ use conclave_aws::sigv4::Signature;
 use conclave_aws::{AwsError, Exchange, sts};
 use conclave_kms::AccessKeyId;
 use conclave_proto::v1::AwsRequest;
-use conclave_transport::AnonymousConnection;
+use conclave_transport::{AnonymousConnection, RemoteAddress};
 
 use super::request::{execute_aws_request, respond};
 use super::sts::assume_role;
@@ -53,7 +53,9 @@ async fn handle_request<S: KeyService>(
     }
     let authenticated = async {
         let request = request?;
-        authenticate(&*service, &head, &request).await.map(|signer| (request, signer))
+        authenticate(&*service, connection.remote, &head, &request)
+            .await
+            .map(|signer| (request, signer))
     };
     let (request, signer) = match authenticated.await {
         Ok(authenticated) => authenticated,
@@ -89,15 +91,20 @@ async fn handle_request<S: KeyService>(
 
 async fn authenticate(
     service: &impl KeyService,
+    remote: RemoteAddress,
     head: &Parts,
     request: &AwsRequest,
 ) -> Result<Credential, AwsError> {
+    // No signature would help such a request.
+    if request.is_sts && !head.headers.contains_key("authorization") {
+        sts::check_action(&request.body)?;
+    }
     let signature = Signature::parse(head, &request.body)?;
     let id = signature.access_key_id;
     // A client with an access key may send a leftover token of AWS.
     let signer = match signature.session_token.filter(|_| AccessKeyId::parse(id).is_none()) {
         Some(token) => {
-            let session = verify_session(service, token, |session, secret| {
+            let session = verify_session(service, remote, token, |session, secret| {
                 signature.is_valid(Some(secret)) && session.access_key_id() == id
             });
             Credential::Session(session.await?)

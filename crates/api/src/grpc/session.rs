@@ -30,7 +30,10 @@ impl SessionCall {
     ) -> Result<Self, RequestError> {
         let verified = match find_credentials(headers) {
             Some((token, given)) => {
-                verify_session(service, token, |_, secret| secret.ct_eq(given.as_bytes())).await
+                verify_session(service, connection.remote, token, |_, secret| {
+                    secret.ct_eq(given.as_bytes())
+                })
+                .await
             }
             None => Err(unrecognized(
                 "gRPC calls on the SigV4 listener need temporary credentials; with a certificate, \

@@ -15,6 +15,7 @@
 //! - With a *join token*, a file that admits a node without a person, both keys derive from the
 //!   token. So operators can approve the start code in advance.
 
+mod cause_log;
 pub(crate) mod certificate_log;
 pub(crate) mod counters;
 pub(crate) mod domain_host;
@@ -48,6 +49,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tracing::{error, info, warn};
 
+use self::cause_log::CauseLog;
 use self::certificate_log::CertificateLog;
 use self::counters::{Listeners, RequestCounters};
 use self::gate::RequestGate;
@@ -109,6 +111,7 @@ pub(crate) struct Node {
     pub(crate) request_counters: RequestCounters,
     pub(crate) certificate_log: CertificateLog,
     pub(crate) refusal_log: RefusalLog,
+    pub(crate) cause_log: CauseLog,
     pub(crate) gate: RequestGate,
     pub(crate) findings: Findings,
     pub(crate) tasks: Tasks,
@@ -190,6 +193,7 @@ impl Node {
             request_counters: RequestCounters::default(),
             certificate_log: CertificateLog::default(),
             refusal_log: RefusalLog::default(),
+            cause_log: CauseLog::default(),
             gate: RequestGate::default(),
             links: LinkTable::default(),
             throttles: Throttles::new(limits.requests_per_second, limits.burst),

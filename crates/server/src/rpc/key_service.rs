@@ -9,9 +9,11 @@ use conclave_api::error::{RequestError, unavailable};
 use conclave_api::grpc::SessionCall;
 use conclave_api::{ExecutedRequest, KeyService};
 use conclave_crypto::Secret;
+use conclave_kms::identity::HiddenCause;
 use conclave_kms::{
     AccessKeyId, Action, Caller, DecideError, Request, RequestContext, find_access_key,
 };
+use conclave_transport::RemoteAddress;
 
 use crate::certificates::inventory::flush_uses;
 use crate::certificates::revoke::revoke_certificate;
@@ -109,6 +111,10 @@ impl KeyService for NodeService {
 
     fn count_unauthenticated(&self) {
         self.node.request_counters.unauthenticated.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn log_refusal(&self, remote: RemoteAddress, cause: HiddenCause) {
+        self.node.cause_log.write(remote, cause);
     }
 
     fn domain_name(&self) -> Result<String, RequestError> {

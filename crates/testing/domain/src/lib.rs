@@ -7,6 +7,7 @@ use std::time::Duration;
 use conclave_api::error::{ErrorKind, RequestError};
 use conclave_api::{ExecutedRequest, KeyService};
 use conclave_crypto::{HpkePrivateKey, Secret, SeededEntropy};
+use conclave_kms::identity::HiddenCause;
 use conclave_kms::{
     AccessKeyId, Cache, Caller, DecideError, DomainInfo, Refusal, Request, RequestContext,
     Response, decide_blocking, find_access_key, replay,
@@ -15,6 +16,7 @@ use conclave_proto::{audit, record, seal::SignedApproval, v1};
 use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, SealKind, init_domain};
 use conclave_seal::{approval, operator_share::OperatorShare};
 use conclave_store::{FEATURE_LEVEL, MemoryStore, Outcome, feature_level};
+use conclave_transport::RemoteAddress;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The name of the domain, and so the region of signatures.
@@ -181,6 +183,8 @@ impl KeyService for TestDomain {
     fn count_unauthenticated(&self) {
         self.unauthenticated.fetch_add(1, Ordering::Relaxed);
     }
+
+    fn log_refusal(&self, _: RemoteAddress, _: HiddenCause) {}
 
     fn domain_name(&self) -> Result<String, RequestError> {
         Ok(NAME.to_owned())

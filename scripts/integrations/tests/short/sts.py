@@ -4,11 +4,13 @@ import json
 import os
 import time
 from pathlib import Path
+from urllib.parse import urlencode
 
 import boto3
 import grpc
 from integrations.harness.cluster import Cluster, audit, conclave
-from integrations.harness.processes import attempt, ok, refused, run
+from integrations.harness.processes import attempt, ok, refused, run, wait_for
+from integrations.harness.web import send
 from integrations.tests.support.web_identity import ROLES, Issuer, assume, error_of, share_flags
 
 SUBJECT = "oidc/test/pod:a"
@@ -20,10 +22,12 @@ def main():
     cluster, issuer = Cluster("--sigv4 --nodes 1"), Issuer()
     register(cluster)
     check_tokens(cluster, issuer)
+    check_causes(cluster, issuer)
     kms = check_boto3(cluster, issuer)
     session = check_command_line(cluster, issuer)
     check_grpc(cluster)
     check_policies(cluster, kms)
+    check_nested_claims(cluster, issuer)
     check_strangers(cluster, issuer)
 
     narrow = "app --issuer test --subject pod:a"
@@ -77,6 +81,51 @@ def check_tokens(cluster, issuer):
     ok("eight algorithms work; bad tokens and forms get the errors of STS, and no audit entry")
 
 
+def check_causes(cluster, issuer):
+    token = issuer.token()
+    login = {"Action": "AssumeRoleWithWebIdentity", "RoleArn": ROLES + "app", "RoleSessionName": "test"}
+    form = urlencode(login | {"WebIdentityToken": token})
+    form_type = "application/x-www-form-urlencoded"
+    for method, query, body, media_type, cause in [
+        ("GET", form, "", "text/plain", "in the URL"),
+        ("POST", form, "", form_type, "in the URL"),
+        ("POST", f"WebIdentityToken={token}", urlencode(login), form_type, "in the URL"),
+        ("POST", "Policy=x", form, form_type, "in the URL"),
+        ("POST", "", form, "application/json", "Content-Type"),
+        ("POST", "", form.replace("WithWebIdentity", "WithSAML"), form_type, "Action must be"),
+        ("POST", "", form.replace("RoleArn", "RoleARN"), form_type, "write exactly RoleArn"),
+        ("POST", "", f"{form}&ProviderId=x", form_type, "ProviderId"),
+        ("POST", "", f"{form}&Policy=x", form_type, "narrower role"),
+        ("POST", "", f"{form}&{token}", form_type, "unknown"),
+        ("POST", "", urlencode(login | {"WebIdentityToken": "opaque"}), form_type, "send an ID token"),
+    ]:
+        url = f"https://{cluster.nodes[0].sigv4}/{query and '?'}{query}"
+        response = send(method, url, body.encode(), {"Content-Type": media_type}, cluster.ca)
+        answer = response.body.decode()
+        assert response.status == 400 and cause in answer and token not in answer, (cause, answer)
+
+    assert assume(cluster, issuer.token(iss=f"{Issuer.URL}/")) == "400 InvalidIdentityToken"
+    wait_for("the cause in the node's log", lambda: "differs from an issuer's URL" in read_logs())
+    ok("a refusal names what is wrong with the request, and the node's log what is wrong with the token")
+
+
+def read_logs():
+    return "".join(file.read_text(errors="replace") for file in Path().rglob("*.log"))
+
+
+def check_nested_claims(cluster, issuer):
+    trust = "conclave role trust app --issuer test --subject ada --claim"
+    saved = attempt(f"{trust} realm_access.roles=admin --max-duration 15m --save-change change.json")
+    assert saved.returncode == 0 and "top-level" in saved.stderr and "SDKs" in saved.stderr, saved
+    run(f"{trust} /realm_access/roles=admin {share_flags(cluster)}")
+    assert assume(cluster, issuer.token(sub="ada", realm_access={"roles": ["admin"]}, oid="6f1c")) == "200 ok"
+    assert "6f1c" in json.dumps(audit("--principal oidc/test/ada"))
+    assert assume(cluster, issuer.token(sub="ada", realm_access={"roles": ["staff"]})) == "403 AccessDenied"
+    wait_for("the cause in the node's log", lambda: "requires /realm_access/roles=admin" in read_logs())
+    run("conclave role distrust app --issuer test --subject ada --claim /realm_access/roles=admin")
+    ok("a trust reaches a nested claim, and the command warns of likely mistakes before the approvals")
+
+
 def check_boto3(cluster, issuer):
     def client(service, key=None, secret=None, token=None):
         return boto3.client(
@@ -103,7 +152,7 @@ def check_boto3(cluster, issuer):
     assert len(entries) == 4
     assert {entry["principal"] for entry in entries} == {SUBJECT}
     run("conclave audit export --out audit.log")
-    logs = "".join(file.read_text(errors="replace") for file in Path().rglob("*.log"))
+    logs = read_logs()
     assert not any(text in logs for text in [secret, token, request["WebIdentityToken"]])
     ok("boto3 needs all three parts of the credentials; the log names the subject, and has no secret")
     return kms

@@ -31,7 +31,7 @@ def errors_and_retries_arrive_unchanged():
         too_large = "a request has at most 65536 bytes"
         refused(way.name, kms.decrypt, "RequestEntityTooLargeException", too_large, CiphertextBlob=bytes(8 << 20))
         refused(way.name, way.client(region_name="us-east-1").list_keys, "InvalidSignatureException", lambda text: "'local'" in text)
-        only = "of STS, only GetCallerIdentity is offered here"
+        only = "of STS, only GetCallerIdentity is offered, and at a SigV4 listener AssumeRoleWithWebIdentity"
         refused(way.name, way.client("sts").get_session_token, "UnknownOperationException", only)
         wrong = way.client("sts", aws_secret_access_key="wrong").get_caller_identity
         refused(way.name, wrong, "UnrecognizedClientException", lambda text: "signature is wrong" in text)

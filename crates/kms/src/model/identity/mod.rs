@@ -5,6 +5,7 @@
 //! and the issuer's key by random ids, and works only while the records have both ids.
 
 pub(crate) mod claim;
+pub(crate) mod diagnosis;
 pub(crate) mod issuer;
 pub(crate) mod key_set;
 pub(crate) mod session;

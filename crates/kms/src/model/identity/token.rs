@@ -163,7 +163,7 @@ impl VerifiedToken {
 }
 
 /// Only an issuer with a single key can do without `kid` (OpenID Connect Core, 10.1).
-fn choose_key<'a>(keys: &'a [IssuerKey], kid: Option<&str>) -> Option<&'a IssuerKey> {
+pub(super) fn choose_key<'a>(keys: &'a [IssuerKey], kid: Option<&str>) -> Option<&'a IssuerKey> {
     match keys {
         [only] if kid.is_none() || only.jwk.kid.is_empty() => Some(only),
         _ => keys.iter().find(|key| Some(key.jwk.kid.as_str()) == kid),

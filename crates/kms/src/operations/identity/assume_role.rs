@@ -14,6 +14,7 @@ use conclave_proto::record;
 use super::common::{describe_issuer, put_issuer, random_bytes};
 use crate::engine::context::RequestContext;
 use crate::engine::request::{Request, RequestKind};
+use crate::model::identity::diagnosis::HiddenCause;
 use crate::model::identity::issuer::Issuer;
 use crate::model::identity::session::SessionToken;
 use crate::model::identity::text::require;
@@ -91,6 +92,30 @@ impl AssumeRole {
             Some((_, trust)) => RoleQuota::Trusted(subject_name(&trust.issuer, &trust.subject)),
             None => RoleQuota::Stranger(subject_name(&self.token.issuer, "*")),
         })
+    }
+
+    /// Explains a [`RoleQuota::Stranger`], from the node's own records.
+    ///
+    /// # Errors
+    /// [`DecideError`] if a record cannot be read.
+    pub fn find_cause(&self, ctx: &mut RequestContext<'_>) -> Result<HiddenCause, DecideError> {
+        let Self { terms: SessionTerms { role, role_arn, .. }, token } = self;
+        let mut txn = TxnBuilder::new(ctx);
+        let our_arn = txn.domain.role_arn(role);
+        let mut cause = if role_arn != role && *role_arn != our_arn {
+            let details = format!("write {our_arn}");
+            HiddenCause { kind: "the role's ARN has another account", details }
+        } else if txn.reads.role(role)?.is_none() {
+            HiddenCause { kind: "the role does not exist", details: String::new() }
+        } else {
+            let live = txn.reads.unguarded_live_trusts(role)?.trusts;
+            let trusts: Vec<_> = live.iter().filter(|it| it.issuer == token.issuer).collect();
+            HiddenCause::of_trusts(token, &trusts)
+        };
+        let separator = if cause.details.is_empty() { "" } else { "; " };
+        let principal = token.principal();
+        cause.details = format!("{principal} asked for {role_arn}{separator}{}", cause.details);
+        Ok(cause)
     }
 
     /// Of the trusts that cover the token, the trust with the longest duration, and then the narrowest.

@@ -1,6 +1,7 @@
 //! Workload identity, through the engine. The lanes `sts` of `scripts/integrations` test the
 //! protocols, and the tokens of an independent signer.
 
+mod causes;
 mod changes;
 mod claim_names;
 mod formats;

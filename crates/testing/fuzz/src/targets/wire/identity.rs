@@ -8,7 +8,7 @@ use conclave_aws::sts;
 use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::{Key, aead};
 use conclave_kms::identity::{
-    IdentityChange, KeySet, SessionTerms, VerifiedToken, find_session, read_issuers,
+    HiddenCause, IdentityChange, KeySet, SessionTerms, VerifiedToken, find_session, read_issuers,
 };
 use conclave_kms::{Cache, RequestContext};
 use conclave_proto::record;
@@ -82,7 +82,8 @@ static SESSION: LazyLock<String> = LazyLock::new(|| {
 });
 
 fn sts_request(input: &[u8]) -> bool {
-    sts::is_assume_role(input)
+    sts::check_action(input).is_ok()
+        && sts::is_assume_role(input)
         && sts::parse_assume_role(input).is_ok_and(|request| SessionTerms::parse(&request).is_ok())
 }
 
@@ -92,7 +93,9 @@ fn web_token(input: &[u8]) -> bool {
     let parts: Vec<_> = input.split(|byte| *byte == b'|').map(|part| BASE64.encode(part)).collect();
     let message = parts.join(".");
     for forged in [&*String::from_utf8_lossy(input), &message, &format!("{message}.")] {
-        assert!(verify(forged).is_err(), "a token without the issuer's signature is accepted");
+        let error = verify(forged).expect_err("a token needs the issuer's signature");
+        let HiddenCause { details, .. } = HiddenCause::of_token(forged, &issuers, error);
+        assert!(details.len() < 2_048 && !details.contains(char::is_control), "{details:?}");
     }
     let signature = BASE64.encode(SIGNER.sign(message.as_bytes()));
     let Ok(token) = verify(&format!("{message}.{signature}")) else { return false };
