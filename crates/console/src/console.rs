@@ -1,4 +1,5 @@
-//! The routes. Every request passes the checks of Host and Origin, and every call needs a session.
+//! The routes. Every request but a health check passes the checks of Host and Origin, and every call
+//! needs a session.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -93,8 +94,14 @@ impl Console {
     {
         let (head, content) = request.into_parts();
         let path = head.uri.path();
+        let is_read = matches!(head.method, Method::GET | Method::HEAD);
+        // A balancer puts its target's address into `Host`. The answer depends on neither the cluster
+        // nor the provider, because the console is needed most during an outage.
+        if is_read && path == "/healthz" && matches!(self.mode, Mode::Team { .. }) {
+            return Ok(response::file("text/plain", "ok\n"));
+        }
         self.origin.check(&head.headers, head.method == Method::POST)?;
-        if matches!(head.method, Method::GET | Method::HEAD) {
+        if is_read {
             let (media_type, file) = assets::find(path).ok_or_else(no_such_path)?;
             return Ok(response::file(media_type, file));
         }

@@ -13,6 +13,8 @@ use crate::error::{CallError, SetupError};
 pub struct Origin {
     /// As a browser writes the header `Origin`.
     text: String,
+    /// The host with the port, even if that is the default, as some proxies write `Host`.
+    authority: String,
     cookie_name: String,
 }
 
@@ -30,7 +32,8 @@ impl FromStr for Origin {
         let prefix = if url.scheme() == "https" { "__Host-" } else { "" };
         let port = url.port_or_known_default().unwrap_or_default();
         let cookie_name = format!("{prefix}conclave-{port}");
-        Ok(Self { text: url.origin().ascii_serialization(), cookie_name })
+        let authority = format!("{}:{port}", url.host_str().unwrap_or_default());
+        Ok(Self { text: url.origin().ascii_serialization(), authority, cookie_name })
     }
 }
 
@@ -47,11 +50,17 @@ impl Origin {
     }
 
     /// Refuses a foreign `Host`, against DNS rebinding, and a foreign `Origin`, against requests
-    /// of other sites. Only the page's files are served without an `Origin`.
+    /// of other sites. Only the page's files are served without an `Origin`. Forwarded headers
+    /// count for nothing, because any client can send them.
     pub(crate) fn check(&self, headers: &HeaderMap, is_call: bool) -> Result<(), CallError> {
         let (_, host) = self.text.split_once("://").expect("an origin has a scheme");
-        if !single_header(headers, "host").is_some_and(|found| found.eq_ignore_ascii_case(host)) {
-            return Err(CallError::forbidden(format!("Foreign Host; open the console at {self}.")));
+        let is_own = |found: &str| {
+            found.eq_ignore_ascii_case(host) || found.eq_ignore_ascii_case(&self.authority)
+        };
+        if !single_header(headers, "host").is_some_and(is_own) {
+            return Err(CallError::forbidden(format!(
+                "Foreign Host; open the console at {self}. A proxy must pass the Host header on."
+            )));
         }
         let needs_origin = is_call || headers.contains_key("origin");
         if needs_origin && single_header(headers, "origin") != Some(&self.text) {

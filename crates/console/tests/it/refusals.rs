@@ -39,6 +39,28 @@ async fn a_foreign_host_gets_neither_a_call_nor_the_page() {
 }
 
 #[tokio::test]
+async fn the_own_host_may_have_the_default_port_but_no_forwarded_header_counts() {
+    for (origin, host, status) in [
+        ("https://kms.example", "kms.example:443", 200),
+        ("https://kms.example:443", "KMS.example", 200),
+        ("https://[::1]", "[::1]:443", 200),
+        ("http://localhost", "localhost:80", 200),
+        ("https://kms.example", "kms.example:80", 403),
+        ("https://kms.example:8443", "kms.example:443", 403),
+        ("https://kms.example:8443", "kms.example", 403),
+        ("https://kms.example", "127.0.0.1:7490", 403),
+    ] {
+        let browser = Browser::new(origin)
+            .with("origin", None)
+            .with("host", Some(host))
+            .with("x-forwarded-host", Some("kms.example"))
+            .with("forwarded", Some("host=kms.example;proto=https"));
+        let response = browser.send("GET", "/", String::new()).await;
+        assert_eq!(response.status(), status, "{host} at {origin}");
+    }
+}
+
+#[tokio::test]
 async fn a_foreign_origin_can_neither_call_nor_use_up_the_link() {
     let browser = Browser::signed_in().await;
     let fresh = Browser::new("http://127.0.0.1:7490");
