@@ -10,8 +10,10 @@ use base64::{
 use conclave_client::SessionCredentials;
 use conclave_crypto::{Key, SystemEntropy, sha256};
 use conclave_proto::v1::AssumeRoleWithWebIdentityRequest;
-use conclave_transport::{Outbound, OutboundLimits, OutboundSetupError, Resolver};
-use http::{HeaderValue, Request};
+use conclave_transport::{
+    Outbound, OutboundError, OutboundLimits, OutboundSetupError, Resolver, explain_foreign_status,
+};
+use http::{HeaderValue, Request, StatusCode};
 use tokio::sync::Semaphore;
 use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
@@ -68,9 +70,7 @@ impl Provider {
             format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
         let document = resolver.repeat_after_slow_lookups(|| http.get(&url)).await;
         let document = document.map_err(|cause| {
-            SetupError(format!(
-                "cannot read {url}: {cause}; check the issuer, its CA and the network"
-            ))
+            SetupError(format!("cannot read {url}: {cause}; {}", discovery_advice(&cause)))
         })?;
         let endpoints = ProviderEndpoints::parse(&document, &config.issuer)?;
         Ok(Self {
@@ -135,9 +135,15 @@ impl Provider {
         let exchange = || self.http.send(self.token_request(origin, &ticket, &code));
         let response =
             self.resolver.repeat_after_slow_lookups(exchange).await.map_err(|cause| {
-                CallError::sign_in_failed(format!("The console cannot reach the provider: {cause}"))
+                CallError::sign_in_failed(match cause {
+                    OutboundError::Unreachable(_) => {
+                        format!("The console cannot reach the provider: {cause}")
+                    }
+                    _ => format!("The console cannot use the provider's response: {cause}"),
+                })
             })?;
-        assume_role(domain, ticket.role, expected.parse_token_response(&response.body)?).await
+        let token = expected.parse_token_response(response.status, &response.body)?;
+        assume_role(domain, ticket.role, token).await
     }
 
     fn token_request(
@@ -153,7 +159,9 @@ impl Provider {
             .append_pair("redirect_uri", &redirect_uri(origin))
             .append_pair("code_verifier", &ticket.derive(&self.ticket_key, "verifier"));
         let mut request = Request::post(self.endpoints.token.as_str());
-        if let Some(secret) = client_secret {
+        if let Some(secret) = client_secret
+            && !self.endpoints.needs_secret_in_form
+        {
             // RFC 6749, section 2.3.1, encodes both parts.
             let encode =
                 |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
@@ -163,10 +171,23 @@ impl Provider {
             request = request.header("authorization", value);
         } else {
             form.append_pair("client_id", client_id);
+            if let Some(secret) = client_secret {
+                form.append_pair("client_secret", secret);
+            }
         }
         request
             .header("content-type", "application/x-www-form-urlencoded")
             .body(form.finish().into_bytes())
+    }
+}
+
+fn discovery_advice(error: &OutboundError) -> &'static str {
+    match error {
+        OutboundError::Unreachable(_) => "check the issuer, its CA and the network",
+        OutboundError::Status(StatusCode::NOT_FOUND) | OutboundError::TooLarge(_) => {
+            "give the issuer's URL exactly as in the claim iss, without /.well-known"
+        }
+        OutboundError::Status(status) => explain_foreign_status(status.as_u16()),
     }
 }
 

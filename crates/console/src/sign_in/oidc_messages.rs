@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use conclave_kms::identity::find_form_problem;
+use http::StatusCode;
 use serde_json::{Value, json};
 use url::{Url, form_urlencoded};
 
@@ -14,6 +16,8 @@ use crate::web::parse_secure_url;
 pub struct ProviderEndpoints {
     pub(super) authorization: Url,
     pub(super) token: Url,
+    /// Whether the token endpoint takes the client secret in the form, but not in a header.
+    pub(super) needs_secret_in_form: bool,
 }
 
 /// The values that the responses to one sign-in must have.
@@ -32,23 +36,34 @@ impl ProviderEndpoints {
     /// Reads the discovery document of `issuer`.
     pub fn parse(document: &[u8], issuer: &str) -> Result<Self, SetupError> {
         let document: Value = serde_json::from_slice(document).unwrap_or_default();
-        if document["issuer"] != issuer {
-            let found = &document["issuer"];
+        let found = &document["issuer"];
+        if !found.is_string() {
+            return Err(SetupError(format!(
+                "{issuer} answers with something other than a discovery document; check the URL, \
+                 and any proxy or login page in front of it"
+            )));
+        }
+        if found != issuer {
             return Err(SetupError(format!(
                 "the discovery document of {issuer} names the issuer {found}; give the exact URL of the issuer"
             )));
         }
         let endpoint = |name: &str| {
             let refused = |problem: &str| SetupError(format!("the provider's {name}: {problem}"));
-            let url = parse_secure_url(document[name].as_str().unwrap_or_default());
+            let missing = || refused("is missing, so this issuer cannot sign people in");
+            let url = parse_secure_url(document[name].as_str().ok_or_else(missing)?);
             match url.map_err(|error| refused(&error.0))? {
                 url if url.scheme() == "https" || issuer.starts_with("http:") => Ok(url),
                 _ => Err(refused("needs https://, like the issuer")),
             }
         };
+        // Without the list, the header is the default (OpenID Connect Discovery, 3).
+        let methods = document["token_endpoint_auth_methods_supported"].as_array();
+        let offers = |method: &str| methods.is_some_and(|all| all.iter().any(|it| it == method));
         Ok(Self {
             authorization: endpoint("authorization_endpoint")?,
             token: endpoint("token_endpoint")?,
+            needs_secret_in_form: offers("client_secret_post") && !offers("client_secret_basic"),
         })
     }
 }
@@ -65,16 +80,33 @@ impl Expectation<'_> {
         if values.get("state").map(TokenDigest::of) != Some(TokenDigest::of(self.state))
             || values.get("iss").is_some_and(|issuer| issuer != self.issuer)
         {
-            return Err(CallError::sign_in_failed("This response belongs to another sign-in."));
+            return Err(CallError::sign_in_failed(
+                "This response belongs to another sign-in. The console may have restarted, or a \
+                 balancer may have changed to another console.",
+            ));
         }
-        values.remove("code").ok_or_else(|| provider_refusal(&json!(values)))
+        let code = values.remove("code");
+        code.ok_or_else(|| provider_refusal(&json!(values), "its response has no code"))
     }
 
     /// Returns the ID token from the response of the token endpoint. The nodes verify the signature
     /// and the expiry, with the keys that the operators have approved.
-    pub fn parse_token_response(&self, response: &[u8]) -> Result<String, CallError> {
+    pub fn parse_token_response(
+        &self,
+        status: StatusCode,
+        response: &[u8],
+    ) -> Result<String, CallError> {
         let response: Value = serde_json::from_slice(response).unwrap_or_default();
-        let token = response["id_token"].as_str().ok_or_else(|| provider_refusal(&response))?;
+        if !status.is_success() {
+            let fallback = format!("its token endpoint answered with status {status}");
+            return Err(provider_refusal(&response, &fallback));
+        }
+        let missing = || provider_refusal(&response, "its token endpoint sent no ID token");
+        let token = response["id_token"].as_str().ok_or_else(missing)?;
+        if let Some(problem) = find_form_problem(token) {
+            let message = format!("The provider's ID token is unusable. {problem}.");
+            return Err(CallError::sign_in_failed(message));
+        }
         let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).unwrap_or_default());
         let claims: Value =
             serde_json::from_slice(&payload.unwrap_or_default()).unwrap_or_default();
@@ -94,8 +126,17 @@ impl Expectation<'_> {
     }
 }
 
-fn provider_refusal(response: &Value) -> CallError {
-    let reason = response["error_description"].as_str().or(response["error"].as_str());
-    let reason = reason.unwrap_or("its response is incomplete");
-    CallError::sign_in_failed(format!("The provider did not sign you in: {reason}"))
+/// The error of RFC 6749, 5.2, in `response`, or else `fallback`.
+fn provider_refusal(response: &Value, fallback: &str) -> CallError {
+    let reason = match (response["error"].as_str(), response["error_description"].as_str()) {
+        (Some(code), Some(description)) => format!("{description} ({code})"),
+        (Some(text), None) | (None, Some(text)) => text.to_owned(),
+        (None, None) => fallback.to_owned(),
+    };
+    let advice = if response["error"] == "invalid_client" {
+        "; an operator must check the console's client id and secret"
+    } else {
+        ""
+    };
+    CallError::sign_in_failed(format!("The provider did not sign you in: {reason}{advice}"))
 }

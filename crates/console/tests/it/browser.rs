@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use conclave_client::{Client, ClientConfig};
-use conclave_console::{CertificateAccess, Console, Domain, DrillRunner};
+use conclave_console::{CertificateAccess, Console, Domain, DrillRunner, Provider};
 use conclave_pki::{CertificateAuthority, IdentityKind, TlsMaterial, create_ca};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
@@ -28,6 +28,16 @@ impl Browser {
             console: Arc::new(console),
             token: link.split_once("#token=").unwrap().1.to_owned(),
             headers: [("host", host.to_owned()), ("origin", origin.to_owned())].into(),
+        }
+    }
+
+    pub(crate) fn of_team(provider: Provider) -> Self {
+        let origin = "https://kms.example";
+        let console = Console::team(origin.parse().unwrap(), domain(), provider);
+        Self {
+            console: Arc::new(console),
+            token: String::new(),
+            headers: [("host", "kms.example".to_owned()), ("origin", origin.to_owned())].into(),
         }
     }
 

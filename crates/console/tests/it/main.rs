@@ -1,4 +1,4 @@
-//! The console's own refusals. No test opens a socket.
+//! The console's own refusals. No test calls a cluster.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -6,3 +6,4 @@ mod browser;
 mod oidc;
 mod page;
 mod refusals;
+mod team;

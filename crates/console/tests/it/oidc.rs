@@ -2,6 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_console::oidc_messages::{Expectation, ProviderEndpoints};
+use http::StatusCode;
 use serde_json::{Value, json};
 
 const ISSUER: &str = "https://id.example";
@@ -30,10 +31,13 @@ fn a_callback_must_belong_to_the_sign_in() {
 #[test]
 fn an_id_token_must_be_for_this_console_and_this_sign_in() {
     let is_accepted = |claim: &str, value: Value| {
-        let mut claims = json!({ "iss": ISSUER, "aud": "console", "nonce": "n" });
+        let mut claims =
+            json!({ "iss": ISSUER, "sub": "s", "aud": "console", "exp": 1, "nonce": "n" });
         claims[claim] = value;
-        let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims.to_string()));
-        EXPECTED.parse_token_response(json!({ "id_token": token }).to_string().as_bytes()).is_ok()
+        let header = URL_SAFE_NO_PAD.encode(r#"{"alg":"RS256"}"#);
+        let token = format!("{header}.{}.c2ln", URL_SAFE_NO_PAD.encode(claims.to_string()));
+        let response = json!({ "id_token": token }).to_string();
+        EXPECTED.parse_token_response(StatusCode::OK, response.as_bytes()).is_ok()
     };
     assert!(is_accepted("aud", json!(["console"])) && is_accepted("azp", json!("console")));
     assert!(!is_accepted("aud", json!(["console", "other"])));

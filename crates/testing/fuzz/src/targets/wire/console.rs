@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_console::Origin;
 use conclave_console::oidc_messages::{Expectation, ProviderEndpoints};
-use http::{HeaderMap, HeaderValue, header::COOKIE};
+use http::{HeaderMap, HeaderValue, StatusCode, header::COOKIE};
 
 use crate::Target;
 use crate::input::{split_selector, with_selector};
@@ -18,7 +18,7 @@ fn run(input: &[u8]) -> bool {
     let (selector, bytes) = split_selector(input);
     match selector % 5 {
         0 => EXPECTED.parse_callback(bytes).is_ok(),
-        1 => EXPECTED.parse_token_response(bytes).is_ok(),
+        1 => EXPECTED.parse_token_response(StatusCode::OK, bytes).is_ok(),
         2 => ProviderEndpoints::parse(bytes, URL).is_ok(),
         3 => HeaderValue::from_bytes(bytes).is_ok_and(|value| {
             let origin: Origin = URL.parse().expect("a valid origin");
@@ -29,10 +29,12 @@ fn run(input: &[u8]) -> bool {
 }
 
 fn valid() -> Vec<Vec<u8>> {
-    let claims = URL_SAFE_NO_PAD.encode(r#"{"iss":"https://a","aud":["c"],"nonce":"n"}"#);
+    let claims =
+        URL_SAFE_NO_PAD.encode(r#"{"iss":"https://a","sub":"s","aud":["c"],"exp":1,"nonce":"n"}"#);
+    let header = URL_SAFE_NO_PAD.encode(r#"{"alg":"RS256"}"#);
     let inputs = [
         "code=a%2Fb&state=s&iss=https://a",
-        &format!(r#"{{"id_token":"e30.{claims}.c2ln"}}"#),
+        &format!(r#"{{"id_token":"{header}.{claims}.c2ln"}}"#),
         r#"{"issuer":"https://a","authorization_endpoint":"https://a","token_endpoint":"https://b"}"#,
         "a=b; __Host-conclave-443=00",
         "http://[::1]:7490",
