@@ -72,7 +72,6 @@ impl KeySet {
         if text.len() > KEY_SET_BYTES_MAX {
             return Err(format!("the limit is {KEY_SET_BYTES_MAX} bytes; {ADVICE}"));
         }
-        let text = text.trim_start_matches('\u{feff}');
         let document: Value = serde_json::from_str(text).map_err(|error| {
             format!("no JSON in line {} at column {}; {ADVICE}", error.line(), error.column())
         })?;

@@ -83,7 +83,7 @@ fn a_harmless_oddity_gives_the_key_in_its_strict_form() {
     let odd_rsa = |changes: Value| json!([changed(rsa(256), changes)]);
     let for_algorithm = |alg: &str| changed(rsa(256), json!({ "alg": alg }));
     for (odd, strict) in [
-        (odd_rsa(json!({ "n": BASE64.encode(signed), "e": "AAEAAQ" })), rsa(256)),
+        (odd_rsa(json!({ "n": BASE64.encode(&signed), "e": "AAEAAQ" })), rsa(256)),
         (odd_rsa(json!({ "n": STANDARD.encode([0xff; 256]) })), rsa(256)),
         (odd_rsa(json!({ "use": "", "d": "", "crv": "", "key_ops": [] })), rsa(256)),
         (odd_rsa(json!({ "x5c": ["MIIC"], "x5t": "t", "issuer": "{tenantid}" })), rsa(256)),
@@ -99,5 +99,4 @@ fn a_harmless_oddity_gives_the_key_in_its_strict_form() {
         assert_eq!(sent, json!({ "keys": [strict] }), "{odd}");
         assert!(set.skipped.is_empty(), "{odd}");
     }
-    assert!(KeySet::parse(&format!("\u{feff}{}", json!({ "keys": [jwk(1)] }))).is_ok());
 }
