@@ -50,7 +50,7 @@ impl ProviderEndpoints {
         }
         let endpoint = |name: &str| {
             let refused = |problem: &str| SetupError(format!("the provider's {name}: {problem}"));
-            let missing = || refused("is missing, so this issuer cannot sign people in");
+            let missing = || refused("it is missing, so this issuer cannot sign people in");
             let url = parse_secure_url(document[name].as_str().ok_or_else(missing)?);
             match url.map_err(|error| refused(&error.0))? {
                 url if url.scheme() == "https" || issuer.starts_with("http:") => Ok(url),
