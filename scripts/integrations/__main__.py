@@ -1,7 +1,8 @@
 """Finds the lanes, installs their counterparts, and runs each lane in its own namespaces.
 
 A lane is a file below tests/short or tests/long with a function `main`. The optional list `NEEDS` names the lane's
-counterparts: the programs from counterparts.py.
+counterparts: the programs from counterparts.py. For each PROGRAM@VERSION in the optional list `AGAIN_WITH`, the lane
+runs once more with that version in place of the program.
 """
 
 import argparse
@@ -44,8 +45,10 @@ def main() -> int:
     failed = []
     for lane in lanes:
         try:
-            if not run_lane(lane, files[lane], binary, unshare, arguments.keep):
-                failed.append(lane)
+            module = module_of(files[lane])
+            for version in [None, *getattr(importlib.import_module(module), "AGAIN_WITH", [])]:
+                if not run_lane(lane, module, version, binary, unshare, arguments.keep):
+                    failed.append(f"{lane}({version})" if version else lane)
         except counterparts.MissingInstallerError as error:
             print(f"!! Skipped, {error}: the integration {lane}")
     if failed:
@@ -57,12 +60,16 @@ def has_name(lane: str, name: str) -> bool:
     return name in (lane, lane.partition("/")[2])
 
 
-def run_lane(lane: str, file: Path, binary: Path, unshare: list[str], keep: bool) -> bool:
-    print(f"\n{lane}")
-    module = ".".join(["integrations.tests", *file.relative_to(TESTS).with_suffix("").parts])
+def module_of(file: Path) -> str:
+    return ".".join(["integrations.tests", *file.relative_to(TESTS).with_suffix("").parts])
+
+
+def run_lane(lane: str, module: str, version: str | None, binary: Path, unshare: list[str], keep: bool) -> bool:
+    print(f"\n{lane} with {version}" if version else f"\n{lane}")
     programs = {"conclave": binary}
     for name in getattr(importlib.import_module(module), "NEEDS", []):
-        programs[name] = counterparts.install(name, Path(os.environ["COUNTERPARTS"]))
+        package = version if version and version.startswith(f"{name}@") else name
+        programs[name] = counterparts.install(package, Path(os.environ["COUNTERPARTS"]))
     folder = Path(tempfile.mkdtemp(prefix="lane-"))
     began = time.monotonic()
     try:

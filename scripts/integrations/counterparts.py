@@ -9,12 +9,14 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-# The package and the version of each program.
+# The package and the version of each program. PROGRAM@VERSION is a further version of a program.
 CONDA_FORGE = {
     "cosign": ("cosign", "3.0.4"),
     "etcd": ("etcd", "3.4.16"),
     "etcdctl": ("etcd", "3.4.16"),
     "kube-apiserver": ("kubernetes-server", "1.34.3"),
+    "kube-apiserver@1.31": ("kubernetes-server", "1.31.4"),
+    "kube-apiserver@1.32": ("kubernetes-server", "1.32.3"),
     "kubectl": ("kubernetes-client", "1.34.3"),
     "sops": ("go-sops", "3.13.1"),
     "tofu": ("opentofu", "1.11.5"),
@@ -45,7 +47,7 @@ def install(program: str, folder: Path) -> Path:
         return _install_from_debian(program)
     package, version = (CONDA_FORGE | PYPI | LIBRARIES)[program]
     prefix = folder / f"{package}-{version}"
-    binary = prefix / "bin" / program
+    binary = prefix / "bin" / program.partition("@")[0]
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / f"{package}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

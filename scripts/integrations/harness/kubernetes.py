@@ -40,10 +40,10 @@ class ApiServer:
         run("kubectl config use-context test")
         Server("etcd", f"etcd --data-dir {folder}/etcd {ETCD}").wait_until(lambda: listens(2379))
 
-    def start(self, flags: str = "", probe: str = "/readyz") -> None:
+    def start(self, flags: str = "", probe: str = "/readyz", program: str = "kube-apiserver") -> None:
         """Kills a running API server, starts a new process, and waits until the path `probe` answers with 200."""
         self.kill()
-        self._server = Server("kube-apiserver", f"kube-apiserver {API_SERVER} {self._files} {flags}")
+        self._server = Server("kube-apiserver", f"{program} {API_SERVER} {self._files} {flags}")
         self._server.wait_until(lambda: self._answers(probe) and self._answers("/api/v1/namespaces/default"), 0.5)
 
     def kill(self) -> None:

@@ -3,8 +3,10 @@
 //! The API server derives its data keys from a *seed*, and has the provider encrypt only the seed.
 //! It makes a new seed at each start, and whenever `Status` reports another key id.
 
+mod health_log;
 mod key;
 mod provider;
+mod refusals;
 pub mod v2;
 
 use std::path::PathBuf;
@@ -15,9 +17,12 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
+use tokio::sync::watch;
 
+use self::health_log::HealthLog;
 pub use self::key::ProviderKey;
 pub use self::provider::Provider;
+use self::refusals::WatchedStream;
 use self::v2::key_management_service_server::KeyManagementServiceServer;
 use crate::error::SetupError;
 use crate::net::Listener;
@@ -31,6 +36,13 @@ pub struct Socket(Listener);
 impl Socket {
     /// Creates the socket with mode 600, or 660.
     pub fn open(path: PathBuf, allow_group: bool) -> Result<Self, SetupError> {
+        // Kubernetes reads the endpoint `unix:///@NAME` as an abstract socket.
+        if path.to_string_lossy().trim_start_matches('/').starts_with('@') {
+            return Err(SetupError::Invalid(format!(
+                "{} names an abstract socket, which has no permissions, so every local user could decrypt the seeds; give the path of a file",
+                path.display()
+            )));
+        }
         Listener::on_socket(path, allow_group).map(Self)
     }
 
@@ -47,27 +59,28 @@ pub async fn serve(
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {
-    let mut reports = provider.subscribe();
-    // A wrong key must show in the log before somebody restarts the API server.
-    tokio::spawn(provider.clone().check_if_due());
+    let is_refusing = watch::Sender::new(false);
+    let health = HealthLog {
+        key: provider.subscribe(),
+        socket: socket.0.subscribe(),
+        is_refusing: is_refusing.subscribe(),
+    };
+    let first_checks = tokio::spawn(provider.clone().check_until_usable());
     let service =
         KeyManagementServiceServer::new(provider).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let connections = GracefulShutdown::new();
     let accepting = accept_until(socket.0, stop, log, |stream| {
         let service = TowerToHyperService::new(service.clone());
+        let stream = WatchedStream::new(stream, is_refusing.clone());
         let connection = http2::Builder::new(TokioExecutor::new())
             .serve_connection(TokioIo::new(stream), service);
         // A broken connection concerns only its client.
         tokio::spawn(connections.watch(connection).map(drop));
     });
-    let reporting = async {
-        while reports.changed().await.is_ok() {
-            log(&reports.borrow_and_update());
-        }
-    };
     tokio::select! {
         () = accepting => {}
-        () = reporting => {}
+        () = health.run(log) => {}
     }
+    first_checks.abort();
     drain(connections).await;
 }

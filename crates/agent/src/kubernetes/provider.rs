@@ -32,7 +32,18 @@ pub struct Provider {
     check_interval: Duration,
     /// Locked during a check, so that concurrent calls share one check.
     last_check: Arc<Mutex<Option<HealthCheck>>>,
-    report: watch::Sender<String>,
+    report: watch::Sender<KeyReport>,
+}
+
+/// The result of the last check, for the log.
+#[derive(PartialEq, Eq)]
+pub(super) enum KeyReport {
+    Unchecked,
+    Usable {
+        key_id: String,
+    },
+    /// With the warning.
+    Failing(String),
 }
 
 struct HealthCheck {
@@ -48,33 +59,40 @@ impl Provider {
             key,
             check_interval,
             last_check: Arc::default(),
-            report: watch::Sender::default(),
+            report: watch::Sender::new(KeyReport::Unchecked),
         }
     }
 
-    /// A line for the log at each change of health or of the key id.
-    pub(super) fn subscribe(&self) -> watch::Receiver<String> {
+    /// Reports each change of the key's health or of the key id.
+    pub(super) fn subscribe(&self) -> watch::Receiver<KeyReport> {
         self.report.subscribe()
     }
 
-    pub(super) async fn check_if_due(self) -> Result<Header, CallError> {
+    /// Checks without a call, so that the log shows the state before an API server depends on it.
+    pub(super) async fn check_until_usable(self) {
+        while self.clone().check_if_due().await.is_err() {
+            tokio::time::sleep(FAILURE_LIFETIME).await;
+        }
+    }
+
+    async fn check_if_due(self) -> Result<Header, CallError> {
         let mut last = self.last_check.lock().await;
         if let Some(check) = last.as_ref().filter(|check| Instant::now() < check.valid_until) {
             return check.result.clone();
         }
         let result = self.check_round_trip().await;
-        let (lifetime, line) = match &result {
-            Ok(header) => (
-                self.check_interval,
-                format!("kubernetes: healthy, with the key id {}", key_id(*header)),
-            ),
+        let (lifetime, report) = match &result {
+            Ok(header) => (self.check_interval, KeyReport::Usable { key_id: key_id(*header) }),
             Err(error) => (
                 self.check_interval.min(FAILURE_LIFETIME),
-                format!("warning: kubernetes cannot use the key {}: {error}", self.key.0),
+                KeyReport::Failing(format!(
+                    "warning: kubernetes cannot use the key {}: {error}",
+                    self.key.0
+                )),
             ),
         };
-        if *self.report.borrow() != line {
-            self.report.send_replace(line);
+        if *self.report.borrow() != report {
+            self.report.send_replace(report);
         }
         *last =
             Some(HealthCheck { result: result.clone(), valid_until: Instant::now() + lifetime });

@@ -23,5 +23,12 @@ pub(crate) async fn serve_http(
     log: &dyn Fn(&str),
     stop: impl Future<Output = ()>,
 ) {
-    serve_plain(listener, handler, LIMITS, log, stop).await;
+    let mut reports = listener.subscribe();
+    let reporting = async {
+        while reports.changed().await.is_ok() {
+            log(&reports.borrow_and_update().line);
+        }
+    };
+    // The reports end with the listener.
+    tokio::join!(serve_plain(listener, handler, LIMITS, log, stop), reporting);
 }

@@ -3,9 +3,11 @@
 mod connections;
 mod listener;
 mod port;
+mod socket_file;
 
 pub(crate) use conclave_transport::HttpHandler;
 
 pub(crate) use self::connections::serve_http;
 pub(crate) use self::listener::Listener;
 pub use self::port::ReservedPort;
+pub(crate) use self::socket_file::SocketReport;

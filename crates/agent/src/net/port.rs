@@ -10,7 +10,8 @@ use std::time::Duration;
 use conclave_input::time::now_ms;
 use tokio::net::TcpSocket;
 
-use super::listener::{BACKLOG, Listener};
+use super::listener::Listener;
+use super::socket_file::BACKLOG;
 use crate::error::SetupError;
 
 /// A bound port that still refuses connections.

@@ -36,7 +36,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = RenewalMode::Auto)]
     pub(super) renew: RenewalMode,
 
-    /// A Unix socket for kube-apiserver, with mode 600.
+    /// A Unix socket for kube-apiserver 1.32 or later, with mode 600.
     #[arg(long, value_name = "PATH", group = "address", requires = "kubernetes_key", help_heading = KUBERNETES)]
     pub(super) kubernetes_socket: Option<PathBuf>,
     /// The id or the ARN of a symmetric key; no alias.

@@ -15,7 +15,10 @@ from integrations.harness.guide import Guide
 from integrations.harness.processes import REPOSITORY, Server, listens, ok, run, wait_for
 from integrations.harness.transit import encode
 
-NEEDS = kubernetes.PROGRAMS
+TOO_OLD = "kube-apiserver@1.31"
+NEEDS = [*kubernetes.PROGRAMS, TOO_OLD]
+# The oldest version that the guide allows.
+AGAIN_WITH = ["kube-apiserver@1.32"]
 ENCRYPTION = "--encryption-provider-config encryption.yaml"
 SECRETS = "/api/v1/namespaces/default/secrets"
 PASSWORD = "hunter2"
@@ -45,6 +48,11 @@ def stored(name):
     return run(f"etcdctl get /registry/secrets/default/{name} --print-value-only")
 
 
+def last_log_line():
+    """The log also has lines about Conclave's nodes."""
+    return [line for line in Path("agent.log").read_text().splitlines() if "kubernetes" in line][-1]
+
+
 def main():
     cluster, api = Cluster(), kubernetes.ApiServer()
     secrets = Secrets(api)
@@ -66,11 +74,18 @@ def main():
 
 
 def check_encryption(guide, api, secrets):
-    api.start()
+    api.start(program=TOO_OLD)
     names = [secrets.create(), "database"]
     assert PASSWORD in stored(names[0])
     guide.follow("Create the key and the principal", "Start the provider", "Configure the API server")
+    api.start(ENCRYPTION, probe="/livez/ping", program=TOO_OLD)
+    wait_for("the cause in the log", lambda: "kube-apiserver before 1.32" in last_log_line())
+    assert secrets.try_create().status == 500
+    ok(f"with 1.31, no Secret is written, and the log ends with: {last_log_line()}")
+
     api.start(ENCRYPTION)
+    assert "healthy" in last_log_line()
+    ok(f"after an upgrade to {api.call('GET', '/version').json()['gitVersion']}, the log says healthy")
     guide.follow("Encrypt the existing Secrets")
     for value in map(stored, names):
         assert value.startswith("k8s:enc:kms:v2:conclave:")

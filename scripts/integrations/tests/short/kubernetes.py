@@ -11,10 +11,10 @@ from integrations.harness.processes import ok, refused, run, wait_for
 SOCKET = "/run/kms.sock"
 
 
-def call(method, *fields):
+def call(method, *fields, authority="localhost"):
     """Takes and returns the fields 1, 2, … of a message of strings. A field of a request has at most 127 bytes."""
     request = b"".join(bytes([number << 3 | 2, len(value)]) + value for number, value in enumerate(fields, 1))
-    with grpc.insecure_channel(f"unix://{SOCKET}", [("grpc.default_authority", "localhost")]) as channel:
+    with grpc.insecure_channel(f"unix://{SOCKET}", [("grpc.default_authority", authority)]) as channel:
         response = channel.unary_unary(f"/v2.KeyManagementService/{method}")(request, timeout=60)
     values = []
     while response:
@@ -26,12 +26,28 @@ def call(method, *fields):
     return values
 
 
-def refusal(method, *fields):
+def refusal(method, *fields, **options):
     try:
-        call(method, *fields)
+        call(method, *fields, **options)
     except grpc.RpcError as error:
         return error
     raise AssertionError(f"{method} should fail")
+
+
+def check_reach(agent):
+    def wait_for_line(text):
+        agent.wait_until(lambda: text in [line for line in agent.output().splitlines() if "kubernetes" in line][-1])
+
+    refusal("Status", authority=SOCKET)
+    wait_for_line("kube-apiserver before 1.32")
+    call("Status")
+    wait_for_line("healthy")
+    ok("the log names the cause when a call has the socket's path as its host, as from an old API server")
+
+    os.remove(SOCKET)
+    agent.wait_until(lambda: "created it again" in agent.output())
+    assert call("Status")[1] == b"ok" and stat.S_IMODE(os.stat(SOCKET).st_mode) == 0o600
+    ok("a deleted socket comes back")
 
 
 def main():
@@ -44,11 +60,13 @@ def main():
     assert stat.S_IMODE(os.stat(SOCKET).st_mode) == 0o600
     wait_for("a check before the first call", lambda: audit("--principal kubernetes --action Decrypt"))
     refused(f"conclave agent {flags} 3600", "another agent is running", env)
+    refused(f"conclave agent --kubernetes-socket @kms --kubernetes-key {key}", "abstract socket", env)
 
     first_id = call("Status")[2]
     assert all(call("Status") == [b"v2", b"ok", first_id] for _ in range(20))
     assert [entry["action"] for entry in audit("--principal kubernetes")] == ["Encrypt", "Decrypt"]
     ok("21 calls of Status make a single check")
+    check_reach(agent)
 
     seed = os.urandom(32)
     ciphertext, key_id = call("Encrypt", seed, b"uid")
