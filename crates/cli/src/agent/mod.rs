@@ -9,7 +9,6 @@ use conclave_agent::{ReservedPort, aws, kubernetes, transit};
 use futures::FutureExt;
 use futures::future::join_all;
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
 pub(crate) use self::args::AgentArgs;
 pub(crate) use self::domains::Domains;
@@ -23,7 +22,7 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
         ));
     }
     let domains = load_domains(app)?.with_fallbacks(args.renew.policy().is_some());
-    let stop = wait_for_signal()?.shared();
+    let stop = app.service_stop()?.shared();
     let log = |line: &str| app.print_note(line);
     let mut endpoints = Vec::new();
     let mut servers = Vec::new();
@@ -67,18 +66,6 @@ fn load_domains(app: &App) -> Result<Domains, CliError> {
                  CONCLAVE_DOMAIN_ID or --domain-id to the id that `conclave operator init` printed"
                     .to_owned(),
             ));
-        }
-    })
-}
-
-/// Catches the signals from now on.
-fn wait_for_signal() -> Result<impl Future<Output = ()>, CliError> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
         }
     })
 }

@@ -4,6 +4,7 @@ mod destination;
 mod profiles;
 pub(crate) mod progress;
 pub(crate) mod session_file;
+mod signals;
 
 use std::{
     future::Future,
@@ -22,6 +23,7 @@ use serde::Serialize;
 use self::destination::{Destination, load_profiles};
 pub(crate) use self::profiles::{Profile, Profiles};
 use self::progress::{SPINNER_AFTER, SPINNERS};
+pub(crate) use self::signals::StopSignals;
 use crate::global::{CONNECTION_FLAGS, GlobalOptions};
 use crate::output::{Format, stderr, stdout_for_json, stdout_for_text};
 use crate::tls_files::{Fallback, has_previous, have_common_file, load_tls, reload_forever};

@@ -1,4 +1,4 @@
-//! Runs the command of `--exec`, and ends all its processes after SIGTERM or Ctrl-C.
+//! Runs the command of `--exec`, and ends all its processes after a signal.
 //!
 //! The command stays in the process group of `dev`, because the command may need the terminal. So a
 //! signal to a group cannot end the command alone, and `dev` looks up the processes in `/proc`.
@@ -17,33 +17,13 @@ use rustix::process::{
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 
+use crate::app::StopSignals;
+
 /// The time for a test suite to clean up after the signal. The cluster still serves.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after SIGHUP, which ends an interactive shell, and again after SIGKILL.
 const HANGUP_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The signals that stop `dev`.
-pub(super) struct StopSignals {
-    terminate: unix::Signal,
-    interrupt: unix::Signal,
-}
-
-impl StopSignals {
-    pub(super) fn install() -> io::Result<Self> {
-        Ok(Self {
-            terminate: unix::signal(SignalKind::terminate())?,
-            interrupt: unix::signal(SignalKind::interrupt())?,
-        })
-    }
-
-    pub(super) async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.terminate.recv() => Signal::TERM,
-            _ = self.interrupt.recv() => Signal::INT,
-        }
-    }
-}
 
 /// The exit codes of `dev` after a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,8 +39,8 @@ impl SignalCodes {
     /// The exit code if the signal `number` stops `dev` before the command has begun.
     pub(super) fn before_command(self, number: i32) -> ExitCode {
         match self {
-            Self::Released => ExitCode::SUCCESS,
-            Self::Shell => exit_code_of_signal(number),
+            Self::Released if number != Signal::HUP.as_raw() => ExitCode::SUCCESS,
+            Self::Released | Self::Shell => exit_code_of_signal(number),
         }
     }
 }
@@ -92,6 +72,7 @@ pub(super) async fn run(
     }
     let status = job.shell.wait().await?;
     Ok(match status.signal() {
+        _ if signal == Some(Signal::HUP) => exit_code_of_signal(Signal::HUP.as_raw()),
         _ if codes == SignalCodes::Released && signal.is_some() => ExitCode::SUCCESS,
         Some(_) if codes == SignalCodes::Released => ExitCode::FAILURE,
         Some(number) => exit_code_of_signal(number),

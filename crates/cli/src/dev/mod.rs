@@ -27,13 +27,14 @@ use clap::Args;
 use futures::future::{Either, join_all, try_join_all};
 
 use self::agent::{DevAgent, DevAgentArgs};
-use self::exec::{SignalCodes, StopSignals};
+use self::exec::SignalCodes;
 use self::layout::Layout;
 use self::nodes::Nodes;
 use self::shell::{Directory, Environment};
 use self::softhsm::{DevSeal, SoftHsm};
 use self::topology::{Topology, TopologyArgs};
 use crate::agent::Domains;
+use crate::app::StopSignals;
 use crate::error::CliError;
 
 #[derive(Clone, Debug, Args)]
@@ -91,7 +92,7 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     linked::check_names(&topologies)?;
     let agent = DevAgent::reserve(&args.agent, topologies.len() > 1)?;
     print_warnings(agent.as_ref().is_some_and(|agent| agent.has_dummy_credentials));
-    let mut signals = StopSignals::install().map_err(CliError::Runtime)?;
+    let mut signals = StopSignals::install()?;
     let sections =
         args.node_config.as_deref().map(conclave_server::Config::read_text).transpose()?;
     let softhsm = (args.seal == DevSeal::Pkcs11).then(SoftHsm::find).transpose()?;

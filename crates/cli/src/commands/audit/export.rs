@@ -49,7 +49,14 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     match (&args.out, args.follow) {
         (Some(out), false) if args.after.is_none() => export(app, None, out).await,
         (Some(out), false) => export(app, Some(&read_earlier()?.verifier.finish()?.end), out).await,
-        (out, _) => follow::run(app, read_earlier()?, out.as_deref()).await,
+        (out, _) => {
+            let closed = app.terminal_closed()?;
+            let earlier = read_earlier()?;
+            tokio::select! {
+                ended = follow::run(app, earlier, out.as_deref()) => ended,
+                () = closed => Err(CliError::NotDone("the terminal has closed".to_owned())),
+            }
+        }
     }
 }
 

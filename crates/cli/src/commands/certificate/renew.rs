@@ -3,7 +3,6 @@
 use clap::Args;
 use conclave_pki::issuing::renewal_time;
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::app::App;
 use crate::error::CliError;
@@ -70,8 +69,7 @@ async fn watch(app: &App, issuers: Issuers) -> Result<(), CliError> {
     let client = app.client_without_request_id()?.on_retryable_failure(|_| ());
     let (files, present) = (app.tls_files()?, app.tls()?.identity().clone());
     issuers.require_for(&files)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
+    let stop = app.service_stop()?;
     let due = utc_secs(renewal_time(&present));
     app.show(&json!({ "cert": files.cert, "renewal_due": due }), |out| {
         writeln!(out, "watching {}; the renewal is due at {due}", files.cert.display())
@@ -86,8 +84,7 @@ async fn watch(app: &App, issuers: Issuers) -> Result<(), CliError> {
         _ = renew_forever(&client, &files, policy, |line| app.print_note(line)) => {}
         _ = reload_forever(&files, check, warn) => {}
         _ = check_record_forever(&client, &files) => {}
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+        () = stop => {}
     }
     Ok(())
 }

@@ -7,7 +7,6 @@ mod team;
 use std::io;
 
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 pub(crate) use self::args::ConsoleArgs;
@@ -20,8 +19,7 @@ pub(crate) async fn run(app: &App, args: ConsoleArgs) -> Result<(), CliError> {
             "{listen} is not on loopback; use an SSH tunnel, or serve a team with --oidc-issuer and --tls-cert"
         )));
     }
-    let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
+    let stop = app.service_stop()?;
     let listener = TcpListener::bind(listen).await.map_err(|error| {
         CliError::Usage(format!("cannot listen on {listen}: {error}; choose another --listen"))
     })?;
@@ -33,8 +31,7 @@ pub(crate) async fn run(app: &App, args: ConsoleArgs) -> Result<(), CliError> {
     };
     tokio::select! {
         Err(error) = serving => Err(error),
-        _ = terminate.recv() => Ok(()),
-        _ = interrupt.recv() => Ok(()),
+        () = stop => Ok(()),
         () = wait_for_end_of_stdin(), if args.until_stdin_ends => Ok(()),
     }
 }

@@ -14,9 +14,9 @@ use futures::future::join_all;
 
 use super::args::FailoverArgs;
 use super::canary::{Canary, check_balancer};
-use super::publish::{Publisher, Signals, new_report};
+use super::publish::{Publisher, new_report};
 use super::routes::find_routes;
-use crate::app::App;
+use crate::app::{App, StopSignals};
 use crate::error::CliError;
 use crate::output::printable;
 
@@ -58,7 +58,8 @@ pub(super) async fn run(
         true => None,
         false => Some(Canary::prepare(app, &routes, args.balancer.as_ref()).await?),
     };
-    let mut signals = Signals::listen()?;
+    // An interrupted drill still gets its report.
+    let mut signals = StopSignals::install()?;
     let mut report = new_report(kind, rto_target_ms);
     report.scope = is_group.then(|| target.to_owned());
     report.balancer = args.balancer.as_ref().map(ToString::to_string);
@@ -115,7 +116,7 @@ struct Controller<'a> {
 
 impl Controller<'_> {
     /// Follows the drill until the targets serve again, and then for `baseline`.
-    async fn control(&self, baseline: Duration, signals: &mut Signals) {
+    async fn control(&self, baseline: Duration, signals: &mut StopSignals) {
         let lease_end = self.seen.borrow().lease_end;
         let fault_and_return = async {
             let _ = tokio::time::timeout_at(lease_end.into(), self.witness_fault()).await;
@@ -125,7 +126,7 @@ impl Controller<'_> {
         let interruption = tokio::select! {
             () = fault_and_return => None,
             interruption = self.watch_survivors() => Some(interruption),
-            () = signals.next() => Some(Interruption::Aborted("a signal to this command".to_owned())),
+            _ = signals.next() => Some(Interruption::Aborted("a signal to this command".to_owned())),
         };
         let rest = async {
             match interruption {
@@ -135,7 +136,7 @@ impl Controller<'_> {
         };
         tokio::select! {
             () = rest => {}
-            () = signals.next() => {}
+            _ = signals.next() => {}
         }
     }
 

@@ -12,7 +12,6 @@ use conclave_proto::v1::{
     FinishDrillRequest, ListDrillsRequest, ListDrillsResponse, StatusResponse,
 };
 use serde_json::json;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::args::ReportArgs;
 use crate::app::App;
@@ -172,22 +171,4 @@ fn write_summary(out: &mut dyn Write, report: &Report) -> std::io::Result<()> {
 fn not_done(outcome: &str, findings: &[String]) -> CliError {
     let findings: String = findings.iter().map(|it| format!("\n- {}", printable(it))).collect();
     CliError::NotDone(format!("{outcome}:{findings}"))
-}
-
-/// SIGINT and SIGTERM, which interrupt a drill. The drill still gets its report.
-pub(super) struct Signals([Signal; 2]);
-
-impl Signals {
-    pub(super) fn listen() -> Result<Self, CliError> {
-        let listen = |kind| signal(kind).map_err(CliError::Runtime);
-        Ok(Self([listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?]))
-    }
-
-    pub(super) async fn next(&mut self) {
-        let [interrupt, terminate] = &mut self.0;
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    }
 }

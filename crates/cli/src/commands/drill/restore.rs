@@ -21,9 +21,9 @@ use zeroize::Zeroizing;
 
 use super::args::RestoreArgs;
 use super::canary::canary_alias;
-use super::publish::{Publisher, Signals, new_report};
+use super::publish::{Publisher, new_report};
 use super::sandbox::Sandbox;
-use crate::app::App;
+use crate::app::{App, StopSignals};
 use crate::commands::operator::shares::read_or_prompt;
 use crate::error::CliError;
 use crate::time::{now_ms, utc};
@@ -43,7 +43,8 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let region = args.region.clone().or_else(first_region);
     let readiness = publisher.status.restart_readiness.as_ref();
     let live_recovery_ms = readiness.and_then(|readiness| readiness.recovery_ms);
-    let mut signals = Signals::listen()?;
+    // An interrupted drill still gets its report.
+    let mut signals = StopSignals::install()?;
     let mut drill = RestoreDrill {
         args,
         shares,
@@ -56,7 +57,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     };
     let ran = tokio::select! {
         ran = app.wait("restoring", drill.run()) => ran,
-        () = signals.next() => Err(EarlyEnd::Signal),
+        _ = signals.next() => Err(EarlyEnd::Signal),
     };
     let RestoreDrill { sandbox, mut report, .. } = drill;
     sandbox.destroy().await?;
