@@ -92,7 +92,7 @@ use crate::links::question::ask_link;
 use crate::logging::start_logging;
 use crate::membership::join::start_joining;
 use crate::memory::{protect_memory, warn_of_unlocked_secrets};
-use crate::monitoring::probe::{serve_probes, serve_probes_during};
+use crate::monitoring::probe::{ProbeListener, serve_probes, serve_probes_during};
 use crate::monitoring::routes::probe_router;
 use crate::name_watch::watch_names;
 use crate::next_start::watch_start_files;
@@ -167,8 +167,9 @@ async fn serve(
     let peer_listener = bind(config.peer.listen)?;
     let sigv4_listener = config.sigv4.map(bind).transpose()?;
     let xks_listener = config.xks.as_ref().map(|xks| bind(xks.listen)).transpose()?;
+    let balancers = &config.balancer.proxy_protocol_from;
     let probe_listener = match config.probe {
-        Some(probe) => Some((Arc::new(bind(probe.listen)?), probe.metrics)),
+        Some(probe) => Some((ProbeListener::new(bind(probe.listen)?, balancers), probe.metrics)),
         None => None,
     };
     let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Signals)?;

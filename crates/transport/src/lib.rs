@@ -52,5 +52,7 @@ pub use outbound::{
 pub use permits::Quota;
 pub use plain::{Accept, ByteStream, HttpHandler, PlainLimits, accept_until, drain, serve_plain};
 pub use profile::{API_PROFILE, PEER_PROFILE, Profile, SIGV4_PROFILE};
-pub use proxy::{HEADER_BYTES_MAX, Network, NetworkError, ProxyHeader, ProxyHeaderError};
+pub use proxy::{
+    HEADER_BYTES_MAX, Network, NetworkError, ProxyHeader, ProxyHeaderError, ProxyReader,
+};
 pub use shutdown::shutdown_requested;

@@ -3,6 +3,7 @@
 //! The header precedes the TLS handshake, and has no authentication. So the source address alone
 //! decides: a listed address must send a header, and any other address must not. The listener never
 //! guesses, because a client behind a balancer without headers could then send a header of its own.
+//! Only on the probe port, where no address counts, is the header optional.
 
 mod header;
 mod networks;
@@ -10,4 +11,4 @@ mod reader;
 
 pub use header::{HEADER_BYTES_MAX, ProxyHeader, ProxyHeaderError};
 pub use networks::{Network, NetworkError};
-pub(crate) use reader::ProxyReader;
+pub use reader::ProxyReader;

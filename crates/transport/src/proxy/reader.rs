@@ -24,7 +24,7 @@ const WAITING_MAX: usize = 512;
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The PROXY protocol of a listener.
-pub(crate) struct ProxyReader {
+pub struct ProxyReader {
     /// `None` if no setting can make the listener accept a header.
     listed: Option<Vec<Network>>,
     waiting: Arc<Semaphore>,
@@ -34,7 +34,8 @@ pub(crate) struct ProxyReader {
 }
 
 impl ProxyReader {
-    pub(crate) fn new(listed: Option<Vec<Network>>) -> Self {
+    /// `listed` has the addresses of the load balancers.
+    pub fn new(listed: Option<Vec<Network>>) -> Self {
         Self {
             listed,
             waiting: Arc::new(Semaphore::new(WAITING_MAX)),
@@ -76,6 +77,17 @@ impl ProxyReader {
                       load balancer, or call from another address";
         self.listed_log.warn(stream, peer, &format!("{cause}; {advice}"));
         None
+    }
+
+    /// For a port that makes no use of the client's address: skips a header from a listed address,
+    /// if there is one. Returns false if the connection must close. The caller limits the time.
+    pub async fn skip_optional(&self, stream: &mut TcpStream, peer: SocketAddr) -> bool {
+        if !self.is_listed(peer) {
+            return !self.refuses(stream, peer).await;
+        }
+        // What is no header stays in the socket.
+        let _ = read_header(stream).await;
+        true
     }
 
     /// Waits for the first bytes of an unlisted address. Returns whether the bytes are a header.
