@@ -91,6 +91,9 @@ storage:
 # The time that a process may take to answer its first probe. A sealed node answers, and may wait without a limit.
 startSecondsMax: 3600
 
+# Listen on IPv6 as well as IPv4. Required if the first address of a pod is IPv6, or no probe passes.
+ipv6: false
+
 # The Service RELEASE, which leads to the ready nodes.
 service:
   type: ClusterIP

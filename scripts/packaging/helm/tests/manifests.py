@@ -69,6 +69,16 @@ def check_placement_and_network(objects):
     assert all(rule["from"] for rule in rules if {"port": 7402} in rule["ports"])
 
 
+def check_address_families():
+    """The kubelet must reach the probe port in maintenance too. Values of older releases have no `ipv6`."""
+    for ipv6, address in [(None, "0.0.0.0"), (False, "0.0.0.0"), (True, "[::]")]:
+        files = render(*BASE, {"ipv6": ipv6, "sigv4": True})["ConfigMap", "conclave-n1"]["data"]
+        node = tomllib.loads(files["conclave.toml"])
+        maintenance = tomllib.loads(files["maintenance.toml"])
+        listeners = [node["api"], node["peer"], node["sigv4"], node["probe"], maintenance["probe"]]
+        assert {listener["listen"].rpartition(":")[0] for listener in listeners} == {address}
+
+
 def check_refusals():
     first_key = BASE[0]["nodes"]["n1"]["keyArn"]
     role = {"roleArn": "arn:aws:iam::111122223333:role/all"}
@@ -101,6 +111,8 @@ def main():
         if name != "trial":
             check_placement_and_network(objects)
         print(f"ok  variant {name}: {len(objects)} objects")
+    check_address_families()
+    print("ok  every listener follows the value ipv6")
     check_refusals()
     print("ok  dangerous values are refused")
 

@@ -13,11 +13,11 @@ zone = {{ quote . }}
 proxy_protocol_from = {{ toJson . }}
 {{- end }}
 
-{{ include "conclave.listeners" (dict "root" .root "name" .name "address" "0.0.0.0") }}
+{{ include "conclave.listeners" (dict "root" .root "name" .name "address" (include "conclave.anyAddress" .root)) }}
 {{- if $values.sigv4 }}
 
 [sigv4]
-listen = "0.0.0.0:7443"
+listen = "{{ include "conclave.anyAddress" .root }}:7443"
 {{- end }}
 
 [seal]
@@ -63,6 +63,11 @@ start_code_file = "/tmp/maintenance/start-code"
 {{ include "conclave.listeners" (dict "root" .root "name" .name "address" "127.0.0.1") }}
 {{- end }}
 
+{{/* All addresses of a pod. [::] includes IPv4, but a kernel without IPv6 refuses it. */}}
+{{- define "conclave.anyAddress" -}}
+{{ if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}
+{{- end }}
+
 {{- define "conclave.listeners" -}}
 [api]
 listen = "{{ .address }}:7400"
@@ -73,7 +78,7 @@ listen = "{{ .address }}:7401"
 advertise = "{{ include "conclave.nodeHost" . }}:7401"
 
 [probe]
-listen = "0.0.0.0:7402"
+listen = "{{ include "conclave.anyAddress" .root }}:7402"
 allow_remote = true
 metrics = {{ .root.Values.metrics | default false }}
 
