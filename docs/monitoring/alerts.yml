@@ -177,6 +177,38 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavenameunresolved"
           summary: "{{ $labels.instance }} cannot look up a name in DNS"
           description: "Do not restart the node, which may depend on a kept address. `conclave doctor` shows the name."
+      - alert: ConclaveIssuerFetchFailing
+        expr: max by (job) (conclave_findings{kind="issuer-fetch-failing"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveissuerfetchfailing"
+          summary: "{{ $labels.job }} cannot fetch the keys of an issuer"
+          description: "`conclave doctor` names the issuer, the cause, and the time at which the last keys expire."
+      - alert: ConclaveIssuerKeysExpired
+        expr: max by (job) (conclave_findings{kind="issuer-keys-expired"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveissuerkeysexpired"
+          summary: "{{ $labels.job }} has no current keys of an issuer, and refuses its logins"
+          description: "`conclave doctor` names the issuer and the cause."
+      - alert: ConclaveIssuerUnfollowed
+        expr: max by (job) (conclave_findings{kind="issuer-unfollowed"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveissuerunfollowed"
+          summary: "An operator of {{ $labels.job }} has stopped following an issuer's keys"
+          description: "Run `conclave issuer set-keys` with k operators before the last keys expire, or remove the issuer."
+      - alert: ConclaveIssuerKeyUnknown
+        expr: max by (job) (conclave_findings{kind="issuer-key-unknown"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclaveissuerkeyunknown"
+          summary: "{{ $labels.job }} refuses tokens with an unknown key of an issuer"
+          description: "The issuer may have a new key, or the tokens are forged. `conclave doctor` names the issuer and the key."
       - alert: ConclaveRenewalFailing
         expr: conclave_findings{kind="renewal-failing"} > 0
         for: 5m

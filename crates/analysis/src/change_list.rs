@@ -196,6 +196,15 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         A::RemoveIssuer | A::RemoveTrust => {
             " (the subjects can get new credentials; repeat the removal before clients return)"
         }
+        A::UnfollowIssuer => {
+            " (the leader fetches the keys again; repeat `conclave issuer unfollow`, and run \
+             `conclave issuer end-sessions`, before clients return)"
+        }
+        A::EndIssuerSessions => {
+            " (the sessions stay ended, but dropped keys come back; repeat `conclave issuer \
+             end-sessions` before clients return)"
+        }
+        A::UpdateIssuerKeys => " (the older keys come back until the leader's next fetch)",
         A::PutIssuer => {
             " (dropped keys come back, and new keys are lost; see `conclave issuer list`)"
         }

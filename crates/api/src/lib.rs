@@ -10,6 +10,7 @@ pub mod caller;
 pub mod codec;
 pub mod error;
 pub mod grpc;
+mod issuer_keys;
 pub mod recovery_time;
 mod service;
 mod signer;

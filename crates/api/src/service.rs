@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_crypto::Secret;
-use conclave_kms::identity::HiddenCause;
+use conclave_kms::identity::{HiddenCause, MissingKey};
 use conclave_kms::{AccessKeyId, Caller, DecideError, Request, RequestContext, Response};
 use conclave_store::Revision;
 use conclave_transport::RemoteAddress;
@@ -56,6 +56,13 @@ pub trait KeyService: Send + Sync + 'static {
 
     /// Waits until the records have every change from before this call. Strangers may cause calls.
     fn refresh_records(&self) -> impl Future<Output = Result<(), RequestError>> + Send;
+
+    /// Counts a token for these issuers, and waits for a new fetch of the keys of those that are
+    /// followed. Strangers may cause calls.
+    fn seek_keys(
+        &self,
+        missing: &[MissingKey],
+    ) -> impl Future<Output = Result<(), RequestError>> + Send;
 
     /// Counts a request without valid credentials, which has no audit entry of its own.
     fn count_unauthenticated(&self);

@@ -17,6 +17,7 @@ use conclave_transport::{AnonymousConnection, RemoteAddress, refused_quota_name}
 
 use crate::caller::{CallMeta, named_caller};
 use crate::error::{ErrorKind, RequestError};
+use crate::issuer_keys::seek_key_of;
 use crate::service::{ExecutedRequest, KeyService};
 use crate::signer::hide_reason;
 
@@ -144,9 +145,16 @@ async fn verify_token(
         service.now_ms().map(|now_ms| VerifiedToken::verify(token, &issuers, now_ms))
     };
     let mut verified = verify().map_err(hide_reason)?;
-    if matches!(verified, Err(TokenError::Unverified | TokenError::Audience)) {
+    let lacks_key = |verified: &Result<VerifiedToken, TokenError>| {
+        use TokenError::{Audience, KeysExpired, Unverified};
+        matches!(verified, Err(Unverified | Audience | KeysExpired))
+    };
+    if lacks_key(&verified) {
         // The issuer or its key may be newer than this node's records.
         service.refresh_records().await.map_err(hide_reason)?;
+        verified = verify().map_err(hide_reason)?;
+    }
+    if lacks_key(&verified) && seek_key_of(service, token).await.map_err(hide_reason)? {
         verified = verify().map_err(hide_reason)?;
     }
     verified.map_err(|error| refuse_token(service, remote, token, error))

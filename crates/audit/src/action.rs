@@ -133,6 +133,10 @@ define_actions! {
     ResetMfa: ChangesRights;
     PutIssuer: ChangesRights;
     RemoveIssuer: ChangesRights;
+    UnfollowIssuer: ChangesRights;
+    EndIssuerSessions: ChangesRights;
+    UpdateIssuerKeys: ChangesRights;
+    ConfirmIssuerKeys: Routine;
     ListIssuers: Reads;
     AddTrust: ChangesRights;
     RemoveTrust: ChangesRights;

@@ -40,6 +40,8 @@ pub const TOKEN_APPROVERS: &str = "TokenApprovers";
 pub const REPLACES: &str = "Replaces";
 /// `true` if the terms of an issuing CA require a second person for each enrolment.
 pub const TWO_PERSON_ENROLMENT: &str = "TwoPersonEnrolment";
+/// The URL from which the leader fetches the keys of a followed issuer.
+pub const KEYS_URL: &str = "KeysUrl";
 
 /// The parameter with the [`Step`].
 const STEP: &str = "step";

@@ -75,15 +75,18 @@ pub mod links {
 pub mod identity {
     pub use crate::model::identity::claim::ClaimName;
     pub use crate::model::identity::diagnosis::{HiddenCause, find_form_problem};
+    pub use crate::model::identity::following::MissingKey;
     pub use crate::model::identity::issuer::{Issuer, IssuerTerms};
     pub use crate::model::identity::key_set::{Jwk, KEY_SET_BYTES_MAX, KeySet};
+    pub use crate::model::identity::key_source::KeySource;
     pub use crate::model::identity::session::{Session, is_own_grant};
     pub use crate::model::identity::token::{TOKEN_BYTES_MAX, TokenError, VerifiedToken};
     pub use crate::model::identity::trust::check_trust;
     pub use crate::model::identity::widening::IdentityChange;
     pub use crate::model::refusal::identity::IdentityRefusal;
     pub use crate::operations::identity::{
-        AssumeRole, RoleQuota, SessionTerms, find_session, find_session_end, read_issuers,
+        AssumeRole, FetchVerdict, FetchedKeys, KeyFetch, RoleQuota, SessionTerms, find_session,
+        find_session_end, read_issuers,
     };
 }
 

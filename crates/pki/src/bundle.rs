@@ -54,6 +54,12 @@ pub fn bundle_cas<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
     Ok(cas.iter().map(|der| encode(der)).collect())
 }
 
+/// The readable certificates of `pem` in a single spelling, without comments and keys.
+pub fn normalize_certificates(pem: &str) -> String {
+    let text = pem_text(pem.as_bytes());
+    CertificateDer::pem_slice_iter(&text).map_while(Result::ok).map(|der| encode(&der)).collect()
+}
+
 /// Why a CA bundle cannot be created.
 #[derive(Debug, Error)]
 #[expect(missing_docs, reason = "the messages explain the fields")]

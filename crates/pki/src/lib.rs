@@ -30,7 +30,7 @@ mod pem_content;
 mod provider;
 mod tls;
 
-pub use bundle::{BundleError, bundle_cas};
+pub use bundle::{BundleError, bundle_cas, normalize_certificates};
 pub use conclave_input::pem_text;
 pub use connection_clock::{ConnectionClock, SENT_HEADER};
 pub use expiry::Expiry;

@@ -106,6 +106,8 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:EndRole",
     "conclave:PutIssuer",
     "conclave:RemoveIssuer",
+    "conclave:UnfollowIssuer",
+    "conclave:EndIssuerSessions",
     "conclave:ListIssuers",
     "conclave:AddTrust",
     "conclave:RemoveTrust",

@@ -64,6 +64,8 @@ define_features! {
     ReplacementTokens: 9, "a token for an existing name";
     /// A trust names a claim by a JSON Pointer. An older node would take the pointer for a name.
     NestedClaims: 10, "a trust for a nested claim";
+    /// The leader fetches an issuer's keys; one operator stops that, or ends the issuer's sessions.
+    FollowedIssuers: 10, "following an issuer or ending its sessions";
 }
 
 impl Feature {

@@ -15,6 +15,7 @@
 //! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
 //! | `reconcile`, `next_start`, `settings_watch`, `config_check` | background loops; `conclave server --check` |
 //! | `certificates` | revocation outside KMS decisions; the inventory of certificates |
+//! | `issuers` | fetching the keys of followed issuers |
 //! | `links` | the calls between linked domains |
 //! | `backup` | the data of backups, and the backup job |
 //! | `standby` | the fence that keeps an old group from serving after a promotion |
@@ -29,7 +30,7 @@
 //! | `hosted` | the state of the domain: replica, seal and keyring |
 //! | [`recovery`] | offline recovery from a single disk |
 //! | `logging`, `process_limits` | the log; the limits and signals of the process |
-//! | `peer`, `data_dir`, `config`, `memory` | the foundations |
+//! | `peer`, `data_dir`, `config`, `memory`, `issuer_table` | the foundations |
 //! | `tasks`, `findings` | starting background loops; the problems that a node reports |
 
 mod admin;
@@ -46,6 +47,8 @@ mod findings;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hosted;
+mod issuer_table;
+mod issuers;
 mod links;
 mod logging;
 mod membership;

@@ -103,5 +103,10 @@ def console(session: Recorder) -> None:
 def removals(session: Recorder) -> None:
     session.step("service remove", "s3")
     session.step("role distrust", TRUST)
+    ca = session.client.env["CONCLAVE_CA_CERT"]
+    session.step("issuer set-keys", f"test --keys-url https://127.0.0.1:1/keys --keys-ca {ca} {SHARES}", "followed")
+    session.step("issuer list", "", "followed")
+    session.step("issuer unfollow", "test")
+    session.step("issuer end-sessions", "test")
     session.step("issuer remove", "test")
     session.step("certificate ca retire", "--yes")

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::{
-    COMPROMISED, EFFECT, REPLACES, REPLICA_REGION, ROLES, Step, TOKEN_APPROVERS, TOKEN_CREATOR,
-    TWO_PERSON_ENROLMENT, parameter,
+    COMPROMISED, EFFECT, KEYS_URL, REPLACES, REPLICA_REGION, ROLES, Step, TOKEN_APPROVERS,
+    TOKEN_CREATOR, TWO_PERSON_ENROLMENT, parameter,
 };
 use conclave_proto::audit::{Entry, Outcome};
 use serde::Serialize;
@@ -30,6 +30,7 @@ pub enum Concern {
     Recovery,
     OnePersonEnrolment,
     OnePersonCa,
+    FollowedIssuer,
     OwnRoles,
     TemporaryRole,
     Revocation,
@@ -57,6 +58,9 @@ impl Concern {
             Self::OnePersonEnrolment => ("One person has enrolled a principal", title::CHANGES),
             Self::OnePersonCa => {
                 ("The issuing CA was enabled for enrolments by one person", title::CHANGES)
+            }
+            Self::FollowedIssuer => {
+                ("An issuer may change its keys without the operators' approval", title::CHANGES)
             }
             Self::OwnRoles => ("A principal has set its own roles", title::CHANGES),
             Self::TemporaryRole => ("A principal has taken a temporary role", title::CHANGES),
@@ -108,6 +112,7 @@ impl Concern {
             A::EnableIssuingCa if parameter(entry, TWO_PERSON_ENROLMENT) != Some("true") => {
                 Self::OnePersonCa
             }
+            A::PutIssuer if parameter(entry, KEYS_URL).is_some() => Self::FollowedIssuer,
             A::SetPrincipalRoles if entry.resources.iter().any(is_about_caller) => Self::OwnRoles,
             A::RequestRole => Self::TemporaryRole,
             A::RevokeCertificate => Self::Revocation,

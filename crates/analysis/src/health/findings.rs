@@ -10,6 +10,9 @@ pub(super) const LINKS: &str = "links";
 /// The check of the residency rules, and of the copies of multi-region keys.
 pub(super) const KEYS: &str = "keys";
 
+const ISSUER_FETCH_ADVICE: &str = "repair the issuer, or DNS and the firewall between it and all \
+    nodes. A new URL or CA needs k operators and `conclave issuer set-keys`";
+
 /// The findings of all nodes that belong to `check`.
 pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -117,6 +120,22 @@ fn meaning(kind: FindingKind) -> Meaning {
             "nodes",
             "cannot look up a name",
             "keep the node running, and repair the DNS record or the name servers in its /etc/resolv.conf",
+        ),
+        FindingKind::IssuerFetchFailing => {
+            warning("jobs", "cannot fetch the keys of an issuer", ISSUER_FETCH_ADVICE)
+        }
+        FindingKind::IssuerKeysExpired => {
+            failure("jobs", "has no current keys of an issuer", ISSUER_FETCH_ADVICE)
+        }
+        FindingKind::IssuerUnfollowed => warning(
+            "jobs",
+            "no longer follows the keys of an issuer",
+            "have k operators approve new terms or fixed keys with `conclave issuer set-keys`, or run `conclave issuer remove`",
+        ),
+        FindingKind::IssuerKeyUnknown => warning(
+            "jobs",
+            "has refused tokens with an unknown key of an issuer",
+            "anybody can forge such tokens, so compare `conclave issuer list` with the issuer's key set. If it has a new key, run `conclave issuer set-keys`, preferably with --keys-url",
         ),
         FindingKind::CacheDiskNearlyFull => warning(
             "disks",

@@ -238,6 +238,7 @@ pub(crate) fn log_in(domain: &TestDomain, role: &str, pattern: &str) -> Caller {
             url,
             audience,
             jwks,
+            key_source: None,
             approvals: domain.approve(&change.to_action()),
         },
     );

@@ -115,6 +115,18 @@ fn a_ca_for_one_person_needs_attention_if_it_was_in_force_during_the_period() {
 }
 
 #[test]
+fn following_an_issuer_needs_attention_but_its_rotations_do_not() {
+    let model = read_model(&TestDomain::default());
+    let url = [("KeysUrl", "https://issuer.test/keys")];
+    let entries = [
+        event(1, "PutIssuer", &["issuer/fixed"], &[]),
+        event(1, "PutIssuer", &["issuer/followed"], &url),
+        event(2, "UpdateIssuerKeys", &["issuer/followed"], &url),
+    ];
+    assert_eq!(Inputs::new(&model, &entries).concerns(), [(Concern::FollowedIssuer, 1)]);
+}
+
+#[test]
 fn rare_events_of_the_period_need_attention() {
     let model = read_model(&TestDomain::default());
     let key = key_arn("k");

@@ -76,6 +76,13 @@ macro_rules! operation_table {
             // Workload identity.
             conclave PutIssuer: write(identity::PutIssuer::parse), roles [Operator], since WorkloadIdentity;
             conclave RemoveIssuer: write(identity::RemoveIssuer::parse), roles [Operator], since WorkloadIdentity;
+            conclave UnfollowIssuer: write(identity::UnfollowIssuer::parse), roles [Operator], since FollowedIssuers;
+            conclave EndIssuerSessions: write(identity::EndIssuerSessions::parse),
+                roles [Operator], since FollowedIssuers;
+            /// The leader has fetched other keys of a followed issuer.
+            conclave UpdateIssuerKeys: internal, roles [];
+            /// The leader renews the recorded age of unchanged keys.
+            conclave ConfirmIssuerKeys: internal, roles [];
             conclave ListIssuers: list(identity::ListIssuers::parse), roles [Operator, Auditor], since WorkloadIdentity;
             conclave AddTrust: write(identity::AddTrust::parse), roles [Operator], since WorkloadIdentity;
             conclave RemoveTrust: write(identity::RemoveTrust::parse), roles [Operator], since WorkloadIdentity;

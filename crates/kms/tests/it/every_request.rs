@@ -209,9 +209,11 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
             url: "https://issuer.test".to_owned(),
             audience: name(),
             jwks: format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{:A<43}"}}]}}"#, ""),
-            approvals: Vec::new()
+            ..Default::default()
         },
         v1::RemoveIssuerRequest { name: name() },
+        v1::UnfollowIssuerRequest { name: name() },
+        v1::EndIssuerSessionsRequest { name: name() },
         v1::ListIssuersRequest {},
         v1::AddTrustRequest {
             role: name(),

@@ -43,6 +43,7 @@ use self::progress::{ReencryptionProgress, ShippingFailures};
 use self::status_texts::SealedReason;
 use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
+use crate::issuer_table::IssuerTable;
 use crate::peer::credentials::Credentials;
 
 /// How many audit entries may wait for the node to open. Further events appear only in the node's
@@ -64,6 +65,7 @@ pub(crate) struct HostedDomain {
     pub(crate) replica: Replica,
     pub(crate) auto_seals: AutoSeals,
     pub(crate) cache: Cache,
+    pub(crate) issuers: IssuerTable,
     pub(crate) shipping_failures: ShippingFailures,
     /// The search index of the audit log. Holds only ciphertext and times.
     pub(crate) audit_index: Index,
@@ -116,6 +118,7 @@ impl HostedDomain {
             replica,
             auto_seals: AutoSeals::start(config, domain, me, credentials.name()),
             cache: Cache::default(),
+            issuers: IssuerTable::default(),
             shipping_failures: ShippingFailures::default(),
             audit_index: Index::default(),
             scanned_entries: AtomicU64::new(0),

@@ -58,7 +58,7 @@ pub(crate) async fn serve_links((host, tasks): (DomainHost, Tasks)) {
     }
 }
 
-pub(super) fn is_open_leader(hosted: &HostedDomain) -> bool {
+pub(crate) fn is_open_leader(hosted: &HostedDomain) -> bool {
     let status = hosted.replica.status();
     let leads = status.leader == Some(status.raft_id) && hosted.replica.has_quorum();
     leads && hosted.is_open() && !hosted.awaits_recovery_txn()

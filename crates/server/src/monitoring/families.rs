@@ -34,6 +34,17 @@ pub(super) fn gauges<V: TryInto<i64>>(
     );
 }
 
+/// Registers a counter with any number of series. The encoder appends `_total` to `name`.
+pub(super) fn counters(
+    registry: &mut Registry,
+    name: &str,
+    help: &str,
+    series: impl IntoIterator<Item = (Labels, u64)>,
+) {
+    let series = series.into_iter().map(|(labels, count)| (labels, Value::Counter(count)));
+    registry.register(name, help, MetricFamily(MetricType::Counter, series.collect()));
+}
+
 /// Registers a gauge without labels. `None` leaves out the series. `name` ends with the unit.
 pub(super) fn optional_gauge(
     registry: &mut Registry,
@@ -75,6 +86,7 @@ struct MetricFamily(MetricType, Vec<(Labels, Value)>);
 
 #[derive(Debug)]
 enum Value {
+    Counter(u64),
     Gauge(i64),
     Duration(Duration),
     Histogram { sum: f64, buckets: Vec<(f64, u64)> },
@@ -99,6 +111,7 @@ impl EncodeMetric for MetricFamily {
 impl Value {
     fn encode(&self, encoder: &mut MetricEncoder<'_>) -> fmt::Result {
         match self {
+            Self::Counter(count) => encoder.encode_counter::<NoLabelSet, _, u64>(count, None),
             Self::Gauge(value) => encoder.encode_gauge(value),
             Self::Duration(time) => encoder.encode_gauge(&time.as_secs_f64()),
             Self::Histogram { sum, buckets } => {

@@ -15,6 +15,7 @@ use prometheus_client::registry::{Registry, Unit};
 use crate::hosted::HostedDomain;
 use crate::monitoring::audit_metrics::register_audit;
 use crate::monitoring::families::{gauges, label, optional_gauge};
+use crate::monitoring::issuers::register_issuers;
 use crate::monitoring::links::register_links;
 use crate::monitoring::load::{register_load, register_process};
 use crate::monitoring::old_names::with_old_name;
@@ -90,6 +91,7 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
         register_replica(&mut registry, &hosted, has_quorum);
         register_standby(&mut registry, &hosted);
         register_links(&mut registry, node);
+        register_issuers(&mut registry, &hosted);
         register_domain_keys(&mut registry, &hosted);
         register_audit(&mut registry, node, &hosted);
     }

@@ -2,6 +2,7 @@
 
 mod audit_metrics;
 mod families;
+mod issuers;
 mod links;
 mod load;
 mod metrics;

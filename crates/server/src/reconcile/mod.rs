@@ -29,6 +29,7 @@ use crate::audit::shipping::start_shipping;
 use crate::audit_history::HISTORY_REPORT_INTERVAL;
 use crate::backup::schedule::run_backup_job;
 use crate::hosted::HostedDomain;
+use crate::issuers::supervisor::serve_issuers;
 use crate::links::leader::serve_links;
 use crate::links::survey::keep_surveying;
 use crate::membership::own_record::{COMPARE_INTERVAL, compare_own_record};
@@ -65,6 +66,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("home leader", both(), keep_leader_at_home);
     tasks.keep_running("backup", both(), run_backup_job);
     tasks.keep_running("links", (both(), tasks.clone()), serve_links);
+    tasks.keep_running("issuers", (both(), tasks.clone()), serve_issuers);
     tasks.keep_running("survey of keys", both(), keep_surveying);
     tasks.keep_running(
         "audit index",

@@ -9,7 +9,7 @@ use conclave_api::error::{RequestError, unavailable};
 use conclave_api::grpc::SessionCall;
 use conclave_api::{ExecutedRequest, KeyService};
 use conclave_crypto::Secret;
-use conclave_kms::identity::HiddenCause;
+use conclave_kms::identity::{HiddenCause, MissingKey};
 use conclave_kms::{
     AccessKeyId, Action, Caller, DecideError, Request, RequestContext, find_access_key,
 };
@@ -22,6 +22,7 @@ use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::execute::rate_limit::check_rate;
 use crate::execute::refresh::refresh_records;
 use crate::execute::request::execute_request;
+use crate::issuers::logins::seek_keys;
 use crate::node::Node;
 use crate::node::refusal_log::RefusedCall;
 
@@ -100,6 +101,11 @@ impl KeyService for NodeService {
 
     async fn refresh_records(&self) -> Result<(), RequestError> {
         refresh_records(&self.node).await
+    }
+
+    async fn seek_keys(&self, missing: &[MissingKey]) -> Result<(), RequestError> {
+        let hosted = self.node.require_hosted()?;
+        seek_keys(&hosted, missing).await
     }
 
     fn look_up<T>(

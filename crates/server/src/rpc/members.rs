@@ -22,10 +22,11 @@ use conclave_crypto::SystemEntropy;
 use conclave_proto::peer::members_server::Members;
 use conclave_proto::peer::{
     AdmitRequest, AdmitResponse, DescribeRequest, DescribeResponse, DrainRequest, DrainResponse,
-    GetNodeInfoRequest, GetNodeInfoResponse, InitializeRequest, InitializeResponse, JoinRequest,
-    JoinResponse, NodeDescription, NodeStatusRequest, NodeStatusResponse, ReleaseShareRequest,
-    ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse, StoreShareRequest,
-    StoreShareResponse, TransferLeadershipRequest, TransferLeadershipResponse,
+    FetchIssuerKeysRequest, FetchIssuerKeysResponse, GetNodeInfoRequest, GetNodeInfoResponse,
+    InitializeRequest, InitializeResponse, JoinRequest, JoinResponse, NodeDescription,
+    NodeStatusRequest, NodeStatusResponse, ReleaseShareRequest, ReleaseShareResponse,
+    ShareChallengeRequest, ShareChallengeResponse, StoreShareRequest, StoreShareResponse,
+    TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use conclave_replica::{DomainIdentity, PeerCaller};
 use conclave_seal::delivery::decrypt_store_request;
@@ -35,6 +36,7 @@ use tonic::{Request, Response, Status};
 
 use crate::admin::drain_command::apply_drain_request;
 use crate::hosted::HostedDomain;
+use crate::issuers::logins::fetch_for_follower;
 use crate::membership::add::add_node_with_token;
 use crate::membership::enter::{enter_as_initial_member, enter_as_learner};
 use crate::node::Node;
@@ -260,6 +262,14 @@ impl Members for MembersApi {
         let (node, hosted, _) = self.check_target_and_caller(&request)?;
         apply_drain_request(&node, &hosted, request.into_inner()).await?;
         Ok(Response::new(DrainResponse {}))
+    }
+
+    async fn fetch_issuer_keys(
+        &self,
+        request: Request<FetchIssuerKeysRequest>,
+    ) -> Result<Response<FetchIssuerKeysResponse>, Status> {
+        let (_, hosted, _) = self.check_target_and_caller(&request)?;
+        Ok(Response::new(fetch_for_follower(&hosted, &request.get_ref().issuer).await?))
     }
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use conclave_api::error::{ErrorKind, RequestError};
 use conclave_api::{ExecutedRequest, KeyService};
 use conclave_crypto::{HpkePrivateKey, Secret, SeededEntropy};
-use conclave_kms::identity::HiddenCause;
+use conclave_input::time::now_ms;
+use conclave_kms::identity::{HiddenCause, MissingKey};
 use conclave_kms::{
     AccessKeyId, Cache, Caller, DecideError, DomainInfo, Refusal, Request, RequestContext,
     Response, decide_blocking, find_access_key, replay,
@@ -95,7 +96,7 @@ impl TestDomain {
     pub fn approve(&self, action: &approval::Action) -> Vec<SignedApproval> {
         // An approval must be newer than the last approved change.
         std::thread::sleep(Duration::from_millis(2));
-        let sign = |share| approval::sign(action, share, unix_ms(), 3_600_000);
+        let sign = |share| approval::sign(action, share, now_ms(), 3_600_000);
         self.lock().shares[..2].iter().map(sign).collect()
     }
 
@@ -173,6 +174,10 @@ impl KeyService for TestDomain {
         Ok(())
     }
 
+    async fn seek_keys(&self, _: &[MissingKey]) -> Result<(), RequestError> {
+        Ok(())
+    }
+
     fn look_up<T>(
         &self,
         mut lookup: impl FnMut(&mut RequestContext<'_>) -> Result<T, DecideError>,
@@ -191,7 +196,7 @@ impl KeyService for TestDomain {
     }
 
     fn now_ms(&self) -> Result<u64, RequestError> {
-        Ok(unix_ms())
+        Ok(now_ms())
     }
 
     fn recovery_ms(&self) -> u64 {
@@ -211,7 +216,7 @@ impl DomainState {
             cluster: "test".to_owned(),
             members: vec![(member, SealKind::Operator)],
             split: OperatorSplit::new(2, 3).expect("2 of 3 is a valid split"),
-            now_ms: unix_ms(),
+            now_ms: now_ms(),
             creator: "operator".to_owned(),
         };
         let created = init_domain(&input, &mut entropy).expect("the input is valid");
@@ -237,7 +242,7 @@ impl DomainState {
             keyring: &self.keyring,
             cache: &self.cache,
             entropy: &mut self.entropy,
-            now_ms: unix_ms(),
+            now_ms: now_ms(),
             node: "n1",
             region: NAME,
             member_region: None,
@@ -257,7 +262,7 @@ impl DomainState {
         }
         let plan = decide_blocking(&mut self.context(caller), request).expect("a decision");
         let entry = self.keyring.decrypt_entry(&plan.body.audit).expect("our own entry").entry;
-        let (reply, revision) = match self.store.commit(plan.body, unix_ms()) {
+        let (reply, revision) = match self.store.commit(plan.body, now_ms()) {
             Outcome::Committed(revision) => {
                 self.entries.push(entry);
                 (plan.reply, revision)
@@ -274,8 +279,4 @@ impl DomainState {
         }
         Ok(ExecutedRequest { response: reply?, domain: NAME.to_owned(), revision })
     }
-}
-
-fn unix_ms() -> u64 {
-    conclave_input::time::now_ms()
 }

@@ -69,6 +69,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::CreateAccessKey
         | A::RenewCertificate
         | A::AssumeRoleWithWebIdentity
+        | A::UpdateIssuerKeys
         | A::GetPublicKey
         | A::Encrypt
         | A::Decrypt
@@ -111,6 +112,8 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::DeleteAccessKey
         | A::DeleteApproval
         | A::RemoveIssuer
+        | A::UnfollowIssuer
+        | A::EndIssuerSessions
         | A::RemoveTrust
         | A::SuspendLink
         | A::RemoveLink
@@ -135,6 +138,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::UpdateKeyDescription
         // Actions of the nodes themselves.
         | A::UpdateLink
+        | A::ConfirmIssuerKeys
         | A::RecordCertificateUses
         | A::PruneCertificates
         | A::RotateKey

@@ -7,14 +7,18 @@ use conclave_input::{Limit, read_text};
 use conclave_kms::identity::{
     IdentityChange, IdentityRefusal, IssuerTerms, KEY_SET_BYTES_MAX, KeySet,
 };
-use conclave_proto::v1::{IssuerInfo, ListIssuersRequest, PutIssuerRequest, RemoveIssuerRequest};
+use conclave_proto::v1::{
+    EndIssuerSessionsRequest, IssuerInfo, ListIssuersRequest, PutIssuerRequest,
+    RemoveIssuerRequest, UnfollowIssuerRequest,
+};
 use serde_json::{Value, json};
 
+use super::key_source::{self, KeySourceArgs};
 use super::widening::ChangeArgs;
 use crate::{
     app::App,
     error::CliError,
-    output::{or_dash, table, with_meta},
+    output::{or_dash, printable, table, with_meta},
 };
 
 #[derive(Debug, Subcommand)]
@@ -25,7 +29,7 @@ pub(crate) enum IssuerCommand {
     Add {
         /// A name of your choice, which the audit log shows before each subject.
         name: String,
-        /// Exactly the claim iss of the tokens. No node contacts the URL.
+        /// Exactly the claim iss of the tokens. No node contacts this URL.
         #[arg(long)]
         url: String,
         /// The claim aud that the tokens must have. No other service may accept this audience.
@@ -34,9 +38,10 @@ pub(crate) enum IssuerCommand {
         #[command(flatten)]
         keys: KeysArgs,
     },
-    /// Replace the keys of an issuer. Needs the approvals of k operators.
+    /// Replace the keys of an issuer, or follow them. Needs the approvals of k operators.
     ///
-    /// Credentials that came from a dropped key end at once.
+    /// With --keys, credentials that came from a dropped key end at once. With --keys-url, they run
+    /// to their expiry.
     SetKeys {
         /// The name of the issuer.
         name: String,
@@ -45,6 +50,21 @@ pub(crate) enum IssuerCommand {
     },
     /// List the issuers with their keys.
     List,
+    /// Stop fetching the keys of an issuer. Needs no approvals.
+    ///
+    /// The last keys admit logins until their maximum age, unless you also run end-sessions. Only k
+    /// operators can resume, with set-keys.
+    Unfollow {
+        /// The name of the issuer.
+        name: String,
+    },
+    /// End all credentials from an issuer at once, but keep its trusts. Needs no approvals.
+    ///
+    /// Also drops the fetched keys. Unless you have run unfollow, the leader fetches them again.
+    EndSessions {
+        /// The name of the issuer.
+        name: String,
+    },
     /// Remove an issuer, and end its trusts and credentials at once. Needs no approvals.
     Remove {
         /// The name of the issuer.
@@ -54,9 +74,16 @@ pub(crate) enum IssuerCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct KeysArgs {
-    /// The public keys as a JSON Web Key Set: the document at the issuer's jwks_uri.
-    #[arg(long = "keys", value_name = "FILE")]
-    jwks: PathBuf,
+    /// Fixed public keys as a JSON Web Key Set: the document at the issuer's jwks_uri.
+    #[arg(
+        long = "keys",
+        value_name = "FILE",
+        required_unless_present = "keys_url",
+        conflicts_with_all = ["keys_url", "keys_ca", "max_key_age"]
+    )]
+    jwks: Option<PathBuf>,
+    #[command(flatten)]
+    source: KeySourceArgs,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -71,6 +98,25 @@ pub(crate) async fn run(app: &App, command: IssuerCommand) -> Result<(), CliErro
             put(app, find(app, &name).await?, &keys, "replaced the keys of").await
         }
         IssuerCommand::List => list(app).await,
+        IssuerCommand::Unfollow { name } => {
+            let request = UnfollowIssuerRequest { name: name.clone() };
+            let reply = app.wait("stopping", app.client()?.unfollow_issuer(request)).await?;
+            app.show(&with_meta(json!({ "name": name }), &reply), |out| {
+                writeln!(out, "stopped following issuer {name}")?;
+                writeln!(
+                    out,
+                    "Its last keys work until their maximum age. If you distrust them, run \
+                     `conclave issuer end-sessions {name}`."
+                )
+            })
+        }
+        IssuerCommand::EndSessions { name } => {
+            let request = EndIssuerSessionsRequest { name: name.clone() };
+            let reply = app.wait("ending", app.client()?.end_issuer_sessions(request)).await?;
+            app.show(&with_meta(json!({ "name": name }), &reply), |out| {
+                writeln!(out, "ended all sessions of issuer {name}; restart its workloads")
+            })
+        }
         IssuerCommand::Remove { name } => {
             let request = RemoveIssuerRequest { name: name.clone() };
             let reply = app.wait("removing", app.client()?.remove_issuer(request)).await?;
@@ -93,8 +139,9 @@ pub(super) fn terms_of(issuer: IssuerInfo) -> Result<IssuerTerms, CliError> {
 }
 
 async fn put(app: &App, issuer: IssuerInfo, args: &KeysArgs, verb: &str) -> Result<(), CliError> {
-    let path = args.jwks.display();
-    let text = read_text(&args.jwks, Limit::new("a JSON Web Key Set", KEY_SET_BYTES_MAX))?;
+    let Some(file) = &args.jwks else { return follow(app, issuer, args).await };
+    let path = file.display();
+    let text = read_text(file, Limit::new("a JSON Web Key Set", KEY_SET_BYTES_MAX))?;
     let set = KeySet::parse(&text).map_err(|error| CliError::Usage(format!("{path}: {error}")))?;
     for problem in &set.skipped {
         app.print_warning(&format!("warning: {path}: {problem}, and is left out"));
@@ -103,20 +150,42 @@ async fn put(app: &App, issuer: IssuerInfo, args: &KeysArgs, verb: &str) -> Resu
     let change = IdentityChange::PutIssuer { issuer: terms_of(issuer.clone())?, keys: set.keys };
     let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
     let IssuerInfo { name, url, audience, .. } = issuer;
-    let request = PutIssuerRequest { name: name.clone(), url, audience, jwks, approvals };
+    let request =
+        PutIssuerRequest { name: name.clone(), url, audience, jwks, approvals, key_source: None };
     let reply = app.wait("storing the issuer", app.client()?.put_issuer(request)).await?;
     let json = with_meta(json!({ "name": name, "warnings": set.skipped }), &reply);
     app.show(&json, |out| writeln!(out, "{verb} issuer {name}"))
 }
 
+async fn follow(app: &App, issuer: IssuerInfo, args: &KeysArgs) -> Result<(), CliError> {
+    let source = args.source.read()?;
+    let key_source = Some(source.to_message());
+    let change = IdentityChange::FollowIssuer { issuer: terms_of(issuer.clone())?, source };
+    let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
+    let IssuerInfo { name, url, audience, .. } = issuer;
+    let jwks = String::new();
+    let request =
+        PutIssuerRequest { name: name.clone(), url, audience, jwks, approvals, key_source };
+    let reply = app.wait("storing the issuer", app.client()?.put_issuer(request)).await?;
+    app.show(&with_meta(json!({ "name": name, "warnings": [] }), &reply), |out| {
+        writeln!(out, "following the keys of issuer {name}")?;
+        writeln!(out, "`conclave issuer list` shows them shortly; if not, run `conclave doctor`.")
+    })
+}
+
 async fn list(app: &App) -> Result<(), CliError> {
     let issuers = fetch_all(app).await?;
     app.show(&json!({ "issuers": issuers.iter().map(to_json).collect::<Value>() }), |out| {
+        let notes: Vec<_> = issuers
+            .iter()
+            .filter_map(|it| Some(key_source::describe(&it.name, it.following.as_ref()?)))
+            .collect();
         let rows = issuers.into_iter().map(|issuer| {
             let ids: Vec<_> = issuer.keys.into_keys().collect();
             [issuer.name, issuer.url, issuer.audience, or_dash(&ids.join(", "))]
         });
-        writeln!(out, "{}", table(["NAME", "URL", "AUDIENCE", "KEY IDS"], rows))
+        writeln!(out, "{}", table(["NAME", "URL", "AUDIENCE", "KEY IDS"], rows))?;
+        notes.iter().try_for_each(|note| writeln!(out, "{}", printable(note)))
     })
 }
 
@@ -125,7 +194,13 @@ async fn fetch_all(app: &App) -> Result<Vec<IssuerInfo>, CliError> {
     Ok(app.wait("listing", client.list_issuers(ListIssuersRequest {})).await?.value.issuers)
 }
 
-fn to_json(IssuerInfo { name, url, audience, keys }: &IssuerInfo) -> Value {
+fn to_json(IssuerInfo { name, url, audience, keys, following }: &IssuerInfo) -> Value {
     let keys = keys.iter().map(|(kid, thumbprint)| json!({ "kid": kid, "thumbprint": thumbprint }));
-    json!({ "name": name, "url": url, "audience": audience, "keys": keys.collect::<Value>() })
+    json!({
+        "name": name,
+        "url": url,
+        "audience": audience,
+        "keys": keys.collect::<Value>(),
+        "following": following.as_ref().map(key_source::to_json),
+    })
 }

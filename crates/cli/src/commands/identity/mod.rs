@@ -1,6 +1,7 @@
 //! The commands of workload identity: issuers, the trusts of roles, and `login`.
 
 pub(crate) mod issuer;
+mod key_source;
 pub(crate) mod login;
 pub(crate) mod trust;
 pub(crate) mod widening;

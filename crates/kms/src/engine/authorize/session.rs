@@ -31,8 +31,11 @@ pub(crate) fn find_end(
         "their time is over"
     } else if reads.theft_ms()? != content.theft_ms {
         "the domain was recovered, or a stolen node was removed"
-    } else if !reads.issuer(&session.issuer)?.is_some_and(|it| it.has_key(content.issuer_key_id)) {
-        "the issuer or its key was removed"
+    } else if !reads
+        .issuer(&session.issuer)?
+        .is_some_and(|it| it.keeps_sessions_of(content.issuer_key_id))
+    {
+        "the issuer or its key was removed, or an operator has ended the issuer's sessions"
     } else if reads.role(&content.role)?.is_none() {
         "the role was deleted"
     } else if !reads.trusts(&content.role)?.trusts.iter().any(|it| it.id == content.trust_id) {

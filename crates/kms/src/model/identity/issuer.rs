@@ -6,6 +6,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use super::key_set::Jwk;
+use super::key_source::following_info;
 use super::text::{check_issuer_name, check_plain, require};
 use crate::model::records::RecordError;
 use crate::model::refusal::identity::IdentityRefusal;
@@ -56,6 +57,7 @@ pub struct Issuer {
     pub(crate) changed_ms: u64,
     pub(crate) session_key: Key,
     pub(crate) theft_ms: u64,
+    pub(crate) following: Option<record::Following>,
 }
 
 #[derive(Debug, Clone)]
@@ -78,8 +80,9 @@ impl Issuer {
         for record::IssuerKey { id, jwk } in stored.keys {
             keys.push(IssuerKey { id, jwk: serde_json::from_str(&jwk).map_err(|_| damaged())? });
         }
+        let following = stored.following;
         let terms = IssuerTerms { name, url, audience };
-        Ok(Self { terms, keys, registration, changed_ms, session_key, theft_ms })
+        Ok(Self { terms, keys, registration, changed_ms, session_key, theft_ms, following })
     }
 
     pub(crate) fn encode(&self) -> Secret {
@@ -97,6 +100,7 @@ impl Issuer {
             changed_ms: self.changed_ms,
             session_key: self.session_key.expose().to_vec(),
             theft_ms: self.theft_ms,
+            following: self.following.clone(),
         };
         Secret::from_vec(stored.encode_to_vec())
     }
@@ -104,11 +108,12 @@ impl Issuer {
     /// Creates a copy for editing and writing back.
     pub(crate) fn duplicate(&self) -> Self {
         let session_key = self.session_key.duplicate();
-        Self { terms: self.terms.clone(), keys: self.keys.clone(), session_key, ..*self }
+        let following = self.following.clone();
+        Self { terms: self.terms.clone(), keys: self.keys.clone(), session_key, following, ..*self }
     }
 
     pub(crate) fn is_registered(&self) -> bool {
-        !self.keys.is_empty()
+        !self.keys.is_empty() || self.following.is_some()
     }
 
     pub(crate) fn has_key(&self, id: u64) -> bool {
@@ -125,6 +130,7 @@ impl Issuer {
     pub(crate) fn info(&self) -> v1::IssuerInfo {
         let IssuerTerms { name, url, audience } = self.terms.clone();
         let keys = self.keys.iter().map(|key| (key.jwk.kid.clone(), key.jwk.thumbprint()));
-        v1::IssuerInfo { name, url, audience, keys: keys.collect() }
+        let following = self.following.as_ref().map(following_info);
+        v1::IssuerInfo { name, url, audience, keys: keys.collect(), following }
     }
 }

@@ -6,8 +6,10 @@
 
 pub(crate) mod claim;
 pub(crate) mod diagnosis;
+pub(crate) mod following;
 pub(crate) mod issuer;
 pub(crate) mod key_set;
+pub(crate) mod key_source;
 pub(crate) mod session;
 pub(crate) mod text;
 pub(crate) mod token;

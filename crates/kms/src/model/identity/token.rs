@@ -52,6 +52,11 @@ pub enum TokenError {
     Unverified,
     #[error("Incorrect token audience. Request a token for the audience in `conclave issuer list`")]
     Audience,
+    #[error(
+        "The issuer's keys have not been fetched for too long. An operator finds the cause with \
+         `conclave doctor`"
+    )]
+    KeysExpired,
     #[error("The token has expired; get a new token from the issuer")]
     Expired,
     #[error("The token is not valid yet; check the issuer's clock")]
@@ -141,6 +146,9 @@ impl VerifiedToken {
         key: &IssuerKey,
         now_ms: u64,
     ) -> Result<Self, TokenError> {
+        if !issuer.admits_logins(now_ms) {
+            return Err(TokenError::KeysExpired);
+        }
         // The cast saturates, so a negative time is long past.
         let to_ms = |seconds: f64| (seconds * 1000.0) as u64;
         if to_ms(claims.exp) <= now_ms {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::claim::ClaimName;
 use super::issuer::IssuerTerms;
 use super::key_set::Jwk;
+use super::key_source::KeySource;
 
 const DIGEST_LABEL: &[u8] = b"conclave/identity-change/v1\0";
 
@@ -24,6 +25,10 @@ pub enum IdentityChange {
     PutIssuer {
         issuer: IssuerTerms,
         keys: Vec<Jwk>,
+    },
+    FollowIssuer {
+        issuer: IssuerTerms,
+        source: KeySource,
     },
     AddTrust {
         issuer: IssuerTerms,
@@ -73,6 +78,7 @@ impl IdentityChange {
     pub(crate) fn noun(&self) -> &'static str {
         match self {
             Self::PutIssuer { .. } => "an issuer with these keys",
+            Self::FollowIssuer { .. } => "following the keys of an issuer under these terms",
             Self::AddTrust { .. } => "this trust, with the present policies of the role,",
             Self::UpdateRole { .. } => "a change of the policies of a role with trusts",
         }
@@ -82,7 +88,10 @@ impl IdentityChange {
 /// The text that an operator reviews.
 impl fmt::Display for IdentityChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Self::PutIssuer { issuer, .. } | Self::AddTrust { issuer, .. } = self {
+        if let Self::PutIssuer { issuer, .. }
+        | Self::FollowIssuer { issuer, .. }
+        | Self::AddTrust { issuer, .. } = self
+        {
             let IssuerTerms { name, url, audience } = issuer;
             writeln!(f, "Issuer {name:?}, with the URL {url:?} and the audience {audience:?}.")?;
         }
@@ -93,6 +102,7 @@ impl fmt::Display for IdentityChange {
                     |key: &Jwk| writeln!(f, "  thumbprint {}, kid {:?}", key.thumbprint(), key.kid);
                 return keys.iter().try_for_each(line);
             }
+            Self::FollowIssuer { source, .. } => return write!(f, "{source}"),
             Self::AddTrust {
                 subject,
                 claims,

@@ -12,6 +12,19 @@ pub enum IdentityRefusal {
     Value { field: &'static str, given: String, rule: &'static str },
     #[error("the key set is unusable: {0}")]
     KeySet(String),
+    #[error("the CA of the key set's server is unusable: {0}")]
+    KeySourceCa(String),
+    #[error("An issuer has fixed keys or a source of keys; pass only one of them")]
+    KeysAndSource,
+    #[error(
+        "Issuer '{name}' has the same URL and audience, which a followed issuer cannot share; \
+         choose another audience"
+    )]
+    SharedAudience { name: String },
+    #[error("Issuer '{name}' has fixed keys, so there is nothing to stop")]
+    NotFollowed { name: String },
+    #[error("Issuer '{name}' has changed during the fetch of its keys")]
+    OutdatedFetch { name: String },
     #[error("Issuer '{name}' does not exist; see `conclave issuer list`")]
     UnknownIssuer { name: String },
     #[error(
@@ -59,6 +72,11 @@ impl IdentityRefusal {
             Self::NotTrusted { .. }
             | Self::Value { .. }
             | Self::KeySet(_)
+            | Self::KeySourceCa(_)
+            | Self::KeysAndSource
+            | Self::SharedAudience { .. }
+            | Self::NotFollowed { .. }
+            | Self::OutdatedFetch { .. }
             | Self::UnknownIssuer { .. }
             | Self::IssuerExists { .. }
             | Self::TwinIssuer { .. }
@@ -78,6 +96,11 @@ impl IdentityRefusal {
             Self::Value { .. } | Self::KeySet(_) | Self::DurationTooLong { .. } => {
                 Exception::Validation
             }
+            Self::KeySourceCa(_)
+            | Self::KeysAndSource
+            | Self::NotFollowed { .. }
+            | Self::OutdatedFetch { .. } => Exception::Validation,
+            Self::SharedAudience { .. } => Exception::AlreadyExists,
             Self::UnknownIssuer { .. } | Self::UnknownTrust { .. } => Exception::NotFound,
             Self::IssuerExists { .. } | Self::TwinIssuer { .. } | Self::TrustExists { .. } => {
                 Exception::AlreadyExists

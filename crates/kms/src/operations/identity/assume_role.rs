@@ -125,7 +125,9 @@ impl AssumeRole {
     ) -> Result<Option<(Arc<Issuer>, record::Trust)>, DecideError> {
         let Self { terms: SessionTerms { role, role_arn, .. }, token } = self;
         let issuer = txn.reads.issuer(&token.issuer)?.filter(|it| it.has_key(token.issuer_key_id));
-        let Some(issuer) = issuer else { return Ok(None) };
+        let Some(issuer) = issuer.filter(|it| it.admits_logins(txn.now_ms)) else {
+            return Ok(None);
+        };
         let is_our_role = role_arn == role || *role_arn == txn.domain.role_arn(role);
         if !is_our_role || token.expires_ms <= txn.now_ms || txn.reads.role(role)?.is_none() {
             return Ok(None);

@@ -6,9 +6,11 @@ use conclave_proto::seal::SignedApproval;
 use super::common::{
     describe_issuer, find_issuer, limit_approvals, put_issuer, random_id, use_approvals,
 };
+use super::following::{describe_source, start_following};
 use crate::engine::reads::identity::ISSUERS_MAX;
 use crate::model::identity::issuer::{Issuer, IssuerKey, IssuerTerms};
 use crate::model::identity::key_set::{Jwk, KeySet};
+use crate::model::identity::key_source::KeySource;
 use crate::model::identity::text::check_issuer_name;
 use crate::model::identity::widening::IdentityChange;
 use crate::model::refusal::identity::IdentityRefusal;
@@ -17,18 +19,28 @@ use crate::operations::prelude::*;
 #[derive(Debug)]
 pub(crate) struct PutIssuer {
     terms: IssuerTerms,
+    /// Empty with a source.
     keys: Vec<Jwk>,
+    source: Option<KeySource>,
     approvals: Vec<SignedApproval>,
 }
 
 impl PutIssuer {
     pub(crate) fn parse(request: v1::PutIssuerRequest) -> Result<Self, Refusal> {
         let terms = IssuerTerms::parse(request.name, request.url, request.audience)?;
+        let approvals = limit_approvals(request.approvals)?;
+        if let Some(source) = &request.key_source {
+            if !request.jwks.is_empty() {
+                return Err(IdentityRefusal::KeysAndSource.into());
+            }
+            let source = Some(KeySource::parse(source)?);
+            return Ok(Self { terms, keys: Vec::new(), source, approvals });
+        }
         let KeySet { keys, skipped } = KeySet::parse(&request.jwks)?;
         if let Some(problem) = skipped.first() {
             return Err(IdentityRefusal::KeySet(format!("{problem}; leave the key out")).into());
         }
-        Ok(Self { terms, keys, approvals: limit_approvals(request.approvals)? })
+        Ok(Self { terms, keys, source: None, approvals })
     }
 
     /// The present registration, or a new registration without keys.
@@ -48,19 +60,24 @@ impl PutIssuer {
             changed_ms,
             session_key: Key::generate(txn.entropy),
             theft_ms: txn.reads.theft_ms()?,
+            following: None,
         })
     }
 
     /// A token counts only for the first issuer that fits, so the trusts of a twin would never match.
+    /// A followed issuer could become a twin with any fetch.
     fn refuse_twin(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
         let thumbprints = self.thumbprints();
         for other in txn.reads.unguarded_issuers()? {
             let IssuerTerms { name, url, audience } = other.terms.clone();
-            if name != self.terms.name
-                && url == self.terms.url
-                && audience == self.terms.audience
-                && other.keys.iter().any(|key| thumbprints.contains(&key.jwk.thumbprint()))
-            {
+            if name == self.terms.name || url != self.terms.url || audience != self.terms.audience {
+                continue;
+            }
+            if self.source.is_some() || other.following.is_some() {
+                txn.reads.guard(txn.reads.issuer_record_id(&name));
+                return Err(IdentityRefusal::SharedAudience { name }.into());
+            }
+            if other.keys.iter().any(|key| thumbprints.contains(&key.jwk.thumbprint())) {
                 txn.reads.guard(txn.reads.issuer_record_id(&name));
                 return Err(IdentityRefusal::TwinIssuer { name }.into());
             }
@@ -82,7 +99,10 @@ impl Operation for PutIssuer {
         describe_issuer(audit, &self.terms.name);
         audit.put("Url", &self.terms.url);
         audit.put("Audience", &self.terms.audience);
-        audit.put("Thumbprints", &self.thumbprints().join(","));
+        match &self.source {
+            Some(source) => describe_source(audit, source),
+            None => audit.put("Thumbprints", &self.thumbprints().join(",")),
+        }
     }
 }
 
@@ -91,9 +111,19 @@ impl WriteOperation for PutIssuer {
         txn.require(Feature::WorkloadIdentity)?;
         let mut issuer = self.registration(txn)?;
         self.refuse_twin(txn)?;
+        if let Some(source) = &self.source {
+            txn.require(Feature::FollowedIssuers)?;
+            let change =
+                IdentityChange::FollowIssuer { issuer: self.terms.clone(), source: source.clone() };
+            use_approvals(txn, &mut issuer.changed_ms, &change, &self.approvals)?;
+            start_following(txn, &mut issuer, source);
+            put_issuer(txn, &issuer);
+            return Ok(WriteOutcome::empty(txn.now_ms));
+        }
         let change =
             IdentityChange::PutIssuer { issuer: self.terms.clone(), keys: self.keys.clone() };
         use_approvals(txn, &mut issuer.changed_ms, &change, &self.approvals)?;
+        issuer.following = None;
         let old_keys = std::mem::take(&mut issuer.keys);
         for jwk in &self.keys {
             let kept = old_keys.iter().find(|key| key.jwk == *jwk);
@@ -137,6 +167,7 @@ impl WriteOperation for RemoveIssuer {
         // name the subjects that keep calling.
         let mut issuer = find_issuer(txn, &self.name)?.duplicate();
         issuer.keys.clear();
+        issuer.following = None;
         issuer.changed_ms = issuer.changed_ms.max(txn.now_ms);
         put_issuer(txn, &issuer);
         Ok(WriteOutcome::empty(txn.now_ms))

@@ -3,12 +3,16 @@
 
 mod assume_role;
 mod common;
+mod following;
 mod issuers;
+mod key_fetch;
 mod lookups;
 mod trusts;
 
 pub use assume_role::{AssumeRole, RoleQuota, SessionTerms};
 pub(super) use common::limit_approvals;
+pub(super) use following::{EndIssuerSessions, UnfollowIssuer};
 pub(super) use issuers::{ListIssuers, PutIssuer, RemoveIssuer};
+pub use key_fetch::{FetchVerdict, FetchedKeys, KeyFetch};
 pub use lookups::{find_session, find_session_end, read_issuers};
 pub(super) use trusts::{AddTrust, RemoveTrust, add_trusts_to, approve_policies};

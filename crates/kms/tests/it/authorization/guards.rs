@@ -117,6 +117,8 @@ const TABLE: &[(&str, &str)] = &[
     ("RevokeGrant", "a"),
     ("PutIssuer", "o"),
     ("RemoveIssuer", "o"),
+    ("UnfollowIssuer", "o"),
+    ("EndIssuerSessions", "o"),
     ("ListIssuers", "ox"),
     ("AddTrust", "o"),
     ("RemoveTrust", "o"),
@@ -153,6 +155,8 @@ fn role_by_action() {
     // `scheduled.rs` tests the actions of the scheduler, and `replication/` the steps of links.
     let internal = [
         Action::AssumeRoleWithWebIdentity,
+        Action::UpdateIssuerKeys,
+        Action::ConfirmIssuerKeys,
         Action::RecordCertificateUses,
         Action::PruneCertificates,
         Action::UpdateLink,

@@ -342,6 +342,14 @@ impl Attempts {
         self.add_as(Meaning::NeverAlone, v1::PutIssuerRequest { jwks, ..signed });
         self.add(remove_issuer());
 
+        let signed = domain.follow_request("idp", "staff");
+        let url = "https://person.test/keys".to_owned();
+        let key_source = signed.key_source.clone().map(|it| v1::KeySource { url, ..it });
+        self.add(signed.clone());
+        self.add_as(Meaning::NeverAlone, v1::PutIssuerRequest { key_source, ..signed });
+        self.add(v1::UnfollowIssuerRequest { name: "idp".to_owned() });
+        self.add(v1::EndIssuerSessionsRequest { name: "idp".to_owned() });
+
         let signed = domain.trust_request(TRUSTING_ROLE, trust("job:*"));
         let trust = Some(trust(PERSON));
         self.add(signed.clone());

@@ -114,6 +114,8 @@ pub(super) fn add_roles(service: &mut Service) {
     service.must("olga", v1::CreateRoleRequest { name, policies, ..empty });
     service.put_issuer("k8s", &[1]);
     service.add_trust(TRUSTING_ROLE, trust("pod:*"));
+    let followed = service.follow_request("idp", "staff");
+    service.must("olga", followed);
 
     let until_ms = service.now_ms + DAY_MS / 4;
     let given =

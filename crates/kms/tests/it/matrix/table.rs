@@ -123,6 +123,8 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "EndRole",
     "PutIssuer",
     "RemoveIssuer",
+    "UnfollowIssuer",
+    "EndIssuerSessions",
     "ListIssuers",
     "AddTrust",
     "RemoveTrust",

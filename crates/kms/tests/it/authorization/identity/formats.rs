@@ -22,6 +22,7 @@ fn golden_records_and_session_token() {
         changed_ms: 6,
         session_key: vec![7],
         theft_ms: 8,
+        following: None,
     };
     check(
         &issuer,

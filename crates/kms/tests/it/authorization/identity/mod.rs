@@ -4,6 +4,7 @@
 mod causes;
 mod changes;
 mod claim_names;
+mod following;
 mod formats;
 mod key_sets;
 mod sessions;
@@ -130,6 +131,7 @@ impl Service {
             audience: "conclave".into(),
             jwks,
             approvals,
+            key_source: None,
         }
     }
 

@@ -8,7 +8,8 @@ use conclave_aws::sts;
 use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::{Key, aead};
 use conclave_kms::identity::{
-    HiddenCause, IdentityChange, KeySet, SessionTerms, VerifiedToken, find_session, read_issuers,
+    FetchedKeys, HiddenCause, IdentityChange, KeySet, MissingKey, SessionTerms, VerifiedToken,
+    find_session, read_issuers,
 };
 use conclave_kms::{Cache, RequestContext};
 use conclave_proto::record;
@@ -96,6 +97,9 @@ fn web_token(input: &[u8]) -> bool {
         let error = verify(forged).expect_err("a token needs the issuer's signature");
         let HiddenCause { details, .. } = HiddenCause::of_token(forged, &issuers, error);
         assert!(details.len() < 2_048 && !details.contains(char::is_control), "{details:?}");
+        for missing in MissingKey::find(forged, &issuers, NOW_MS) {
+            assert!(!missing.kid.unwrap_or_default().contains(char::is_control));
+        }
     }
     let signature = BASE64.encode(SIGNER.sign(message.as_bytes()));
     let Ok(token) = verify(&format!("{message}.{signature}")) else { return false };
@@ -112,6 +116,8 @@ fn session_token(input: &[u8]) -> bool {
 }
 
 fn key_set(input: &[u8]) -> bool {
+    let is_usable = matches!(FetchedKeys::parse(input), FetchedKeys::Usable(_));
+    assert_eq!(is_usable, KeySet::parse(&String::from_utf8_lossy(input)).is_ok());
     let Ok(set) = KeySet::parse(&String::from_utf8_lossy(input)) else { return false };
     let at_node = KeySet::parse(&set.to_json()).expect("a node takes what the command line sends");
     assert!(at_node.keys == set.keys && at_node.skipped.is_empty());
@@ -143,6 +149,9 @@ fn changes() -> Vec<Vec<u8>> {
     });
     let changes = [
         json!({ "put_issuer": { "issuer": issuer, "keys": keys() } }),
+        json!({ "follow_issuer": { "issuer": issuer, "source": {
+            "url": "https://u/", "ca_pem": "c", "age_seconds_max": 600,
+        } } }),
         json!({ "add_trust": trust }),
         json!({ "update_role": { "role": "r", "policies": {} } }),
     ];
