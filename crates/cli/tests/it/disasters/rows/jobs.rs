@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::followed_issuer::follows_new_key;
 use super::probes::*;
 use super::remedies::*;
 use crate::disasters::row::{Phase, Probe, Row, probe, require};
@@ -42,6 +43,10 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
             &["survey of keys"],
             Row::new("the search for violated residency rules", ALWAYS, |_| probe(finds_violation))
                 .at(Phase::Regrown),
+        ),
+        job(
+            &["issuers", "keys of issuer {name}"],
+            Row::new("following the keys of an issuer", ALWAYS, follows_new_key),
         ),
         job(&["scheduler"], Row::new("the scheduler", ALWAYS, gets_destroyed).at(Phase::Later)),
         job(

@@ -1,5 +1,6 @@
 //! Changes after the backup, or after the last write that the surviving disk has.
 
+use super::followed_issuer::stays_stopped;
 use super::probes::*;
 use super::remedies::{ALWAYS, CREATE_ACCESS_KEY};
 use crate::disasters::row::{ENDS, Fate, Phase, Row, SURVIVES};
@@ -12,6 +13,7 @@ pub(super) fn rows() -> Vec<Row> {
     let rows = [
         Row::new("a new key", undone("CreateKey"), decrypts),
         Row::new("a revocation", undone("RevokeCertificate"), stays_revoked),
+        Row::new("the stop of following an issuer", undone("UnfollowIssuer"), stays_stopped),
         Row::new("a new access key", access_key, |site| signs(site, Listener::SigV4)),
         Row::new("an enrolment", undone("EnrolClient"), |site| {
             let name = new_token(site);

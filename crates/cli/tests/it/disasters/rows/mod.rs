@@ -3,6 +3,7 @@
 #[path = "../../../../../kms/tests/it/credentials/base32.rs"]
 mod base32;
 mod credentials;
+mod followed_issuer;
 mod jobs;
 #[path = "../../../../../kms/tests/it/credentials/kinds.rs"]
 mod kinds;

@@ -115,20 +115,31 @@ pub(super) fn enrol(site: &Site, name: &str) -> Result<String, String> {
 /// also that of the file with a token of the issuer.
 pub(super) fn new_workload(site: &mut Site) -> String {
     let name = site.new_name();
-    let url = format!("https://{name}.test");
+    write_key_and_token(site, &name, "k");
+    let terms = format!("--url https://{name}.test --audience kms");
+    site.run_with_shares(&format!("issuer add {name} {terms} --keys {name}.jwks"));
+    trust_workload(site, &name);
+    name
+}
+
+/// Creates the role `name`, which trusts the tokens of the issuer `name`.
+pub(super) fn trust_workload(site: &Site, name: &str) {
+    create_role(site, name);
+    site.run_with_shares(&format!("role trust {name} --issuer {name} --subject pod"));
+}
+
+/// Gives the issuer `name` a new key. Writes its key set to `NAME.jwks`, and a token to `NAME`.
+pub(super) fn write_key_and_token(site: &Site, name: &str, kid: &str) {
     let key = SigningKey::generate(&mut SystemEntropy).unwrap();
     let x = BASE64.encode(key.verifying_key().as_bytes());
-    let keys = json!({ "keys": [{ "kid": "k", "kty": "OKP", "crv": "Ed25519", "x": x }] });
-    site.write("jwks.json", keys.to_string());
-    site.run_with_shares(&format!("issuer add {name} --url {url} --audience kms --keys jwks.json"));
-    create_role(site, &name);
-    site.run_with_shares(&format!("role trust {name} --issuer {name} --subject pod"));
+    let keys = json!({ "keys": [{ "kid": kid, "kty": "OKP", "crv": "Ed25519", "x": x }] });
+    site.write(&format!("{name}.jwks"), keys.to_string());
 
-    let header = json!({ "alg": "EdDSA", "kid": "k" });
+    let url = format!("https://{name}.test");
+    let header = json!({ "alg": "EdDSA", "kid": kid });
     let claims = json!({ "iss": url, "sub": "pod", "aud": ["kms"], "exp": unix_secs() + 3_600 });
     let message = [header, claims].map(|part| BASE64.encode(part.to_string())).join(".");
-    site.write(&name, format!("{message}.{}", BASE64.encode(key.sign(message.as_bytes()))));
-    name
+    site.write(name, format!("{message}.{}", BASE64.encode(key.sign(message.as_bytes()))));
 }
 
 /// The command that writes the file `WORKLOAD.session`.
