@@ -32,7 +32,7 @@ class ApiServer:
         self._files = f"""--token-auth-file {folder}/tokens --tls-cert-file {self.ca} --tls-private-key-file {self.key}
             --service-account-key-file {self.key} --service-account-signing-key-file {self.key}"""
         (folder / "tokens").write_text(f"{self._token},tester,1,system:masters\n")
-        subject = "-subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+        subject = "-subj /CN=test -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
         run(f"openssl req -x509 -newkey rsa:2048 -noenc {subject} -keyout {self.key} -out {self.ca}")
         run(f"kubectl config set-cluster test --server {URL} --certificate-authority {self.ca}")
         run(f"kubectl config set-credentials tester --token {self._token}")
