@@ -27,6 +27,7 @@ class Guide:
     """A shell with the lane's present environment. The end of a `with` block fails if a step has not run."""
 
     def __init__(self, page: str) -> None:
+        self._page = Path(page)
         self._steps: list[Any] = pages.read_steps(REPOSITORY, page)
         self._replacements: dict[str, str] = {}
         Path("bashrc").write_text(terminal.BASHRC + FUNCTIONS)
@@ -56,6 +57,13 @@ class Guide:
     def leave_to(self, script: str, heading: str) -> None:
         """Leaves out a section that another test of the repository runs."""
         assert f'"{heading}"' in (REPOSITORY / script).read_text(), f"{script} does not run `{heading}`"
+        self._take_steps(heading)
+
+    def leave_to_newcomer(self, heading: str) -> None:
+        """Leaves out a section of a guide that scripts/docs/newcomer follows as a whole."""
+        omitted = re.search(r"OTHER_GUIDES = \{.*?\}", (REPOSITORY / "scripts/docs/newcomer").read_text(), re.DOTALL)
+        is_followed = self._page.parent.name == "guides" and omitted and f'"{self._page.stem}"' not in omitted[0]
+        assert is_followed, f"scripts/docs/newcomer does not follow {self._page}"
         self._take_steps(heading)
 
     def replace(self, placeholder: str, value: str) -> None:

@@ -16,7 +16,8 @@ MARKUP = '=1+1,"<script>alert(1)</script>'
 def main():
     cluster = Cluster("--nodes 1")
     with Guide("docs/guides/auditors.md") as guide:
-        guide.replace("conclave dev --exec bash", "true")
+        guide.replace("conclave dev --regions eu,eu,us --exec bash", "true")
+        guide.leave_to_newcomer("Show where a key could have been")
         guide.follow()
     rules = (REPOSITORY / "docs/monitoring/unusual-use.yml").read_text()
     metrics = Path("conclave.prom").read_text()
