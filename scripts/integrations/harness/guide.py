@@ -17,6 +17,8 @@ outputs = import_module("docs.outputs")
 pages = import_module("docs.pages")
 terminal = import_module("docs.terminal")
 
+# Defines the shell functions that the other pages of its directory call.
+COMMON_SETUP = "docs/integrations/README.md"
 FUNCTIONS = f"""
 . '{REPOSITORY}/scripts/docs/reader.sh'
 listens() {{ (: <"/dev/tcp/127.0.0.1/$1"); }}
@@ -32,6 +34,9 @@ class Guide:
         self._replacements: dict[str, str] = {}
         Path("bashrc").write_text(terminal.BASHRC + FUNCTIONS)
         self._terminal = terminal.Terminal(["bash", "--rcfile", "bashrc", "-i"])
+        if page.startswith("docs/integrations/"):
+            for step in pages.read_steps(REPOSITORY, COMMON_SETUP):
+                self._run_step(step)
 
     def __enter__(self) -> Self:
         return self

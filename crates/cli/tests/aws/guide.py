@@ -16,7 +16,7 @@ def rows():
 
 def python_of_the_guide_runs():
     """The code blocks form a single program."""
-    code = "".join(blocks("aws-sdks.md", "python"))
+    code = "".join(blocks("aws-clients.md", "python"))
     expect_that("there is some", "boto3" in code and "aws_encryption_sdk" in code)
     ran = subprocess.run([sys.executable, "-"], input=code, text=True, capture_output=True, check=False)
     expect_that("it ends well", ran.returncode == 0, ran.stderr)

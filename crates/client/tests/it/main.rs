@@ -6,4 +6,5 @@ mod batch;
 mod calls;
 mod common;
 mod errors;
+mod guide;
 mod lookups;

@@ -2,7 +2,9 @@
 
 use crate::common::{self, Service, created};
 use conclave_crypto::{ecdh, rsa};
-use conclave_kms::{AwsEnum, KeySpec, KeyUsage, Request};
+use conclave_kms::{
+    AwsEnum, EncapsulationAlgorithm, KeyAgreementAlgorithm, KeySpec, KeyUsage, Request,
+};
 use conclave_proto::v1;
 
 /// All combinations of spec and usage. RSA has only the smallest size, since test builds are slow
@@ -359,4 +361,40 @@ fn the_last_use_of_a_key_is_known() {
     let used: v1::GetKeyLastUsageResponse = send(&mut service, request).unwrap();
     let last = used.key_last_usage.unwrap();
     assert_eq!((last.operation.as_str(), last.timestamp_ms), ("Encrypt", common::NOW_MS));
+}
+
+fn sorted_names<T: AwsEnum>(values: &[T]) -> Vec<&'static str> {
+    let mut names: Vec<_> = values.iter().map(|value| value.name()).collect();
+    names.sort_unstable();
+    names
+}
+
+#[test]
+fn the_guide_lists_every_kind_with_its_algorithms() {
+    let mut expected = Vec::new();
+    for spec in KeySpec::ALL.iter().filter(|spec| **spec != KeySpec::Sm2) {
+        for usage in spec.usages() {
+            let algorithms = match usage {
+                KeyUsage::EncryptDecrypt => sorted_names(spec.encryption_algorithms()),
+                KeyUsage::SignVerify => sorted_names(spec.signing_algorithms()),
+                KeyUsage::GenerateVerifyMac => sorted_names(spec.mac_algorithms()),
+                KeyUsage::KeyAgreement => sorted_names(KeyAgreementAlgorithm::ALL),
+                KeyUsage::EncapsulateDecapsulate => sorted_names(EncapsulationAlgorithm::ALL),
+            };
+            expected.push((spec.name(), usage.name(), algorithms));
+        }
+    }
+
+    let guide = include_str!("../../../../docs/guides/keys.md");
+    let rows = guide.lines().skip_while(|line| !line.starts_with("| `--spec` |")).skip(2);
+    let quoted = |cell: &'static str| cell.split('`').skip(1).step_by(2).collect::<Vec<_>>();
+    let mut listed = Vec::new();
+    for row in rows.take_while(|line| line.starts_with('|')) {
+        let mut cells: Vec<_> = row.split('|').skip(1).map(quoted).collect();
+        cells[2].sort_unstable();
+        listed.extend(cells[0].iter().map(|spec| (*spec, cells[1][0], cells[2].clone())));
+    }
+    expected.sort();
+    listed.sort();
+    assert_eq!(listed, expected);
 }

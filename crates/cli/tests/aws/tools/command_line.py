@@ -17,7 +17,7 @@ def the_commands_of_the_guide_run():
 
 
 def boto3_and_the_encryption_sdk_need_no_settings():
-    envelope = blocks("aws-sdks.md", "python", "AWS Encryption SDK for Python")[0]
+    envelope = blocks("aws-clients.md", "python", "AWS Encryption SDK for Python")[0]
     for way in WAYS:
         program = f"import boto3\nnodes, key = [boto3.client('kms')] * 3, {make_key()['Arn']!r}\n{envelope}print(len(plain))"
         expect(way.name, way.run('"$PYTHON" -c "$PROGRAM"', PYTHON=sys.executable, PROGRAM=program), "1000000\n")

@@ -31,7 +31,7 @@ def round_trip(what, encryption, master_key):
 
 def with_an_access_key_as_in_the_guide():
     os.environ |= {name.upper(): value for name, value in SIGV4.credentials.items()}
-    code = blocks("aws-sdks.md", "py", "MongoDB's field encryption")[0].split("data_key = ")[0]
+    code = blocks("aws-clients.md", "py", "MongoDB's field encryption")[0].split("data_key = ")[0]
     names = {}
     exec(code.replace("kms-1.example.com:7443", SIGV4.endpoint.removeprefix("https://")), names)
     for name in SIGV4.credentials:

@@ -15,7 +15,7 @@ from botocore.config import Config
 
 from harness import REGION, blocks
 
-GUIDE = "aws-tools.md"
+GUIDE = "aws-clients.md"
 CLUSTER = Path(os.environ["CONCLAVE_DEV_DIR"])
 SIGV4_ENDPOINTS = os.environ["CONCLAVE_SIGV4_ENDPOINTS"].split(",")
 

@@ -20,7 +20,7 @@ def main():
     Cluster()
     with Guide("docs/integrations/vault-seal.md") as guide:
         guide.leave_to("scripts/packaging/tests/lifecycle", "Start Vault after the agent")
-        guide.follow("Create the key and the principal", "Start the agent", "Start Vault")
+        guide.follow("Create the key and the principal", "Start Vault")
         vault = SealedServer("vault", CREDENTIALS)
         guide.shell("kill $VAULT; wait $VAULT")
         vault.restart()

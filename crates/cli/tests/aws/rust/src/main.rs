@@ -36,8 +36,8 @@ async fn main() -> Checked {
 
 fn the_guide_is_what_runs_here() {
     let document = include_str!("../../../../../../docs/guides/aws-clients.md");
-    let block = format!("```rust\n{}```\n", include_str!("guide.rs"));
-    assert!(document.contains(&block), "docs/guides/aws-clients.md has another src/guide.rs");
+    let link = "(../../crates/cli/tests/aws/rust/src/guide.rs)";
+    assert!(document.contains(link), "docs/guides/aws-clients.md does not link to src/guide.rs");
 }
 
 /// Clients of the SigV4 listeners, which verify the SDK's signatures and ask for no certificate.
