@@ -20,9 +20,17 @@ an old ciphertext of # => kms/src TRANSIT_CIPHERTEXT_BYTES_MAX
 a change of workload identity | # => cli/src/commands/operator IDENTITY_CHANGE_BYTES_MAX
 key set | #, => kms/src/model/identity KEY_SET_BYTES_MAX
 # signature keys => kms/src/model/identity KEYS_MAX
+at most # certificates in => kms/src/model/identity/key_source.rs CAS_MAX
+certificates in #. => kms/src/model/identity/key_source.rs CA_BYTES_MAX
+at least every #, => server/src/issuers/schedule.rs REFRESH_INTERVAL
+retries # after => server/src/issuers/schedule.rs RETRY_AFTER
+leaves # between => server/src/issuers/schedule.rs FETCH_GAP
+waits up to #. => server/src/issuer_table.rs FETCH_WAIT_MAX
+remembers # keys => kms/src/model/identity DEPARTED_KEYS_MAX
+at most once in #. => server/src/node/cause_log.rs LINE_INTERVAL
 an OIDC token | # => kms/src/model/identity TOKEN_BYTES_MAX
 # names of issuers => kms/src/engine/reads ISSUERS_MAX
-a role # trusts => kms/src/model/identity TRUSTS_MAX
+# trusts for a role => kms/src/model/identity TRUSTS_MAX
 `conclave login` | # => cli/src/app/session_file.rs BYTES_MAX
 of the transit API | # => agent/src/transit/token.rs FILE_BYTES_MAX
 an XKS call | # => kms/src/operations/xks.rs XKS_PLAINTEXT_BYTES_MAX
@@ -44,21 +52,21 @@ description of a cluster | #, => setup/src DESCRIPTION_BYTES_MAX
 # clients and => setup/src CLIENTS_MAX
 # addresses of balancers => setup/src BALANCER_ADDRESSES_MAX
 a setup file | # => setup/src SETUP_BYTES_MAX
-a node's configuration | # => server/src/config/mod.rs CONFIG_BYTES_MAX
-a PEM file | # => input/src PEM_BYTES_MAX
+recovery or `doctor --before` | # => server/src/config/mod.rs CONFIG_BYTES_MAX
+recovery or `doctor --before` | # => input/src PEM_BYTES_MAX
 a PIN file | # => hsm/src PIN_FILE_BYTES_MAX
-for a KMS seal | # => remote-kms/src/files.rs FILE_BYTES_MAX
-agent's credentials file | # => agent/src/aws/credentials.rs FILE_BYTES_MAX
+recovery or `doctor --before` | # => remote-kms/src/files.rs FILE_BYTES_MAX
+recovery or `doctor --before` | # => agent/src/aws/credentials.rs FILE_BYTES_MAX
 a file of profiles | # => cli/src/app/profiles.rs FILE_BYTES_MAX
 a policy file | #, => cli/src/files POLICY_FILE_BYTES_MAX
 the policy has # => policy/src/limits.rs POLICY_BYTES_MAX
-of a folder, together | # => cli/src/files TOML_BYTES_MAX
+of a directory, together | # => cli/src/files TOML_BYTES_MAX
 each key or role | # => cli/src/files POLICIES_BYTES_MAX
-entries of a folder | #, in => input/src FOLDER_ENTRIES_MAX
+entries of a directory | #, in => input/src FOLDER_ENTRIES_MAX
 in # levels => input/src FOLDER_DEPTH_MAX
 a share file | # => cli/src/commands/operator/shares.rs SHARE_BYTES_MAX
 a file of approvals | # => cli/src/commands/operator/approvals.rs APPROVAL_BYTES_MAX
-a file of start codes | # => cli/src/start_codes.rs FILE_BYTES_MAX
+recovery or `doctor --before` | # => cli/src/start_codes.rs FILE_BYTES_MAX
 with its approvals | # => seal/src/join_token.rs FILE_LEN_MAX
 an enrolment token | # => client/src/enrolment/mod.rs BYTES_MAX
 # times the size of the rules => kms/src/model/residency CHANGE_TEXT_BYTES_MAX: usize = # * RULES_BYTES_MAX
@@ -69,8 +77,8 @@ signature or MAC file | # => cli/src/commands/key/signing.rs SIGNATURE_BYTES_MAX
 is an envelope message | # => cli/src/commands/crypto/decrypt.rs CIPHERTEXT_BYTES_MAX
 a file of events | # => audit/src/export/mod.rs MAX_LINE
 # such lines => audit/src/receipt.rs MAX_RECEIPT: usize = # * MAX_LINE
-`doctor --before` | # => cli/src/commands/doctor.rs FILE_BYTES_MAX
-a recovery file | # => cli/src/recovery_file.rs FILE_BYTES_MAX
+recovery or `doctor --before` | # => cli/src/commands/doctor.rs FILE_BYTES_MAX
+recovery or `doctor --before` | # => cli/src/recovery_file.rs FILE_BYTES_MAX
 a typed line | # => input/src TYPED_BYTES_MAX
 an encoded request | # => client/src/limits.rs REQUEST_BYTES_MAX
 an encoded request | # => aws/src/exchange.rs REQUEST_BYTES_MAX
@@ -188,7 +196,7 @@ share text | # => seal/src/operator/share.rs = "conclave-operator-share-#:";
 #[test]
 fn every_figure_in_the_limits_equals_its_constant() {
     let rest = compare_numbers("reference/limits.md", LIMITS);
-    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|IPv6|\[decision [^)]*").unwrap();
+    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|IPv6|UTF-\d+|base64|\[decision [^)]*").unwrap();
     let rest = no_limits.replace_all(&rest, "");
     assert!(!rest.contains(|c: char| c.is_ascii_digit()), "a figure is not in `LIMITS`: {rest}");
 }
