@@ -20,7 +20,7 @@ from lib.harness import processes
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="scripts/compatibility/gate", description="See docs/compatibility.md.")
+    parser = argparse.ArgumentParser(prog="scripts/compatibility/gate", description="See docs/testing.md.")
     commands = parser.add_subparsers(dest="command", required=True)
     check = commands.add_parser("check", help="check the binary, protos, chart and crates against every release")
     check.add_argument("parts", nargs="*", metavar="PART", help=f"by default all of {', '.join(PARTS)}")
@@ -45,7 +45,7 @@ def main() -> int:
             summary = _check(args.parts or PARTS, Path(name), report)
     if report.breaks:
         report.print_breaks("BREAK" if args.command == "check" else "error:")
-        print(f"gate {args.command} failed; see docs/compatibility.md", file=sys.stderr)
+        print(f"gate {args.command} failed; see docs/testing.md", file=sys.stderr)
         return 1
     print(f"{summary} ({time.monotonic() - began:.0f} s)")
     return 0

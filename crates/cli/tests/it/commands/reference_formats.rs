@@ -22,7 +22,8 @@ use crate::harness::{Cluster, run};
 
 #[test]
 fn the_formats_name_exactly_the_kinds_of_record_with_their_numbers() {
-    let documented: Vec<_> = table("kind | byte").iter().map(|row| row[..2].join(" ")).collect();
+    let documented: Vec<_> =
+        table("formats.md", "kind | byte").iter().map(|row| row[..2].join(" ")).collect();
     assert_eq!(documented, Kind::ALL.map(|kind| format!("{kind:?} {}", kind.byte())));
 }
 
@@ -45,14 +46,14 @@ fn the_formats_name_exactly_the_labels_of_the_code() {
 }
 
 #[test]
-fn the_formats_name_exactly_the_tests_with_golden_bytes() {
+fn the_page_on_testing_names_exactly_the_tests_with_golden_bytes() {
     let mut unlisted = find_all(r"fn (golden_\w+)\(", &source(""));
-    let link = Regex::new(r"\]\(\.\./([^)]+)\)(?:: `(\w+)`)?").unwrap();
-    for row in table("format | pinned by") {
+    let link = Regex::new(r"(?:\[`(?<test>\w+)`)?\]\(\.\./(?<path>[^)]+)\)").unwrap();
+    for row in table("testing.md", "format | pinned by") {
         for found in link.captures_iter(&row[1]) {
-            let path = repository().join(&found[1]);
+            let path = repository().join(&found["path"]);
             assert!(path.exists(), "{}", &found[0]);
-            if let Some(test) = found.get(2).map(|test| test.as_str()) {
+            if let Some(test) = found.name("test").map(|test| test.as_str()) {
                 assert!(source(path).contains(&format!("fn {test}(")), "{}", &found[0]);
                 unlisted.remove(test);
             }
@@ -140,10 +141,10 @@ fn the_formats_suffice_to_decrypt_a_ciphertext() {
     assert!(aead::decrypt(&key, &encode("AAD", &fields), &real[24..]).is_ok());
 }
 
-/// The cells of the table whose header begins with `header`.
-fn table(header: &str) -> Vec<Vec<String>> {
-    let formats = page("formats.md");
-    let (_, rest) = formats.split_once(&format!("\n| {header}")).expect(header);
+/// The cells of a page's table whose header begins with `header`.
+fn table(name: &str, header: &str) -> Vec<Vec<String>> {
+    let text = page(name);
+    let (_, rest) = text.split_once(&format!("\n| {header}")).expect(header);
     let rows = rest.lines().skip(2).take_while(|line| line.starts_with('|'));
     rows.map(|row| row.split('|').skip(1).map(|cell| cell.trim().to_owned()).collect()).collect()
 }
@@ -162,7 +163,7 @@ fn match_files(dir: &Path, header: &str) -> BTreeMap<String, Vec<u8>> {
     }
     files.retain(|path, _| !path.ends_with(".tmp"));
     let mut unlisted: BTreeSet<_> = files.keys().collect();
-    for row in table(header) {
+    for row in table("formats.md", header) {
         let mut pattern = escape(row[0].trim_matches('`')).replace('…', "domains/[^/]+");
         for (placeholder, characters) in [
             (r"<(\d+) hex:[^>]*>", "[0-9a-f]{$1}"),

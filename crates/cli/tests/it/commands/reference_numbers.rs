@@ -38,10 +38,10 @@ an XKS call | # => kms/src/operations/xks.rs XKS_PLAINTEXT_BYTES_MAX
 # in each field => kms/src/operations/xks.rs FACT_BYTES_MAX
 to the console | # => console/src/console.rs SIGN_IN_BYTES_MAX
 sign-in, then # => console/src/console.rs CALL_BYTES_MAX
-OpenID provider | # => console/src/sign_in RESPONSE_BYTES_MAX
+OpenID provider | # => console/src/sign_in response_bytes_max: #,
 console keeps # => console/src/sign_in SESSIONS_MAX
 # for each person => console/src/sign_in SESSIONS_PER_PRINCIPAL_MAX
-and # open connections => console/src/web CONNECTIONS_MAX
+and # open connections => console/src/web strangers_max: #,
 residency rules | #, => kms/src/model/residency RULES_MAX
 # listed keys => kms/src/model/residency LISTED_KEYS_MAX
 listed keys and # together => kms/src/model/residency RULES_BYTES_MAX
@@ -139,7 +139,7 @@ pages of # sectors => replica/src PAGE_SECTORS
 | # prologue | => replica/src OPENING
 | # MAC | => replica/src TAG
 `raft.v1.Entry`, at most # => replica/src ENTRY_BYTES_MAX
-# txns and => store/src MAX_TXNS_PER_BATCH
+# transactions and => store/src MAX_TXNS_PER_BATCH
 # a batch => store/src MAX_BATCH_BYTES
 # a blob => store/src MAX_BLOB_BYTES
 # guards, => store/src MAX_GUARDS_PER_TXN
@@ -167,7 +167,7 @@ of conditions | # => audit/src MAX_TEXT
 of all checks | # => audit/src MAX_ITEMS
 one condition key | # => audit/src MAX_ITEMS
 frames would exceed # => store/src SEGMENT_BYTES
-At most # a line => audit/src MAX_LINE
+at most # a line => audit/src MAX_LINE
 SnapshotItem` of at most # => replica/src ITEM_BYTES_MAX
 in chunks of # => replica/src CHUNK_BYTES
 encrypts at most # => kms/src PLAINTEXT_BYTES_MAX
@@ -217,7 +217,7 @@ fn compare_numbers(name: &str, table: &str) -> String {
         let number = r"\b(\d+(?:[,/]\d+)*(?: %| (?:KiB|MiB|s|minutes|hours)\b)?)";
         let text = Regex::new(&escape(text).replace(r"\#", number)).unwrap();
         let code = match code.contains('#') {
-            true => escape(code).replace(r"\#", r"((?:div_ceil)?[\d_/*() ]+?)"),
+            true => escape(code).replace(r"\#", r"((?:div_ceil)?[\d_/*()< ]+?)"),
             false => format!(r"const {code}: \w+ = ([^;]+);"),
         };
         let source = one_line(source(path));
@@ -251,6 +251,7 @@ fn evaluate(product: &str) -> f64 {
         "s" => 1000.0,
         "minutes" => 60_000.0,
         "hours" => 3_600_000.0,
+        "DAYMS" => 86_400_000.0,
         "%" => 0.01,
         _ => match factor.strip_prefix('/') {
             Some(divisor) => 1.0 / divisor.parse::<f64>().expect(&product),
