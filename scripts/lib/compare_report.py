@@ -1,4 +1,4 @@
-"""Writes the results of scripts/compare as JSON, a Markdown table and an SVG chart."""
+"""Writes the results of scripts/compare as JSON and an SVG chart, and prints a Markdown table."""
 import json
 import os
 import statistics
@@ -8,13 +8,6 @@ import time
 
 CLIENTS = [1, 16, 64, 256]
 WRITERS = [16, 64]
-INTRODUCTION = """\
-# Conclave, OpenBao and etcd
-
-The throughput and the failover time of the three systems, side by side on one machine.
-`scripts/compare` repeats the measurement and writes the table.
-
-"""
 SYSTEMS = ["conclave", "openbao", "etcd"]
 NAMES = {"conclave": "Conclave", "openbao": "OpenBao", "etcd": "etcd"}
 DURABLE = {
@@ -44,11 +37,9 @@ def write_results(rounds, tools, args):
              f"{version(tools['etcd'])}, all with mutual TLS. Loads go to the leader of OpenBao and of etcd, where "
              "they are fastest, and to all nodes of Conclave; clients that lose the leader try all nodes.")
     (args.out / "compare.json").write_text(json.dumps({"about": about, "rounds": rounds}, indent=1) + "\n")
-    table = markdown(rounds, about)
-    (args.out / "compare.md").write_text(INTRODUCTION + table)
     (args.out / "compare.svg").write_text(plot(rounds, about))
-    print("\n" + table)
-    print(f"written to {args.out}")
+    print("\n" + markdown(rounds, about))
+    print(f"written to {args.out}; the table belongs in docs/performance.md")
 
 
 def version(binary):
