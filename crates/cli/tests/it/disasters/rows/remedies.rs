@@ -66,4 +66,4 @@ pub(super) const RESET_MFA: Fate = SURVIVES
 pub(super) const REVOKE: Fate =
     SURVIVES.named("`conclave certificate revoke`", "[revoke it](../guides/certificates.md)");
 pub(super) const DISTRIBUTE_ID: Fate =
-    SURVIVES.named("export CONCLAVE_DOMAIN_ID=", "[replace it](../guides/rekeying.md#4-finish)");
+    SURVIVES.named("export CONCLAVE_DOMAIN_ID=", "[replace it](../guides/rekeying.md#finish-the-switch)");
