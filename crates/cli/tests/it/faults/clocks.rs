@@ -4,7 +4,7 @@
 //! wrong clock must have no effect.
 
 use std::fs;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::faults::{self, process_state};
@@ -178,7 +178,7 @@ impl CanaryKeys {
 /// within [`SKEW_MAX`]. The test process has the clock of the majority.
 fn assert_cluster_time(log: &AuditLog, ops: &[Operation], began: (Instant, SystemTime)) {
     let wall_ms = |at: Instant| {
-        let since = began.1.duration_since(UNIX_EPOCH).unwrap();
+        let since = conclave_input::time::since_epoch(began.1);
         let now = if at > began.0 { since + (at - began.0) } else { since - (began.0 - at) };
         i64::try_from(now.as_millis()).unwrap()
     };
