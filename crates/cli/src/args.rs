@@ -34,9 +34,13 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the arguments of the process. Exits after printing help or a usage error.
     pub(crate) fn parse_or_exit() -> Self {
-        let build = || help::lay_out(choose_domain_variable(Self::command()));
+        let build = || choose_domain_variable(Self::command());
         let words: Vec<_> = std::env::args_os().collect();
-        let (command, matches) = old_syntax::parse(build, &words).unwrap_or_else(|mut error| {
+        // Laying out the help of every command takes as long as a short command, so it waits until
+        // help or an error is to be shown.
+        let parsed = old_syntax::parse(build, &words)
+            .or_else(|_| old_syntax::parse(|| help::lay_out(build()), &words));
+        let (command, matches) = parsed.unwrap_or_else(|mut error| {
             help::correct_tips(&Self::command(), &words, &mut error);
             exit_with(&error)
         });
