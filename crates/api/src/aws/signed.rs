@@ -110,7 +110,7 @@ async fn authenticate(
             Credential::Session(session.await?)
         }
         None => {
-            let key = VerifiedSigner::find(service, &signature).await?;
+            let key = VerifiedSigner::find(service, remote, &signature).await?;
             Credential::AccessKey(key.ok_or_else(AwsError::unrecognized_client)?)
         }
     };

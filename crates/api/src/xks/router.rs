@@ -13,7 +13,7 @@ use axum::{Extension, Router};
 use conclave_aws::sigv4::{Signature, XKS_SERVICE};
 use conclave_aws::{AwsError, REQUEST_BYTES_MAX};
 use conclave_kms::params::RequestId;
-use conclave_transport::AnonymousConnection;
+use conclave_transport::{AnonymousConnection, RemoteAddress};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{Method, StatusCode, header};
@@ -51,7 +51,7 @@ async fn handle_request<S: KeyService>(
     request: HttpRequest,
 ) -> HttpResponse {
     let (head, body) = request.into_parts();
-    match read_signed_call(&*service, &head, body).await {
+    match read_signed_call(&*service, connection.remote, &head, body).await {
         Ok(call) => respond(execute_call(&*service, &connection, call).await),
         Err(error) => {
             // During an outage, the signature may well be valid.
@@ -65,6 +65,7 @@ async fn handle_request<S: KeyService>(
 
 async fn read_signed_call<'a>(
     service: &impl KeyService,
+    remote: RemoteAddress,
     head: &'a Parts,
     body: Body,
 ) -> Result<SignedCall<'a>, XksError> {
@@ -73,7 +74,7 @@ async fn read_signed_call<'a>(
     if head.method != Method::POST {
         return Err(XksException::MethodNotAllowed.because("every call is a POST"));
     }
-    let signer = authenticate(service, head, &body).await?;
+    let signer = authenticate(service, remote, head, &body).await?;
     let user_agent = head.headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok());
     Ok(SignedCall { signer, path, body, user_agent })
 }
@@ -99,6 +100,7 @@ async fn read_body(mut body: Body) -> Result<Vec<u8>, XksError> {
 /// Accepts any region, because AWS signs with its own region and not with the name of the domain.
 async fn authenticate(
     service: &impl KeyService,
+    remote: RemoteAddress,
     head: &Parts,
     body: &[u8],
 ) -> Result<VerifiedSigner, XksError> {
@@ -108,7 +110,7 @@ async fn authenticate(
     if signed_service != XKS_SERVICE {
         return Err(failed(format!("sign the request for the service {XKS_SERVICE}")));
     }
-    let signer = VerifiedSigner::find(service, &signature).await?;
+    let signer = VerifiedSigner::find(service, remote, &signature).await?;
     let signer = signer.ok_or_else(|| failed(AwsError::unrecognized_client().message))?;
     if signature.date_ms.abs_diff(service.now_ms()?) > SKEW_MINUTES_MAX * 60_000 {
         return Err(failed(format!(

@@ -148,6 +148,8 @@ def check_boto3(cluster, issuer):
     assert client("sts", key, secret, token).get_caller_identity()["Arn"].endswith(":assumed-role/app/job")
     for wrong in [(key, secret), (key, "wrong", token), ("CT0", secret, token), (key, secret, token[:-4])]:
         assert "UnrecognizedClientException" in error_of(client("kms", *wrong).list_keys)
+    for cause in ["lacks its session token", f"the session is {key} of {SUBJECT}", "opens the session token"]:
+        wait_for("the cause in the node's log", lambda cause=cause: cause in read_logs())
     entries = audit(f"--principal {key}")
     assert len(entries) == 4
     assert {entry["principal"] for entry in entries} == {SUBJECT}
