@@ -50,8 +50,19 @@ fn recipes() -> Vec<(String, String)> {
                 ),
             }
         }
+        for call in text.lines().filter_map(|line| line.strip_prefix("create_principal ")) {
+            found.push((page.to_owned(), policy_of_setup(call)));
+        }
     }
     found
+}
+
+/// The role that the integrations' shell function creates from the arguments `NAME ALIAS ACTION…`.
+fn policy_of_setup(arguments: &str) -> String {
+    let words = arguments.split_whitespace().skip(2);
+    let actions: Vec<&str> = words.map(|word| word.trim_matches('\'')).collect();
+    let statement = json!({ "Effect": "Allow", "Action": actions, "Resource": EXAMPLE_KEY });
+    json!({ "Version": "2012-10-17", "Statement": statement }).to_string()
 }
 
 fn is_key_policy(policy: &str) -> bool {
@@ -69,11 +80,11 @@ fn uses() -> Actions {
 
 /// What the guide promises that a person with all built-in roles cannot do under its key policy,
 /// without approvals, a context or an open schedule.
-fn forbidden_by(page: &str) -> Actions {
+fn forbidden_by(page: &str, policy: &str) -> Actions {
     let mut actions = uses();
     let further: &[&str] = match page {
-        "access-conditions" => &[],
-        "access-control" | "kms-seal" | "policies-as-files" => {
+        "access-control" if policy.contains("conclave:Schedules") => &[],
+        "access-control" | "auto-unseal" | "policies-as-files" => {
             actions.extend(strings(&HANDOVERS));
             &["kms:CreateGrant"]
         }
@@ -82,7 +93,7 @@ fn forbidden_by(page: &str) -> Actions {
             actions.extend(strings(&HANDOVERS));
             &["kms:PutKeyPolicy", "kms:UpdateAlias", "kms:DeleteAlias"]
         }
-        "answers" => {
+        "auditors" => {
             actions.clear();
             &["kms:Decrypt", "kms:ReEncryptFrom"]
         }
@@ -184,9 +195,9 @@ fn each_key_policy_denies_what_its_guide_promises() {
         reads.extend(probe.allowed(&mut service, "aud"));
     }
     let unprotected = service.store.clone();
-    let mut pages = BTreeSet::new();
+    let mut pages = Vec::new();
     for (page, policy) in recipes().into_iter().filter(|(_, policy)| is_key_policy(policy)) {
-        let forbidden = forbidden_by(&page);
+        let forbidden = forbidden_by(&page, &policy);
         assert!(forbidden.is_subset(&tried), "{page}: {:?}", forbidden.difference(&tried));
         let policy = policy.replace("000000000000", ACCOUNT).replace("123456789012", ACCOUNT);
         for mode in ["strict", "aws"] {
@@ -208,7 +219,7 @@ fn each_key_policy_denies_what_its_guide_promises() {
                 assert!(beyond_reading.is_empty(), "{place}: an auditor has {beyond_reading:?}");
             }
         }
-        pages.insert(page);
+        pages.push(page);
     }
     assert_eq!(pages.len(), 6, "{pages:?}");
 }
