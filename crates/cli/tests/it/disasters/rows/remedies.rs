@@ -48,8 +48,10 @@ pub(super) const REPLACE_KEYS: Fate = SURVIVES.named(
 );
 pub(super) const ADD_LINK: Fate =
     ENDS.named("`conclave link add`", "[link again](../guides/lose-a-domain.md#after-a-restore)");
-pub(super) const ENABLE_CA: Fate =
-    ENDS.named("`conclave certificate ca request`", "[enable a new CA](../guides/certificates.md)");
+pub(super) const ENABLE_CA: Fate = ENDS.named(
+    "`conclave certificate ca request`",
+    "[enable a new CA](../guides/certificates.md#renew-certificates-automatically)",
+);
 pub(super) const CREATE_ACCESS_KEY: Fate = ENDS.named(
     "`conclave access-key create`",
     "[create a new key](../guides/aws-clients.md#or-create-an-access-key)",
@@ -63,7 +65,9 @@ pub(super) const CREATE_TOKEN: Fate = ENDS.named(
 pub(super) const APPROVE_AGAIN: Fate = ENDS.named("approve again", "approve again");
 pub(super) const RESET_MFA: Fate = SURVIVES
     .named("`conclave mfa reset`", "[reset it](../guides/approvals.md#add-a-second-factor)");
-pub(super) const REVOKE: Fate =
-    SURVIVES.named("`conclave certificate revoke`", "[revoke it](../guides/certificates.md)");
-pub(super) const DISTRIBUTE_ID: Fate =
-    SURVIVES.named("export CONCLAVE_DOMAIN_ID=", "[replace it](../guides/rekeying.md#finish-the-switch)");
+pub(super) const REVOKE: Fate = SURVIVES.named(
+    "`conclave certificate revoke`",
+    "[revoke it](../guides/certificates.md#revoke-a-certificate)",
+);
+pub(super) const DISTRIBUTE_ID: Fate = SURVIVES
+    .named("export CONCLAVE_DOMAIN_ID=", "[replace it](../guides/rekeying.md#finish-the-switch)");
