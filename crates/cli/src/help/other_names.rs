@@ -12,6 +12,9 @@ pub(super) const SAME_VERBS: [&[&str]; 5] = [
     &["enroll", "enrol"],
 ];
 
+const REKEY: &str = "`conclave operator deal` replaces the operator shares, and `conclave operator rotate-root` the root key";
+const DRAIN: &str = "no command does only that; `conclave node drain` hands over the leadership and takes the node out of service, until `conclave node undrain`";
+
 /// Rows of a group, the unknown commands in it, and the advice. These rows precede [`SAME_VERBS`].
 pub(super) const OTHER_COMMANDS: &[(&str, &str, &str)] = &[
     ("", "unseal", "use `conclave operator unseal`"),
@@ -23,11 +26,7 @@ pub(super) const OTHER_COMMANDS: &[(&str, &str, &str)] = &[
         "`conclave backup restore` restores a backup, and `conclave drill restore` only rehearses that",
     ),
     ("", "snapshot", "see `conclave backup`"),
-    (
-        "",
-        "rekey",
-        "`conclave operator rotate-root` replaces the root key, and `conclave operator deal` the operator shares",
-    ),
+    ("", "rekey", REKEY),
     (
         "",
         "rotate",
@@ -58,9 +57,13 @@ pub(super) const OTHER_COMMANDS: &[(&str, &str, &str)] = &[
     ("", "version", "pass --version"),
     (
         "",
-        "list ls show describe get create add delete remove rm",
+        "list ls create add delete remove rm list-keys",
         "the noun comes first, as in `conclave key list`",
     ),
+    ("", "show describe get describe-key", "the noun comes first, as in `conclave key describe`"),
+    ("", "create-key", "use `conclave key create`"),
+    ("", "diff plan", "use `conclave apply` with --plan"),
+    ("", "logout", "a session has no logout; delete its file"),
     (
         "key",
         "delete remove rm del destroy",
@@ -110,22 +113,20 @@ pub(super) const OTHER_COMMANDS: &[(&str, &str, &str)] = &[
         "init create",
         "`conclave cluster configure` writes the setup files, and `conclave operator init` initializes the running nodes",
     ),
-    (
-        "operator",
-        "rekey rotate",
-        "`conclave operator rotate-root` replaces the root key, and `conclave operator deal` the operator shares",
-    ),
+    ("operator", "rekey rotate", REKEY),
     ("operator", "restore", "use `conclave backup restore`"),
-    ("operator", "raft members", "see `conclave node`"),
     (
         "operator",
-        "step-down",
-        "`conclave node drain` hands over the leadership, and takes the node out of service",
+        "raft members",
+        "`conclave status` lists the members, and `conclave backup create` saves a snapshot",
     ),
+    ("operator", "step-down", DRAIN),
+    ("operator", "seal-status", "use `conclave operator status`"),
     ("node", "unseal", "use `conclave operator unseal`"),
     ("node", "join", "use `conclave node add`"),
     ("node", "uncordon resume", "use `conclave node undrain`"),
-    ("node", "cordon", "use `conclave node drain`"),
+    ("node", "cordon", DRAIN),
+    ("node", "start stop restart", "use the service manager on that machine"),
     (
         "node",
         "restore recover",

@@ -33,6 +33,9 @@ fn a_usual_other_name_leads_to_the_right_one() {
     let mut root = Cli::command();
     for (line, expected) in [
         ("key show k", "`conclave key describe`"),
+        ("describe key k", "`conclave key describe`"),
+        ("list-keys", "`conclave key list`"),
+        ("operator step-down", "until `conclave node undrain`"),
         ("key get k", "`conclave key describe`"),
         ("key ls", "`conclave key list`"),
         ("role describe r", "`conclave role show`"),

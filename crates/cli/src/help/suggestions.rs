@@ -109,7 +109,7 @@ impl<'a> KnownCommand<'a> {
             // This also replaces clap's tip about a similar flag of a later word.
             return unknown
                 .starts_with('-')
-                .then(|| "the flags of a command follow its name".to_owned());
+                .then(|| "name a command first; its flags follow its name".to_owned());
         }
         if !has(DRY_RUN_FLAGS, unknown) {
             return same.map(|name| format!("pass --{name}"));

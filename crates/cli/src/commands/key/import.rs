@@ -187,7 +187,7 @@ fn describe_text(content: &[u8]) -> Option<&'static str> {
             "the file is PEM; convert a private key with `openssl pkcs8 -topk8 -nocrypt -outform DER`"
         }
         false => {
-            "the file is text, and its characters are taken as the key, with any line break. If the text is hex or base64, this is another key than you mean: import into a new key with --encoding hex or --encoding base64. --encoding raw ends this warning"
+            "the file is text, and its characters are taken as the key, with any line break. If the text is hex or base64, that is the wrong key: pass --encoding hex or --encoding base64, and use a new key if this import succeeds. --encoding raw ends this warning"
         }
     })
 }
