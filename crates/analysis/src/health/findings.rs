@@ -10,8 +10,9 @@ pub(super) const LINKS: &str = "links";
 /// The check of the residency rules, and of the copies of multi-region keys.
 pub(super) const KEYS: &str = "keys";
 
-const ISSUER_FETCH_ADVICE: &str = "repair the issuer, or DNS and the firewall between it and all \
-    nodes. A new URL or CA needs k operators and `conclave issuer set-keys`";
+const ISSUER_FETCH_ADVICE: &str = "check that all nodes reach this URL, that it has the key set, and \
+    that the approved CA has signed its server's certificate. A new URL or CA needs k operators and \
+    `conclave issuer set-keys`";
 
 /// The findings of all nodes that belong to `check`.
 pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> {

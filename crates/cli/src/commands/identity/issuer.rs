@@ -114,7 +114,11 @@ pub(crate) async fn run(app: &App, command: IssuerCommand) -> Result<(), CliErro
             let request = EndIssuerSessionsRequest { name: name.clone() };
             let reply = app.wait("ending", app.client()?.end_issuer_sessions(request)).await?;
             app.show(&with_meta(json!({ "name": name }), &reply), |out| {
-                writeln!(out, "ended all sessions of issuer {name}; restart its workloads")
+                writeln!(out, "ended all sessions of issuer {name}")?;
+                writeln!(
+                    out,
+                    "Restart its workloads once `conclave issuer list` shows keys for it."
+                )
             })
         }
         IssuerCommand::Remove { name } => {
@@ -169,7 +173,7 @@ async fn follow(app: &App, issuer: IssuerInfo, args: &KeysArgs) -> Result<(), Cl
     let reply = app.wait("storing the issuer", app.client()?.put_issuer(request)).await?;
     app.show(&with_meta(json!({ "name": name, "warnings": [] }), &reply), |out| {
         writeln!(out, "following the keys of issuer {name}")?;
-        writeln!(out, "`conclave issuer list` shows them shortly; if not, run `conclave doctor`.")
+        writeln!(out, "In a few seconds, `conclave doctor` shows whether the fetch works.")
     })
 }
 
@@ -178,7 +182,9 @@ async fn list(app: &App) -> Result<(), CliError> {
     app.show(&json!({ "issuers": issuers.iter().map(to_json).collect::<Value>() }), |out| {
         let notes: Vec<_> = issuers
             .iter()
-            .filter_map(|it| Some(key_source::describe(&it.name, it.following.as_ref()?)))
+            .filter_map(|it| {
+                Some(key_source::describe(&it.name, it.following.as_ref()?, !it.keys.is_empty()))
+            })
             .collect();
         let rows = issuers.into_iter().map(|issuer| {
             let ids: Vec<_> = issuer.keys.into_keys().collect();

@@ -40,10 +40,11 @@ impl KeySourceArgs {
 }
 
 /// A line below the table of issuers.
-pub(super) fn describe(name: &str, following: &FollowingInfo) -> String {
+pub(super) fn describe(name: &str, following: &FollowingInfo, has_keys: bool) -> String {
     let verb = if following.stopped { "no longer follows" } else { "follows" };
     let outlook = match following.fetched_ms {
         0 => "no fetch has succeeded yet".to_owned(),
+        _ if !has_keys => "it has no key, so every login fails".to_owned(),
         _ => {
             format!("without a further fetch, its keys expire at {}", utc(following.keys_expire_ms))
         }
