@@ -110,7 +110,8 @@ def check_causes(cluster, issuer):
 
 
 def read_logs():
-    return "".join(file.read_text(errors="replace") for file in Path().rglob("*.log"))
+    files = [*Path().rglob("*.log"), *Path().glob("demo/*/log")]
+    return "".join(file.read_text(errors="replace") for file in files)
 
 
 def check_nested_claims(cluster, issuer):
