@@ -7,6 +7,7 @@ use conclave_input::{Limit, read_text};
 use conclave_kms::identity::{
     IdentityChange, IdentityRefusal, IssuerTerms, KEY_SET_BYTES_MAX, KeySet,
 };
+use conclave_proto::Feature;
 use conclave_proto::v1::{
     EndIssuerSessionsRequest, IssuerInfo, ListIssuersRequest, PutIssuerRequest,
     RemoveIssuerRequest, UnfollowIssuerRequest,
@@ -14,7 +15,7 @@ use conclave_proto::v1::{
 use serde_json::{Value, json};
 
 use super::key_source::{self, KeySourceArgs};
-use super::widening::ChangeArgs;
+use super::widening::{ChangeArgs, require_feature};
 use crate::{
     app::App,
     error::CliError,
@@ -163,6 +164,7 @@ async fn put(app: &App, issuer: IssuerInfo, args: &KeysArgs, verb: &str) -> Resu
 
 async fn follow(app: &App, issuer: IssuerInfo, args: &KeysArgs) -> Result<(), CliError> {
     let source = args.source.read()?;
+    require_feature(app, Feature::FollowedIssuers).await?;
     let key_source = Some(source.to_message());
     let change = IdentityChange::FollowIssuer { issuer: terms_of(issuer.clone())?, source };
     let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use conclave_kms::identity::{ClaimName, IdentityChange, check_trust};
-use conclave_proto::v1::{AddTrustRequest, RemoveTrustRequest, RoleInfo, StatusRequest, TrustInfo};
+use conclave_proto::v1::{AddTrustRequest, RemoveTrustRequest, RoleInfo, TrustInfo};
 use conclave_proto::{Exception, Feature};
 use serde_json::{Value, json};
 
-use super::{issuer, widening::ChangeArgs};
+use super::{
+    issuer,
+    widening::{ChangeArgs, require_feature},
+};
 use crate::{
     app::App,
     error::CliError,
@@ -58,7 +61,7 @@ pub(crate) async fn add(app: &App, role: &RoleInfo, args: TrustArgs) -> Result<(
     let trust = TrustInfo { issuer, subject, claims, duration_seconds_max, has_claim_paths };
     check_trust(&trust).map_err(|refusal| CliError::Usage(refusal.to_string()))?;
     if has_claim_paths {
-        require_claim_paths(app).await?;
+        require_feature(app, Feature::NestedClaims).await?;
     }
     // Before the approvals, because a correction needs k operators again.
     let warnings = find_warnings(&trust);
@@ -74,14 +77,6 @@ pub(crate) async fn add(app: &App, role: &RoleInfo, args: TrustArgs) -> Result<(
     app.show(&with_meta(json, &reply), |out| {
         writeln!(out, "role {} trusts {}", role.name, describe(&trust))
     })
-}
-
-/// An older node would read a path as a name, and then blame the approvals.
-async fn require_claim_paths(app: &App) -> Result<(), CliError> {
-    let client = app.client_without_request_id()?;
-    let status = client.status(StatusRequest { local_only: false });
-    let level = app.wait("reading the feature level", status).await?.value.feature_level;
-    Feature::NestedClaims.require(level).map_err(|error| CliError::NotDone(error.to_string()))
 }
 
 fn find_warnings(trust: &TrustInfo) -> Vec<String> {
