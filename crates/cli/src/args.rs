@@ -36,12 +36,15 @@ impl Cli {
     pub(crate) fn parse_or_exit() -> Self {
         let build = || choose_domain_variable(Self::command());
         let words: Vec<_> = std::env::args_os().collect();
-        // Laying out the help of every command takes as long as a short command, so it waits until
-        // help or an error is to be shown.
-        let parsed = old_syntax::parse(build, &words)
-            .or_else(|_| old_syntax::parse(|| help::lay_out(build()), &words));
+        let is_named = |command: &clap::Command| {
+            let mut names = command.get_all_aliases().chain([command.get_name()]);
+            names.any(|name| words.iter().any(|word| word == name))
+        };
+        let parsed = old_syntax::parse(|| help::lay_out(build(), &is_named), &words);
         let (command, matches) = parsed.unwrap_or_else(|mut error| {
-            help::correct_tips(&Self::command(), &words, &mut error);
+            if error.use_stderr() {
+                help::correct_tips(&Self::command(), &words, &mut error);
+            }
             exit_with(&error)
         });
         let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

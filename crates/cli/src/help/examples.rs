@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn the_help_of_every_command_has_an_example() {
-        let root = lay_out(Cli::command());
+        let root = lay_out(Cli::command(), &|_| true);
         let mut without = Vec::new();
         for (path, command) in all_commands(&root) {
             let help = command.get_after_help().unwrap().to_string();

@@ -79,17 +79,23 @@ With --output json, results are one JSON object on stdout and errors are one JSO
   {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";
 
 /// Groups the commands at the top level, and shows the global options on a page of their own.
-pub(crate) fn lay_out(command: Command) -> Command {
+///
+/// Laying out all commands takes longer than a short command, so only the subcommands for which
+/// `is_wanted` holds get their examples.
+pub(crate) fn lay_out(command: Command, is_wanted: &dyn Fn(&Command) -> bool) -> Command {
     let groups = render_groups(&command);
     let name = command.get_name().to_owned();
-    add_footers(command, &name)
+    add_footers(command, &name, is_wanted)
         .help_template(format!(
             "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}Options:\n{{options}}{{after-help}}"
         ))
         .after_help(format!(
             "`conclave help COMMAND` describes a command.\n{OPTIONS_POINTER}\n\n{EXIT_CODES}"
         ))
-        .mut_subcommand("options", |options| options.override_help(global_options_help()))
+        .mut_subcommand("options", |options| match is_wanted(&options) {
+            true => options.override_help(global_options_help()),
+            false => options,
+        })
 }
 
 /// The text of `conclave help options`.
@@ -118,7 +124,7 @@ fn render_groups(command: &Command) -> String {
 
 /// Ends the help of a whole command tree with the examples, and with [`OPTIONS_POINTER`] in place of
 /// the global options. `path` has the words of `command`.
-fn add_footers(command: Command, path: &str) -> Command {
+fn add_footers(command: Command, path: &str, is_wanted: &dyn Fn(&Command) -> bool) -> Command {
     let examples = if command.has_subcommands() { Vec::new() } else { find_examples(path) };
     let footer = match examples.is_empty() {
         true => OPTIONS_POINTER.to_owned(),
@@ -128,7 +134,10 @@ fn add_footers(command: Command, path: &str) -> Command {
         .mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg })
         .after_help(footer)
         .mut_subcommands(|below| {
+            if !is_wanted(&below) {
+                return below;
+            }
             let path = format!("{path} {}", below.get_name());
-            add_footers(below, &path)
+            add_footers(below, &path, is_wanted)
         })
 }

@@ -50,7 +50,10 @@ pub(crate) fn parse(
     let parse_with = |mut command: Command| {
         command.try_get_matches_from_mut(words).map(|matches| (command, matches))
     };
-    parse_with(build()).or_else(|error| parse_with(respell_all(build())).map_err(|_| error))
+    match parse_with(build()) {
+        Err(error) if error.use_stderr() => parse_with(respell_all(build())).map_err(|_| error),
+        matches_or_help => matches_or_help,
+    }
 }
 
 fn respell_all(mut root: Command) -> Command {
