@@ -1,9 +1,10 @@
 //! HPKE (RFC 9180): public-key encryption. `conclave-seal` uses HPKE for Shamir shares and root
 //! keys, in transit and at rest, and for the requests that operators send to a node.
 //!
-//! The only suite is DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM, in single-shot base
-//! mode. *Seal* and *open* are the RFC's terms for encrypt and decrypt. An encrypted message is the
-//! encapsulated key (32 bytes) ‖ ciphertext ‖ tag (16 bytes).
+//! The suite is DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM, in single-shot base mode;
+//! [`x_wing`](crate::x_wing) has the same suite with a post-quantum KEM. *Seal* and *open* are the
+//! RFC's terms for encrypt and decrypt. An encrypted message is the encapsulated key (32 bytes) ‖
+//! ciphertext ‖ tag (16 bytes).
 //!
 //! Base mode does not authenticate the sender. Add a [signature](crate::ed25519) where the sender
 //! matters.
@@ -23,7 +24,7 @@ use crate::entropy::{Entropy, EntropyRng};
 use crate::secret::{Key, Secret};
 
 const ENCAPSULATED_LEN: usize = 32;
-const TAG_LEN: usize = 16;
+pub(super) const TAG_LEN: usize = 16;
 
 /// The number of bytes that encryption adds to a plaintext.
 pub const OVERHEAD: usize = ENCAPSULATED_LEN + TAG_LEN;
@@ -50,7 +51,8 @@ impl HpkePrivateKey {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, HpkeError> {
         let private =
             Key::from_slice(bytes).map_err(|error| HpkeError::KeyLength { found: error.found })?;
-        let public = HpkePublicKey::from_library(&X25519HkdfSha256::sk_to_pk(&decode(&private)));
+        let public = X25519HkdfSha256::sk_to_pk(&decode::<X25519HkdfSha256>(&private));
+        let public = HpkePublicKey::from_library(&public);
         Ok(Self { private, public })
     }
 
@@ -121,10 +123,21 @@ pub fn hpke_seal(
 ) -> Result<Vec<u8>, HpkeError> {
     let to = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&to.0)
         .expect("32 bytes are a public key of X25519");
+    seal::<X25519HkdfSha256>(&to, info, aad, plaintext, entropy)
+}
+
+/// [`hpke_seal`] with any KEM.
+pub(super) fn seal<K: Kem>(
+    to: &K::PublicKey,
+    info: &[u8],
+    aad: &[u8],
+    plaintext: &[u8],
+    entropy: &mut dyn Entropy,
+) -> Result<Vec<u8>, HpkeError> {
     let (encapsulated, ciphertext) = with_wiped_stack(|| {
-        single_shot_seal_with_rng::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
+        single_shot_seal_with_rng::<AesGcm256, HkdfSha256, K>(
             &OpModeS::Base,
-            &to,
+            to,
             info,
             plaintext,
             aad,
@@ -135,11 +148,7 @@ pub fn hpke_seal(
         ::hpke::HpkeError::EncapError => HpkeError::WeakPublicKey,
         _ => HpkeError::TooLong { found: plaintext.len() },
     })?;
-
-    let mut encrypted = Vec::with_capacity(ENCAPSULATED_LEN + ciphertext.len());
-    encrypted.extend_from_slice(&encapsulated.to_bytes());
-    encrypted.extend_from_slice(&ciphertext);
-    Ok(encrypted)
+    Ok([&encapsulated.to_bytes()[..], &ciphertext].concat())
 }
 
 /// Decrypts a message from [`hpke_seal`], given the recipient's key and the same `info` and `aad`.
@@ -152,20 +161,30 @@ pub fn hpke_open(
     aad: &[u8],
     encrypted: &[u8],
 ) -> Result<Secret, HpkeError> {
+    open::<X25519HkdfSha256>(&key.private, info, aad, encrypted)
+}
+
+/// [`hpke_open`] with any KEM whose private keys are 32 arbitrary bytes.
+pub(super) fn open<K: Kem>(
+    private: &Key,
+    info: &[u8],
+    aad: &[u8],
+    encrypted: &[u8],
+) -> Result<Secret, HpkeError> {
     let too_short = HpkeError::TooShort { found: encrypted.len() };
     let (encapsulated, rest) =
-        encrypted.split_first_chunk::<ENCAPSULATED_LEN>().ok_or(too_short)?;
+        encrypted.split_at_checked(K::EncappedKey::size()).ok_or(too_short)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(too_short)?;
-    let encapsulated = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapsulated)
-        .expect("32 bytes are an encapsulated key of X25519");
+    let encapsulated =
+        K::EncappedKey::from_bytes(encapsulated).map_err(|_| HpkeError::NotAuthentic)?;
     let tag = AeadTag::<AesGcm256>::from_bytes(tag).expect("16 bytes are a tag of AES-GCM");
 
     // Decrypt in place, so the plaintext never exists outside secret memory.
     let mut secret = Secret::copy_from(ciphertext);
     with_wiped_stack(|| {
-        single_shot_open_inout_detached::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
+        single_shot_open_inout_detached::<AesGcm256, HkdfSha256, K>(
             &OpModeR::Base,
-            &decode(&key.private),
+            &decode::<K>(private),
             &encapsulated,
             info,
             secret.expose_mut().into(),
@@ -178,9 +197,9 @@ pub fn hpke_open(
 }
 
 /// Converts to the library's key type, which wipes itself on drop.
-fn decode(private: &Key) -> <X25519HkdfSha256 as Kem>::PrivateKey {
-    <X25519HkdfSha256 as Kem>::PrivateKey::from_bytes(private.expose())
-        .expect("32 bytes are a private key of X25519")
+pub(super) fn decode<K: Kem>(private: &Key) -> K::PrivateKey {
+    K::PrivateKey::from_bytes(private.expose())
+        .expect("32 bytes are a private key of X25519 and of X-Wing")
 }
 
 /// Why an HPKE operation failed.
@@ -196,6 +215,9 @@ pub enum HpkeError {
     /// such a public key.
     #[error("the public key is a point of small order; ask its owner for a valid key")]
     WeakPublicKey,
+    /// A public key of X-Wing has the wrong length, or a coefficient that is not reduced.
+    #[error("the bytes are not a public key of X-Wing")]
+    MalformedHybridKey,
     /// The plaintext exceeds the limit of AES-GCM (64 GiB).
     #[error("the plaintext is too long for HPKE: {found} bytes")]
     TooLong {
@@ -203,7 +225,7 @@ pub enum HpkeError {
         found: usize,
     },
     /// The input is shorter than an encapsulated key and a tag.
-    #[error("the HPKE ciphertext is too short: {found} bytes, at least 48 are needed")]
+    #[error("the HPKE ciphertext is too short: {found} bytes")]
     TooShort {
         /// The actual length, in bytes.
         found: usize,

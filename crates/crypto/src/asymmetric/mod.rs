@@ -14,3 +14,4 @@ pub mod ml_kem;
 pub mod rsa;
 pub mod rsa_aes_wrap;
 pub mod signature;
+pub mod x_wing;

@@ -16,6 +16,7 @@ use crate::foreign_aead::ForeignCipher;
 use crate::hpke::{HpkePrivateKey, hpke_open, hpke_seal};
 use crate::secret::{Key, Secret};
 use crate::signature::SigningInput;
+use crate::x_wing::XWingPrivateKey;
 use crate::{aead, hkdf, hmac_sha256, sha256, sharing};
 
 /// An algorithm with a self-test.
@@ -53,6 +54,8 @@ pub enum Algorithm {
     KeyWrap,
     /// AES-GCM and ChaCha20-Poly1305: decrypting.
     ForeignCiphers,
+    /// HPKE with X-Wing: from a seed, encrypting and decrypting.
+    XWing,
 }
 
 impl fmt::Display for Algorithm {
@@ -74,6 +77,7 @@ impl fmt::Display for Algorithm {
             Self::MlKem => "ML-KEM",
             Self::KeyWrap => "AES key wrap",
             Self::ForeignCiphers => "AES-GCM and ChaCha20-Poly1305",
+            Self::XWing => "HPKE (X-Wing, AES-256-GCM)",
         })
     }
 }
@@ -137,6 +141,11 @@ pub fn known_answers() -> Vec<KnownAnswer> {
             &[&keys::ML_KEM_KEYS.concat(), &keys::ML_KEM_SECRET],
         ),
         answer(Algorithm::KeyWrap, keys::key_wrap_round_trip, &[&keys::WRAPPED, &keys::MATERIAL]),
+        answer(
+            Algorithm::XWing,
+            x_wing_round_trip,
+            &[X_WING_PUBLIC, X_WING_ENCAPSULATED, &X_WING_SHARED, HPKE_PLAINTEXT],
+        ),
     ]
 }
 
@@ -257,6 +266,31 @@ fn hpke_round_trip() -> Option<Vec<u8>> {
     let output = [&encrypted, decrypted.expose()].concat();
     *encrypted.last_mut()? ^= 1;
     hpke_open(&key, HPKE_INFO, HPKE_AAD, &encrypted).is_err().then_some(output)
+}
+
+/// The first vector of draft-connolly-cfrg-xwing-kem. The copy in `tests/vectors` names the source.
+const X_WING_SEED: [u8; 32] =
+    hex("7f9c2ba4e88f827d616045507605853ed73b8093f6efbc88eb1a6eacfa66ef26");
+const X_WING_EPHEMERAL: [u8; 64] = hex(concat!(
+    "3cb1eea988004b93103cfb0aeefd2a686e01fa4a58e8a3639ca8a1e3f9ae57e2",
+    "35b8cc873c23dc62b8d260169afa2f75ab916a58d974918835d25e6a435085b2"
+));
+const X_WING_PUBLIC: &[u8] = include_bytes!("vectors/x-wing.pk");
+const X_WING_ENCAPSULATED: &[u8] = include_bytes!("vectors/x-wing.ct");
+const X_WING_SHARED: [u8; 32] =
+    hex("d2df0522128f09dd8e2c92b1e905c793d8f57a54c3da25861f10bf4ca613e384");
+
+fn x_wing_round_trip() -> Option<Vec<u8>> {
+    let key = XWingPrivateKey::from_seed(Key::from_slice(&X_WING_SEED).ok()?);
+    let public = key.public();
+    let ephemeral = || FixedEntropy(&X_WING_EPHEMERAL);
+    let shared = public.shared_secret(&mut ephemeral())?;
+    let mut encrypted = public.seal(HPKE_INFO, HPKE_AAD, HPKE_PLAINTEXT, &mut ephemeral()).ok()?;
+    let decrypted = key.open(HPKE_INFO, HPKE_AAD, &encrypted).ok()?;
+    let encapsulated = encrypted.get(..X_WING_ENCAPSULATED.len())?;
+    let output = [public.as_bytes(), encapsulated, &shared, decrypted.expose()].concat();
+    *encrypted.first_mut()? ^= 1;
+    key.open(HPKE_INFO, HPKE_AAD, &encrypted).is_err().then_some(output)
 }
 
 /// Our own Shamir vector: 3 of 5 shares, where coefficient i is 7·i + 1. A second implementation in

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::hint::black_box;
 use std::os::unix::fs::FileExt;
 
+use conclave_crypto::x_wing::XWingPrivateKey;
 use conclave_crypto::{
     Entropy, HpkePrivateKey, Key, Secret, SeededEntropy, hpke_open, hpke_seal, sharing,
 };
@@ -35,6 +36,24 @@ fn hpke_leaves_no_plaintext_on_the_stack() {
         assert!(!leaves_on_the_stack(secret.expose(), open), "open, {len} bytes");
         assert!(!leaves_on_the_stack(secret.expose(), || drop(seal())), "seal, {len} bytes");
     }
+}
+
+/// ML-KEM needs a much deeper stack than X25519.
+#[test]
+fn x_wing_leaves_no_seed_and_no_plaintext_on_the_stack() {
+    let seed = random(32);
+    let secret = random(48);
+    let key = XWingPrivateKey::from_seed(Key::from_slice(seed.expose()).unwrap());
+    let public = key.public();
+    let seal = || public.seal(b"", b"", secret.expose(), &mut SeededEntropy::from_number(2));
+    let sealed = seal().unwrap();
+    // The seed of ML-KEM's key is the start of this expansion, and that of X25519 the rest.
+    let mut expansion = crate::shake::Shake256::new();
+    expansion.absorb(seed.expose());
+    let secrets = [seed.expose(), secret.expose(), &expansion.squeeze(96)].concat();
+    assert!(!leaves_on_the_stack(&secrets, || drop(key.public())));
+    assert!(!leaves_on_the_stack(&secrets, || drop(seal())));
+    assert!(!leaves_on_the_stack(&secrets, || drop(key.open(b"", b"", &sealed).unwrap())));
 }
 
 #[test]

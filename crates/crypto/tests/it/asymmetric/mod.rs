@@ -9,3 +9,4 @@ mod ml_dsa;
 mod ml_kem;
 mod rsa;
 mod rsa_aes_wrap;
+mod x_wing;
