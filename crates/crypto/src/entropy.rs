@@ -45,6 +45,11 @@ impl SeededEntropy {
         Self { seed: Key::from_array(Box::new(seed)), next_block: 0, block: [0; 32], used: 32 }
     }
 
+    /// A stream with a seed from `parent`, for work that cannot borrow `parent`.
+    pub fn forked_from(parent: &mut dyn Entropy) -> Self {
+        Self { seed: Key::generate(parent), next_block: 0, block: [0; 32], used: 32 }
+    }
+
     /// The stream of a numeric seed, as printed by a simulation.
     pub fn from_number(seed: u64) -> Self {
         let mut bytes = [0; 32];

@@ -44,6 +44,28 @@ fn a_retried_creation_is_the_same_key() {
     assert_eq!(keys(&service), 1);
 }
 
+/// The txn of a lagging node conflicts with a rotation of the domain key, but stays in the Raft log,
+/// where the old domain key decrypts it.
+#[test]
+fn a_new_key_gets_other_material_after_a_conflict_with_a_new_domain_key() {
+    let mut service = Service::new();
+    let request = create("", "");
+    let material_id = |reply: Result<Response, _>| {
+        let Ok(Response::CreateKey(created)) = reply else { panic!("no key was created") };
+        created.key_metadata.unwrap().current_key_material_id
+    };
+    let stale = service.decide(&ada(), &request);
+    let exposed = material_id(stale.reply);
+    assert_eq!(material_id(service.decide(&ada(), &request).reply), exposed);
+
+    let Service { keyring, store, now_ms, entropy, .. } = &mut service;
+    let rotation = keyring.rotate_domain_key(store, *now_ms, entropy).unwrap();
+    store.write(rotation.writes);
+    *keyring = keyring.reload_if_changed(store).unwrap().unwrap();
+    assert!(matches!(store.commit(stale.body, *now_ms), StoreOutcome::Conflict { .. }));
+    assert_ne!(material_id(service.call_as(&ada(), &request).reply), exposed);
+}
+
 /// Two principals can use equal request ids independently.
 #[test]
 fn request_ids_belong_to_their_principal() {

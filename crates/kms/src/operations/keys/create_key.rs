@@ -3,9 +3,10 @@
 use conclave_audit::parameters::ALIAS;
 use conclave_proto::record;
 
+use super::first_version::FirstVersion;
 use crate::model::key_ref::AliasName;
 use crate::model::material::LazyMaterial;
-use crate::model::records::{StoredKey, canary, new_version, stored_tags};
+use crate::model::records::{StoredKey, canary, stored_tags};
 use crate::model::spec::Origin;
 use crate::operations::access::unknown_names::Names;
 use crate::operations::aliases::create_alias;
@@ -17,7 +18,7 @@ use crate::params::{Description, PolicyDocument, Tags};
 #[derive(Debug)]
 pub(crate) struct CreateKey {
     properties: KeyProperties,
-    material: LazyMaterial,
+    material: FirstVersion,
     description: Description,
     tags: Tags,
     alias: Option<AliasName>,
@@ -69,7 +70,7 @@ impl CreateKey {
         };
         Ok(Self {
             properties: KeyProperties { spec, usage, external, multi_region: request.multi_region },
-            material: LazyMaterial::new(spec, usage),
+            material: FirstVersion::new(spec, usage),
             description: Description::parse(request.description)?,
             tags: Tags::parse_proto(request.tags)?,
             alias,
@@ -106,7 +107,7 @@ impl Operation for CreateKey {
     }
 
     fn material_to_generate(&self) -> Option<&LazyMaterial> {
-        (!self.properties.external).then_some(&self.material)
+        (!self.properties.external).then_some(&self.material.prepared)
     }
 }
 
@@ -152,9 +153,9 @@ impl WriteOperation for CreateKey {
         let (state, versions) = if external {
             (KeyState::PendingImport, 0)
         } else {
-            let material = self.material.get(txn.entropy).map_err(DecideError::from)?;
-            item_id = material.id(id).to_vec();
-            key.push_version(new_version(material, id, txn.now_ms));
+            let version = self.material.get(txn, id)?;
+            item_id.clone_from(&version.id);
+            key.push_version(version);
             (KeyState::Enabled, 1)
         };
         key.set_state(state);

@@ -5,6 +5,7 @@ mod create_key;
 mod describe_key;
 mod disable_key;
 mod enable_key;
+mod first_version;
 mod get_key_last_usage;
 mod get_key_tombstone;
 mod get_public_key;
