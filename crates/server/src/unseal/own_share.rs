@@ -195,6 +195,8 @@ pub(crate) async fn rewrap_own_share(
         return Ok(());
     };
     let operators = match dealing_inputs(hosted) {
+        // An uncommitted dealing may bring new operators, and the present ones must not get its share.
+        Ok((inputs, _)) if epoch > inputs.epochs.newest().number => return Ok(()),
         Ok((inputs, _)) => inputs.operator,
         Err(error) => {
             debug!(reason = error.message, "the share keeps its seal for now");
