@@ -66,6 +66,8 @@ define_features! {
     NestedClaims: 10, "a trust for a nested claim";
     /// The leader fetches an issuer's keys; one operator stops that, or ends the issuer's sessions.
     FollowedIssuers: 10, "following an issuer or ending its sessions";
+    /// New operator shares bring a recovery key of X-Wing, which an older node cannot parse.
+    HybridRecoveryKey: 11, "a hybrid recovery key";
 }
 
 impl Feature {

@@ -27,7 +27,7 @@ use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::keyring::Keyring;
 use crate::operator::share::{self as operator_share, OperatorShareText, OperatorSplit};
-use crate::operator::{OperatorKey, OperatorKeyRecord};
+use crate::operator::{OperatorKey, OperatorKeyRecord, RecoveryKind};
 use crate::shares::delivery::Delivery;
 use crate::shares::epoch::{DealError, ShareEpoch};
 use crate::shares::epochs::ShareEpochs;
@@ -55,6 +55,8 @@ pub struct DomainInitInput {
     pub members: Vec<(record::Member, SealKind)>,
     /// The threshold and the number of operator shares.
     pub split: OperatorSplit,
+    /// The kind that the first feature level of the domain allows.
+    pub recovery: RecoveryKind,
     /// Milliseconds since the Unix epoch: cluster time if available, otherwise the node's time.
     pub now_ms: u64,
     /// The principal that becomes the first operator.
@@ -118,7 +120,7 @@ pub fn init_domain(
     let operator_shares = operator_share::deal(&operator, domain, input.split, entropy)?;
     let signing_keys = operator_share::signing_keys(&operator_shares);
     let mut operator_record =
-        operator.record(domain, input.split, signing_keys, identity.keys().clone());
+        operator.record(domain, input.split, signing_keys, identity.keys().clone(), input.recovery);
     operator_record.wrap_root(domain, number, &root, entropy)?;
     operator_record.wrap_identity(domain, (number, &root), &identity, entropy);
     let operator_shares =

@@ -23,6 +23,7 @@
 //! | domain wrap key | root key | `conclave/domain-wrap/v1` domain epoch |
 //! | operator check | operator key | `conclave/operator-check/v1` domain generation |
 //! | recovery private key (X25519) | operator key | `conclave/recovery/v1` domain generation |
+//! | hybrid recovery private key (X-Wing seed) | operator key | `conclave/hybrid-recovery/v1` domain generation |
 //! | identity key (Ed25519 seed) | operator key | `conclave/identity/v1` generation |
 //! | key that encrypts the identity key | root key | `conclave/identity-wrap/v1` domain epoch |
 //! | operator signing seed (Ed25519) | an operator share's y | `conclave/operator-sign/v1` domain generation x |
@@ -184,6 +185,14 @@ pub(crate) fn identity_wrap_key(root: &Key, domain: DomainId, epoch: EpochNumber
 
 pub(crate) fn recovery_key(key: &Key, domain: DomainId, generation: OperatorGeneration) -> Key {
     hkdf::derive(key, &[b"conclave/recovery/v1", &domain.0, &generation.bytes()])
+}
+
+pub(crate) fn hybrid_recovery_key(
+    key: &Key,
+    domain: DomainId,
+    generation: OperatorGeneration,
+) -> Key {
+    hkdf::derive(key, &[b"conclave/hybrid-recovery/v1", &domain.0, &generation.bytes()])
 }
 
 pub(crate) fn idempotency_secret(index_key: &Key, domain: DomainId) -> Key {

@@ -47,7 +47,7 @@ pub use keyring::Keyring;
 pub use membership::Roster;
 pub use node::{NodeSeal, SealEffect, SealState};
 pub use operator::share::{OperatorShareText, OperatorSplit};
-pub use operator::{OperatorKey, OperatorKeyRecord};
+pub use operator::{OperatorKey, OperatorKeyRecord, RecoveryKind, RecoveryPublicKey};
 pub use shares::delivery::Delivery;
 pub use shares::epoch::{HolderSecrets, ShareEpoch};
 pub use shares::epochs::{DealingState, ShareEpochs};

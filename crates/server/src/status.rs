@@ -203,13 +203,15 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
                 member_names(roster.share_holders(), pending.unacknowledged());
         }
     }
+    let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
     if let Some(operator) = hosted.operator_key() {
+        let current = domain_keys.as_ref().map_or(0, |keys| keys.current);
+        response.set_recovery_key(operator.recovery_state(current));
         response.operator_threshold = operator.split.threshold().into();
         response.operator_shares = operator.split.shares().into();
         response.operator_generation = operator.generation.0;
         response.domain_id = operator.identity.domain().0.to_vec();
     }
-    let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
     if let Some(DomainKeyEpochs { current, older, since_ms }) = domain_keys {
         response.domain_key = current;
         response.domain_key_since_ms = since_ms;

@@ -7,7 +7,7 @@ use anyhow::Result;
 use conclave_kms::DomainInfo;
 use conclave_proto::record::Member;
 use conclave_replica::PeerNode;
-use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, SealKind};
+use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, RecoveryKind, SealKind};
 use conclave_store::MemoryStore;
 
 use super::client::OPERATOR;
@@ -44,6 +44,7 @@ impl Cluster {
             cluster: "simulation".into(),
             members: hosts.iter().map(|host| (member(*host), SealKind::Pkcs11)).collect(),
             split: OperatorSplit::new(1, 1)?,
+            recovery: RecoveryKind::X25519,
             now_ms: START_MS,
             creator: OPERATOR.into(),
         };

@@ -15,7 +15,8 @@ use conclave_kms::KeyId;
 use conclave_proto::record::{Domain, Member, PublicKeys};
 use conclave_seal::membership::members_parameter;
 use conclave_seal::{
-    DomainId, DomainInitInput, OperatorShareText, OperatorSplit, SealKind, init_domain,
+    DomainId, DomainInitInput, OperatorShareText, OperatorSplit, RecoveryKind, SealKind,
+    init_domain,
 };
 use conclave_store::{FEATURE_LEVEL, Kind, RecordId, Write, feature_level, newest_key_version};
 use prost::Message;
@@ -87,6 +88,7 @@ impl NewDomain {
             cluster: source.domain.cluster.clone(),
             members: vec![(member, SealKind::Operator)],
             split,
+            recovery: RecoveryKind::at_level(FEATURE_LEVEL),
             now_ms,
             creator: "placeholder".to_owned(),
         };

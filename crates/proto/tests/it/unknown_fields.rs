@@ -125,7 +125,7 @@ fn messages_that_every_node_must_understand_have_no_new_field() {
         ("audit.v1.ChainEntry", 11),
         ("audit.v1.ApprovalStatement", 13),
         ("record.v1.ShareEpoch", 11),
-        ("record.v1.OperatorKey", 12),
+        ("record.v1.OperatorKey", 14),
     ] {
         assert_eq!(
             count_fields(name),

@@ -172,7 +172,9 @@ pub fn prepare(
     let root = Key::generate(entropy);
     let mut records = inputs.clone();
     if let Some(operators) = operators {
-        identity = replace_operator_key(&mut records.operator, domain, &identity, operators)?;
+        let domain_key = records.domain_keys.current;
+        let record = &mut records.operator;
+        identity = replace_operator_key(record, domain, &identity, operators, domain_key)?;
         // The former operators can decrypt the current domain key.
         records.epochs.domain_key_due = true;
     }

@@ -2,10 +2,9 @@
 //! key.
 //!
 //! People hold the operator shares, and any k of m shares reconstruct the operator key. A node
-//! needs the operator key only briefly, and the whole key is never stored. The *recovery key* is a
-//! derived X25519 pair. Nodes without an HSM (the operator seal) encrypt their shares of the root
-//! key to the public recovery key. Every root key is also encrypted to the recovery key, for the
-//! case that no node share is available. No node keeps the private recovery key.
+//! needs the operator key only briefly, and the whole key is never stored. Every root key is
+//! encrypted to the derived [recovery key](super::recovery_key), for the case that no node share is
+//! available.
 //!
 //! The replicated `OperatorKeyRecord` holds the public keys and the encrypted root keys. New
 //! operator shares bring a new *generation* of the operator key. Each root key has an *epoch*
@@ -17,15 +16,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_crypto::aead;
 use conclave_crypto::ed25519::VerifyingKey;
 use conclave_crypto::entropy::Entropy;
-use conclave_crypto::hpke::{self, HpkeError, HpkePrivateKey, HpkePublicKey};
+use conclave_crypto::hpke::{HpkeError, HpkePrivateKey, HpkePublicKey};
 use conclave_crypto::secret::Key;
+use conclave_crypto::x_wing::{XWingPrivateKey, XWingPublicKey};
 use conclave_pki::domain::IdentityKeys;
 use conclave_proto::record;
+use conclave_proto::v1::RecoveryKeyState;
 use prost::Message;
 
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration};
 use crate::labels;
+use crate::operator::recovery_key::{RecoveryKind, RecoveryPrivateKey, RecoveryPublicKey};
 use crate::operator::split::{OperatorSplit, SplitError};
 
 /// The operator key of one generation.
@@ -51,13 +53,15 @@ impl OperatorKey {
         split: OperatorSplit,
         signing_keys: Vec<VerifyingKey>,
         identity: IdentityKeys,
+        recovery: RecoveryKind,
     ) -> OperatorKeyRecord {
         OperatorKeyRecord {
             generation: self.generation,
             split,
             signing_keys,
             check: *self.check(domain).expose(),
-            recovery: self.recovery(domain).public(),
+            recovery: self.recovery(domain, recovery).public(),
+            exposed_domain_key: 0,
             root_wraps: BTreeMap::new(),
             identity,
             identity_wraps: BTreeMap::new(),
@@ -79,8 +83,8 @@ impl OperatorKey {
         let record = record.generations().find(|r| r.is_key(domain, self)).ok_or(RecoveryError)?;
         let wrapped = record.root_wraps.get(&epoch).ok_or(RecoveryError)?;
         let info = labels::root_wrap_info(domain, self.generation, epoch);
-        let root = hpke::hpke_open(&self.recovery(domain), &info, &[], wrapped)
-            .map_err(|_| RecoveryError)?;
+        let recovery = self.recovery(domain, record.recovery.kind());
+        let root = recovery.open(&info, wrapped).map_err(|_| RecoveryError)?;
         Key::from_slice(root.expose()).map_err(|_| RecoveryError)
     }
 
@@ -108,9 +112,18 @@ impl OperatorKey {
     }
 
     /// The private half of the recovery key.
-    pub(crate) fn recovery(&self, domain: DomainId) -> HpkePrivateKey {
-        let private = labels::recovery_key(&self.key, domain, self.generation);
-        HpkePrivateKey::from_bytes(private.expose()).expect("a key has 32 bytes")
+    pub(crate) fn recovery(&self, domain: DomainId, kind: RecoveryKind) -> RecoveryPrivateKey {
+        match kind {
+            RecoveryKind::X25519 => {
+                let private = labels::recovery_key(&self.key, domain, self.generation);
+                let private = HpkePrivateKey::from_bytes(private.expose());
+                RecoveryPrivateKey::X25519(private.expect("a key has 32 bytes"))
+            }
+            RecoveryKind::Hybrid => {
+                let seed = labels::hybrid_recovery_key(&self.key, domain, self.generation);
+                RecoveryPrivateKey::Hybrid(XWingPrivateKey::from_seed(seed))
+            }
+        }
     }
 }
 
@@ -127,7 +140,9 @@ pub struct OperatorKeyRecord {
     /// The check value for a reconstructed operator key.
     pub check: [u8; 32],
     /// The public key that encrypts root keys for recovery.
-    pub recovery: HpkePublicKey,
+    pub recovery: RecoveryPublicKey,
+    /// With a hybrid recovery key: the newest domain key that X25519 alone has protected, or 0.
+    pub exposed_domain_key: u32,
     /// The active root keys, encrypted to `recovery`.
     pub root_wraps: BTreeMap<EpochNumber, Vec<u8>>,
     /// The identity keys of the domain. The newest derives from this operator key.
@@ -146,7 +161,7 @@ impl OperatorKeyRecord {
         let check = Key::from_array(Box::new(self.check));
         key.generation == self.generation
             && key.check(domain).ct_eq(&check)
-            && key.recovery(domain).public() == self.recovery
+            && key.recovery(domain, self.recovery.kind()).public() == self.recovery
             && key.domain() == self.identity.domain()
     }
 
@@ -155,6 +170,16 @@ impl OperatorKeyRecord {
         (self.generation, self.split, self.check, &self.recovery, &self.signing_keys)
             == (other.generation, other.split, other.check, &other.recovery, &other.signing_keys)
             && self.identity == other.identity
+            && self.exposed_domain_key == other.exposed_domain_key
+    }
+
+    /// The protection of the records that are written under the domain key `current`.
+    pub fn recovery_state(&self, current: u32) -> RecoveryKeyState {
+        match self.recovery.kind() {
+            RecoveryKind::X25519 => RecoveryKeyState::X25519,
+            RecoveryKind::Hybrid if current <= self.exposed_domain_key => RecoveryKeyState::Moving,
+            RecoveryKind::Hybrid => RecoveryKeyState::Hybrid,
+        }
     }
 
     /// The current generation, followed by the previous generation if still active.
@@ -175,7 +200,7 @@ impl OperatorKeyRecord {
         entropy: &mut dyn Entropy,
     ) -> Result<(), HpkeError> {
         let info = labels::root_wrap_info(domain, self.generation, epoch);
-        let wrapped = hpke::hpke_seal(&self.recovery, &info, &[], root.expose(), entropy)?;
+        let wrapped = self.recovery.seal(&info, root.expose(), entropy)?;
         self.root_wraps.insert(epoch, wrapped);
         Ok(())
     }
@@ -228,12 +253,19 @@ impl OperatorKeyRecord {
             share_epoch: epoch.0,
             wrapped: wrapped.clone(),
         };
+        // A hybrid record has no key of X25519, so an older version cannot encrypt to one.
+        let (recovery_key, hybrid_recovery_key) = match &self.recovery {
+            RecoveryPublicKey::X25519(key) => (key.as_bytes().to_vec(), Vec::new()),
+            RecoveryPublicKey::Hybrid(key) => (Vec::new(), key.as_bytes().to_vec()),
+        };
         record::OperatorKey {
             generation: self.generation.0,
             threshold: self.split.threshold().into(),
             shares: self.split.shares().into(),
             check: self.check.to_vec(),
-            recovery_key: self.recovery.as_bytes().to_vec(),
+            recovery_key,
+            hybrid_recovery_key,
+            exposed_domain_key: self.exposed_domain_key,
             root_wraps: self.root_wraps.iter().map(wrap).collect(),
             identity_keys: self.identity.as_bytes().to_vec(),
             identity_wraps: self.identity_wraps.iter().map(wrap).collect(),
@@ -259,7 +291,12 @@ impl OperatorKeyRecord {
             Some(previous) => Some(Box::new(Self::from_proto(*previous)?)),
             None => None,
         };
-        Ok(Self { previous, ..Self::from_proto(record)? })
+        let current = Self::from_proto(record)?;
+        // No dealing leads back from a hybrid key, so a member refuses such a plan.
+        if previous.as_ref().is_some_and(|it| it.recovery.kind() > current.recovery.kind()) {
+            return Err(OperatorKeyRecordError::Recovery);
+        }
+        Ok(Self { previous, ..current })
     }
 
     fn from_proto(record: record::OperatorKey) -> Result<Self, OperatorKeyRecordError> {
@@ -272,7 +309,11 @@ impl OperatorKeyRecord {
         }
         let signing_keys = record.signing_keys.iter().map(|key| VerifyingKey::from_bytes(key));
         let signing_keys = signing_keys.collect::<Result<_, _>>();
-        let recovery = HpkePublicKey::from_bytes(&record.recovery_key);
+        let recovery = match (&record.recovery_key[..], &record.hybrid_recovery_key[..]) {
+            (key, []) => HpkePublicKey::from_bytes(key).map(RecoveryPublicKey::X25519),
+            ([], key) => XWingPublicKey::from_bytes(key).map(RecoveryPublicKey::Hybrid),
+            _ => return Err(OperatorKeyRecordError::Recovery),
+        };
         let wraps = |wraps: Vec<record::RootWrap>| {
             wraps.into_iter().map(|wrap| (EpochNumber(wrap.share_epoch), wrap.wrapped)).collect()
         };
@@ -282,6 +323,7 @@ impl OperatorKeyRecord {
             signing_keys: signing_keys.map_err(|_| OperatorKeyRecordError::SigningKeys)?,
             check: record.check.as_slice().try_into().map_err(|_| OperatorKeyRecordError::Check)?,
             recovery: recovery.map_err(|_| OperatorKeyRecordError::Recovery)?,
+            exposed_domain_key: record.exposed_domain_key,
             root_wraps: wraps(record.root_wraps),
             identity: IdentityKeys::from_bytes(&record.identity_keys)
                 .ok_or(OperatorKeyRecordError::IdentityKeys)?,

@@ -9,9 +9,11 @@
 pub mod approval;
 mod key;
 pub mod pool;
+mod recovery_key;
 pub mod resume;
 pub mod share;
 pub mod share_proof;
 mod split;
 
 pub use key::{OperatorKey, OperatorKeyRecord, OperatorKeyRecordError, RecoveryError};
+pub use recovery_key::{RecoveryKind, RecoveryPublicKey};

@@ -279,7 +279,7 @@ mod tests {
     use conclave_crypto::SeededEntropy;
 
     use super::*;
-    use crate::{IdentityKey, OperatorGeneration, OperatorKey, OperatorSplit};
+    use crate::{IdentityKey, OperatorGeneration, OperatorKey, OperatorSplit, RecoveryKind};
 
     /// A thief with access to a node's HSM has the share, but must not be able to forge the disk.
     #[test]
@@ -293,7 +293,13 @@ mod tests {
             OperatorKey { generation: OperatorGeneration(1), key: Key::generate(entropy) };
         let identity = IdentityKey::first(operator.identity_seed());
         let split = OperatorSplit::new(1, 1).unwrap();
-        let record = operator.record(domain, split, Vec::new(), identity.keys().clone());
+        let record = operator.record(
+            domain,
+            split,
+            Vec::new(),
+            identity.keys().clone(),
+            RecoveryKind::Hybrid,
+        );
         let plan = Plan::new(dealing, record, domain, &identity);
         let wrapped = WrappedShare::from_hsm(domain, epoch, own.share.x, vec![1; 64]);
         let stored = StoredShare::new((wrapped, &own), plan, me, &current_key, entropy);

@@ -1,7 +1,7 @@
 //! A node's Shamir share of the root key at rest, wrapped by the node's *seal*: the mechanism that
 //! must unwrap the share after each start.
 //!
-//! The `operator` seal encrypts the share with HPKE to the *recovery key*, an X25519 key derived
+//! The `operator` seal encrypts the share with HPKE to the *recovery key*, a key pair derived
 //! from the operator key. People hold the shares of the operator key, and a *generation* is a
 //! version of that key. The `pkcs11` seal encrypts the share in the HSM token, and the `kms` seal
 //! with a data key that another KMS encrypts. All seals bind the domain, the *epoch* (the number of
@@ -9,7 +9,7 @@
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
-use conclave_crypto::hpke::{self, HpkeError};
+use conclave_crypto::hpke::HpkeError;
 use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::Share;
 use conclave_proto::seal;
@@ -17,7 +17,7 @@ use prost::Message;
 
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::labels;
-use crate::operator::{OperatorKey, OperatorKeyRecord};
+use crate::operator::{OperatorKey, OperatorKeyRecord, RecoveryKind};
 use crate::shares::epoch::{ShareEpoch, ShareError};
 use crate::shares::kms::{EncryptedDataKey, KMS_CIPHERTEXT_LEN_MAX};
 use crate::shares::seal_kind::{SealId, SealKind};
@@ -26,7 +26,7 @@ const FORMAT: u32 = 1;
 /// The generation in the associated data of a share that no operator key wraps.
 const NO_GENERATION: OperatorGeneration = OperatorGeneration(0);
 
-/// The maximum length of an encoded wrapped share, in bytes. A typical share has 120 to 500, and
+/// The maximum length of an encoded wrapped share, in bytes. A typical share has 120 to 1,200, and
 /// a KMS may return a ciphertext of 6 KiB.
 pub const WRAPPED_SHARE_LEN_MAX: usize = 8192;
 
@@ -92,7 +92,7 @@ impl WrappedShare {
     ) -> Result<Self, HpkeError> {
         let wrap = WrappingKey::Operator(operators.generation);
         let info = aad(domain, epoch, share.x, &wrap, name);
-        let wrapped = hpke::hpke_seal(&operators.recovery, &info, &[], share.y.expose(), entropy)?;
+        let wrapped = operators.recovery.seal(&info, share.y.expose(), entropy)?;
         Ok(Self { domain, epoch, x: share.x, wrap, wrapped })
     }
 
@@ -151,8 +151,8 @@ impl WrappedShare {
             return Err(UnwrapError::OtherSeal);
         }
         let info = aad(self.domain, self.epoch, self.x, &self.wrap, name);
-        let y = hpke::hpke_open(&operator.recovery(self.domain), &info, &[], &self.wrapped)
-            .map_err(|_| UnwrapError::NotAuthentic)?;
+        let recovery = operator.recovery(self.domain, RecoveryKind::of_wrap(&self.wrapped));
+        let y = recovery.open(&info, &self.wrapped).map_err(|_| UnwrapError::NotAuthentic)?;
         self.verify_unwrapped(y.expose(), epoch, member)
     }
 

@@ -3,8 +3,8 @@
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_seal::dealing::{self, DealingError, NewOperators};
 use conclave_seal::{
-    EpochNumber, Keyring, OperatorGeneration, OperatorSplit, RaftId, SealKind, WrappedShare,
-    delivery,
+    EpochNumber, Keyring, OperatorGeneration, OperatorSplit, RaftId, RecoveryKind, SealKind,
+    WrappedShare, delivery,
 };
 
 use crate::fixture::{DOMAIN, TestDomain, dealing_inputs, enrolment, name, recipients, store};
@@ -56,7 +56,11 @@ fn operator_shares_of_a_generation_that_is_there_already_are_not_dealt() {
     let entropy = &mut SeededEntropy::from_number(2);
     let split = OperatorSplit::new(1, 1).unwrap();
     let record = fixture.operator_record();
-    let mut generate = || NewOperators::generate_next(&record, DOMAIN, split, entropy).unwrap().0;
+    let mut generate = || {
+        NewOperators::generate_next(&record, DOMAIN, split, RecoveryKind::X25519, entropy)
+            .unwrap()
+            .0
+    };
     let (first, second) = (generate(), generate());
     let plan = |fixture: &TestDomain, keyring: &Keyring, number: u64, operators: &NewOperators| {
         let entropy = &mut SeededEntropy::from_number(number);

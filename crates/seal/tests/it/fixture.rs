@@ -8,8 +8,8 @@ use conclave_seal::members::Recipient;
 use conclave_seal::node::StoreShareError;
 use conclave_seal::{
     DealingInputs, DomainId, DomainInit, DomainInitInput, HolderSecrets, NodeSeal,
-    OperatorKeyRecord, OperatorSplit, Plan, RaftId, SealEffect, SealKind, ShareEpochs, StoredShare,
-    WrappedShare, delivery, init_domain,
+    OperatorKeyRecord, OperatorSplit, Plan, RaftId, RecoveryKind, SealEffect, SealKind,
+    ShareEpochs, StoredShare, WrappedShare, delivery, init_domain,
 };
 use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
@@ -102,6 +102,7 @@ pub(crate) fn input(initial_members: u64, k: u32, m: u32) -> DomainInitInput {
         cluster: "example.org".to_owned(),
         members: (1..=initial_members).map(|id| (member(id), SealKind::Operator)).collect(),
         split: OperatorSplit::new(k, m).unwrap(),
+        recovery: RecoveryKind::X25519,
         now_ms: 1_000,
         creator: "alice".to_owned(),
     }

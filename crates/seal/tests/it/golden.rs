@@ -11,7 +11,7 @@ use conclave_seal::kms::EncryptedDataKey;
 use conclave_seal::operator_share::{self, OperatorShare};
 use conclave_seal::{
     DomainId, EpochNumber, IdentityKey, OperatorGeneration, OperatorKey, OperatorKeyRecord,
-    OperatorSplit, RaftId, SealKind, ShareEpoch, ShareEpochs, WrappedShare,
+    OperatorSplit, RaftId, RecoveryKind, SealKind, ShareEpoch, ShareEpochs, WrappedShare,
 };
 use conclave_store::{Kind, RecordId};
 use proptest::prelude::*;
@@ -72,7 +72,7 @@ fn an_operator_key_record() {
     let shares = operator_share::deal(&operator, DOMAIN, split, &mut SeededEntropy::from_number(5));
     let signing_keys = operator_share::signing_keys(&shares.unwrap());
     let identity = IdentityKey::first(operator.identity_seed()).keys().clone();
-    let mut record = operator.record(DOMAIN, split, signing_keys, identity);
+    let mut record = operator.record(DOMAIN, split, signing_keys, identity, RecoveryKind::X25519);
     let entropy = &mut SeededEntropy::from_number(3);
     record.wrap_root(DOMAIN, EpochNumber(7), &key(0x42), entropy).unwrap();
     assert_eq!(hex::encode(record.encode()), OPERATOR_RECORD);
@@ -82,6 +82,30 @@ fn an_operator_key_record() {
     assert!(operator.unwrap_root(DOMAIN, &read, EpochNumber(8)).is_err());
     let other = OperatorKey { generation: OperatorGeneration(1), key: key(0x0f) };
     assert!(other.unwrap_root(DOMAIN, &read, EpochNumber(7)).is_err());
+}
+
+/// An independent implementation (PyPI's `cryptography`) has made the public key and both wraps.
+#[test]
+fn a_root_key_and_a_share_under_a_hybrid_recovery_key() {
+    let bytes = |text: &str| hex::decode(text.trim()).unwrap();
+    let stored = bytes(include_str!("../golden/hybrid-operator-key.hex"));
+    let operator = OperatorKey { generation: OperatorGeneration(1), key: key(0x0e) };
+    let read = OperatorKeyRecord::parse(&stored).unwrap();
+    assert_eq!((read.recovery.kind(), read.exposed_domain_key), (RecoveryKind::Hybrid, 3));
+    assert_eq!(read.encode(), stored);
+    assert!(operator.unwrap_root(DOMAIN, &read, EpochNumber(7)).unwrap().ct_eq(&key(0x42)));
+    let other = OperatorKey { generation: OperatorGeneration(1), key: key(0x0f) };
+    assert!(other.unwrap_root(DOMAIN, &read, EpochNumber(7)).is_err());
+    // A record must not also have a key of X25519, in field 7.
+    assert!(OperatorKeyRecord::parse(&[&stored[..], &[0x3a, 32], &[9; 32]].concat()).is_err());
+
+    let (epoch, shares) = dealing(3);
+    let stored = bytes(include_str!("../golden/hybrid-share.hex"));
+    let read = WrappedShare::parse(&stored).unwrap();
+    assert_eq!(read.encode(), stored);
+    let opened = read.unwrap(&operator, &epoch, (RaftId(20), "node-a")).unwrap();
+    assert!(opened.y.ct_eq(&shares[1].1.y));
+    assert!(read.unwrap(&other, &epoch, (RaftId(20), "node-a")).is_err());
 }
 
 #[test]
@@ -117,7 +141,7 @@ fn a_wrapped_share() {
     let operator = OperatorKey { generation: OperatorGeneration(1), key: key(0x0e) };
     let split = OperatorSplit::new(1, 1).unwrap();
     let identity = IdentityKey::first(operator.identity_seed()).keys().clone();
-    let record = operator.record(DOMAIN, split, Vec::new(), identity);
+    let record = operator.record(DOMAIN, split, Vec::new(), identity, RecoveryKind::X25519);
     let (entropy, own) = (&mut SeededEntropy::from_number(1), ("node-a", &shares[1].1));
     let wrapped =
         WrappedShare::wrap_for_operators(&record, DOMAIN, epoch.number, own, entropy).unwrap();

@@ -8,6 +8,7 @@ mod exchange;
 mod failed_dealings;
 mod fixture;
 mod golden;
+mod hybrid_move;
 mod joining;
 mod keyring;
 mod operators;

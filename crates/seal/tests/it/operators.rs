@@ -6,7 +6,9 @@ use conclave_seal::operator_share::{OperatorShare, ShareTextError, all_signing_k
 use conclave_seal::pool::{
     OperatorSharePool, POOL_LIFETIME_MS, PoolError, PoolProgress, genuine_numbers,
 };
-use conclave_seal::{DomainId, EpochNumber, OperatorGeneration, OperatorSplit, init_domain};
+use conclave_seal::{
+    DomainId, EpochNumber, OperatorGeneration, OperatorSplit, RecoveryPublicKey, init_domain,
+};
 
 use crate::fixture::{DOMAIN, TestDomain, input};
 
@@ -22,7 +24,8 @@ fn held(progress: &PoolProgress) -> Option<(u8, u8)> {
 fn a_changed_recovery_key_is_found() {
     let fixture = TestDomain::new(1, 1, 1);
     let mut record = fixture.operator_record();
-    record.recovery = HpkePrivateKey::generate(&mut SeededEntropy::from_number(7)).public();
+    let foreign = HpkePrivateKey::generate(&mut SeededEntropy::from_number(7));
+    record.recovery = RecoveryPublicKey::X25519(foreign.public());
     let mut pool = OperatorSharePool::default();
     assert!(pool.add(fixture.share_text(0), DOMAIN, &record, 0).is_err());
 }

@@ -8,7 +8,7 @@ use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::membership::RecoveryCheck;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_seal::{IdentityKey, OperatorKeyRecord, RaftId, Roster};
+use conclave_seal::{IdentityKey, OperatorKeyRecord, RaftId, RecoveryKind, Roster};
 use conclave_store::WriteOp;
 
 use crate::fixture::{DOMAIN, TestDomain, member};
@@ -28,12 +28,18 @@ impl Operators {
 
     fn next(&self) -> Self {
         let entropy = &mut SeededEntropy::from_number(9);
-        let (new, texts) =
-            NewOperators::generate_next(&self.record, DOMAIN, self.record.split, entropy).unwrap();
+        let (new, texts) = NewOperators::generate_next(
+            &self.record,
+            DOMAIN,
+            self.record.split,
+            RecoveryKind::X25519,
+            entropy,
+        )
+        .unwrap();
         let identity = IdentityKey::first(new.key.identity_seed()).keys().clone();
         let shares = texts.iter().map(|text| OperatorShare::from_text(text.expose()).unwrap());
         Self {
-            record: new.key.record(DOMAIN, new.split, new.signing_keys, identity),
+            record: new.key.record(DOMAIN, new.split, new.signing_keys, identity, new.recovery_min),
             shares: shares.collect(),
         }
     }

@@ -11,8 +11,8 @@ use conclave_seal::node::StoreShareError;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::proof::{Binding, HeldRoots, member_proof};
 use conclave_seal::{
-    Dealing, EpochNumber, Keyring, OperatorKey, OperatorSplit, RaftId, SealKind, WrappedShare,
-    dealing,
+    Dealing, EpochNumber, Keyring, OperatorKey, OperatorSplit, RaftId, RecoveryKind,
+    RecoveryPublicKey, SealKind, WrappedShare, dealing,
 };
 use conclave_store::{Kind, MemoryStore, RecordId, View, Write};
 
@@ -161,7 +161,10 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let entropy = &mut SeededEntropy::from_number(12);
     let split = OperatorSplit::new(1, 1).unwrap();
     let record = dealing_inputs(&store).operator;
-    let operators = NewOperators::generate_next(&record, DOMAIN, split, entropy).unwrap().0;
+    let operators =
+        NewOperators::generate_next(&record, DOMAIN, split, RecoveryKind::Hybrid, entropy)
+            .unwrap()
+            .0;
     let (members, inputs) = (recipients([1, 2, 3]), dealing_inputs(&store));
     let number = EpochNumber(2);
     let two = dealing::prepare(
@@ -207,7 +210,8 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     let entropy = &mut SeededEntropy::from_number(13);
     // New root keys would be encrypted to the thief.
     let (mut changed, members) = (dealing_inputs(&store), recipients([1, 2, 3]));
-    changed.operator.recovery = HpkePrivateKey::generate(entropy).public();
+    changed.operator.recovery =
+        RecoveryPublicKey::X25519(HpkePrivateKey::generate(entropy).public());
     let dealt = dealing::prepare(
         &keyring,
         &changed,

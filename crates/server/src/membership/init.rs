@@ -27,7 +27,7 @@ use conclave_replica::PeerNode;
 use conclave_seal::membership::{Placement, members_parameter};
 use conclave_seal::operator_share::OperatorSplit;
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
-use conclave_seal::{DomainInitInput, RaftId, SealKind, init_domain};
+use conclave_seal::{DomainInitInput, RaftId, RecoveryKind, SealKind, init_domain};
 use conclave_store::{TxnBody, feature_level};
 use conclave_transport::call;
 use tracing::{info, warn};
@@ -122,6 +122,7 @@ pub(crate) async fn prepare_init(
         cluster: node.cluster.to_string(),
         members,
         split,
+        recovery: RecoveryKind::at_level(supported_levels.iter().copied().min().unwrap_or(1)),
         now_ms: now_ms(),
         creator: caller.principal.clone(),
     };

@@ -20,9 +20,9 @@ use conclave_audit::parameters::{APPROVED_BY, Step};
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_proto::seal::DealOperatorShares;
 use conclave_proto::v1::{DealtOperatorShares, NewOperatorShares, OperatorSharesPlan};
-use conclave_seal::OperatorSplit;
 use conclave_seal::approval::Action;
 use conclave_seal::dealing::NewOperators;
+use conclave_seal::{OperatorSplit, RecoveryKind};
 use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
@@ -56,9 +56,16 @@ pub(crate) async fn prepare_operator_shares(
         None => None,
     };
     let present = dealing_inputs(hosted)?.0.operator;
-    let (operators, texts) =
-        NewOperators::generate_next(&present, hosted.domain_id(), split, &mut SystemEntropy)
-            .map_err(|error| unavailable(error.to_string()))?;
+    // The level never falls, so the commit needs no guard on it.
+    let recovery = RecoveryKind::at_level(hosted.feature_level());
+    let (operators, texts) = NewOperators::generate_next(
+        &present,
+        hosted.domain_id(),
+        split,
+        recovery,
+        &mut SystemEntropy,
+    )
+    .map_err(|error| unavailable(error.to_string()))?;
     let parameters =
         [Step::Prepare.to_parameter(), ("split", split.to_string()), (APPROVED_BY, approved_by)];
     procedure.commit_result(BTreeMap::new(), Vec::new(), &parameters, &[]).await?;

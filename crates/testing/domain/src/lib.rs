@@ -14,7 +14,7 @@ use conclave_kms::{
     Response, decide_blocking, find_access_key, replay,
 };
 use conclave_proto::{audit, record, seal::SignedApproval, v1};
-use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, SealKind, init_domain};
+use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, RecoveryKind, SealKind, init_domain};
 use conclave_seal::{approval, operator_share::OperatorShare};
 use conclave_store::{FEATURE_LEVEL, MemoryStore, Outcome, feature_level};
 use conclave_transport::RemoteAddress;
@@ -216,6 +216,7 @@ impl DomainState {
             cluster: "test".to_owned(),
             members: vec![(member, SealKind::Operator)],
             split: OperatorSplit::new(2, 3).expect("2 of 3 is a valid split"),
+            recovery: RecoveryKind::X25519,
             now_ms: now_ms(),
             creator: "operator".to_owned(),
         };

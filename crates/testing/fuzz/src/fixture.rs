@@ -8,7 +8,8 @@ use conclave_kms::params::{PrincipalName, RequestId, Roles};
 use conclave_kms::{Caller, DomainInfo, encode_principal};
 use conclave_proto::{audit, record};
 use conclave_seal::{
-    DomainId, DomainInit, DomainInitInput, OperatorSplit, RaftId, SealKind, init_domain,
+    DomainId, DomainInit, DomainInitInput, OperatorSplit, RaftId, RecoveryKind, SealKind,
+    init_domain,
 };
 use conclave_store::{Kind, MemoryStore, Write};
 
@@ -42,6 +43,7 @@ pub(crate) static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
         cluster: "test".to_owned(),
         members: members.map(|member| (member, SealKind::Operator)).collect(),
         split: OperatorSplit::new(2, 3).expect("2 of 3 is a split"),
+        recovery: RecoveryKind::X25519,
         now_ms: NOW_MS,
         creator: "olga".to_owned(),
     };

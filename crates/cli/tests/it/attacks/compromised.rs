@@ -356,10 +356,12 @@ fn false_operators(
 ) -> (OperatorKeyRecord, IdentityKey, OperatorShareText) {
     let (real, domain) = (operators_of(cluster, id), memory.domain());
     let split = OperatorSplit::new(1, 1).unwrap();
+    let kind = real.recovery.kind();
     let (own, mut texts) =
-        NewOperators::generate_next(&real, domain, split, &mut SystemEntropy).unwrap();
+        NewOperators::generate_next(&real, domain, split, kind, &mut SystemEntropy).unwrap();
     let identity = memory.identity_key().next(own.key.identity_seed()).unwrap();
-    let mut operator = own.key.record(domain, split, own.signing_keys, identity.keys().clone());
+    let mut operator =
+        own.key.record(domain, split, own.signing_keys, identity.keys().clone(), kind);
     operator.previous = Some(Box::new(OperatorKeyRecord { previous: None, ..real }));
     (operator, identity, texts.remove(0))
 }

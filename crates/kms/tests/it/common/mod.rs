@@ -13,7 +13,9 @@ use conclave_kms::{
     encode_principal, replay,
 };
 use conclave_proto::{audit, record, v1};
-use conclave_seal::{DomainInitInput, Keyring, OperatorShareText, OperatorSplit, init_domain};
+use conclave_seal::{
+    DomainInitInput, Keyring, OperatorShareText, OperatorSplit, RecoveryKind, init_domain,
+};
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write};
 use prost::Message;
 
@@ -88,6 +90,7 @@ impl Service {
                 conclave_seal::SealKind::Operator,
             )],
             split: OperatorSplit::new(2, 3).unwrap(),
+            recovery: RecoveryKind::X25519,
             now_ms: NOW_MS,
             creator: "olga".to_owned(),
         };

@@ -2,13 +2,15 @@
 
 use conclave_audit::decode_entry;
 use conclave_crypto::Key;
+use conclave_crypto::x_wing::XWingPrivateKey;
 use conclave_crypto::{Secret, aead};
 use conclave_kms::{Cache, Request, RequestContext, decide_blocking, replay};
 use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::{record, v1};
 use conclave_seal::delivery::decrypt_delivery;
 use conclave_seal::{
-    HolderSecrets, Keyring, OperatorKeyRecord, Plan, ShareEpochs, StoredShare, WrappedShare,
+    HolderSecrets, Keyring, OperatorKeyRecord, Plan, RecoveryPublicKey, ShareEpochs, StoredShare,
+    WrappedShare,
 };
 use conclave_store::{Kind, MemoryStore, RecordId, View, Write};
 use prost::Message;
@@ -240,6 +242,12 @@ pub(super) fn stored(own: &HolderSecrets, plan: Plan) -> Option<StoredShare> {
     Some(StoredShare::new((wrapped, own), plan, ME, &disk_key, entropy))
 }
 
+fn hybrid_operator_key() -> OperatorKeyRecord {
+    let public = XWingPrivateKey::from_seed(Key::generate(&mut entropy())).public();
+    let recovery = RecoveryPublicKey::Hybrid(public);
+    OperatorKeyRecord { recovery, ..FIXTURE.init.operator.clone() }
+}
+
 fn public_records() -> Vec<Vec<u8>> {
     let blob = |kind| {
         let blob = FIXTURE.store.blob(&RecordId::singleton(kind)).ok().flatten();
@@ -248,6 +256,7 @@ fn public_records() -> Vec<Vec<u8>> {
     vec![
         with_selector(0, &blob(Kind::ShareEpoch)),
         with_selector(1, &blob(Kind::OperatorKey)),
+        with_selector(1, &hybrid_operator_key().encode()),
         with_selector(2, &stored_share().map(|stored| stored.encode()).unwrap_or_default()),
         with_selector(3, &delivered()),
         with_selector(4, &conclave_audit::encode_entry(&audit_entry())),

@@ -8,7 +8,9 @@ use conclave_pki::domain::DomainId;
 use conclave_proto::{audit, record, seal};
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, SealKind, approval, init_domain};
+use conclave_seal::{
+    DomainInitInput, Keyring, OperatorSplit, RecoveryKind, SealKind, approval, init_domain,
+};
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write, feature_level};
 use prost::Message;
 
@@ -83,6 +85,7 @@ impl Domain {
             cluster: "test".to_owned(),
             members: vec![(member, SealKind::Operator)],
             split: OperatorSplit::new(1, 1).unwrap(),
+            recovery: RecoveryKind::X25519,
             now_ms: START_MS,
             creator: "first".to_owned(),
         };
