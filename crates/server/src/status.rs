@@ -205,8 +205,8 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     }
     let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
     if let Some(operator) = hosted.operator_key() {
-        let current = domain_keys.as_ref().map_or(0, |keys| keys.current);
-        response.set_recovery_key(operator.recovery_state(current));
+        let state = domain_keys.as_ref().map(|keys| operator.recovery_state(keys.current));
+        response.set_recovery_key(state.unwrap_or_default());
         response.operator_threshold = operator.split.threshold().into();
         response.operator_shares = operator.split.shares().into();
         response.operator_generation = operator.generation.0;

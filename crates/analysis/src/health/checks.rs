@@ -17,6 +17,7 @@ use super::kms_seals::{check_kms_seals, kms_failure};
 use super::nodes::check_nodes;
 use super::placement::check_placement;
 use super::problem::Problem;
+use super::recovery_key::check_recovery_key;
 use super::status::{EMPTY_NODE_ADVICE, has_quorum};
 use crate::text::{utc, utc_secs};
 
@@ -191,6 +192,7 @@ fn check_clocks(seen: &Observation, problems: &mut Vec<Problem>) {
 fn check_shares(Observation { status, time_ms, .. }: &Observation, problems: &mut Vec<Problem>) {
     let now = i64::try_from(time_ms.end() / 1000).unwrap_or(i64::MAX);
     problems.extend(check_kms_seals(status, now));
+    problems.extend(check_recovery_key(status));
     if status.pending_epoch != 0 {
         let (epoch, missing) = (status.pending_epoch, status.pending_missing.join(", "));
         let message = format!("root key {epoch} is pending, and waits for {missing}");

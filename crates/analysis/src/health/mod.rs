@@ -9,6 +9,7 @@ mod kms_seals;
 mod nodes;
 mod placement;
 mod problem;
+pub mod recovery_key;
 mod report;
 pub mod restart_readiness;
 mod status;

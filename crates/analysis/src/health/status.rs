@@ -3,7 +3,7 @@
 use conclave_proto::v1::{Finding, FindingKind, NodeStatus, PlacementStatus, StatusResponse};
 use serde_json::{Value, json};
 
-use super::restart_readiness;
+use super::{recovery_key, restart_readiness};
 use crate::text::{utc, utc_secs};
 
 /// An empty node cannot know whether it is new or has lost its disk.
@@ -46,6 +46,7 @@ pub fn status_json(status: &StatusResponse) -> Value {
         "operator_generation": status.operator_generation,
         "operator_threshold": status.operator_threshold,
         "operator_shares": status.operator_shares,
+        "recovery_key": recovery_key::state_name(status),
         "restart_readiness": status.restart_readiness.as_ref().map(restart_readiness::to_json),
         "domain_key": status.domain_key,
         "domain_key_since": utc(status.domain_key_since_ms),

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub(crate) use conclave_analysis::health::{EMPTY_NODE_ADVICE, node_json};
 use conclave_analysis::health::{
     advise_sealed, cause_of, expiry, explain_no_quorum, fence, find_outdated_reporter, has_quorum,
-    is_current, restart_readiness, status_json,
+    is_current, recovery_key, restart_readiness, status_json,
 };
 use conclave_client::{Client, Endpoint};
 use conclave_inspect::health::{fetch_status, query_open_nodes};
@@ -142,6 +142,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
                 ("restart readiness", or_dash(&readiness.unwrap_or_default())),
                 ("root key", root_key(status)),
                 ("domain key", domain_key(status)),
+                ("recovery key", or_dash(recovery_key::state_name(status).unwrap_or_default())),
                 ("audit key", or_dash(&status.audit_verifier_key)),
             ]);
             writeln!(out, "{text}")?;

@@ -39,7 +39,7 @@ pub(crate) struct NewSharesArgs {
     #[arg(long, value_name = "DIR", required = true)]
     shares_out: Option<PathBuf>,
     /// Encrypt the shares with age: operator-share-1.age to the first recipient, and so on. Give
-    /// one recipient for each share, or none.
+    /// one recipient for each share, or none. These files do not resist a quantum computer.
     #[arg(long = "recipient", value_name = "age1…")]
     pub(crate) recipients: Vec<Recipient>,
 }
