@@ -4,6 +4,7 @@ pub mod audit;
 mod backup;
 mod backup_histories;
 mod drill;
+mod hybrid_move;
 pub mod monitoring;
 pub mod restore;
 mod rolling_upgrade;
