@@ -1,6 +1,6 @@
 //! The changes among audit entries that a restore or a promotion undoes, with their consequences.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::is_annotation;
@@ -27,6 +27,8 @@ struct LostChange {
     details: String,
     /// The command that repeats a revocation.
     command: Option<String>,
+    /// The id of the key, if the change has made the key or a version.
+    new_material: Option<String>,
 }
 
 impl ChangeList {
@@ -44,8 +46,21 @@ impl ChangeList {
             principal,
             details: details.join(" "),
             command: revoke_command(entry),
+            new_material: key_with_new_material(entry),
         };
         self.by_action.entry(entry.action.clone()).or_default().push(change);
+    }
+
+    /// Drops the creations, rotations and imports that the key journal brings back. `saved` has, for
+    /// each key id, the times at which the saved key and its versions were made.
+    pub fn drop_saved(&mut self, saved: &BTreeMap<String, BTreeSet<u64>>) {
+        for changes in self.by_action.values_mut() {
+            changes.retain(|change| {
+                let times_ms = change.new_material.as_ref().and_then(|key| saved.get(key));
+                !times_ms.is_some_and(|times_ms| times_ms.contains(&change.time_ms))
+            });
+        }
+        self.by_action.retain(|_, changes| !changes.is_empty());
     }
 
     /// A paragraph for each action. Empty without changes.
@@ -78,7 +93,7 @@ impl ChangeList {
     pub fn to_json(&self) -> Vec<Value> {
         let mut changes = Vec::new();
         for (action, of_action) in &self.by_action {
-            for LostChange { time_ms, principal, details, command } in of_action {
+            for LostChange { time_ms, principal, details, command, .. } in of_action {
                 let mut change = json!({ "action": action, "time": utc(*time_ms), "principal": principal, "details": details });
                 if let Some(command) = command {
                     change["command"] = json!(command);
@@ -118,6 +133,20 @@ pub fn is_change(entry: &Entry) -> bool {
     // Only the steps between the first entry and the closing entry of a procedure change records.
     let is_frame = matches!(Step::of(entry), Some(Step::Begin | Step::Check | Step::End));
     changes_records && entry.outcome() == Outcome::Success && !is_frame
+}
+
+fn key_with_new_material(entry: &Entry) -> Option<String> {
+    use AuditAction as A;
+    let (_, id) = entry.resources.iter().find_map(|arn| arn.split_once(":key/"))?;
+    let makes_material = matches!(
+        AuditAction::of(entry)?,
+        A::CreateKey
+            | A::ImportKeyMaterial
+            | A::ImportTransitKey
+            | A::RotateKey
+            | A::RotateKeyOnDemand
+    );
+    makes_material.then(|| id.to_owned())
 }
 
 /// The command that repeats the revocation in `entry`. People paste the command into a shell, so
@@ -169,6 +198,8 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         | A::DestroyKey
         | A::DeleteImportedKeyMaterial
         | A::DeleteExpiredKeyMaterial => " (the keys come back)",
+        A::SetBackupJournal => " (the old mode comes back; run `conclave backup journal set`)",
+        A::RestoreKey => " (these versions return only if the journal still has them)",
         A::AddLink => " (run `conclave link add` again)",
         A::RemoveLink => " (the link comes back as suspended; run `conclave link remove` again)",
         A::SuspendLink | A::UpdateLink => " (every link is suspended until `conclave link add`)",

@@ -144,6 +144,10 @@ define_actions! {
     GetResidencyRules: Reads;
     PutResidencyRules: ChangesCustody;
     ListResidencyViolations: Reads;
+    SetBackupJournal: Operates;
+    SaveKeys: CopiesKeys;
+    ReleaseKeys: Operates;
+    RestoreKey: MovesKey;
     AddLink: ChangesCustody;
     SuspendLink: ChangesCustody;
     RemoveLink: ChangesCustody;

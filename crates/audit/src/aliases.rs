@@ -37,6 +37,12 @@ impl AliasHistory {
                     self.set(alias, Some(keys.next()?), entry);
                 }
             }
+            Some(AuditAction::RestoreKey) => {
+                let key = keys.next()?;
+                for (_, name) in entry.resources.iter().filter_map(|it| it.split_once(":alias/")) {
+                    self.set(&format!("alias/{name}"), Some(key), entry);
+                }
+            }
             Some(
                 AuditAction::CreateAlias | AuditAction::UpdateAlias | AuditAction::MigrateAlias,
             ) => {

@@ -16,6 +16,10 @@ pub const REPLICA_REGION: &str = "ReplicaRegion";
 pub const MATERIAL_SENT: &str = "MaterialSent";
 /// The number of versions of a key that have arrived from a linked domain.
 pub const MATERIAL_STORED: &str = "MaterialStored";
+/// `true` if a linked domain or the key journal has brought a key that this domain did not have.
+pub const CREATED: &str = "Created";
+/// The number of versions of a key that have come from the key journal.
+pub const VERSIONS_RESTORED: &str = "VersionsRestored";
 /// `true` in the removal of a stolen node.
 pub const COMPROMISED: &str = "compromised";
 /// `true` in the steps of a promotion that has lost no committed entry.

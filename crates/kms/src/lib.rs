@@ -28,7 +28,7 @@
 //! | `operations` | a file per operation, and the table of all operations |
 //!
 //! To follow a request, read `operations/table.rs`, `engine/decide.rs`,
-//! `operations/encryption/encrypt.rs` and `engine/txn_builder.rs`.
+//! `operations/encryption/encrypt.rs` and `engine/txn_builder/`.
 //!
 //! An *operation* is a request that has passed TLS and parsing and that an open node decides. Every
 //! operation is audited.
@@ -68,6 +68,19 @@ pub mod links {
     };
     pub use crate::operations::replication::{
         FollowUp, GIVEN_UP_TAG, check_response, sync_response,
+    };
+}
+
+/// The key journal, for the server's loop that saves keys and for a restore.
+pub mod journal {
+    pub use crate::engine::reads::journal::{
+        Backlog, read_backlog, read_confirmed_object, read_settings,
+    };
+    pub use crate::engine::response::{RestoreEffect, RestoredKey};
+    pub use crate::model::journal::{JournalMode, JournalSettings};
+    pub use crate::model::refusal::journal::JournalRefusal;
+    pub use crate::operations::journal::{
+        EntryError, OBJECT_KEYS_MAX, RestoreKey, SavedKey, UnsavedKeys, entry_key, read_unsaved,
     };
 }
 

@@ -114,6 +114,7 @@ pub const CONCLAVE_ACTIONS: &[&str] = &[
     "conclave:GetResidencyRules",
     "conclave:PutResidencyRules",
     "conclave:ListResidencyViolations",
+    "conclave:SetBackupJournal",
     "conclave:AddLink",
     "conclave:SuspendLink",
     "conclave:RemoveLink",

@@ -68,6 +68,8 @@ define_features! {
     FollowedIssuers: 10, "following an issuer or ending its sessions";
     /// New operator shares bring a recovery key of X-Wing, which an older node cannot parse.
     HybridRecoveryKey: 11, "a hybrid recovery key";
+    /// Markers of unsaved keys, and versions that wait for the journal or come from it.
+    KeyJournal: 11, "the key journal";
 }
 
 impl Feature {

@@ -29,5 +29,7 @@ text_enum! {
         RecoveryPending = "recovery-pending",
         /// The node has yet to fetch older audit entries.
         PartialHistory = "partial-history",
+        /// The key's new material has yet to reach the backup repository.
+        KeyUnsaved = "key-unsaved",
     }
 }

@@ -37,7 +37,7 @@ pub enum Kind {
     PublicKeys = 8,
     /// When operators and HSMs last proved that they still have their shares.
     ShareProofs = 9,
-    /// The newest verified backups.
+    /// The newest verified backups, and the state of the key journal.
     Backups = 10,
     /// How far the audit log was shipped and archived.
     AuditCursors = 11,
@@ -51,6 +51,8 @@ pub enum Kind {
     ClientHold = 15,
     /// The renewals and revocations that descend from one certificate.
     CertificateFamily = 16,
+    /// Marks a key with material that the key journal lacks.
+    Unsaved = 17,
     /// The key for deriving record ids from names.
     IndexKey = 32,
     /// A numbered key that encrypts audit entries.
@@ -97,7 +99,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 37] = [
+    pub const ALL: [Kind; 38] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -114,6 +116,7 @@ impl Kind {
         Kind::Placement,
         Kind::ClientHold,
         Kind::CertificateFamily,
+        Kind::Unsaved,
         Kind::IndexKey,
         Kind::AuditKey,
         Kind::AuditSigningKey,

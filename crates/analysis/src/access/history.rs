@@ -56,6 +56,7 @@ impl PolicyHistory {
         AuditAction::MigrateKey,
         AuditAction::MigrateKeyPolicy,
         AuditAction::SynchronizeMultiRegionKey,
+        AuditAction::RestoreKey,
     ];
     /// The actions that can change the policies of a role.
     pub const ROLE_ACTIONS: &[AuditAction] =

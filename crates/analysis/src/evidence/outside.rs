@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::{
-    COMPROMISED, MATERIAL_SENT, MATERIAL_STORED, REPLICA_REGION, Step, parameter,
+    COMPROMISED, MATERIAL_SENT, MATERIAL_STORED, REPLICA_REGION, Step, VERSIONS_RESTORED, parameter,
 };
 use conclave_proto::audit::{Entry, Outcome};
 
@@ -96,6 +96,10 @@ fn describe(entry: &Entry) -> Option<String> {
         (A::CreateBackup, Some(Step::Verified)) => {
             format!("encrypted backup in {}", text("location"))
         }
+        (A::SaveKeys, _) => "new versions saved in the encrypted key journal".to_owned(),
+        (A::RestoreKey, _) if parameter(entry, VERSIONS_RESTORED) != Some("0") => {
+            "restored from the encrypted key journal".to_owned()
+        }
         (A::RunDrill, _) if parameter(entry, "kind") == Some("restore") => {
             format!("backup opened by the restore drill {}", text("drill"))
         }
@@ -106,7 +110,9 @@ fn describe(entry: &Entry) -> Option<String> {
             format!("on the stolen node {}", entry.resources.join(", "))
         }
         // The other steps of these actions move nothing.
-        (A::SynchronizeMultiRegionKey | A::CreateBackup | A::RunDrill, _) => return None,
+        (A::SynchronizeMultiRegionKey | A::CreateBackup | A::RunDrill | A::RestoreKey, _) => {
+            return None;
+        }
         _ if matches!(action.class(), Class::MovesKey | Class::CopiesKeys) => entry.action.clone(),
         _ => return None,
     })

@@ -44,6 +44,26 @@ fn each_action_has_its_recorded_answers() {
 }
 
 #[test]
+fn the_undone_changes_leave_out_what_the_journal_brings_back() {
+    let mut changes = ChangeList::default();
+    for (time_ms, action, key) in [
+        (1, "CreateKey", "saved"),
+        (1, "CreateKey", "lost"),
+        (2, "RotateKey", "saved"),
+        (2, "DisableKey", "saved"),
+        (3, "RotateKeyOnDemand", "saved"),
+    ] {
+        changes.add(&Entry { time_ms, ..event(0, action, &[&key_arn(key)], &[]) });
+    }
+    changes.drop_saved(&[("saved".to_owned(), [1, 2].into())].into());
+    let text = changes.to_text();
+    let left: Vec<_> = text.lines().filter_map(|line| line.split_once(" in total")).collect();
+    let left: Vec<_> = left.into_iter().map(|(action, _)| action).collect();
+    assert_eq!(left, ["CreateKey, 1", "DisableKey, 1", "RotateKeyOnDemand, 1"]);
+    assert!(text.contains(&key_arn("lost")), "{text}");
+}
+
+#[test]
 fn a_restore_names_the_consequence_of_each_undone_change_of_rights() {
     for action in AuditAction::ALL.iter().filter(|it| it.class() == Class::ChangesRights) {
         let mut changes = ChangeList::default();

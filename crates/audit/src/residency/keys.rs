@@ -64,6 +64,8 @@ struct Rule {
 pub(super) struct Keys {
     pub(super) by_id: BTreeMap<String, KeyHistory>,
     pub(super) aliases: AliasHistory,
+    /// The end of the source of the last recovery.
+    pub(super) recovered_from: Option<Moment>,
     rules: Vec<Rule>,
     /// The ARN of a key without `:key/ID`.
     arn_prefix: Option<String>,
@@ -88,6 +90,14 @@ impl Keys {
         self.by_id.entry(id.to_owned()).or_default().created.get_or_insert(at);
         self.aliases.add(entry)?;
         self.change_tags(entry, at)
+    }
+
+    /// Takes a `RestoreKey` that has created its key. The key began in the lost entries, so the
+    /// nodes of the old group have had it too.
+    pub(super) fn restore(&mut self, entry: &Entry, at: Moment) -> Option<()> {
+        let key = self.by_id.entry(key_id(entry)?.to_owned()).or_default();
+        key.created = key.created.or(self.recovered_from);
+        self.create(entry, at)
     }
 
     /// Takes a `CreateKey`, a `TagResource` or an `UntagResource`.

@@ -38,7 +38,7 @@ pub use report::{
 use report::{find_violations, judge_pin, sum_backups};
 
 use crate::action::AuditAction;
-use crate::parameters::{COMPROMISED, LOSSLESS, REPLICA_REGION, Step, parameter};
+use crate::parameters::{COMPROMISED, CREATED, LOSSLESS, REPLICA_REGION, Step, parameter};
 
 /// The verified log of one of several linked domains.
 #[derive(Debug)]
@@ -232,6 +232,9 @@ impl DomainHistory {
                 at,
             }),
             (Some(A::CreateKey | A::MigrateKey), _) => self.keys.create(entry, at)?,
+            (Some(A::RestoreKey), _) if parameter(entry, CREATED).is_some() => {
+                self.keys.restore(entry, at)?;
+            }
             (Some(A::TagResource | A::UntagResource), _) => self.keys.change_tags(entry, at)?,
             (Some(A::DestroyKey), _) => self.keys.destroy(entry, at)?,
             (Some(A::CreateAlias | A::UpdateAlias | A::DeleteAlias | A::MigrateAlias), _) => {
@@ -263,6 +266,7 @@ impl DomainHistory {
             time_ms: number(entry, "sourceTimeMs").unwrap_or(at.time_ms),
         };
         self.lose_entries(entry, source, at);
+        self.keys.recovered_from = Some(source);
         // The node has had the root key since `recover begin`.
         let time_ms = number(entry, "madeMs").unwrap_or(at.time_ms).min(at.time_ms);
         self.holdings.recover(&entry.node, &entry.region, source.index, Moment { time_ms, ..at });

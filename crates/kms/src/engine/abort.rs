@@ -10,6 +10,7 @@ use crate::model::refusal::certificate::CertificateRefusal;
 use crate::model::refusal::identity::IdentityRefusal;
 use crate::model::refusal::integration::IntegrationRefusal;
 use crate::model::refusal::invalid::Invalid;
+use crate::model::refusal::journal::JournalRefusal;
 use crate::model::refusal::link::LinkRefusal;
 
 /// The reason why an operation ends without a response.
@@ -26,6 +27,12 @@ pub(crate) enum Abort {
 
 impl From<LinkRefusal> for Abort {
     fn from(refusal: LinkRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<JournalRefusal> for Abort {
+    fn from(refusal: JournalRefusal) -> Self {
         Self::Refused(refusal.into())
     }
 }

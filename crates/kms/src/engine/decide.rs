@@ -148,8 +148,7 @@ fn admit_and_perform(
     if !request.is_mutation()
         && let Some(planned) = find_first_use(txn, &targets)?
     {
-        create_managed_key(txn, planned)?;
-        return Ok((Response::ManagedKeyCreated, None));
+        return Ok((Response::ManagedKeyCreated(create_managed_key(txn, planned)?), None));
     }
     admit(txn, request, targets)?;
     perform(txn, request)

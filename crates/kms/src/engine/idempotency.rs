@@ -49,6 +49,8 @@ pub(crate) struct WriteOutcome {
     /// The data of a warning in the response: a bit for each unknown name in a grant or a key
     /// policy, or the number of a principal's temporary roles.
     pub(crate) warning: u64,
+    /// Whether a new key waits for the key journal.
+    pub(crate) is_unsaved: bool,
 }
 
 impl fmt::Debug for WriteOutcome {
@@ -74,6 +76,7 @@ impl WriteOutcome {
             created_ms: 0,
             secret: Zeroizing::default(),
             warning: 0,
+            is_unsaved: false,
         }
     }
 
@@ -122,6 +125,9 @@ pub(crate) struct IdempotencyRecord {
     /// See [`WriteOutcome::warning`].
     #[prost(uint64, tag = "13")]
     warning: u64,
+    /// See [`WriteOutcome::is_unsaved`].
+    #[prost(bool, tag = "14")]
+    is_unsaved: bool,
 }
 
 impl IdempotencyRecord {
@@ -136,6 +142,7 @@ impl IdempotencyRecord {
                 stored.versions = outcome.epoch;
                 stored.created_ms = outcome.created_ms;
                 stored.warning = outcome.warning;
+                stored.is_unsaved = outcome.is_unsaved;
                 stored.item_id.clone_from(&outcome.item_id);
                 stored.secret.clone_from(&outcome.secret);
                 if let Some(key) = &outcome.key {
@@ -162,6 +169,7 @@ impl IdempotencyRecord {
             item_id: self.item_id.clone(),
             created_ms: self.created_ms,
             warning: self.warning,
+            is_unsaved: self.is_unsaved,
             secret: Zeroizing::new(self.secret.clone()),
             ..WriteOutcome::empty(self.now_ms)
         };

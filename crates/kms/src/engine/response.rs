@@ -28,6 +28,53 @@ pub struct TaskTicket {
     pub(crate) target: KeyCopy,
 }
 
+/// What a RestoreKey has done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestoredKey {
+    /// The id of the key.
+    pub key: KeyId,
+    /// Whether the key is new.
+    pub effect: RestoreEffect,
+    /// The number of versions whose material came from the journal.
+    pub versions: u32,
+    /// Whether the key needs an EnableKey because of the restore.
+    pub is_disabled: bool,
+    /// Whether the key does not encrypt with its newest version, and could not rotate. That ends
+    /// when an importer imports the material again, or when the key's links are back.
+    pub is_rotation_undone: bool,
+    /// The saved aliases that a new key did not get.
+    pub taken_aliases: Vec<String>,
+    /// Whether some saved material does not fit the key, and so exists only in the repository.
+    pub has_unfit_material: bool,
+}
+
+/// How a RestoreKey has changed its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoreEffect {
+    /// The backup lacked the key.
+    Created,
+    /// The backup had the key in an older state.
+    Extended,
+    /// The backup had all saved material.
+    Unchanged,
+    /// The backup has a tombstone, which stays.
+    Destroyed,
+}
+
+impl RestoredKey {
+    pub(crate) fn new(key: KeyId, effect: RestoreEffect) -> Self {
+        Self {
+            key,
+            effect,
+            versions: 0,
+            is_disabled: false,
+            is_rotation_undone: false,
+            taken_aliases: Vec::new(),
+            has_unfit_material: false,
+        }
+    }
+}
+
 /// A response was converted to the message of a different operation. The cause is a bug in the API
 /// layer, never the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -51,7 +98,9 @@ macro_rules! define_response {
                 share_epoch: u64,
             },
             /// The txn has created the managed key that the request names. Decide the request again.
-            ManagedKeyCreated,
+            ManagedKeyCreated(KeyId),
+            /// The result of a RestoreKey.
+            RestoredKey(Box<RestoredKey>),
             /// The result of an encryption for AWS's external key store.
             XksEncrypt {
                 parts: XksCiphertext,

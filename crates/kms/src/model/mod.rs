@@ -11,6 +11,7 @@ pub(crate) mod built_in_role;
 pub(crate) mod certificate_family;
 pub(crate) mod grant;
 pub(crate) mod identity;
+pub(crate) mod journal;
 pub(crate) mod key_ref;
 pub(crate) mod key_state;
 pub(crate) mod material;

@@ -40,6 +40,9 @@ impl KeyRecord {
             }),
             ..self.properties().metadata(domain, self.id, self.state, newest.map(|key| &key.id))
         };
+        if self.is_creating() && self.state == KeyState::Enabled {
+            show_as_creating(&mut metadata);
+        }
         if let Some(copies) = &self.copies {
             metadata.multi_region_configuration = describe_copies(domain, self);
             if copies.is_handing_over && self.state == KeyState::Enabled {
@@ -51,6 +54,12 @@ impl KeyRecord {
         }
         metadata
     }
+}
+
+/// Sets the state of a key that waits for the journal, or of a replica that does not exist yet.
+pub(crate) fn show_as_creating(metadata: &mut v1::KeyMetadata) {
+    "Creating".clone_into(&mut metadata.key_state);
+    metadata.enabled = false;
 }
 
 /// The primary and the replicas of a key that was replicated.

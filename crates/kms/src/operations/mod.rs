@@ -17,6 +17,7 @@ pub(crate) mod environment;
 mod grants;
 pub(crate) mod identity;
 mod import;
+pub(crate) mod journal;
 mod key_agreement;
 pub(crate) mod keys;
 mod level;

@@ -19,6 +19,7 @@ pub(super) use crate::model::refusal::Refusal;
 pub(super) use crate::model::refusal::certificate::CertificateRefusal;
 pub(super) use crate::model::refusal::integration::IntegrationRefusal;
 pub(super) use crate::model::refusal::invalid::Invalid;
+pub(super) use crate::model::refusal::journal::JournalRefusal;
 pub(super) use crate::model::refusal::link::LinkRefusal;
 pub(super) use crate::model::spec::{KeySpec, KeyUsage};
 pub(super) use crate::params::{EncryptionContext, GrantTokens, PageLimit};

@@ -3,8 +3,8 @@
 
 use super::access::{approvals, mfa, principals, roles, settings};
 use super::{
-    admin, aliases, certificates, encryption, grants, identity, import, key_agreement, keys, links,
-    policies, replication, residency, rotation, services, signing, tags, unsupported,
+    admin, aliases, certificates, encryption, grants, identity, import, journal, key_agreement,
+    keys, links, policies, replication, residency, rotation, services, signing, tags, unsupported,
 };
 use crate::engine::request::Request;
 use crate::model::refusal::Refusal;

@@ -168,7 +168,8 @@ impl ReadOperation for ScheduledAction {
 fn rotate(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
     let mut stored = key.to_stored();
     let material = Material::generate(key.spec, key.usage, txn.entropy);
-    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms);
+    let mode = txn.reads.journal_mode()?;
+    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms, mode);
     stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
     if let Some(rotation) = &mut stored.rotation {
         rotation.next_ms = after_days(txn.now_ms, rotation.period_days);

@@ -97,6 +97,14 @@ macro_rules! operation_table {
             conclave ListResidencyViolations: list(residency::ListResidencyViolations::parse),
                 roles [Operator, Auditor], since ResidencyRules;
 
+            // The key journal.
+            conclave SetBackupJournal: write(journal::SetBackupJournal::parse), roles [Operator], since KeyJournal;
+            /// The leader has read a journal object back.
+            conclave SaveKeys: internal, roles [];
+            /// Unsaved keys become usable, because the mode is no longer `require`.
+            conclave ReleaseKeys: internal, roles [];
+            conclave RestoreKey: internal, roles [];
+
             // Links to other domains.
             conclave AddLink: write(links::AddLink::parse), roles [Operator], since Links;
             conclave SuspendLink: write(links::SuspendLink::parse), roles [Operator], since Links;

@@ -14,6 +14,7 @@ mod import;
 mod import_helpers;
 mod imported_life;
 mod integrations;
+mod journal;
 mod keys;
 mod kinds;
 mod life;

@@ -1,4 +1,5 @@
-//! Holds back the response to a committed change until the change has crossed a link.
+//! Holds back the response to a committed change until the change has crossed a link, or until the
+//! key journal has saved the new material.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +38,11 @@ pub(super) async fn follow_up(
         return Ok(response);
     }
     loop {
-        match look_up(hosted, |ctx| request.follow_up(ctx, &mut response)) {
+        let progress = look_up(hosted, |ctx| match response.follow_journal(ctx)? {
+            FollowUp::Done => request.follow_up(ctx, &mut response),
+            progress => Ok(progress),
+        });
+        match progress {
             Ok(FollowUp::Refused(refusal)) => {
                 let revision = Some(revision_text(&hosted.domain_name(), revision));
                 return Err(RequestError { revision, ..refusal.into() });

@@ -9,7 +9,7 @@
 //!    The exception is a credential that is refused again and again (`refused_credential.rs`).
 //!
 //! A few requests about multi-region keys need a dry run in a linked domain before step 3, and wait
-//! for that domain before step 4 (`follow_up.rs`).
+//! for that domain before step 4 (`follow_up.rs`). New key material may likewise wait for the journal.
 //!
 //! Operators' commands, audit reads and the scheduler share steps 2 to 4 (`commit_request`).
 //!
@@ -103,8 +103,14 @@ async fn admit_and_commit(
             progress = advance_request(&hosted, counters, caller, age, &request, options) => {
                 match progress? {
                     Progress::Committed(CommittedRequest {
-                        reply: Ok(Response::ManagedKeyCreated), ..
-                    }) => continue,
+                        reply: Ok(created @ Response::ManagedKeyCreated(_)), revision, ..
+                    }) => {
+                        if created.awaits_journal(|| hosted.replica.view()) {
+                            let saved = follow_up(node, &hosted, &request, age, revision, created);
+                            Box::pin(saved).await?;
+                        }
+                        continue;
+                    }
                     Progress::Committed(outcome) => break outcome,
                     Progress::AskLink(question) => question,
                     Progress::RefusedCredential => {
@@ -126,7 +132,7 @@ async fn admit_and_commit(
     };
     let domain = hosted.domain_name();
     let (response, revision) = outcome.into_response(&domain)?;
-    if !request.needs_follow_up() {
+    if !request.needs_follow_up() && !response.awaits_journal(|| hosted.replica.view()) {
         return Ok(ExecutedRequest { response, domain, revision });
     }
     // Boxed to keep the future of each request small.

@@ -5,18 +5,21 @@
 //! clock. Each key with a due date has a record, and the records sort by time, so an idle poll is
 //! cheap. An action is committed like a request, and has no effect if its records have changed
 //! since the decision. So no action runs twice, even across a change of leader.
+//!
+//! The loop also releases the keys that wait for the key journal, once the mode is lowered. It never
+//! touches the backup repository, so a repository that hangs cannot hold these keys.
 
 use std::time::Duration;
 
 use conclave_api::error::RequestError;
 use conclave_input::time::DAY_MS;
-use conclave_kms::{Action, Caller};
+use conclave_kms::{Action, Caller, Request};
 use conclave_proto::seal::Approval;
 use conclave_store::{Kind, RecordId, View};
 use prost::Message;
 use tracing::{debug, info, warn};
 
-use crate::execute::decide::scheduled_request;
+use crate::execute::decide::{look_up, scheduled_request};
 use crate::execute::request::commit_request;
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
@@ -50,7 +53,28 @@ pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
             }
         }
     }
+    if let Err(error) = release_keys(&node, &hosted).await {
+        warn!(reason = error.message, "the release of unsaved keys failed, trying again");
+        failure = Some("keys still wait for the journal, although its mode is no longer require");
+    }
     node.findings.set(FindingKind::JobFailing, "scheduler", failure);
+}
+
+async fn release_keys(node: &Node, hosted: &HostedDomain) -> Result<(), RequestError> {
+    let counters = &node.request_counters;
+    while hosted.is_open()
+        && hosted.replica.majority_time_ms().is_some()
+        && let Some(request) = look_up(hosted, |ctx| Request::release_keys(ctx.view))?
+    {
+        let caller = Caller::node(&hosted.name);
+        let done =
+            commit_request(hosted, counters, &caller, Duration::ZERO, &request, None).await?;
+        // The operators have raised the mode again.
+        if done.reply.is_err() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn first_due(hosted: &HostedDomain, after: Option<RecordId>, passed_ms: u64) -> Option<RecordId> {

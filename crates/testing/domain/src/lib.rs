@@ -275,7 +275,7 @@ impl DomainState {
             }
             other => panic!("a txn without rivals has failed: {other:?}"),
         };
-        if matches!(reply, Ok(Response::ManagedKeyCreated)) {
+        if matches!(reply, Ok(Response::ManagedKeyCreated(_))) {
             return self.execute(caller, request);
         }
         Ok(ExecutedRequest { response: reply?, domain: NAME.to_owned(), revision })

@@ -107,6 +107,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::ArchiveAudit
         | A::RaiseFeatureLevel
         | A::RotateDomainKey
+        | A::SetBackupJournal
         // Removals. None of these records can hold a Deny.
         | A::DeletePrincipal
         | A::DeleteAccessKey
@@ -138,6 +139,9 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::UpdateKeyDescription
         // Actions of the nodes themselves.
         | A::UpdateLink
+        | A::SaveKeys
+        | A::ReleaseKeys
+        | A::RestoreKey
         | A::ConfirmIssuerKeys
         | A::RecordCertificateUses
         | A::PruneCertificates

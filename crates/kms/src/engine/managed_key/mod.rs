@@ -82,7 +82,7 @@ fn plan_key(
         ..Default::default()
     });
     let material = Material::generate(SPEC, USAGE, txn.entropy)?;
-    key.push_version(new_version(&material, id, now_ms));
+    key.push_version(new_version(&material, id, now_ms, txn.reads.journal_mode()?));
     key.set_state(KeyState::Enabled);
     let alias = AliasName::of_service(&service.name);
     let policy = managed_key_policy(txn.domain, &service.principal);
@@ -93,7 +93,7 @@ fn plan_key(
 pub(super) fn create_managed_key(
     txn: &mut TxnBuilder<'_>,
     PlannedKey { service, alias, key, policy }: PlannedKey,
-) -> Result<(), Abort> {
+) -> Result<KeyId, Abort> {
     txn.entry.decided_by = vec![format!("service:{service}")];
     if !txn.reads.has_room_for_key(txn.keys_max) {
         return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
@@ -111,12 +111,12 @@ pub(super) fn create_managed_key(
     let id = key.key_id();
     txn.add_key_resource(id);
     txn.reads.guard(key_record_id(id));
-    txn.put_new_key(id, &key);
+    txn.put_new_key(id, &key)?;
     txn.put_child(key_record_id(id), key_policy_record_id(id), &KeyPolicyRecord::encode(&policy));
     let stored =
         AliasRecord { name: alias.to_string(), key: id, created_ms: txn.now_ms, updated_ms: 0 };
     txn.put_child(key_record_id(id), txn.reads.alias_record_id(&alias), &stored.encode());
-    Ok(())
+    Ok(id)
 }
 
 fn description_of(service: &str) -> String {

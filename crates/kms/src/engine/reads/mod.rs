@@ -20,6 +20,7 @@
 mod access;
 mod certificates;
 pub(crate) mod identity;
+pub(crate) mod journal;
 mod links;
 mod migrated_grants;
 mod residency;

@@ -9,10 +9,12 @@ use conclave_proto::record;
 use super::key::{BackingKey, KeyRecord, StoredKey};
 
 impl KeyRecord {
-    /// The kept version, or else the newest version that is not awaited. Has the version number.
+    /// The kept version, or else the newest version that is neither awaited nor restored. Has the
+    /// version number.
     pub(crate) fn newest(&self) -> Option<(u32, &BackingKey)> {
         let versions = (1..self.versions() + 1).zip(&self.backing_keys);
-        let listed = versions.rev().find(|(_, version)| !version.is_awaited);
+        let listed =
+            versions.rev().find(|(_, version)| !version.is_awaited && !version.is_restored);
         let Some(id) = self.copies.as_ref().and_then(|copies| copies.kept_version) else {
             return listed;
         };
@@ -27,7 +29,8 @@ impl KeyRecord {
 impl StoredKey {
     /// Like [`KeyRecord::newest`].
     pub(crate) fn newest(&self) -> Option<(u32, &record::BackingKey)> {
-        let listed = self.backing_keys.iter().rfind(|version| !version.awaited);
+        let listed =
+            self.backing_keys.iter().rfind(|version| !version.awaited && !version.restored);
         let id = self.copies.as_ref().and_then(|copies| copies.kept_version);
         let pending = self.pending.iter().map(|version| (self.versions() + 1, version));
         let extra = self.extra.iter().map(|version| (version.version, version));

@@ -6,6 +6,7 @@
 //!
 //! Decoding moves key material into zeroizing types and wipes the intermediate protobuf message.
 
+use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 
 use conclave_crypto::Secret;
@@ -14,6 +15,7 @@ use prost::Message;
 use zeroize::Zeroize;
 
 use super::encoding::{RecordError, decode_key_id, stored_tags};
+use crate::model::journal::HeldVersion;
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::KeyState;
 use crate::model::material::{KeyPair, Material, MaterialId};
@@ -41,9 +43,10 @@ pub(crate) struct KeyRecord {
     /// Version n is at index n − 1, and the last version is current. Empty only before the first
     /// import.
     pub(crate) backing_keys: Vec<BackingKey>,
-    /// The next version: imported material, or generated material on its way to the other copies.
+    /// The next version: imported material, or generated material that waits for the journal or
+    /// the other copies.
     pub(crate) pending: Option<BackingKey>,
-    /// The versions of a second primary, with their numbers. These versions only decrypt.
+    /// The versions of a second primary or another history, with their numbers. They only decrypt.
     pub(crate) extra: Vec<(BackingKey, u32)>,
     /// `None` for a key that was never replicated.
     pub(crate) copies: Option<Replication>,
@@ -66,6 +69,10 @@ pub(crate) struct BackingKey {
     pub(crate) description: String,
     /// Imported in another domain and never here. The key works without this version.
     pub(crate) is_awaited: bool,
+    /// Unusable until the key journal has the material.
+    pub(crate) is_unsaved: bool,
+    /// Taken from the key journal. Only decrypts.
+    pub(crate) is_restored: bool,
 }
 
 /// How a version of a key became current.
@@ -101,16 +108,17 @@ pub(crate) struct StoredKey {
     /// The value of `due_ms` before any edits. The scheduler finds a key through a separate record
     /// for this time, and `TxnBuilder::put_key` replaces that record if the time has changed.
     pub(crate) stored_due_ms: Option<u64>,
-    /// The number of versions before any edits.
-    pub(crate) stored_versions: u32,
-    /// Whether an edit has added generated material that is no version yet.
-    pub(crate) has_new_material: bool,
+    /// The versions with material before any edits.
+    pub(super) stored_versions: BTreeSet<HeldVersion>,
+    /// Whether this is a new canary key, without which a backup is complete.
+    pub(crate) is_canary: bool,
 }
 
 impl StoredKey {
     /// Wraps a key, as a key that is not stored yet.
     pub(crate) fn new(key: record::Key) -> Self {
-        Self { key, copies: None, stored_due_ms: None, stored_versions: 0, has_new_material: false }
+        let stored_versions = BTreeSet::new();
+        Self { key, copies: None, stored_due_ms: None, stored_versions, is_canary: false }
     }
 
     pub(super) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
@@ -177,19 +185,19 @@ impl StoredKey {
         self.backing_keys.push(added);
     }
 
-    /// Rotates to generated material. With copies, the version is pending until all have stored it.
+    /// Rotates to generated material. The version is pending until all copies have stored it, and,
+    /// if it is flagged as unsaved, until the journal has.
     pub(crate) fn start_rotation(
         &mut self,
         next: record::BackingKey,
         rotation: Rotation,
         now_ms: u64,
     ) {
-        if self.copies.is_none() {
+        if self.copies.is_none() && !next.unsaved {
             return self.rotate_to(next, rotation, now_ms);
         }
         let rotation = rotation.to_proto() as i32;
         self.pending = Some(record::BackingKey { version: 0, rotation, ..next });
-        self.has_new_material = true;
     }
 
     /// Appends a new current version and records the rotation.
@@ -201,6 +209,7 @@ impl StoredKey {
     ) {
         next.rotation = rotation.to_proto() as i32;
         next.rotated_ms = now_ms;
+        next.restored = false;
         self.push_version(next);
     }
 
@@ -315,7 +324,7 @@ impl KeyRecord {
         });
         stored.copies.clone_from(&self.copies);
         stored.stored_due_ms = stored.due_ms();
-        stored.stored_versions = stored.versions();
+        stored.stored_versions = stored.held_versions();
         stored
     }
 
@@ -335,10 +344,11 @@ impl KeyRecord {
         self.backing_keys.iter().chain(&self.pending).chain(self.extra.iter().map(|(key, _)| key))
     }
 
-    /// The versions that may have made a ciphertext with this number. Another copy may already
-    /// encrypt with the pending version, and two primaries may have given the same number.
+    /// The versions that may have made a ciphertext with this number. Another copy, or this domain
+    /// before a restore, may have encrypted with the pending version, and two primaries may have
+    /// given the same number.
     pub(crate) fn versions_numbered(&self, number: u32) -> impl Iterator<Item = &BackingKey> {
-        let is_next = self.copies.is_some() && number == self.versions() + 1;
+        let is_next = (self.copies.is_some() || !self.external) && number == self.versions() + 1;
         let extra = self.extra.iter().filter(move |(_, own)| *own == number).map(|(key, _)| key);
         let pending = self.pending.as_ref().filter(|_| is_next);
         let is_own = self.transit.is_none_or(|origin| number > origin.versions);
@@ -396,6 +406,8 @@ impl BackingKey {
             valid_to_ms: stored.valid_to_ms,
             description: stored.description.clone(),
             is_awaited: stored.awaited,
+            is_unsaved: stored.unsaved,
+            is_restored: stored.restored,
         })
     }
 
@@ -410,18 +422,9 @@ impl BackingKey {
             valid_to_ms: key.valid_to_ms,
             description: key.description.clone(),
             awaited: key.is_awaited,
+            unsaved: key.is_unsaved,
+            restored: key.is_restored,
         }
-    }
-}
-
-/// The stored form of a version with generated material.
-pub(crate) fn new_version(material: &Material, id: KeyId, now_ms: u64) -> record::BackingKey {
-    record::BackingKey {
-        version: 1,
-        material: material.bytes().to_vec(),
-        id: material.id(id).to_vec(),
-        created_ms: now_ms,
-        ..Default::default()
     }
 }
 

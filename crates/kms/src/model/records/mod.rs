@@ -16,6 +16,7 @@ mod key_policy;
 mod key_tags;
 mod principal;
 mod shared_key;
+mod unsaved_material;
 
 pub(crate) use alias::AliasRecord;
 pub(crate) use approval::ApprovalRecord;
@@ -26,8 +27,9 @@ pub use check::check_record;
 pub use encoding::RecordError;
 pub(crate) use encoding::{stored_tags, tag_pairs};
 pub(crate) use grant::GrantRecord;
-pub(crate) use key::{BackingKey, KeyRecord, Rotation, StoredKey, new_version};
+pub(crate) use key::{BackingKey, KeyRecord, Rotation, StoredKey};
 pub(crate) use key_policy::KeyPolicyRecord;
 pub(crate) use key_tags::KeyTags;
 pub use principal::encode_principal;
 pub(crate) use principal::{PrincipalRecord, stored_access_key};
+pub(crate) use unsaved_material::new_version;

@@ -50,7 +50,9 @@ impl StoredKey {
         state: &SharedState,
         received: &BTreeMap<MaterialId, Secret>,
     ) {
-        let (was_usable, held_before) = (self.has_all_material(), self.materials().len());
+        let was_usable = self.has_all_material();
+        // A primary rotates past restored versions. Other copies follow the primary.
+        let keeps_restored = !self.external && state.header.primary == self.copies().copy_id;
         let used = self.newest().map(|(number, version)| (number, material_id(version)));
         let build = |version: &Version| {
             let local = self.all_versions().find(|key| key.id == version.id);
@@ -65,6 +67,9 @@ impl StoredKey {
                 rotation: version.rotation as i32,
                 rotated_ms: version.rotated_ms,
                 awaited: key.material.is_empty() && (was_usable || key.awaited),
+                // Once another primary has made the version current, a second copy exists.
+                unsaved: key.unsaved && state.content.pending == Some(*version),
+                restored: key.restored && keeps_restored,
                 ..key
             }
         };
@@ -80,7 +85,6 @@ impl StoredKey {
             .rotation
             .map(|(period_days, next_ms)| record::AutomaticRotation { period_days, next_ms });
         self.on_demand_rotations = content.on_demand_rotations;
-        self.has_new_material |= self.materials().len() > held_before;
 
         self.copies_mut().kept_version = None;
         let next_number = self.newest().map_or(0, |(number, _)| number);

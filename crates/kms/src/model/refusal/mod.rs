@@ -9,6 +9,7 @@ pub(crate) mod exception;
 pub(crate) mod identity;
 pub(crate) mod integration;
 pub(crate) mod invalid;
+pub(crate) mod journal;
 pub(crate) mod link;
 pub(crate) mod residency;
 
@@ -21,6 +22,7 @@ use self::exception::{Exception, GrpcCode, RefusalClass};
 use self::identity::IdentityRefusal;
 use self::integration::IntegrationRefusal;
 use self::invalid::{Invalid, InvalidTags, MaterialError};
+use self::journal::JournalRefusal;
 use self::link::LinkRefusal;
 use self::residency::ResidencyRefusal;
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKeyId};
@@ -39,6 +41,8 @@ pub enum Refusal {
     Residency(#[from] ResidencyRefusal),
     #[error(transparent)]
     Link(#[from] LinkRefusal),
+    #[error(transparent)]
+    Journal(#[from] JournalRefusal),
     #[error(transparent)]
     Identity(#[from] IdentityRefusal),
     #[error(transparent)]
@@ -311,6 +315,7 @@ impl Refusal {
             Self::Residency(refusal) => refusal.exception(),
             Self::Integration(refusal) => refusal.exception(),
             Self::Link(refusal) => refusal.exception(),
+            Self::Journal(refusal) => refusal.exception(),
             Self::Identity(refusal) => refusal.exception(),
             Self::Certificate(refusal) => refusal.exception(),
             Self::AliasReserved => Exception::NotAuthorized,
@@ -416,6 +421,7 @@ impl Refusal {
                 RefusalCause::UnrecordedCertificate
             }
             Self::ClientsHeld => RefusalCause::ClientsHeld,
+            Self::Journal(refusal) => return refusal.cause(),
             Self::Replayed { cause, .. } => return *cause,
             _ => return None,
         })

@@ -12,7 +12,7 @@ use crate::model::material::MaterialId;
 use crate::model::refusal::link::MergeError;
 
 /// The limit on extra versions, which share the key's record.
-pub(super) const EXTRA_VERSIONS_MAX: usize = 100;
+pub(crate) const EXTRA_VERSIONS_MAX: usize = 100;
 
 /// Whether `peer` may change our copy. The id of generated material is no secret, so an unlisted
 /// sender must show the first material itself.

@@ -21,7 +21,7 @@ pub(crate) use link::{Link, LinkState};
 pub(crate) use link::{
     borders_of, check_borders, parse_domain_name, parse_endpoints, parse_link_regions,
 };
-pub(crate) use merge::{adopt, is_related, merge};
+pub(crate) use merge::{EXTRA_VERSIONS_MAX, adopt, is_related, merge};
 pub(crate) use offer::{Offer, parse_key_id};
 pub(crate) use planted::Bug;
 pub(crate) use state::{

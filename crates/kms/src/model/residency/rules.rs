@@ -1,6 +1,6 @@
 //! All residency rules of a domain, and the requests that they forbid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use conclave_proto::record;
@@ -90,6 +90,19 @@ impl Rules {
     ) -> Result<(), ResidencyRefusal> {
         let mut pins = self.iter().filter(|rule| rule.pins(key, tags));
         pins.try_for_each(|rule| check_new_pin(rule, regions))
+    }
+
+    /// Like [`Self::check_new_key`], for a key from the journal. A multi-region key also has the
+    /// names of the rules that have pinned it elsewhere.
+    pub(crate) fn check_restored_key(
+        &self,
+        key: KeyId,
+        tags: &[(String, String)],
+        pins: &BTreeSet<String>,
+        regions: &Regions,
+    ) -> Result<(), ResidencyRefusal> {
+        let mut binding = self.iter().filter(|rule| rule.binds(key, tags, pins));
+        binding.try_for_each(|rule| check_new_pin(rule, regions))
     }
 
     /// Checks a change of the tags of a key that is held in `regions`. A key that violates a rule

@@ -229,6 +229,7 @@ impl ImportKeyMaterial {
                     known.material.zeroize();
                     known.material = material.bytes().to_vec();
                     (known.valid_to_ms, known.awaited) = (self.valid_to_ms, false);
+                    known.restored = false;
                     if let Some(description) = &self.description {
                         description.as_str().clone_into(&mut known.description);
                     }

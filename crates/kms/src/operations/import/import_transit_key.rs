@@ -14,6 +14,7 @@ use super::checks::check_importable;
 use super::token::ImportToken;
 use crate::ciphertext::transit::CIPHERS;
 use crate::engine::computation::ComputedValue;
+use crate::model::journal::JournalMode;
 use crate::model::material::Material;
 use crate::model::records::{Rotation, new_version};
 use crate::model::refusal::bounds::truncated;
@@ -120,7 +121,10 @@ impl WriteOperation for ImportTransitKey {
                 Some(bytes) => self.to_material(bytes).map_err(Refusal::from)?,
                 None => Material::Symmetric(Key::generate(txn.entropy)),
             };
-            let version = new_version(&material, key.id, txn.now_ms);
+            // Only the last version will encrypt, and has no copy in Vault.
+            let is_last = number > self.origin.versions;
+            let mode = if is_last { txn.reads.journal_mode()? } else { JournalMode::Off };
+            let version = new_version(&material, key.id, txn.now_ms, mode);
             match number {
                 1 => stored.push_version(version),
                 _ => stored.rotate_to(version, Rotation::OnDemand, txn.now_ms),
@@ -129,7 +133,7 @@ impl WriteOperation for ImportTransitKey {
         stored.external = false;
         stored.transit = Some(self.origin);
         stored.set_state(KeyState::Enabled);
-        txn.put_key(&stored);
+        txn.put_key(&stored)?;
         let summary =
             KeySummary { id: key.id, state: KeyState::Enabled, versions: stored.versions() };
         Ok(WriteOutcome::for_key(txn.now_ms, summary))

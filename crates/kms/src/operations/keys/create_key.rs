@@ -10,7 +10,7 @@ use crate::model::records::{StoredKey, canary, stored_tags};
 use crate::model::spec::Origin;
 use crate::operations::access::unknown_names::Names;
 use crate::operations::aliases::create_alias;
-use crate::operations::metadata::{KeyProperties, api_tags};
+use crate::operations::metadata::{KeyProperties, api_tags, show_as_creating};
 use crate::operations::policies::{annotate_default_policy, describe_policy, put_policy};
 use crate::operations::prelude::*;
 use crate::params::{Description, PolicyDocument, Tags};
@@ -159,17 +159,15 @@ impl WriteOperation for CreateKey {
             (KeyState::Enabled, 1)
         };
         key.set_state(state);
-        if self.is_canary() {
-            // The backups so far lack nothing that protects data.
-            key.stored_versions = versions;
-        }
-        txn.put_new_key(id, &key);
+        key.is_canary = self.is_canary();
+        txn.put_new_key(id, &key)?;
         let outcome = WriteOutcome::for_key(txn.now_ms, KeySummary { id, state, versions });
-        Ok(WriteOutcome { item_id, warning: self.names().find_unknown(txn), ..outcome })
+        let warning = self.names().find_unknown(txn);
+        Ok(WriteOutcome { item_id, warning, is_unsaved: key.awaits_journal(), ..outcome })
     }
 
     fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
-        let key = outcome.key.map(|key| {
+        let mut key = outcome.key.map(|key| {
             let material = outcome.item_id.as_slice().try_into().ok();
             v1::KeyMetadata {
                 description: self.description.as_str().to_owned(),
@@ -180,6 +178,7 @@ impl WriteOperation for CreateKey {
                 ..self.properties.metadata(domain, key.id, key.state, material)
             }
         });
+        key.iter_mut().filter(|_| outcome.is_unsaved).for_each(show_as_creating);
         let unknown_names = self.names().unknown(outcome);
         Response::CreateKey(v1::CreateKeyResponse { key_metadata: key, unknown_names })
     }

@@ -35,17 +35,18 @@ impl FirstVersion {
 
     /// The first version of the key `id`, with material that no other domain key has encrypted.
     pub(super) fn get(&self, txn: &mut TxnBuilder<'_>, id: KeyId) -> Result<BackingKey, Abort> {
+        let mode = txn.reads.journal_mode()?;
         let current = txn.keyring.domain_key_epoch();
         if *self.domain_key.get_or_init(|| current) == current {
             let material = self.prepared.get(txn.entropy).map_err(DecideError::from)?;
-            return Ok(new_version(material, id, txn.now_ms));
+            return Ok(new_version(material, id, txn.now_ms, mode));
         }
         // RSA is too slow for a decision.
         let Self { spec, usage, .. } = *self;
         let mut entropy = SeededEntropy::forked_from(txn.entropy);
         let generate = move || Material::generate(spec, usage, &mut entropy);
         match &*self.replacement.get(sha256(&[&current.to_be_bytes()]), generate)? {
-            Ok(material) => Ok(new_version(material, id, txn.now_ms)),
+            Ok(material) => Ok(new_version(material, id, txn.now_ms, mode)),
             Err(error) => Err(DecideError::from(*error).into()),
         }
     }

@@ -31,6 +31,7 @@ impl ReadOperation for GetPublicKey {
         let key = txn.find_key(&self.key)?;
         let arn = txn.domain.key_arn(key.id);
         check_usable(key.state, &arn)?;
+        key.check_created(&arn)?;
         if !key.spec.is_asymmetric() {
             let feature = format!("A public key of {}", key.spec.name());
             return Err(Refusal::Unsupported { feature }.into());

@@ -67,6 +67,9 @@ fn rotate_on_demand(
     }
     let arn = txn.domain.key_arn(key.id);
     let counting = check_changeable(txn, key)?;
+    if key.pending.as_ref().is_some_and(|pending| pending.is_unsaved) {
+        return Err(JournalRefusal::RotationUnsaved { arn }.into());
+    }
     if key.pending.is_some() && !key.external {
         return Err(LinkRefusal::RotationInProgress { arn }.into());
     }
@@ -91,7 +94,8 @@ fn rotate_on_demand(
         }
     }
     let material = Material::generate(key.spec, key.usage, txn.entropy);
-    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms);
+    let mode = txn.reads.journal_mode()?;
+    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms, mode);
     stored.start_rotation(next, Rotation::OnDemand, txn.now_ms);
     Ok(())
 }

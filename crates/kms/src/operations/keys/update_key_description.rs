@@ -38,7 +38,7 @@ impl WriteOperation for UpdateKeyDescription {
         if key.description != self.description.as_str() {
             let mut stored = key.to_stored();
             stored.description = self.description.as_str().to_owned();
-            txn.put_key(&stored);
+            txn.put_key(&stored)?;
             txn.mark_if_canary(&key.description);
         }
         Ok(WriteOutcome::empty(txn.now_ms))

@@ -5,7 +5,7 @@ use crate::engine::context::RequestContext;
 use crate::engine::request::Request;
 use crate::model::key_ref::KeyName;
 use crate::model::replication::KeyCopy;
-use crate::operations::metadata::describe_copies;
+use crate::operations::metadata::{describe_copies, show_as_creating};
 use crate::operations::prelude::*;
 
 /// The progress of a committed change towards the other domains.
@@ -84,7 +84,7 @@ fn describe_replica(
         v1::MultiRegionConfiguration { multi_region_key_type: "REPLICA".to_owned(), ..primary }
     });
     if !is_created {
-        (metadata.key_state, metadata.enabled) = ("Creating".to_owned(), false);
+        show_as_creating(&mut metadata);
     }
     metadata
 }

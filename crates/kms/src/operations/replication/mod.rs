@@ -32,6 +32,6 @@ pub use follow_up::FollowUp;
 pub(crate) use pins::{check_copies_covered, find_binding_rules};
 pub use receive::sync_response;
 pub(crate) use replicate_key::ReplicateKey;
-pub(crate) use save::{check_changeable, check_not_updating, save_key};
+pub(crate) use save::{check_changeable, check_not_updating, save_key, save_new_key};
 pub(crate) use tasks::{announce_destruction, start_pass};
 pub(crate) use update_primary_region::UpdatePrimaryRegion;

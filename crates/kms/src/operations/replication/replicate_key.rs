@@ -109,6 +109,10 @@ impl WriteOperation for ReplicateKey {
             check_usable(key.state, &txn.domain.key_arn(key.id))?;
         }
         check_multi_region(txn, &key)?;
+        // The replica would encrypt at once.
+        if key.awaits_journal() {
+            return Err(JournalRefusal::Unsaved { arn: txn.domain.key_arn(key.id) }.into());
+        }
         let counting = check_changeable(txn, &key)?;
         if name == txn.domain.name || counting.iter().any(|(copy, _)| copy.domain == name) {
             let arn = self.replica_domain(txn.domain).key_arn(key.id);

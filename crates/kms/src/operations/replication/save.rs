@@ -32,8 +32,7 @@ pub(crate) fn save_key(
     stored: &mut StoredKey,
 ) -> Result<(), DecideError> {
     let Some(copies) = &key.copies else {
-        txn.put_key(stored);
-        return Ok(());
+        return txn.put_key(stored);
     };
     let (old, mut audience) = (key.to_stored(), Audience::default());
     let (before, after) = (old.shared_state().content, stored.shared_state().content);
@@ -48,6 +47,14 @@ pub(crate) fn save_key(
         audience.also.push(copies.header.primary_copy().clone());
     }
     store_copy(txn, Some(&old), stored, audience).map(drop)
+}
+
+/// Writes a primary that this domain does not have yet.
+pub(crate) fn save_new_key(
+    txn: &mut TxnBuilder<'_>,
+    stored: &mut StoredKey,
+) -> Result<(), DecideError> {
+    store_copy(txn, None, stored, Audience::default()).map(drop)
 }
 
 /// Writes a key with copies unless the key is unchanged, and returns the domains that got a task.
@@ -81,8 +88,8 @@ pub(super) fn store_copy(
         }
     }
     match old {
-        None => txn.put_new_key(id, stored),
-        Some(old) if **old != **stored || old.copies != stored.copies => txn.put_key(stored),
+        None => txn.put_new_key(id, stored)?,
+        Some(old) if **old != **stored || old.copies != stored.copies => txn.put_key(stored)?,
         Some(_) => {}
     }
     Ok(told)
@@ -128,33 +135,35 @@ fn settle(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), Decide
     Ok(())
 }
 
-/// Makes the pending version current, if there is one.
+/// Makes the pending version current, if there is one and it does not wait for the journal.
 fn complete_rotation(txn: &TxnBuilder<'_>, stored: &mut StoredKey) {
-    let Some(next) = stored.pending.take() else { return };
+    let Some(next) = stored.pending.take_if(|next| !next.unsaved) else { return };
     stored.push_version(record::BackingKey { rotated_ms: txn.now_ms, ..next });
     stored.copies_mut().confirmed.clear();
     stored.copies_mut().header.raise_serial();
 }
 
 /// Rotates until the key has as many versions as a second primary had, which may have retired any
-/// version below. With replicas, each rotation waits for them, and its completion starts the next.
+/// version below, and until the last version is not from the journal. A rotation may wait for the
+/// replicas or the journal, and then its completion starts the next.
 fn repeat_undone_rotations(
     txn: &mut TxnBuilder<'_>,
     stored: &mut StoredKey,
     has_replicas: bool,
 ) -> Result<(), DecideError> {
-    if stored.pending.is_some()
-        || !stored.lacks_rotations()
-        || Bug::NoRotationAfterMerge.is_active()
-    {
+    let is_due = |key: &StoredKey| {
+        key.pending.is_none() && (key.lacks_rotations() || key.ends_with_restored_version())
+    };
+    if !is_due(stored) || Bug::NoRotationAfterMerge.is_active() {
         return Ok(());
     }
     txn.add_parameter("RotationAfterMerge", "true".to_owned());
-    while stored.pending.is_none() && stored.lacks_rotations() {
+    let mode = txn.reads.journal_mode()?;
+    while is_due(stored) {
         // Only such keys can have extra versions.
         let material =
             Material::generate(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt, txn.entropy)?;
-        let next = new_version(&material, stored.key_id(), txn.now_ms);
+        let next = new_version(&material, stored.key_id(), txn.now_ms, mode);
         stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
         stored.copies_mut().confirmed.clear();
         stored.copies_mut().header.raise_serial();

@@ -64,6 +64,8 @@ impl ReadOperation for ListKeyRotations {
         let mut rotations = Vec::with_capacity(page.len());
         for (number, version) in page {
             let state = match number.cmp(&current) {
+                Ordering::Less if is_used_instead(&key, number) => "CURRENT",
+                Ordering::Equal if version.is_restored => "NON_CURRENT",
                 Ordering::Less => "NON_CURRENT",
                 Ordering::Equal => "CURRENT",
                 Ordering::Greater if waits_for_imports(txn, &key)? => {
@@ -79,6 +81,12 @@ impl ReadOperation for ListKeyRotations {
             truncated,
         }))
     }
+}
+
+/// Whether version `number` encrypts because the later versions come from the key journal.
+fn is_used_instead(key: &KeyRecord, number: u32) -> bool {
+    key.backing_keys.last().is_some_and(|last| last.is_restored)
+        && key.newest().is_some_and(|(newest, _)| newest == number)
 }
 
 /// Whether a copy is known to lack the pending imported material. A replica knows only itself.

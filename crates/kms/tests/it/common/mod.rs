@@ -42,7 +42,7 @@ pub(crate) struct Service {
     pub(crate) domain: DomainInfo,
     pub(crate) now_ms: u64,
     pub(crate) keys_max: u32,
-    requests: u64,
+    pub(crate) requests: u64,
 }
 
 /// The reply and the audit entry of a call.

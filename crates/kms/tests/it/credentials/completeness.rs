@@ -95,6 +95,7 @@ fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
         | Kind::FeatureLevel
         | Kind::Placement
         | Kind::ClientHold
+        | Kind::Unsaved
         | Kind::IndexKey
         | Kind::AuditKey
         | Kind::AuditSigningKey

@@ -29,7 +29,7 @@ fn registered(principal: &str) -> Service {
 fn with_key() -> (Service, String) {
     let mut service = registered("uma");
     let first = service.call("uma", encrypt(ALIAS, b"x"));
-    assert!(matches!(first.reply, Ok(Response::ManagedKeyCreated)));
+    assert!(matches!(first.reply, Ok(Response::ManagedKeyCreated(_))));
     assert_eq!(first.line(), "ok | CreateKey Success service:s3");
     let key = service.id_of(ALIAS);
     (service, key)

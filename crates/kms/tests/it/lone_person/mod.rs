@@ -31,7 +31,10 @@ const SEQUENCES: u64 = 240;
 const SEQUENCES_FOR_FAULT: u64 = 2_000;
 
 /// The actions that only a node can send.
-const OF_NODES: [Action; 10] = [
+const OF_NODES: [Action; 13] = [
+    Action::SaveKeys,
+    Action::ReleaseKeys,
+    Action::RestoreKey,
     Action::UpdateLink,
     Action::UpdateIssuerKeys,
     Action::ConfirmIssuerKeys,

@@ -137,6 +137,7 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "RegisterService",
     "RemoveService",
     "ListServices",
+    "SetBackupJournal",
     "AddLink",
     "SuspendLink",
     "RemoveLink",

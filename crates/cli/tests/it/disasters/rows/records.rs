@@ -79,6 +79,16 @@ pub(super) fn row(kind: Kind) -> Row {
         })
         .at(Phase::Held),
         Kind::CertificateFamily => Row::new("revocations", ALWAYS, stays_revoked),
+        Kind::Unsaved => Row::new("keys that wait for the key journal", ALWAYS, |site| {
+            // This domain has no backup job, so the key stays marked.
+            site.run("backup journal set follow");
+            site.new_key();
+            probe(|site| {
+                let status = site.attempt("backup journal status")?;
+                require(status.contains("follow") && !status.contains(" 0 keys"), status)
+            })
+        })
+        .at(Phase::Held),
         Kind::IndexKey => Row::new("the index key, which hides names", ALWAYS, |_| {
             // The id of a principal's record derives from its name, under this key.
             succeeds_as("key-user".to_owned(), USE)

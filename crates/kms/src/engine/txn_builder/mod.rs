@@ -11,6 +11,8 @@
 //!   record under the *idempotency key*, which is equal for all attempts of a request.
 //! - The encrypted audit entry.
 
+mod key_writes;
+
 use std::sync::Arc;
 
 use conclave_audit::annotation::{Annotations, attach_user_agent};
@@ -19,7 +21,7 @@ use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{Feature, audit, record};
 use conclave_seal::Keyring;
 use conclave_store::limits::MAX_WRITES_PER_TXN;
-use conclave_store::{RecordId, RecordUse, TxnBody, Write, newest_key_version};
+use conclave_store::{Kind, RecordId, RecordUse, TxnBody, Write};
 use prost::Message;
 
 pub(crate) use super::abort::Abort;
@@ -28,7 +30,7 @@ use super::cache::Cache;
 use super::context::{Caller, RequestContext};
 use super::idempotency::{IdempotencyRecord, WriteOutcome};
 use super::plan::{DecideError, Plan};
-use super::reads::{DOMAIN, Reads, RecordGuards, key_record_id, scheduled_action_record_id};
+use super::reads::{Reads, RecordGuards, key_record_id};
 use super::response::Response;
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
@@ -36,7 +38,7 @@ use crate::model::key_ref::{AliasName, DomainInfo, KeyId, KeyName, KeyRef};
 use crate::model::key_state::check_usable;
 use crate::model::material::{KeyPair, Material};
 use crate::model::period::Days;
-use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord, StoredKey, canary};
+use crate::model::records::{BackingKey, KeyRecord, PrincipalRecord};
 use crate::model::refusal::Refusal;
 use crate::model::refusal::integration::IntegrationRefusal;
 use crate::model::spec::KeyUsage;
@@ -214,6 +216,7 @@ impl<'a> TxnBuilder<'a> {
         self.check_authorized(key.id)?;
         let arn = self.domain.key_arn(key.id);
         check_usable(key.state, &arn)?;
+        key.check_created(&arn)?;
         self.check_transit_keys(key)?;
         if key.usage != usage {
             return Err(Refusal::KeyUsage { arn, usage: key.usage.name(), action }.into());
@@ -250,6 +253,7 @@ impl<'a> TxnBuilder<'a> {
     ) -> Result<(u32, &'k BackingKey), Abort> {
         match key.current() {
             Some(current) => Ok(current),
+            None if !key.external => Err(key.refuse_encryption(self.domain.key_arn(key.id)).into()),
             None => Err(Refusal::PendingImport { arn: self.domain.key_arn(key.id) }.into()),
         }
     }
@@ -288,56 +292,6 @@ impl<'a> TxnBuilder<'a> {
         self.entry.parameters.push(audit::Pair { name: name.to_owned(), value });
     }
 
-    /// Writes a new key as a child of the domain.
-    pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) {
-        self.put_child(DOMAIN, key_record_id(id), &key.encode());
-        self.put_scheduled_action(id, key);
-        self.mark_new_version(key);
-    }
-
-    /// Overwrites an existing key.
-    pub(crate) fn put_key(&mut self, key: &StoredKey) {
-        let id = key.key_id();
-        self.put(key_record_id(id), &key.encode());
-        self.put_scheduled_action(id, key);
-        self.mark_new_version(key);
-    }
-
-    /// Lets operators see that the backups so far lack key material.
-    fn mark_new_version(&mut self, key: &StoredKey) {
-        if key.versions() > key.stored_versions || key.has_new_material {
-            self.writes.push(newest_key_version::write(self.reads.unguarded_applied()));
-        }
-    }
-
-    /// Lets a canary key count for backups from now on, because it gets a new name or purpose.
-    pub(crate) fn mark_if_canary(&mut self, description: &str) {
-        if description == canary::DESCRIPTION {
-            self.writes.push(newest_key_version::write(self.reads.unguarded_applied()));
-        }
-    }
-
-    /// Keeps the key's `ScheduledAction` record in step with the key. A key with a coming rotation,
-    /// expiry or destruction has exactly one such record, by which the scheduler finds the key. The
-    /// record's id contains the due time, so a new due time needs a new record.
-    fn put_scheduled_action(&mut self, id: KeyId, key: &StoredKey) {
-        let (was_due, is_due) = (key.stored_due_ms, key.due_ms());
-        if was_due == is_due {
-            return;
-        }
-        if let Some(at_ms) = was_due {
-            let record = scheduled_action_record_id(at_ms, id);
-            self.reads.guard(record);
-            self.delete(record);
-        }
-        if let Some(at_ms) = is_due {
-            let record = scheduled_action_record_id(at_ms, id);
-            self.reads.guard(record);
-            let due = record::ScheduledAction { key_id: id.bytes().to_vec() };
-            self.put_message(record, &due);
-        }
-    }
-
     /// Creates or overwrites a principal.
     pub(crate) fn put_principal(&mut self, stored: &record::Principal) {
         self.put_message(self.reads.principal_record_id(&stored.name), stored);
@@ -355,14 +309,19 @@ impl<'a> TxnBuilder<'a> {
 
     /// Encrypts and writes a record.
     pub(crate) fn put(&mut self, record: RecordId, plaintext: &Secret) {
-        let blob = self.keyring.encrypt_record(&record, plaintext.expose(), self.entropy);
-        self.writes.push(Write::put(record, blob));
+        let write = self.encrypt_other_than_key(record, plaintext);
+        self.writes.push(write);
     }
 
     /// Encrypts and writes a record as a child of `parent`.
     pub(crate) fn put_child(&mut self, parent: RecordId, record: RecordId, plaintext: &Secret) {
-        let blob = self.keyring.encrypt_record(&record, plaintext.expose(), self.entropy);
-        self.writes.push(Write::put(record, blob).under(parent));
+        let write = self.encrypt_other_than_key(record, plaintext);
+        self.writes.push(write.under(parent));
+    }
+
+    fn encrypt_other_than_key(&mut self, record: RecordId, plaintext: &Secret) -> Write {
+        assert_ne!(record.kind(), Kind::Key, "only `put_key` marks new material");
+        Write::put(record, self.keyring.encrypt_record(&record, plaintext.expose(), self.entropy))
     }
 
     pub(crate) fn delete(&mut self, record: RecordId) {

@@ -1,0 +1,148 @@
+//! Reads of the key journal's records. All are public, so a sealed node has the answers too.
+
+use conclave_crypto::Entropy;
+use conclave_proto::record::{self, Backups, ConfirmedObject};
+use conclave_store::{ChildSet, Kind, RecordId, View, Write};
+use prost::Message;
+
+use super::{DOMAIN, Reads};
+use crate::engine::plan::DecideError;
+use crate::model::journal::{JournalMode, JournalSettings};
+use crate::model::key_ref::KeyId;
+use crate::model::records::RecordError;
+
+/// The markers that [`read_backlog`] reads. Their order is random, so they are a fair sample.
+const BACKLOG_SAMPLE_MAX: usize = 2_000;
+
+/// The keys with unsaved material.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// The number of marked keys.
+    pub keys: u32,
+    /// The marked keys that are unusable, or whose rotation is pending, until they are saved.
+    pub blocked_keys: u32,
+    /// The cluster time of the oldest marker. In a long backlog, of the oldest in a sample.
+    pub oldest_ms: Option<u64>,
+}
+
+/// The mode of the journal.
+///
+/// # Errors
+/// [`DecideError`] if the record cannot be read.
+pub fn read_settings(view: &dyn View) -> Result<JournalSettings, DecideError> {
+    let record = settings_record_id();
+    let stored = read_public::<Backups>(view, record)?.and_then(|it| it.journal);
+    let stored = stored.unwrap_or_default();
+    let source = RecordError::JournalMode { found: stored.mode };
+    JournalSettings::parse(stored).ok_or(DecideError::Record { record, source })
+}
+
+/// The newest object that a leader has read back.
+///
+/// # Errors
+/// [`DecideError`] if the record cannot be read.
+pub fn read_confirmed_object(view: &dyn View) -> Result<Option<ConfirmedObject>, DecideError> {
+    let stored = read_public::<Backups>(view, confirmed_object_record_id())?;
+    Ok(stored.and_then(|it| it.journal_object))
+}
+
+/// The keys that wait to be saved. Their markers stay while the journal is off.
+///
+/// # Errors
+/// [`DecideError`] if a marker cannot be read.
+pub fn read_backlog(view: &dyn View) -> Result<Backlog, DecideError> {
+    let mut times_ms = Vec::new();
+    for record in view.list(Kind::Unsaved, None, BACKLOG_SAMPLE_MAX) {
+        times_ms.extend(read_marker(view, record)?.map(|marker| marker.since_ms));
+    }
+    let blocked_keys = view.count(&marker_set(true));
+    let keys = blocked_keys + view.count(&marker_set(false));
+    Ok(Backlog { keys, blocked_keys, oldest_ms: times_ms.into_iter().min() })
+}
+
+pub(crate) fn read_marker(
+    view: &dyn View,
+    record: RecordId,
+) -> Result<Option<record::Unsaved>, DecideError> {
+    read_public(view, record)
+}
+
+impl Reads<'_> {
+    /// Needs no feature level: every release knows the kind of the guarded record.
+    pub(crate) fn journal_settings(&mut self) -> Result<JournalSettings, DecideError> {
+        self.guard(settings_record_id());
+        read_settings(self.view)
+    }
+
+    pub(crate) fn journal_mode(&mut self) -> Result<JournalMode, DecideError> {
+        Ok(self.journal_settings()?.mode)
+    }
+
+    /// The name of the last confirmed object, or the empty string.
+    pub(crate) fn confirmed_object(&mut self) -> Result<String, DecideError> {
+        self.guard(confirmed_object_record_id());
+        Ok(read_confirmed_object(self.view)?.unwrap_or_default().name)
+    }
+
+    pub(crate) fn marker(
+        &mut self,
+        record: RecordId,
+    ) -> Result<Option<record::Unsaved>, DecideError> {
+        self.guard(record);
+        read_marker(self.view, record)
+    }
+
+    /// A new marker for `key`, as old as its present marker. Needs no guard, because the new nonce
+    /// makes every earlier save of the key conflict.
+    pub(crate) fn unguarded_next_marker(
+        &self,
+        key: KeyId,
+        now_ms: u64,
+        entropy: &mut dyn Entropy,
+    ) -> Result<record::Unsaved, DecideError> {
+        let mut nonce = [0; 8];
+        entropy.fill(&mut nonce);
+        let present = read_marker(self.view, marker_record_id(key))?;
+        Ok(record::Unsaved {
+            nonce: u64::from_be_bytes(nonce),
+            since_ms: present.map_or(now_ms, |marker| marker.since_ms),
+            kind: Kind::Key.byte().into(),
+            blocks_use: false,
+        })
+    }
+
+    pub(crate) fn unguarded_has_blocked_keys(&self) -> bool {
+        self.view.count(&marker_set(true)) > 0
+    }
+}
+
+/// A record of its own, so that neither a backup nor a save conflicts with a new key.
+pub(crate) fn settings_record_id() -> RecordId {
+    RecordId::numbered(Kind::Backups, 2)
+}
+
+pub(crate) fn confirmed_object_record_id() -> RecordId {
+    RecordId::numbered(Kind::Backups, 4)
+}
+
+pub(crate) fn marker_record_id(key: KeyId) -> RecordId {
+    RecordId::new(Kind::Unsaved, *key.bytes())
+}
+
+pub(crate) fn marker_write(record: RecordId, marker: &record::Unsaved) -> Write {
+    Write::put(record, marker.encode_to_vec()).under(marker_set(marker.blocks_use).parent)
+}
+
+/// Markers have one of two parents, so that the store counts both sets, and finds the blocked keys
+/// without a scan.
+pub(crate) fn marker_set(blocks_use: bool) -> ChildSet {
+    ChildSet::new(if blocks_use { settings_record_id() } else { DOMAIN }, Kind::Unsaved)
+}
+
+fn read_public<M: Message + Default>(
+    view: &dyn View,
+    record: RecordId,
+) -> Result<Option<M>, DecideError> {
+    let decoded = view.blob(&record)?.map(|blob| M::decode(&*blob)).transpose();
+    decoded.map_err(|error| DecideError::Record { record, source: error.into() })
+}

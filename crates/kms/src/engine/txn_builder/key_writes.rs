@@ -1,0 +1,92 @@
+//! The only way to write a key. The records that follow from the key change in the same txn.
+
+use conclave_proto::record;
+use conclave_store::{Write, newest_key_version};
+
+use super::TxnBuilder;
+use crate::engine::plan::DecideError;
+use crate::engine::reads::journal::{marker_record_id, marker_write};
+use crate::engine::reads::{DOMAIN, key_record_id, scheduled_action_record_id};
+use crate::model::journal::JournalMode;
+use crate::model::key_ref::KeyId;
+use crate::model::records::{StoredKey, canary};
+
+impl TxnBuilder<'_> {
+    /// Writes a new key as a child of the domain.
+    pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) -> Result<(), DecideError> {
+        let write = self.encrypt_key(id, key)?;
+        self.writes.push(write.under(DOMAIN));
+        Ok(())
+    }
+
+    /// Overwrites an existing key.
+    pub(crate) fn put_key(&mut self, key: &StoredKey) -> Result<(), DecideError> {
+        let write = self.encrypt_key(key.key_id(), key)?;
+        self.writes.push(write);
+        Ok(())
+    }
+
+    /// Lets a canary key count for backups from now on, because it gets a new name or purpose.
+    pub(crate) fn mark_if_canary(&mut self, description: &str) {
+        if description == canary::DESCRIPTION {
+            self.replace_write(newest_key_version::write(self.reads.unguarded_applied()));
+        }
+    }
+
+    fn encrypt_key(&mut self, id: KeyId, key: &StoredKey) -> Result<Write, DecideError> {
+        self.put_scheduled_action(id, key);
+        if key.has_new_material() {
+            self.mark_new_material(id, key)?;
+        }
+        let record = key_record_id(id);
+        let blob = self.keyring.encrypt_record(&record, key.encode().expose(), self.entropy);
+        Ok(Write::put(record, blob))
+    }
+
+    /// Records that the backups so far, and the journal, lack material of the key. The mode is
+    /// guarded even if it is off, so no version commits unmarked after the journal has started.
+    fn mark_new_material(&mut self, id: KeyId, key: &StoredKey) -> Result<(), DecideError> {
+        if !key.is_canary {
+            self.replace_write(newest_key_version::write(self.reads.unguarded_applied()));
+        }
+        if self.reads.journal_mode()? == JournalMode::Off {
+            return Ok(());
+        }
+        let record = marker_record_id(id);
+        let mut marker = self.reads.unguarded_next_marker(id, self.now_ms, self.entropy)?;
+        marker.blocks_use = key.awaits_journal();
+        // The save of one version can start the next rotation.
+        if self.writes.contains(&Write::delete(record)) {
+            marker.since_ms = self.now_ms;
+        }
+        self.replace_write(marker_write(record, &marker));
+        Ok(())
+    }
+
+    /// A txn may write a record only once.
+    fn replace_write(&mut self, write: Write) {
+        self.writes.retain(|earlier| earlier.record != write.record);
+        self.writes.push(write);
+    }
+
+    /// Keeps the key's `ScheduledAction` record in step with the key. A key with a coming rotation,
+    /// expiry or destruction has exactly one such record, by which the scheduler finds the key. The
+    /// record's id contains the due time, so a new due time needs a new record.
+    fn put_scheduled_action(&mut self, id: KeyId, key: &StoredKey) {
+        let (was_due, is_due) = (key.stored_due_ms, key.due_ms());
+        if was_due == is_due {
+            return;
+        }
+        if let Some(at_ms) = was_due {
+            let record = scheduled_action_record_id(at_ms, id);
+            self.reads.guard(record);
+            self.delete(record);
+        }
+        if let Some(at_ms) = is_due {
+            let record = scheduled_action_record_id(at_ms, id);
+            self.reads.guard(record);
+            let due = record::ScheduledAction { key_id: id.bytes().to_vec() };
+            self.put_message(record, &due);
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The refusals that concern the key journal.
+
+use conclave_proto::RefusalCause;
+
+use super::exception::Exception;
+
+/// The reason why the key journal stops a request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum JournalRefusal {
+    #[error("{given:?} is no mode of the key journal; the modes are off, follow and require")]
+    UnknownMode { given: String },
+    #[error(
+        "{arn} is waiting for its new key material to reach the backup repository; try again, or \
+         see `conclave backup journal status`"
+    )]
+    Unsaved { arn: String },
+    #[error(
+        "{arn} has a rotation in progress, which waits for the backup repository; see `conclave \
+         backup journal status`"
+    )]
+    RotationUnsaved { arn: String },
+    #[error(
+        "{arn} has only versions from the key journal, which decrypt but do not encrypt; add the \
+         links to its other copies again, or rotate the key"
+    )]
+    OnlyRestored { arn: String },
+}
+
+impl JournalRefusal {
+    pub(super) fn exception(&self) -> Exception {
+        match self {
+            Self::UnknownMode { .. } => Exception::Validation,
+            Self::Unsaved { .. } | Self::OnlyRestored { .. } => Exception::InvalidState,
+            Self::RotationUnsaved { .. } => Exception::Conflict,
+        }
+    }
+
+    pub(super) fn cause(&self) -> Option<RefusalCause> {
+        matches!(self, Self::Unsaved { .. } | Self::RotationUnsaved { .. })
+            .then_some(RefusalCause::KeyUnsaved)
+    }
+}

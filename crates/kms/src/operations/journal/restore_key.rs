@@ -1,0 +1,264 @@
+//! RestoreKey: adds what the journal has of one key to a recovered domain.
+//!
+//! An existing key gains only versions. A missing key comes back disabled, because its policy may
+//! have been tightened after the save. The quota of keys does not apply: no limit is worth a key.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use conclave_audit::annotation::policy_digest;
+use conclave_audit::parameters::{CREATED, VERSIONS_RESTORED};
+use conclave_seal::Keyring;
+use conclave_store::View;
+
+use super::merge::MergedKey;
+use super::saved_key::SavedKey;
+use crate::engine::cache::Cache;
+use crate::engine::reads::{ALIASES_MAX, Reads, key_policy_record_id, key_record_id};
+use crate::engine::request::{Request, RequestKind};
+use crate::engine::response::{RestoreEffect, RestoredKey};
+use crate::model::key_ref::AliasName;
+use crate::model::material::Material;
+use crate::model::records::{AliasRecord, KeyPolicyRecord, Rotation, StoredKey, new_version};
+use crate::model::residency::Regions;
+use crate::model::spec::VERSIONS_MAX;
+use crate::operations::policies::annotate_default_policy;
+use crate::operations::prelude::*;
+use crate::operations::replication::{check_changeable, save_key, save_new_key};
+
+/// The saved states of one key. Commit the request after the txn of a recovery.
+#[derive(Debug)]
+pub struct RestoreKey {
+    /// Oldest first.
+    older: Vec<SavedKey>,
+    /// Gives a missing key its properties, its policy and its aliases.
+    newest: SavedKey,
+}
+
+/// The backup's key, and the key to write instead. `merged` is `None` for a destroyed key.
+struct PlannedRestore {
+    own: Option<Arc<KeyRecord>>,
+    merged: Option<StoredKey>,
+    result: RestoredKey,
+}
+
+impl RestoreKey {
+    /// Takes all saved states of a key, oldest first. `None` unless they are of exactly one key.
+    pub fn new(mut saved: Vec<SavedKey>) -> Option<Self> {
+        let newest = saved.pop()?;
+        saved.iter().all(|it| it.id() == newest.id()).then_some(Self { older: saved, newest })
+    }
+
+    /// The times of the audit entries that have made the saved key and its versions.
+    pub fn change_times_ms(&self) -> BTreeSet<u64> {
+        let mut times_ms = BTreeSet::new();
+        for SavedKey { key, .. } in self.older.iter().chain([&self.newest]) {
+            times_ms.insert(key.created_ms);
+            times_ms.extend(key.all_versions().flat_map(|it| [it.created_ms, it.rotated_ms]));
+        }
+        times_ms
+    }
+
+    /// What the request would do to the records of a backup, apart from the aliases. Reads keys,
+    /// tombstones, the residency rules and public records. `regions` replaces the allowed regions.
+    ///
+    /// # Errors
+    /// [`DecideError`] if a record cannot be read. The inner error says why the key is skipped.
+    pub fn preview(
+        &self,
+        view: &dyn View,
+        keyring: &Keyring,
+        regions: Option<&[String]>,
+    ) -> Result<Result<RestoredKey, Refusal>, DecideError> {
+        let cache = Cache::new();
+        // Only the ids of named records depend on the account.
+        let mut reads = Reads::new(view, keyring, &cache, "");
+        let regions = match regions {
+            Some(regions) => regions.iter().cloned().collect(),
+            None => reads.allowed_regions()?,
+        };
+        Ok(self.plan(&mut reads, &regions)?.map(|planned| planned.result))
+    }
+
+    fn plan(
+        &self,
+        reads: &mut Reads<'_>,
+        regions: &Regions,
+    ) -> Result<Result<PlannedRestore, Refusal>, DecideError> {
+        let saved = &self.newest.key;
+        let own = reads.key(saved.id)?;
+        let mut result = RestoredKey::new(saved.id, RestoreEffect::Destroyed);
+        if own.is_none() {
+            if reads.tombstone(saved.id)?.is_some() {
+                return Ok(Ok(PlannedRestore { own, merged: None, result }));
+            }
+            let pins = saved.copies.as_ref().map(|it| it.pins.clone()).unwrap_or_default();
+            let rules = reads.residency()?;
+            if let Err(refusal) = rules.check_restored_key(saved.id, &saved.tags, &pins, regions) {
+                return Ok(Err(refusal.into()));
+            }
+        }
+        let MergedKey { mut stored, added, has_unfit_material, .. } =
+            MergedKey::new(own.as_deref(), &self.older, &self.newest);
+        if own.is_none() && self.service().is_some() && saved.state == KeyState::Enabled {
+            stored.set_state(KeyState::Enabled);
+        }
+        result.effect = match &own {
+            None => RestoreEffect::Created,
+            Some(own) if *own.to_stored() == *stored => RestoreEffect::Unchanged,
+            Some(_) => RestoreEffect::Extended,
+        };
+        result.versions = added;
+        result.has_unfit_material = has_unfit_material;
+        result.is_disabled = stored.key_state() == Some(KeyState::Disabled)
+            && own.as_ref().is_none_or(|own| own.state != KeyState::Disabled);
+        let cannot_rotate =
+            stored.external || stored.copies.is_some() || stored.versions() >= VERSIONS_MAX;
+        result.is_rotation_undone = added > 0 && cannot_rotate && stored.is_rotation_undone();
+        Ok(Ok(PlannedRestore { own, merged: Some(stored), result }))
+    }
+
+    /// The service of a managed key, whose policy never changes.
+    fn service(&self) -> Option<&str> {
+        self.newest.aliases.iter().find_map(|alias| AliasName::service_in(&alias.name))
+    }
+
+    /// Writes a missing key with its policy, and returns the aliases that it does not get.
+    fn create(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        stored: &mut StoredKey,
+    ) -> Result<Vec<String>, Abort> {
+        let SavedKey { key, policy, aliases, .. } = &self.newest;
+        txn.add_parameter(CREATED, "true".to_owned());
+        txn.add_parameter("KeySpec", key.spec.name().to_owned());
+        txn.add_parameter("KeyUsage", key.usage.name().to_owned());
+        txn.add_parameter("Origin", if key.external { "EXTERNAL" } else { "AWS_KMS" }.to_owned());
+        for (name, value) in &key.tags {
+            txn.add_parameter(&format!("Tag.{name}"), value.clone());
+        }
+        match policy {
+            Some(KeyPolicyRecord { text, .. }) => {
+                let record = key_policy_record_id(key.id);
+                txn.put_child(key_record_id(key.id), record, &KeyPolicyRecord::encode(text));
+                txn.add_parameter("PolicySha256", policy_digest(text));
+                txn.annotations.add_policy(text);
+            }
+            None => annotate_default_policy(txn),
+        }
+        let mut taken = Vec::new();
+        for (position, alias) in aliases.iter().enumerate() {
+            if position >= ALIASES_MAX as usize || !self.restore_alias(txn, alias)? {
+                taken.push(alias.name.clone());
+            }
+        }
+        // Each other copy costs two guards, like two aliases.
+        let other_copies = key.copies.iter().flat_map(|copies| copies.other_copies()).count();
+        let has_room = aliases.len() + 2 * other_copies <= ALIASES_MAX as usize;
+        match key.copies.is_some() && has_room && is_changeable(txn, key)? {
+            true => save_new_key(txn, stored)?,
+            false => txn.put_new_key(key.id, stored)?,
+        }
+        Ok(taken)
+    }
+
+    /// Returns whether the alias was free.
+    fn restore_alias(&self, txn: &mut TxnBuilder<'_>, alias: &AliasRecord) -> Result<bool, Abort> {
+        let name = match AliasName::service_in(&alias.name) {
+            Some(service) if self.is_of_other_principal(txn, service)? => return Ok(false),
+            Some(service) => AliasName::of_service(service),
+            None => match AliasName::parse(&alias.name) {
+                Ok(name) => name,
+                Err(_) => return Ok(false),
+            },
+        };
+        if txn.reads.alias(&name)?.is_some() {
+            return Ok(false);
+        }
+        txn.add_resource(txn.domain.alias_arn(&name));
+        let record = txn.reads.alias_record_id(&name);
+        txn.put_child(key_record_id(alias.key), record, &alias.encode());
+        Ok(true)
+    }
+
+    /// Whether the backup has `service` for a principal whom the key's policy would keep out.
+    fn is_of_other_principal(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        service: &str,
+    ) -> Result<bool, DecideError> {
+        let Some(service) = txn.reads.service(service)? else { return Ok(false) };
+        let mut named = self.newest.policy.iter().flat_map(|saved| saved.policy.principals());
+        Ok(named.all(|principal| principal.to_string() != service.principal))
+    }
+}
+
+impl From<RestoreKey> for Request {
+    fn from(restore: RestoreKey) -> Self {
+        Self::internal(RequestKind::Scheduled(Box::new(restore)))
+    }
+}
+
+impl Operation for RestoreKey {
+    fn action(&self) -> Action {
+        Action::RestoreKey
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key_id(self.newest.id());
+    }
+}
+
+impl ReadOperation for RestoreKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        txn.entry.decided_by = vec!["recovery".to_owned()];
+        txn.require(Feature::KeyJournal)?;
+        txn.add_key_resource(self.newest.id());
+        let regions = txn.reads.allowed_regions()?;
+        let PlannedRestore { own, merged, mut result } = self.plan(&mut txn.reads, &regions)??;
+        txn.add_parameter(VERSIONS_RESTORED, result.versions.to_string());
+        if result.has_unfit_material {
+            txn.add_parameter("MaterialLeftOut", "true".to_owned());
+        }
+        if let Some(mut stored) = merged.filter(|_| result.effect != RestoreEffect::Unchanged) {
+            if result.versions > 0 {
+                rotate(txn, &mut stored)?;
+            }
+            match own {
+                None => result.taken_aliases = self.create(txn, &mut stored)?,
+                // A change of the shared state could win over a newer state of another copy.
+                Some(own) if own.versions() > 0 && is_changeable(txn, &own)? => {
+                    save_key(txn, &own, &mut stored)?;
+                }
+                Some(_) => txn.put_key(&stored)?,
+            }
+        }
+        Ok(Response::RestoredKey(Box::new(result)))
+    }
+}
+
+/// Gives the key material that no repository has had. A key with copies rotates when its primary
+/// next settles it, and other keys cannot rotate by themselves.
+fn rotate(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), DecideError> {
+    let (spec, usage) = (KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+    if stored.spec != spec.to_proto() as i32
+        || stored.external
+        || stored.copies.is_some()
+        || stored.pending.is_some()
+        || stored.versions() >= VERSIONS_MAX
+    {
+        return Ok(());
+    }
+    let material = Material::generate(spec, usage, txn.entropy)?;
+    let next = new_version(&material, stored.key_id(), txn.now_ms, txn.reads.journal_mode()?);
+    stored.start_rotation(next, Rotation::Automatic, txn.now_ms);
+    txn.add_parameter("Rotated", "true".to_owned());
+    Ok(())
+}
+
+fn is_changeable(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<bool, DecideError> {
+    match check_changeable(txn, key) {
+        Err(Abort::Failed(error)) => Err(error),
+        checked => Ok(checked.is_ok()),
+    }
+}

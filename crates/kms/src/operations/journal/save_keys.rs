@@ -1,0 +1,168 @@
+//! SaveKeys: deletes the markers of the keys in a journal object, which the leader has read back.
+//!
+//! The request names each marker as it was when the object's records were read. A key with further
+//! material since then has another marker, and stays marked.
+
+use conclave_proto::record::{Backups, ConfirmedObject, JournalEntry, JournalRecord};
+use conclave_store::{ChildSet, GuardDigest, Kind, RecordId, View, Write};
+use prost::Message;
+
+use super::release_keys::{COST_PER_TXN_MAX, describe_keys, marked_key, release_cost, release_key};
+use crate::engine::reads::journal::{confirmed_object_record_id, read_marker};
+use crate::engine::reads::{ALIASES_MAX, key_policy_record_id, key_record_id};
+use crate::engine::request::{Request, RequestKind};
+use crate::operations::prelude::*;
+
+/// The limit on the keys in one journal object.
+pub const OBJECT_KEYS_MAX: usize = 1_000;
+
+/// The content of the next journal object, from one view.
+#[derive(Debug, Default)]
+pub struct UnsavedKeys {
+    /// An entry for each marked key that is not destroyed.
+    pub entries: Vec<JournalEntry>,
+    /// The last marker, if more may follow. Continue after it, so that every key gets its turn.
+    pub next: Option<RecordId>,
+    markers: Vec<SavedMarker>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct SavedMarker {
+    record: RecordId,
+    digest: Option<GuardDigest>,
+    blocks_use: bool,
+}
+
+#[derive(Debug)]
+struct SaveKeys {
+    object: String,
+    previous: String,
+    markers: Vec<SavedMarker>,
+}
+
+/// Reads the marked keys after the marker `after`, as they are on the disk. Stops at
+/// [`OBJECT_KEYS_MAX`] keys, or after the key that reaches `bytes_max`.
+///
+/// # Errors
+/// [`DecideError`] if a record cannot be read.
+pub fn read_unsaved(
+    view: &dyn View,
+    after: Option<&RecordId>,
+    bytes_max: usize,
+) -> Result<UnsavedKeys, DecideError> {
+    let mut unsaved = UnsavedKeys::default();
+    let mut bytes = 0;
+    let page = view.list(Kind::Unsaved, after, OBJECT_KEYS_MAX);
+    unsaved.next = page.get(OBJECT_KEYS_MAX - 1).copied();
+    for record in page {
+        let marker = read_marker(view, record)?.ok_or(DecideError::Vanished { record })?;
+        // A newer version may mark other records, and then saves them itself.
+        if marker.kind != u32::from(Kind::Key.byte()) {
+            continue;
+        }
+        let digest = view.guard(&record);
+        unsaved.markers.push(SavedMarker { record, digest, blocks_use: marker.blocks_use });
+        if let Some(entry) = read_entry(view, marked_key(record))? {
+            bytes += entry.encoded_len();
+            unsaved.entries.push(entry);
+        }
+        if bytes >= bytes_max {
+            unsaved.next = Some(record);
+            break;
+        }
+    }
+    Ok(unsaved)
+}
+
+impl UnsavedKeys {
+    /// Whether no key is marked.
+    pub fn is_empty(&self) -> bool {
+        self.markers.is_empty()
+    }
+
+    /// The requests to commit after `object` was read back. `previous` is the confirmed object that
+    /// it names. If another leader has confirmed an object since, the requests are refused with
+    /// [`Refusal::Conflict`], because no chain would lead to this object.
+    pub fn save_requests(&self, object: &str, previous: &str) -> Vec<Request> {
+        let mut groups: Vec<Vec<SavedMarker>> = Vec::new();
+        let mut room = 0;
+        for marker in &self.markers {
+            let cost = if marker.blocks_use { release_cost(marked_key(marker.record)) } else { 1 };
+            match groups.last_mut() {
+                Some(group) if cost <= room => group.push(*marker),
+                _ => {
+                    groups.push(vec![*marker]);
+                    room = COST_PER_TXN_MAX;
+                }
+            }
+            room -= cost;
+        }
+        let request = |markers| {
+            let save =
+                SaveKeys { object: object.to_owned(), previous: previous.to_owned(), markers };
+            Request::internal(RequestKind::Scheduled(Box::new(save)))
+        };
+        groups.into_iter().map(request).collect()
+    }
+}
+
+impl Operation for SaveKeys {
+    fn action(&self) -> Action {
+        Action::SaveKeys
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put_non_empty("Object", &self.object);
+    }
+}
+
+impl ReadOperation for SaveKeys {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        self.confirm_object(txn)?;
+        let mut saved = Vec::new();
+        for marker in &self.markers {
+            if txn.reads.guard(marker.record) != marker.digest {
+                continue;
+            }
+            txn.delete(marker.record);
+            if marker.blocks_use {
+                release_key(txn, marked_key(marker.record))?;
+            }
+            saved.push(marked_key(marker.record));
+        }
+        describe_keys(txn, &saved);
+        Ok(Response::Done)
+    }
+}
+
+impl SaveKeys {
+    fn confirm_object(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        let confirmed = txn.reads.confirmed_object()?;
+        if confirmed == self.object {
+            return Ok(());
+        }
+        if confirmed != self.previous {
+            return Err(Refusal::Conflict.into());
+        }
+        let object = ConfirmedObject { name: self.object.clone(), confirmed_ms: txn.now_ms };
+        let stored = Backups { journal_object: Some(object), ..Backups::default() };
+        txn.write_all(&[Write::put(confirmed_object_record_id(), stored.encode_to_vec())]);
+        Ok(())
+    }
+}
+
+/// `None` for a destroyed key.
+fn read_entry(view: &dyn View, key: KeyId) -> Result<Option<JournalEntry>, DecideError> {
+    let record = key_record_id(key);
+    if view.digest(&record).is_none() {
+        return Ok(None);
+    }
+    let aliases = view.children(&ChildSet::new(record, Kind::Alias), None, ALIASES_MAX as usize);
+    let mut records = Vec::new();
+    for id in [record, key_policy_record_id(key)].into_iter().chain(aliases) {
+        if let Some(blob) = view.blob(&id)? {
+            records.push(JournalRecord { id: id.to_bytes().to_vec(), blob: blob.to_vec() });
+        }
+    }
+    Ok(Some(JournalEntry { records }))
+}
