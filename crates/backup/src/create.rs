@@ -4,11 +4,13 @@ use std::io::Cursor;
 
 use conclave_pki::domain::DomainId;
 use conclave_proto::v1::create_backup_response::Chunk;
+use conclave_seal::membership::LastRecovery;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 
 use crate::error::{BackupError, Defect};
+use crate::journal::JournalCoverage;
 use crate::manifest::{MANIFEST_BYTES_MAX, Manifest, Segment, SignedManifest};
 use crate::repository::{Repository, manifest_object};
 use crate::root::Root;
@@ -41,6 +43,9 @@ pub struct CreatedBackup {
     pub written_bytes: u64,
     /// The defects of segments from earlier backups. These segments were written again.
     pub repaired: Vec<Defect>,
+    /// The recovery that began the history of the backup.
+    pub(crate) history: LastRecovery,
+    pub(crate) coverage: JournalCoverage,
 }
 
 impl Repository {
@@ -71,7 +76,10 @@ impl Repository {
             written_bytes += file.len() as u64;
         }
         self.write(&manifest.snapshot_object(), snapshot).await?;
-        self.download_snapshot(manifest).await?;
+        let downloaded = self.download_snapshot(manifest).await?;
+        let history = downloaded.last_recovery();
+        let coverage = downloaded.journal_coverage();
+        drop(downloaded);
         let id = &manifest.id;
         self.write(&manifest_object(Root::Given, id), Cursor::new(&manifest_file)).await?;
         // Until now, the retention of another writer was free to delete a shared object.
@@ -83,7 +91,7 @@ impl Repository {
         }
         let stored = self.manifest_under(Root::Given, id).await.map_err(|defect| defect.of(id))?;
         let manifest = stored.authenticate(domain).map_err(|defect| defect.of(id))?.clone();
-        Ok(CreatedBackup { manifest, written_bytes, repaired })
+        Ok(CreatedBackup { manifest, written_bytes, repaired, history, coverage })
     }
 }
 

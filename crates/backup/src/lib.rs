@@ -8,6 +8,7 @@
 //! backups/<id>.manifest            written last, after everything else was read back
 //! snapshots/<sha256>.snap
 //! audit/<number>-<chain hash>.seg  a segment of the audit log; backups share full segments
+//! keys/<log index>-<sha256>.keys   an object of the key journal: newer key versions
 //! ```
 //!
 //! The repository is not trusted. A node signs the manifest with the domain's identity key, and
@@ -20,10 +21,14 @@
 //! - `catalog`: tells the *history* of each backup. Each recovery, restore or promotion begins a
 //!   history, and the old group may go on writing backups of its own.
 //! - `create` and `retention`: add and remove backups.
+//! - `journal`: writes and reads the key versions that are newer than a backup.
+//!   `journal_retention` decides which of them may go.
 
 mod catalog;
 mod create;
 mod error;
+mod journal;
+mod journal_retention;
 mod local;
 mod manifest;
 mod repository;
@@ -37,6 +42,10 @@ mod verify;
 pub use catalog::{Catalog, ListedBackup};
 pub use create::{BackupSource, CreatedBackup};
 pub use error::{BackupError, Defect};
+pub use journal::{
+    EncodedObject, JOURNAL_FORMAT, Journal, JournalCoverage, JournalFault, JournalObject,
+    JournalProblem, OBJECT_BYTES_MAX, ObjectName, read_restores, write_restores,
+};
 pub use manifest::{FORMAT, Manifest, Segment, SignedManifest, backup_id, encode_manifest};
 pub use repository::{Location, Repository};
 pub use retention::Pruned;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use conclave_audit::{Checkpoint, Hash, VerifierKey};
 use conclave_pki::domain::{DomainId, ProofError};
-use conclave_proto::record::VerifiedBackup;
+use conclave_proto::record::{JournalBase, VerifiedBackup};
 use conclave_proto::v1::{BackupManifest, SignedBackupManifest};
 use conclave_replica::recovery::INDEX_GAP;
 use prost::Message;
@@ -43,6 +43,8 @@ pub struct Manifest {
     pub segments: Vec<Segment>,
     /// The length of the snapshot file.
     pub snapshot_bytes: u64,
+    /// What the key journal needs to extend the backup. `None` if the journal was off.
+    pub journal: Option<JournalBase>,
     pub(crate) snapshot_sha256: Hash,
     /// The recovery time, which names the history. `None` if only the snapshot tells it.
     pub(crate) recovery_ms: Option<u64>,
@@ -142,6 +144,7 @@ impl Manifest {
             operator_generation: self.operator_generation,
             location,
             verified_ms: 0,
+            journal: None,
         }
     }
 
@@ -189,6 +192,7 @@ impl Manifest {
             checkpoint,
             segments,
             snapshot_bytes: manifest.snapshot_bytes,
+            journal: manifest.journal,
             snapshot_sha256: array(&manifest.snapshot_sha256)?,
             root,
         })

@@ -5,9 +5,13 @@ use std::io::{self, ErrorKind};
 use std::num::NonZero;
 use std::time::{Duration, SystemTime};
 
+use futures::future::join_all;
+
 use crate::catalog::Catalog;
 use crate::create::CreatedBackup;
 use crate::error::{BackupError, Defect};
+use crate::journal::JOURNAL_FOLDER;
+use crate::journal_retention::JournalRetention;
 use crate::local::PARTIAL;
 use crate::manifest::{Manifest, SignedManifest};
 use crate::repository::{Repository, manifest_object};
@@ -17,6 +21,9 @@ use crate::verify::{VerifiedSegments, read_segment};
 
 /// An object without a manifest may belong to a running backup, until the object has this age.
 const ORPHAN_AGE: Duration = Duration::from_secs(2 * 24 * 3_600);
+
+/// The key journal may release thousands of objects at once.
+const CONCURRENT_DELETIONS: usize = 16;
 
 const VERB: &str = "delete old backups in";
 
@@ -47,6 +54,8 @@ impl Repository {
     ///
     /// Damaged or planted backups do not count, so they cannot displace valid backups. Backups of
     /// another cluster, and backups that `new` does not continue, stay and do not count either.
+    /// An object of the key journal goes once every remaining backup of the domain covers it. A
+    /// backup stays while it opens objects of another history that `new` does not cover.
     ///
     /// # Errors
     /// If the store fails or refuses a deletion, or a manifest is unreadable. The remaining backups
@@ -61,16 +70,20 @@ impl Repository {
             return Err(BackupError::Superseded { location: self.location.to_string(), later });
         }
         let roots = self.roots().await?;
+        let mut journal = JournalRetention::read(self, new).await?;
         let RetentionPlan { expired, staying, released, mut needed } =
-            self.plan_retention(&catalog, roots, &new.manifest, keep).await?;
+            self.plan_retention(&catalog, roots, &new.manifest, keep, &mut journal).await?;
         let mut objects = Vec::new();
         for &root in roots {
             objects.extend(self.list(root, "snapshots").await?);
             objects.extend(self.list(root, "audit").await?);
         }
+        objects.extend(self.list(Root::Given, JOURNAL_FOLDER).await?);
         let (mut deleted, mut refusals) = (Vec::new(), Vec::new());
         for (id, root) in expired {
-            if self.try_delete(manifest_object(root, &id), &mut refusals).await? {
+            let object = manifest_object(root, &id);
+            let outcome = self.storage.delete(&object).await;
+            if self.check_deletion(object, outcome, &mut refusals)? {
                 deleted.push(id);
             }
         }
@@ -81,12 +94,24 @@ impl Repository {
                 && let Some(signed) = self.usable_manifest(root, &id).await?
             {
                 needed.extend(signed.unauthenticated().objects());
+                journal.keep_for(&signed, &catalog);
             }
         }
+        let mut unneeded = Vec::new();
         for (object, changed) in objects {
             let is_orphan = changed < SystemTime::now() - ORPHAN_AGE && is_own_name(&object);
-            if !needed.contains(&object) && (released.contains(&object) || is_orphan) {
-                self.try_delete(object, &mut refusals).await?;
+            let is_released = released.contains(&object) || journal.releases(&object);
+            if !needed.contains(&object) && (is_released || is_orphan) {
+                unneeded.push(object);
+            }
+        }
+        for chunk in unneeded.chunks(CONCURRENT_DELETIONS) {
+            let mut deletions = Vec::new();
+            for object in chunk {
+                deletions.push(self.storage.delete(object));
+            }
+            for (object, outcome) in chunk.iter().zip(join_all(deletions).await) {
+                self.check_deletion(object.clone(), outcome, &mut refusals)?;
             }
         }
         let Some((object, error)) = refusals.first() else {
@@ -105,6 +130,7 @@ impl Repository {
         roots: &[Root],
         new: &Manifest,
         keep: NonZero<usize>,
+        journal: &mut JournalRetention,
     ) -> Result<RetentionPlan, BackupError> {
         let mut verified = VerifiedSegments::from_iter(new.segments.iter().cloned());
         let recovery_ms = |id: &str| catalog.get(id).and_then(|backup| backup.recovery_ms);
@@ -122,6 +148,7 @@ impl Repository {
             // The copy of a kept backup under the other root stays too, and does not count.
             if let Ok(old) = signed.authenticate(new.domain)
                 && !valid_ids.contains(&id)
+                && !journal.needs_backup(&id)
                 && (is_same_history || self.extends(new, old).await? == Some(true))
             {
                 if valid_ids.len() < keep.get() {
@@ -135,6 +162,7 @@ impl Repository {
                 }
             }
             plan.needed.extend(signed.unauthenticated().objects());
+            journal.keep_for(&signed, catalog);
             plan.staying.insert((id, root));
         }
         Ok(plan)
@@ -157,12 +185,13 @@ impl Repository {
 
     /// Returns whether the object is gone. A refusal only goes to `refusals`, because the locks of
     /// other objects may have ended.
-    async fn try_delete(
+    fn check_deletion(
         &self,
         object: String,
+        outcome: io::Result<()>,
         refusals: &mut Vec<(String, io::Error)>,
     ) -> Result<bool, BackupError> {
-        match self.storage.delete(&object).await {
+        match outcome {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 refusals.push((object, error));

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::error::{BackupError, Defect};
+use crate::journal::JournalCoverage;
 use crate::manifest::{Manifest, Segment};
 use crate::repository::Repository;
 use crate::storage::blocking;
@@ -44,6 +45,11 @@ impl DownloadedBackup {
     /// The recovery that began the history of the backup.
     pub fn last_recovery(&self) -> LastRecovery {
         Roster::read(&self.keys).unwrap_or_default().last_recovery()
+    }
+
+    /// The objects of the key journal that a restore of the backup does not need.
+    pub fn journal_coverage(&self) -> JournalCoverage {
+        JournalCoverage::read(&self.keys, self.keys.state().applied().0)
     }
 
     /// The folder with the segments, named as on a node's disk.

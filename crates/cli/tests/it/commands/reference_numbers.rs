@@ -188,6 +188,8 @@ audit segment header | # => audit/src/segment.rs FORMAT
 | export | # => audit/src/export FORMAT
 | receipt | # => audit/src/receipt.rs FORMAT
 backup manifest | # => backup/src FORMAT
+journal object | # => backup/src JOURNAL_FORMAT
+journal_object.proto), up to # => backup/src OBJECT_BYTES_MAX
 grant token | # => kms/src/params FORMAT
 share text | # => seal/src/operator/share.rs = "conclave-operator-share-#:";
 | ciphertext | # => kms/src/ciphertext/mod.rs [0xC0, 0x4E, 0x56, 0x#]

@@ -1,7 +1,11 @@
-//! Targets for files: snapshots, audit segments and the data directory.
+//! Targets for files: snapshots, audit segments, the data directory and the key journal.
 
 use conclave_audit::segment::{Header, Reader, encode_frame, encode_header};
+use conclave_backup::{EncodedObject, JOURNAL_FORMAT, JournalObject, ObjectName};
+use conclave_crypto::{Key, SigningKey};
+use conclave_pki::domain::IdentityKeys;
 use conclave_proto::audit::ChainEntry;
+use conclave_proto::record::{JournalContent, JournalEntry, JournalRecord};
 use conclave_proto::seal;
 use conclave_proto::store::{Checkpoint, Command, SnapshotItem, command::Op};
 use conclave_store::{MemoryStore, Restorer, State, View};
@@ -30,6 +34,64 @@ pub(super) const DATA_DIRECTORY: Target = Target {
 
 pub(super) const HSM_WRAPPED: Target =
     Target { name: "hsm_wrapped", run: hsm_wrapped, valid: hsm_formats, smoke_cases: 3_000 };
+
+pub(super) const JOURNAL_OBJECT: Target = Target {
+    name: "journal_object",
+    run: journal_object,
+    valid: journal_objects,
+    smoke_cases: 3_000,
+};
+
+const JOURNAL_INDEX: u64 = 7;
+
+/// The input is a whole file, or content that the target signs to get past the signature.
+fn journal_object(input: &[u8]) -> bool {
+    let (selector, bytes) = split_selector(input);
+    let file = match selector % 2 {
+        0 => bytes.to_vec(),
+        _ => match decode_message(bytes) {
+            Some(content) => sign_journal_content(&content),
+            None => return false,
+        },
+    };
+    let name = ObjectName::of_file(JOURNAL_INDEX, &file);
+    let Ok(object) = JournalObject::parse(name, &file, journal_signer().1.domain()) else {
+        return false;
+    };
+    for name in object.previous.into_iter().chain([object.name]) {
+        assert_eq!(ObjectName::parse(&name.to_string()), Some(name));
+    }
+    assert!(!object.backup.contains('/'), "the id of a backup becomes a part of a path");
+    object.keys.iter().for_each(|entry| _ = conclave_kms::journal::entry_key(entry));
+    true
+}
+
+fn journal_signer() -> (SigningKey, IdentityKeys) {
+    let key = SigningKey::from_seed(&Key::from_array(Box::new([1; 32])));
+    let keys = IdentityKeys::first(key.verifying_key().as_bytes());
+    (key, keys)
+}
+
+fn sign_journal_content(content: &JournalContent) -> Vec<u8> {
+    let (key, keys) = journal_signer();
+    EncodedObject::new(content, |message| keys.proof(&key.sign(message))).file
+}
+
+fn journal_objects() -> Vec<Vec<u8>> {
+    let content = JournalContent {
+        format: JOURNAL_FORMAT,
+        log_index: JOURNAL_INDEX,
+        domain_keys: vec![1, 2],
+        backup: "20261229T060000Z-5".to_owned(),
+        previous: ObjectName::of_file(6, b"").to_string(),
+        keys: vec![JournalEntry {
+            records: vec![JournalRecord { id: vec![64; 17], blob: vec![3; 40] }],
+        }],
+        ..JournalContent::default()
+    };
+    let file = sign_journal_content(&content);
+    vec![with_selector(0, &file), with_selector(1, &content.encode_to_vec())]
+}
 
 /// The input is the part of a share file that an HSM's token has wrapped.
 fn hsm_wrapped(input: &[u8]) -> bool {

@@ -54,6 +54,7 @@ pub const TARGETS: &[Target] = &[
     audit::gaps::AUDIT_GAPS,
     disk::DATA_DIRECTORY,
     disk::HSM_WRAPPED,
+    disk::JOURNAL_OBJECT,
     format_1::FORMAT_1_DISK,
     format_1::FORMAT_1_EXPORT,
     records::ENCRYPTED_RECORD,

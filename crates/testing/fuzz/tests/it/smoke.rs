@@ -86,6 +86,7 @@ each![
     audit_gaps,
     data_directory,
     hsm_wrapped,
+    journal_object,
     format_1_disk,
     format_1_export,
     encrypted_record,

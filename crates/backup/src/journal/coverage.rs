@@ -1,0 +1,71 @@
+//! The objects of the key journal whose keys a state of the domain has already.
+//!
+//! A restore must not read these objects, or deleted imported material would return. A state covers
+//! its own history up to its log index. Each recovery also notes, in a public record, how far the
+//! new history continues the earlier histories.
+
+use conclave_proto::record::{Backups, JournalRestores, LogRange};
+use conclave_replica::recovery::INDEX_GAP;
+use conclave_seal::membership::Roster;
+use conclave_store::{Kind, RecordId, View, Write};
+use prost::Message;
+
+/// Enough for dozens of recoveries. A dropped range only makes a restore read more objects.
+const RANGES_MAX: usize = 128;
+
+/// Ranges of Raft log indexes, oldest first.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct JournalCoverage(Vec<LogRange>);
+
+impl JournalCoverage {
+    /// The coverage of `records`, whose log is committed up to `committed_index`. A leader may
+    /// have replaced the later entries of a disk, so these cover nothing.
+    pub fn read(records: &impl View, committed_index: u64) -> Self {
+        let mut coverage = Self(read_restores(records).covered);
+        let first = Roster::read(records).unwrap_or_default().last_recovery().log_index;
+        // The log of an unfinished recovery has jumped ahead of the history in its records.
+        if committed_index.checked_sub(first).is_some_and(|entries| entries < INDEX_GAP) {
+            coverage.extend([LogRange { first, last: committed_index }]);
+        }
+        coverage
+    }
+
+    /// Whether the state has the keys of an object with this log index.
+    pub fn covers(&self, log_index: u64) -> bool {
+        self.0.iter().any(|range| (range.first..=range.last).contains(&log_index))
+    }
+
+    /// The ranges for the record of a new history.
+    pub fn into_ranges(self) -> Vec<LogRange> {
+        self.0
+    }
+}
+
+impl From<Vec<LogRange>> for JournalCoverage {
+    fn from(ranges: Vec<LogRange>) -> Self {
+        Self(ranges)
+    }
+}
+
+impl Extend<LogRange> for JournalCoverage {
+    fn extend<T: IntoIterator<Item = LogRange>>(&mut self, ranges: T) {
+        self.0.extend(ranges);
+        self.0.drain(..self.0.len().saturating_sub(RANGES_MAX));
+    }
+}
+
+fn restores_record() -> RecordId {
+    RecordId::numbered(Kind::Backups, 3)
+}
+
+/// What earlier recoveries have taken over. Empty if the record is absent.
+pub fn read_restores(records: &impl View) -> JournalRestores {
+    let blob = records.blob(&restores_record()).ok().flatten();
+    blob.and_then(|blob| Backups::decode(&*blob).ok()?.restores).unwrap_or_default()
+}
+
+/// Only the sole member of a recovered domain writes the record, before it serves.
+pub fn write_restores(restores: JournalRestores) -> Write {
+    let record = Backups { restores: Some(restores), ..Backups::default() };
+    Write::put(restores_record(), record.encode_to_vec())
+}

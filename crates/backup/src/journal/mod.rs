@@ -1,0 +1,25 @@
+//! The *key journal*: the key versions that are newer than a backup.
+//!
+//! The leader saves the records of keys with new versions in small signed *objects* under `keys/`.
+//! An object is named after the Raft log index of its records. The log indexes of two histories do
+//! not overlap, so the name alone tells whether a backup *covers* the object, which means that the
+//! backup has its keys already. Each object names the last confirmed object, so a gap shows.
+//!
+//! - `object`: the name and the format of an object.
+//! - `coverage`: the objects that a backup or a disk covers.
+//! - `write` and `read`: add an object, and read the objects that a restore needs.
+//! - `problem`: what can be wrong with an object.
+
+mod coverage;
+mod object;
+mod problem;
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use coverage::{JournalCoverage, read_restores, write_restores};
+pub(crate) use object::FOLDER as JOURNAL_FOLDER;
+pub use object::{EncodedObject, JOURNAL_FORMAT, JournalObject, OBJECT_BYTES_MAX, ObjectName};
+pub use problem::{JournalFault, JournalProblem};
+pub use read::Journal;

@@ -1,0 +1,76 @@
+//! The key journal's part of the retention.
+
+use std::collections::BTreeSet;
+
+use conclave_pki::domain::DomainId;
+use conclave_proto::record::LogRange;
+use conclave_replica::recovery::INDEX_GAP;
+use conclave_seal::membership::LastRecovery;
+
+use crate::catalog::Catalog;
+use crate::create::CreatedBackup;
+use crate::error::BackupError;
+use crate::journal::{JournalFault, ObjectName};
+use crate::manifest::SignedManifest;
+use crate::repository::Repository;
+
+/// The objects that may go after a new backup, and the backups that must stay.
+///
+/// Only objects of the new backup's own history ever go. Those of other histories may have keys
+/// that no backup has, and are of no use without the backup that has their domain key.
+pub(crate) struct JournalRetention {
+    domain: DomainId,
+    history: LastRecovery,
+    /// Every staying backup covers the objects of `history` up to this log index. `None` if a backup
+    /// of another history stays, which covers none of them.
+    covered_index: Option<u64>,
+    /// The ids of the backups that open uncovered objects of other histories.
+    needed_backups: BTreeSet<String>,
+}
+
+impl JournalRetention {
+    /// # Errors
+    /// If an object of another history is unreadable, and so may need any backup.
+    pub(crate) async fn read(
+        repository: &Repository,
+        new: &CreatedBackup,
+    ) -> Result<Self, BackupError> {
+        let domain = new.manifest.domain;
+        let mut own = new.coverage.clone();
+        // The objects after the new backup are of this history too, up to the next possible recovery.
+        let first = new.history.log_index;
+        own.extend([LogRange { first, last: first.saturating_add(INDEX_GAP - 1) }]);
+        let others = repository.read_journal(domain, &own).await?;
+        let mut problems = others.problems.iter();
+        if let Some(problem) = problems
+            .find(|it| matches!(it.fault, JournalFault::Unreadable(_) | JournalFault::Newer))
+        {
+            return Err(repository.location.failed("delete old backups in", problem));
+        }
+        Ok(Self {
+            domain,
+            history: new.history,
+            covered_index: Some(new.manifest.log_index),
+            needed_backups: others.objects.into_iter().map(|object| object.backup).collect(),
+        })
+    }
+
+    pub(crate) fn needs_backup(&self, id: &str) -> bool {
+        self.needed_backups.contains(id)
+    }
+
+    /// Keeps the objects that a restore of the `staying` backup would read.
+    pub(crate) fn keep_for(&mut self, staying: &SignedManifest, catalog: &Catalog) {
+        let Ok(backup) = staying.authenticate(self.domain) else { return };
+        let recovery_ms = backup.recovery_ms.or_else(|| catalog.get(&backup.id)?.recovery_ms);
+        let is_same_history = recovery_ms == Some(self.history.time_ms);
+        self.covered_index = self.covered_index.min(is_same_history.then_some(backup.log_index));
+    }
+
+    /// Whether the path is that of an object that no staying backup needs.
+    pub(crate) fn releases(&self, path: &str) -> bool {
+        ObjectName::parse(path).is_some_and(|name| {
+            self.history.precedes(name.log_index) && Some(name.log_index) <= self.covered_index
+        })
+    }
+}
