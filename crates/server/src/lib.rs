@@ -49,6 +49,7 @@ pub mod fuzzing;
 mod hosted;
 mod issuer_table;
 mod issuers;
+mod key_journal;
 mod links;
 mod logging;
 mod membership;

@@ -21,7 +21,7 @@ use futures::future::join_all;
 use crate::hosted::HostedDomain;
 use crate::hosted::hsm_token::HsmToken;
 use crate::hosted::restart_readiness::millis;
-use crate::hosted::status_texts::{LOWER_THRESHOLD, NO_QUORUM, RECOVERY_PENDING};
+use crate::hosted::status_texts::{LOWER_THRESHOLD, NO_QUORUM, RECOVERY_PENDING, RESTORING_KEYS};
 use crate::node::Node;
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
@@ -92,6 +92,9 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
             }
             Readiness::Sealed | Readiness::Ready if hosted.is_recovery_pending() => {
                 RECOVERY_PENDING.to_owned()
+            }
+            Readiness::Ready if hosted.is_open() && hosted.is_restoring_keys() => {
+                RESTORING_KEYS.to_owned()
             }
             Readiness::Ready if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
             Readiness::Ready if hosted.is_open() && has_lower_threshold => {

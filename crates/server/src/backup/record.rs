@@ -63,7 +63,33 @@ pub(crate) fn add_backup(
     backups.retain(|other| (&other.id, &other.location) != (&backup.id, &backup.location));
     backups.push(backup);
     backups.sort_by_key(|backup| backup.time_ms);
-    backups.drain(..backups.len().saturating_sub(BACKUPS_MAX));
+    drop_oldest(&mut backups);
     let writes = vec![Write::put(id, Backups { backups, ..Backups::default() }.encode_to_vec())];
     Ok(ListUpdate { guards: Guards::from([(id, view.guard(&id))]), writes, parameters })
+}
+
+/// Shortens the list. Frequent backups to other places must not displace the key journal's backup.
+fn drop_oldest(backups: &mut Vec<VerifiedBackup>) {
+    while backups.len() > BACKUPS_MAX {
+        let for_journal = backups.iter().rposition(|backup| backup.journal.is_some());
+        backups.remove(usize::from(for_journal == Some(0)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_proto::record::JournalBase;
+
+    use super::*;
+
+    #[test]
+    fn the_list_keeps_the_newest_backup_that_the_journal_extends() {
+        let backup = |time_ms| {
+            let journal = (time_ms < 2).then(JournalBase::default);
+            VerifiedBackup { time_ms, journal, ..VerifiedBackup::default() }
+        };
+        let mut backups: Vec<_> = (0..40).map(backup).collect();
+        drop_oldest(&mut backups);
+        assert!(backups.iter().map(|it| it.time_ms).eq([1].into_iter().chain(9..40)));
+    }
 }

@@ -3,10 +3,13 @@
 //! A backup is due when the repository has no recent backup of this history for the current
 //! operator shares. So nodes need no coordination: with a common repository, the first open node
 //! does the work, and with a folder on each machine, each node fills its own folder.
+//!
+//! The leader also makes a backup when the key journal has none to extend: after the journal was
+//! turned on, and after a change of the domain key or of the operator shares.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conclave_api::error::RequestError;
 use conclave_audit::action::AuditAction;
@@ -15,6 +18,7 @@ use conclave_backup::{
     BackupError, BackupSource, Catalog, Location, Manifest, Pruned, Repository, Segment,
     VerifiedSegments,
 };
+use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::create_backup_response::Chunk;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -28,11 +32,14 @@ use crate::execute::system_events::{
 };
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
+use crate::key_journal::JournalTerms;
 use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failure, unless backups are more frequent.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
+/// While the key journal waits for a backup, the pause doubles from [`POLL_INTERVAL`] up to this.
+const JOURNAL_RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// The longest head start of each member over the next member.
 const STAGGER_MAX: Duration = Duration::from_secs(300);
 
@@ -41,12 +48,17 @@ pub(crate) async fn run_backup_job(DomainHost { node, hosted }: DomainHost) {
     let Some(schedule) = &node.config.backup else { return };
     let job = BackupJob { hosted, schedule };
     let mut newest = None;
+    let mut journal_pause = POLL_INTERVAL;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        if job.hosted.journal.wants_backup() {
+            newest = None;
+        }
         if !job.is_due(newest.as_ref()) {
             continue;
         }
         let Err(error) = job.run(&mut newest).await else {
+            journal_pause = POLL_INTERVAL;
             node.findings.clear(FindingKind::BackupFailing, "");
             continue;
         };
@@ -58,7 +70,8 @@ pub(crate) async fn run_backup_job(DomainHost { node, hosted }: DomainHost) {
             "the scheduled backup or its retention has failed; see the node's log".to_owned();
         let end = event(vec![Step::End.to_parameter()]);
         record_or_defer_event(&job.hosted, SystemEvent { refused, ..end }).await;
-        tokio::time::sleep(RETRY_AFTER.min(schedule.every).saturating_sub(POLL_INTERVAL)).await;
+        job.pause_after_failure(journal_pause).await;
+        journal_pause = (journal_pause * 2).min(JOURNAL_RETRY_AFTER_MAX);
     }
 }
 
@@ -83,7 +96,19 @@ impl BackupJob<'_> {
         });
         // A partial node has its own finding, and makes its backup once the history is complete.
         let is_complete = hosted.replica.history().missing.is_empty();
-        hosted.is_open() && hosted.replica.has_quorum() && is_complete && !is_recent
+        let can_run = hosted.is_open() && hosted.replica.has_quorum() && is_complete;
+        can_run && !hosted.is_restoring_keys() && !is_recent
+    }
+
+    /// Ends early, after `journal_pause`, if the key journal waits for a backup.
+    async fn pause_after_failure(&self, journal_pause: Duration) {
+        let pause = RETRY_AFTER.min(self.schedule.every).saturating_sub(POLL_INTERVAL);
+        let began = Instant::now();
+        while let Some(left) = pause.checked_sub(began.elapsed())
+            && !(self.hosted.journal.wants_backup() && began.elapsed() >= journal_pause)
+        {
+            tokio::time::sleep(left.min(POLL_INTERVAL)).await;
+        }
     }
 
     /// Makes a backup, unless another node was faster. Sets `newest` even if the retention fails.
@@ -91,23 +116,26 @@ impl BackupJob<'_> {
         let (hosted, location) = (&self.hosted, &self.schedule.to);
         let repository = Repository::open_or_create(location)?;
         let catalog = repository.catalog().await.unwrap_or_default();
+        let journal = JournalTerms::read(&hosted.replica.view());
         if let Some(found) = self.find_newest(&catalog)
             && !self.is_due(Some(found))
+            && journal.as_ref().is_none_or(|terms| terms.accepts(found))
             && repository.verify_hashes(found, &mut VerifiedSegments::new()).await.is_ok()
         {
+            if journal.is_some_and(|terms| !terms.is_recorded(&hosted.replica.view())) {
+                self.record(found).await?;
+            }
             *newest = Some(found.clone());
+            hosted.journal.set_wants_backup(false);
             return Ok(());
         }
         let created = repository.create(self, hosted.known_id()).await?;
         for defect in &created.repaired {
             warn!(%location, %defect, "repaired a damaged file of earlier backups; check the storage");
         }
-        let name = match location {
-            Location::Folder(path) => format!("{}:{}", hosted.name, path.display()),
-            Location::S3 { .. } => location.to_string(),
-        };
-        self.record(&created.manifest, &name).await?;
+        self.record(&created.manifest).await?;
         *newest = Some(created.manifest.clone());
+        hosted.journal.set_wants_backup(false);
         let Pruned { deleted, keeps_versions } =
             repository.prune(&created, self.schedule.keep).await?;
         info!(%location, id = created.manifest.id, ?deleted, "backup written and verified");
@@ -125,11 +153,16 @@ impl BackupJob<'_> {
     }
 
     /// Tries several times, because other nodes may record their backups at the same moment.
-    async fn record(&self, manifest: &Manifest, location: &str) -> Result<(), RequestError> {
+    async fn record(&self, manifest: &Manifest) -> Result<(), RequestError> {
+        let location = match &self.schedule.to {
+            Location::Folder(path) => format!("{}:{}", self.hosted.name, path.display()),
+            bucket @ Location::S3 { .. } => bucket.to_string(),
+        };
+        let backup = VerifiedBackup { journal: manifest.journal, ..manifest.to_record(location) };
         let mut attempts_left = 10;
         loop {
             let ListUpdate { guards, writes, parameters } =
-                add_backup(&self.hosted, manifest.to_record(location.to_owned()))?;
+                add_backup(&self.hosted, backup.clone())?;
             match commit_event_without_retry(&self.hosted, &event(parameters), &writes, guards)
                 .await
             {

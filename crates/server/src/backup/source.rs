@@ -20,6 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::audit::read::{audit_hash_at, read_chain_entries};
 use crate::hosted::HostedDomain;
+use crate::key_journal::JournalTerms;
 
 /// The size of a message in a stream.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
@@ -77,8 +78,9 @@ async fn send_backup(
         .wait_applied(log_index, Instant::now() + SNAPSHOT_TIMEOUT)
         .await
         .map_err(lags)?;
-    // The snapshot must not be older than this record, so read the record first.
+    // The snapshot must not be older than these records, so read the records first.
     let operator = hosted.operator_key().ok_or_else(replaced)?;
+    let journal = JournalTerms::read(&hosted.replica.view()).map(|terms| terms.base);
     let log_index = hosted.replica.view().state().applied().0;
     let (header, mut manifest) = send_snapshot(hosted, log_index, send).await?;
     let head = Head::from_parts(header.audit_size, &header.audit_hash, &header.audit_frontier)
@@ -91,6 +93,7 @@ async fn send_backup(
     let origin = origin.ok_or_else(|| internal("the record of the audit key is unreadable"))?;
     manifest.audit_verifier_key = keys.audit_verifier;
     manifest.operator_generation = operator.generation.0;
+    manifest.journal = journal;
     manifest.recovery_ms = Some(hosted.recovery_ms());
     let is_current = hosted.operator_key().is_some_and(|now| now.generation == operator.generation);
     let file = hosted.with_keyring(|keyring| {

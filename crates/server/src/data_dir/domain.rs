@@ -9,7 +9,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use conclave_crypto::Key;
+use conclave_proto::record::StagedKeys;
 use conclave_proto::seal::{NodeRegions, Recovered};
 use conclave_seal::stored::decrypt_disk_keys;
 use conclave_seal::{DomainId, EpochNumber, OperatorKey, RaftId, StoredShare};
@@ -17,12 +19,17 @@ use prost::Message;
 
 use crate::data_dir::error::{DataDirError, damaged, io_at};
 use crate::data_dir::files::{
-    check_format, create_private_dir, decode_file, exists, read_file, sync_dir, write_atomically,
+    check_format, create_private_dir, decode_file, exists, read_file, read_file_up_to,
+    remove_if_present, sync_dir, write_atomically,
 };
 
 /// An empty directory that marks a domain in which the node never had a share. A single rename
 /// removes the mark and creates `shares`, so no crash leaves a domain with neither.
 pub(super) const INCOMPLETE: &str = "incomplete";
+/// The keys that a recovery takes from the key journal.
+pub(super) const SAVED_KEYS: &str = "saved-keys";
+/// Enough for millions of keys.
+const SAVED_KEYS_LEN_MAX: u64 = 4 << 30;
 
 /// The directory `domains/<hex id>`.
 #[derive(Clone, Debug)]
@@ -96,6 +103,24 @@ impl DomainDir {
         let context = recovery_context(self.raft_id, recovered);
         let mut keys = recovered.disk_keys.iter().filter(|key| key.share_epoch == epoch.0);
         keys.find_map(|key| decrypt_disk_keys(&key.encrypted, under, &context)?.pop())
+    }
+
+    /// The keys from the journal. `sha256` must come from an authenticated place.
+    pub(crate) fn saved_keys(&self, sha256: &[u8]) -> Result<StagedKeys, DataDirError> {
+        let path = self.path.join(SAVED_KEYS);
+        let Some(bytes) = read_file_up_to(&path, SAVED_KEYS_LEN_MAX)? else {
+            return Err(DataDirError::Missing { path });
+        };
+        if digest(&SHA256, &bytes).as_ref() != sha256 {
+            return Err(damaged(&path, "it was changed after the recovery had begun"));
+        }
+        let staged = decode_file::<StagedKeys>(&path, &bytes)?;
+        check_format(&path, staged.format)?;
+        Ok(staged)
+    }
+
+    pub(crate) fn delete_saved_keys(&self) -> Result<(), DataDirError> {
+        remove_if_present(&self.path.join(SAVED_KEYS))
     }
 
     /// The regions at the last opening. `None` if the node has never opened with this version.

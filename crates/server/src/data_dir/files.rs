@@ -13,7 +13,7 @@ use crate::data_dir::error::{DataDirError, damaged, io_at};
 
 /// The format number of all files.
 pub(crate) const FORMAT: u32 = 1;
-/// The largest file that is read, in bytes: a share.
+/// The largest of the small files, in bytes: a share.
 const FILE_LEN_MAX: u64 = STORED_SHARE_LEN_MAX as u64;
 
 /// Writes the line `NAME CODE` to `path`, or removes the file if the node has no code to show.
@@ -80,12 +80,16 @@ pub(super) fn sync_dir(path: &Path) -> Result<(), DataDirError> {
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, DataDirError> {
+    read_file_up_to(path, FILE_LEN_MAX)
+}
+
+pub(super) fn read_file_up_to(path: &Path, len_max: u64) -> Result<Option<Vec<u8>>, DataDirError> {
     let length = match fs::metadata(path) {
         Ok(metadata) => metadata.len(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(DataDirError::Io { path: path.to_owned(), source }),
     };
-    if length > FILE_LEN_MAX {
+    if length > len_max {
         return Err(damaged(path, "it is too large"));
     }
     fs::read(path).map(Some).map_err(io_at(path))

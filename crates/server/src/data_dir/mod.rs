@@ -10,6 +10,7 @@
 //! | `domains/<hex id>/incomplete` | an empty directory, renamed to `shares` for the first share |
 //! | `domains/<hex id>/shares/<epoch>` | the node's wrapped shares |
 //! | `domains/<hex id>/recovered` | the source of a recovery, if any |
+//! | `domains/<hex id>/saved-keys` | keys from the journal, until the recovered node has added them |
 //! | `domains/<hex id>/region` | the regions that a start accepts in the certificate |
 //! | `domains/<hex id>/…` | the replica's log, snapshots and audit segments |
 //! | `deleting` | a domain that the node has given up |

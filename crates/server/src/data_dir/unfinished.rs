@@ -9,10 +9,12 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::digest::{SHA256, digest};
+use conclave_proto::record::StagedKeys;
 use conclave_proto::seal::{NodeIdentity, Recovered};
 use prost::Message;
 
-use crate::data_dir::domain::DomainDir;
+use crate::data_dir::domain::{DomainDir, SAVED_KEYS};
 use crate::data_dir::error::{DataDirError, io_at};
 use crate::data_dir::files::{
     FORMAT, create_private_dir, exists, remove_tree, sync_dir, write_atomically,
@@ -115,6 +117,13 @@ impl UnfinishedRecovery<'_> {
         &self.path
     }
 
+    /// Writes the keys from the journal, and returns the SHA-256 of the file.
+    pub(crate) fn put_saved_keys(&self, staged: &StagedKeys) -> Result<Vec<u8>, DataDirError> {
+        let bytes = staged.encode_to_vec();
+        write_atomically(&self.path.join(SAVED_KEYS), &bytes)?;
+        Ok(digest(&SHA256, &bytes).as_ref().to_vec())
+    }
+
     /// Writes the last files, and makes the staging directory durable.
     pub(crate) fn complete(self, raft_id: u64, recovered: &Recovered) -> Result<(), DataDirError> {
         write_atomically(&self.path.join("recovered"), &recovered.encode_to_vec())?;
@@ -136,6 +145,26 @@ impl UnfinishedRecovery<'_> {
 mod tests {
     use super::*;
     use crate::data_dir::open_read_only;
+
+    #[test]
+    fn the_saved_keys_are_read_only_as_they_were_staged() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(temp.path()).unwrap();
+        let unfinished = dir.begin_unfinished([7; 16]).unwrap();
+        let staged = StagedKeys { format: FORMAT, feature_level: 11, ..Default::default() };
+        let sha256 = unfinished.put_saved_keys(&staged).unwrap();
+        unfinished.complete(9, &Recovered { format: FORMAT, ..Default::default() }).unwrap();
+        dir.install_unfinished().unwrap();
+        let domain = dir.find_domain().unwrap().unwrap();
+        assert_eq!(domain.saved_keys(&sha256).unwrap(), staged);
+
+        let other = StagedKeys { feature_level: 12, ..staged };
+        fs::write(domain.path.join(SAVED_KEYS), other.encode_to_vec()).unwrap();
+        let refusal = domain.saved_keys(&sha256).unwrap_err().to_string();
+        assert!(refusal.contains("was changed"), "{refusal}");
+        domain.delete_saved_keys().unwrap();
+        assert!(matches!(domain.saved_keys(&sha256), Err(DataDirError::Missing { .. })));
+    }
 
     #[test]
     fn a_promotion_that_stops_at_any_step_keeps_the_old_files_and_starts_no_empty_node() {

@@ -7,7 +7,7 @@ pub(crate) mod commit;
 mod compute_pool;
 pub(crate) mod decide;
 mod follow_up;
-mod outcome;
+pub(crate) mod outcome;
 pub(crate) mod principal_queues;
 pub(crate) mod rate_limit;
 pub(crate) mod refresh;

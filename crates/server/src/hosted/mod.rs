@@ -44,6 +44,7 @@ use self::status_texts::SealedReason;
 use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
 use crate::issuer_table::IssuerTable;
+use crate::key_journal::JournalProgress;
 use crate::peer::credentials::Credentials;
 
 /// How many audit entries may wait for the node to open. Further events appear only in the node's
@@ -58,7 +59,7 @@ pub(crate) struct HostedDomain {
     pub(crate) region: String,
     /// The last result of [`Self::other_region`], after the digest of its members record.
     other_region: RwLock<(Option<BlobDigest>, Option<Arc<str>>)>,
-    /// Whether this node has seen itself as a member since its recovery.
+    /// Whether this node has seen the end of its recovery.
     has_recovered: AtomicBool,
     /// The quota of keys in the domain, enforced when this node creates a key.
     pub(crate) keys_max: u32,
@@ -66,6 +67,7 @@ pub(crate) struct HostedDomain {
     pub(crate) auto_seals: AutoSeals,
     pub(crate) cache: Cache,
     pub(crate) issuers: IssuerTable,
+    pub(crate) journal: JournalProgress,
     pub(crate) shipping_failures: ShippingFailures,
     /// The search index of the audit log. Holds only ciphertext and times.
     pub(crate) audit_index: Index,
@@ -119,6 +121,7 @@ impl HostedDomain {
             auto_seals: AutoSeals::start(config, domain, me, credentials.name()),
             cache: Cache::default(),
             issuers: IssuerTable::default(),
+            journal: JournalProgress::default(),
             shipping_failures: ShippingFailures::default(),
             audit_index: Index::default(),
             scanned_entries: AtomicU64::new(0),

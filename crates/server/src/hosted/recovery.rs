@@ -2,23 +2,43 @@
 
 use std::sync::atomic::Ordering;
 
+use conclave_api::error::{RequestError, unavailable};
+use conclave_backup::read_restores;
 use conclave_proto::record::ClientHold;
 use conclave_store::Kind;
 
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
+use crate::hosted::status_texts::{RESTORING_KEYS, recovery_pending};
 
 impl HostedDomain {
     /// Whether the node must refuse requests, because the txn of its recovery is still to come.
-    /// That txn brings the client hold, the added region and the recovery time.
+    /// That txn brings the client hold, the added region and the recovery time. If the key
+    /// journal adds keys, the node also waits for the txn that ends their restore.
     pub(crate) fn awaits_recovery_txn(&self) -> bool {
         // Every request asks, so a finished recovery is remembered.
         if self.dir.recovered.is_none() || self.has_recovered.load(Ordering::Acquire) {
             return false;
         }
-        let is_member = self.is_member();
-        self.has_recovered.fetch_or(is_member, Ordering::Release);
-        !is_member
+        // One txn brings the membership and begins the restore, so the order of the reads matters.
+        let has_recovered = self.is_member() && !self.is_restoring_keys();
+        self.has_recovered.fetch_or(has_recovered, Ordering::Release);
+        !has_recovered
+    }
+
+    /// Whether this node has made itself the only member, and has yet to add keys of the journal.
+    pub(crate) fn is_restoring_keys(&self) -> bool {
+        self.dir.recovered.is_some()
+            && self.is_member()
+            && !read_restores(&self.replica.view()).pending_sha256.is_empty()
+    }
+
+    /// The refusal of a request while [`Self::awaits_recovery_txn`] holds.
+    pub(crate) fn recovery_refusal(&self) -> RequestError {
+        match self.is_member() {
+            true => unavailable(format!("this node is {RESTORING_KEYS}")),
+            false => recovery_pending(),
+        }
     }
 
     /// Whether this node has applied `log_index` since the last recovery. False for the log indexes

@@ -13,6 +13,7 @@ use prost::Message;
 use crate::config::Config;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::Guards;
+use crate::key_journal::{JournalTerms, read_journal_status};
 
 impl HostedDomain {
     /// The restart readiness according to the records applied here. `None` before init.
@@ -46,7 +47,11 @@ impl HostedDomain {
             }
         }
         let key_version_after = newest_key_version::read(&self.replica.view());
-        Some(assess(&Evidence {
+        let journal = read_journal_status(&self.replica.view());
+        // The journal has the newer versions then, and reports those that wait.
+        let is_journaled = JournalTerms::read(&self.replica.view()).is_some()
+            && journal.as_ref().is_some_and(|journal| !journal.awaits_backup);
+        let readiness = assess(&Evidence {
             now_ms,
             proof_age_ms_max: millis(config.restart_readiness.proof_age_max),
             backup_age_ms_max: millis(config.restart_readiness.backup_age_max),
@@ -57,8 +62,9 @@ impl HostedDomain {
             proofs,
             backups: self.public_record(Kind::Backups).unwrap_or_default(),
             last_recovery: roster.last_recovery(),
-            key_version_after,
-        }))
+            key_version_after: key_version_after.filter(|_| !is_journaled),
+        });
+        Some(RestartReadiness { journal, ..readiness })
     }
 
     /// The cluster time, or the local clock without a quorum. After a restart, the cluster time of

@@ -21,6 +21,9 @@ pub(crate) const EXCLUDED: &str = "excluded from the newest root key; `conclave 
 pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave recover finish` with k operator shares \
      opens it and makes it the only member";
 
+/// The status of a recovered node that adds the saved key versions.
+pub(crate) const RESTORING_KEYS: &str = "restoring the keys of the journal, and serves afterwards";
+
 /// The refusal of a recovered node before `conclave recover finish`.
 pub(crate) fn recovery_pending() -> RequestError {
     unavailable(format!("this node is {RECOVERY_PENDING}")).because(RefusalCause::RecoveryPending)

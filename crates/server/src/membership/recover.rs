@@ -11,11 +11,12 @@
 //! authorize the step, because the record of an authorized principal may be lost.
 //!
 //! The same txn begins a client hold, adds the node's region, and gives up the audit history that
-//! the source lacked, as far as the operators have asked. The node serves no request before this txn.
+//! the source lacked, as far as the operators have asked. The node serves no request before this txn,
+//! nor before it has added the keys from the journal (`backup::journal::restore`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_audit::action::AuditAction;
@@ -38,12 +39,14 @@ use tracing::{info, warn};
 
 use crate::admin::outcome::Phase;
 use crate::admin::procedure::{AdminProcedure, lock_admin};
+use crate::backup::journal::restore::{RestoreStart, wait_for_restore};
 use crate::execute::system_events::{
     SystemEvent, commit_event_without_retry, record_or_defer_event,
 };
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
+use crate::key_journal::RestoreOutcome;
 use crate::recovery::admit_region;
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
@@ -62,6 +65,7 @@ pub(crate) async fn recover_with_shares(
     submitted: &SubmittedShares,
 ) -> Result<RecoveredNode, RequestError> {
     let AdminProcedure { node, hosted, .. } = *procedure;
+    let began = Instant::now();
     procedure.set_resources(&[&hosted.name]);
     procedure.add_shares(submitted.genuine_numbers(hosted));
     // A rate limit bounds the refusals. Each refusal gets an entry, also on a retry.
@@ -118,9 +122,20 @@ pub(crate) async fn recover_with_shares(
             number
         }
     };
+    // A large journal takes longer than a client waits. The restore then goes on by itself.
+    let restoring_keys = !wait_for_restore(hosted, began + OPEN_ALONE_TIMEOUT).await;
+    let RestoreOutcome { restored_keys, skipped_keys } = hosted.journal.restore_outcome();
     let state = hosted.state().as_str().to_owned();
     let clients_held = hosted.clients_held_since_ms().is_some();
-    Ok(RecoveredNode { state, share_epoch: share_epoch.0, alone, clients_held })
+    Ok(RecoveredNode {
+        state,
+        share_epoch: share_epoch.0,
+        alone,
+        clients_held,
+        restoring_keys,
+        restored_keys,
+        skipped_keys,
+    })
 }
 
 /// Checks that this node may have the root key. Returns the next placement, if the operators have
@@ -258,20 +273,26 @@ fn recovery_extras(
 ) -> Result<RecoveryExtras, RequestError> {
     let (mut extras, level) = (RecoveryExtras::default(), hosted.feature_level());
     let recovered = hosted.dir.recovered.as_ref();
-    let Some(from) = recovered.filter(|from| from.hold_clients || Feature::Regions.is_in(level))
-    else {
+    let Some(from) = recovered else { return Ok(extras) };
+    let restore = RestoreStart::read(hosted, from)?;
+    // An older node would serve the held clients, or misread the keys from the journal.
+    let hold_level = if from.hold_clients { Feature::Regions.level() } else { 0 };
+    let next_level = level.max(hold_level).max(restore.feature_level);
+    if !Feature::Regions.is_in(next_level) {
         return Ok(extras);
-    };
+    }
     extras.point = Some(RecoveryPoint {
         domain_id: hosted.domain_id().0.to_vec(),
         committed_index: from.committed_index,
         audit_size: from.audit_size,
         audit_head: from.audit_head.clone(),
     });
-    if !Feature::Regions.is_in(level) {
-        // An older node would serve the held clients.
-        extras.writes.push(feature_level::raise_to(Feature::Regions.level()));
-        extras.parameters.push(("featureLevel", Feature::Regions.level().to_string()));
+    if next_level > level {
+        extras.writes.push(feature_level::raise_to(next_level));
+        extras.parameters.push(("featureLevel", next_level.to_string()));
+    }
+    if Feature::KeyJournal.is_in(next_level) {
+        extras.writes.push(restore.write);
     }
     let start_guard = hosted.replica.view().guard(&AuditStart::RECORD);
     let first = hosted.audit_start()?.head.size;

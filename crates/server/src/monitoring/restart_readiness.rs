@@ -1,5 +1,6 @@
 //! The metrics for *restart readiness*: the ways in which the domain could open again.
 
+use conclave_kms::journal::JournalMode;
 use conclave_proto::v1::{BackupState, NodeShareState};
 use conclave_seal::restart_readiness::WAYS;
 use prometheus_client::registry::Registry;
@@ -39,4 +40,15 @@ pub(super) fn register_restart_readiness(
     let age = hosted.best_time_ms().saturating_sub(readiness.backup_ms) / 1000;
     let age = (readiness.backup() != BackupState::Missing).then_some(age);
     optional_gauge(registry, "backup_age_seconds", "Age of the newest verified backup", age);
+
+    let journal = readiness.journal.as_ref().filter(|it| it.mode != JournalMode::Off.name());
+    let waiting = journal.map(|journal| journal.waiting_keys);
+    let help = "Keys with material that the key journal has yet to save";
+    optional_gauge(registry, "backup_journal_waiting_keys", help, waiting);
+    let age = journal.map(|journal| match journal.oldest_waiting_ms {
+        0 => 0,
+        since_ms => hosted.best_time_ms().saturating_sub(since_ms) / 1000,
+    });
+    let help = "Age of the oldest material that the key journal has yet to save";
+    optional_gauge(registry, "backup_journal_oldest_waiting_seconds", help, age);
 }

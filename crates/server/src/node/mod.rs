@@ -68,7 +68,7 @@ use crate::data_dir::files::{create_cache_dir, put_start_code};
 use crate::findings::{FindingKind, Findings};
 use crate::hosted::HostedDomain;
 use crate::hosted::region::check_region;
-use crate::hosted::status_texts::{NO_QUORUM, SealedReason, recovery_pending};
+use crate::hosted::status_texts::{NO_QUORUM, RESTORING_KEYS, SealedReason};
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::tasks::Tasks;
@@ -244,7 +244,7 @@ impl Node {
     pub(crate) fn require_quorum(&self) -> Result<Arc<HostedDomain>, RequestError> {
         let hosted = self.require_hosted()?;
         if hosted.awaits_recovery_txn() {
-            return Err(recovery_pending());
+            return Err(hosted.recovery_refusal());
         }
         if !hosted.replica.has_quorum() && hosted.is_open() {
             self.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
@@ -396,6 +396,9 @@ impl Node {
         }
         if hosted.replica.status().disk_space == DiskSpace::Exhausted {
             return Some("the disk is full".to_owned());
+        }
+        if hosted.is_restoring_keys() {
+            return Some(RESTORING_KEYS.to_owned());
         }
         (!hosted.replica.has_quorum()).then(|| NO_QUORUM.to_owned())
     }

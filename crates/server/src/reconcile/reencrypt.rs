@@ -149,6 +149,8 @@ async fn step(
             }
             Ok(NextDelay::Proportional)
         }
+        // The keys that the journal has yet to restore are under an older domain key.
+        ReencryptionPhase::Retiring(_) if hosted.awaits_recovery_txn() => Ok(NextDelay::Idle),
         ReencryptionPhase::Retiring(proof) => retire_older_keys(hosted, *proof, &epochs).await,
     }
 }

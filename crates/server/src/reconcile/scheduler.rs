@@ -36,7 +36,9 @@ const RECOVERY_GRACE_MS: u64 = 7 * DAY_MS;
 /// Runs the actions in order, until no action is due or this node is no longer an open leader.
 pub(super) async fn run_due_actions(DomainHost { node, hosted }: DomainHost) {
     let (mut after, mut failure) = (None, None);
+    // A rotation during a recovery would take the number of a version that the journal restores.
     while hosted.is_open()
+        && !hosted.awaits_recovery_txn()
         && let Some(passed_ms) = hosted.replica.majority_time_ms()
         && let Some(due) = first_due(&hosted, after, passed_ms)
     {

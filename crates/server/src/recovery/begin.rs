@@ -8,7 +8,8 @@
 //! 3. For a disk, verify the MACs of the log and the snapshot. The *disk key* for the MACs is in
 //!    the node's share file, encrypted under a key derived from the root key.
 //! 4. Rebuild the state as a Raft group of one node, under a new disk key.
-//! 5. Store the new disk key encrypted under each root key, and move the directory into place.
+//! 5. Store the keys from the key journal, if any.
+//! 6. Store the new disk key encrypted under each root key, and move the directory into place.
 
 use std::path::{Path, PathBuf};
 
@@ -104,6 +105,11 @@ async fn write_domain(
     let raft_id =
         recovery::rebuild(&locked.source, contents, unfinished.path(), node, disk_key.duplicate())
             .await?;
+    let saved = target.options.saved_keys.as_ref();
+    let keys_sha256 = match saved.map(|saved| saved.staged_for(summary)).transpose()?.flatten() {
+        Some(staged) => unfinished.put_saved_keys(staged)?,
+        None => Vec::new(),
+    };
     let mut recovered = Recovered {
         format: FORMAT,
         node: target.name.clone(),
@@ -121,6 +127,7 @@ async fn write_domain(
         add_region: added_region.clone(),
         accept_audit_loss: target.options.accept_audit_loss && summary.lost_audit.is_some(),
         lossless: verdict == Some(&Verdict::Lossless),
+        keys_sha256,
     };
     // The context covers the options, so a version that ignores an option cannot open the disk.
     let (context, domain) = (recovery_context(raft_id, &recovered), DomainId(contents.domain_id));

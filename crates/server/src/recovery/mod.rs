@@ -7,14 +7,17 @@
 //! with a new root key (see `membership::recover`).
 //!
 //! A [`Promotion`] is a recovery of a standby from its own disk, after the other members were asked.
-//! [`OldDisk`] lists the changes that a recovery has undone.
+//! [`OldDisk`] lists the changes that a recovery has undone. [`read_saved_keys`] finds the key
+//! versions in the key journal that a source lacks.
 
 mod backup;
 mod begin;
 mod empty_node;
 mod error;
+mod journal;
 mod old_disk;
 mod promotion;
+mod saved_keys;
 mod source;
 mod survey;
 mod target;
@@ -25,8 +28,10 @@ pub use begin::{RecoveredDataDir, begin};
 pub use conclave_replica::recovery::RecoveryError;
 pub use empty_node::EmptyNode;
 pub use error::RecoverError;
+pub use journal::{JournalOptions, read_saved_keys};
 pub use old_disk::{Coverage, OldDisk};
 pub use promotion::{Promotion, Survey};
+pub use saved_keys::{JournalSummary, KeySummary, SavedKeys, SkippedKey};
 pub use source::{DomainTerms, RecoveryInput, SourceSummary, default_audit_dir, inspect};
 pub(crate) use target::admit_region;
 pub use target::{RecoveryOptions, check_target};

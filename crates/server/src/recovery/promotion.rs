@@ -22,6 +22,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use conclave_backup::Repository;
 use conclave_proto::record::Member;
 use conclave_replica::recovery::SourceContents;
 use conclave_seal::membership::{RecoveryCheck, SurvivalGoal};
@@ -36,6 +37,8 @@ use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 use crate::recovery::begin::{RecoveredDataDir, stage};
 use crate::recovery::error::RecoverError;
+use crate::recovery::journal::{JournalOptions, collect_saved_keys};
+use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{
     LockedSource, OpenedSource, RecoveryInput, SourceSummary, operator_record, roster,
 };
@@ -117,6 +120,21 @@ impl Promotion {
     /// The contents of the standby's disk.
     pub fn summary(&self) -> &SourceSummary {
         &self.opened.summary
+    }
+
+    /// Reads the key versions that the standby lacks from the key journal. The promotion adds those
+    /// of the last call.
+    ///
+    /// # Errors
+    /// See [`read_saved_keys`](super::read_saved_keys).
+    pub async fn read_saved_keys(
+        &mut self,
+        repository: &Repository,
+        operator_shares: &[Zeroizing<String>],
+        options: &JournalOptions,
+    ) -> Result<Arc<SavedKeys>, RecoverError> {
+        let saved = collect_saved_keys(&self.opened, repository, operator_shares, options).await?;
+        Ok(Arc::clone(self.target.options.saved_keys.insert(Arc::new(saved))))
     }
 
     /// Where [`Self::commit`] leaves the standby's old files.

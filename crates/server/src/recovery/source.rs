@@ -11,10 +11,11 @@ use std::sync::Arc;
 
 use conclave_audit::VerifierKey;
 use conclave_crypto::Key;
+use conclave_kms::journal::{JournalMode, read_settings};
 use conclave_proto::record::{Domain, PublicKeys};
 use conclave_replica::recovery::{self, Source, SourceContents};
 use conclave_seal::membership::{Placement, Roster};
-use conclave_seal::pool::{OperatorSharePool, PoolProgress, genuine_numbers};
+use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress, genuine_numbers};
 use conclave_seal::{DomainId, EpochNumber, Keyring, OperatorKey, OperatorKeyRecord, ShareEpochs};
 use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
@@ -93,6 +94,8 @@ pub struct DomainTerms {
     pub feature_level: u32,
     /// Whether the client hold of an earlier recovery has not ended.
     pub holds_clients: bool,
+    /// Whether the key journal is on.
+    pub has_journal: bool,
 }
 
 impl DomainTerms {
@@ -102,6 +105,7 @@ impl DomainTerms {
             placement: Placement::read(records),
             feature_level: records.state().feature_level(),
             holds_clients: records.digest(&RecordId::singleton(Kind::ClientHold)).is_some(),
+            has_journal: read_settings(records).is_ok_and(|it| it.mode != JournalMode::Off),
         }
     }
 }
@@ -250,24 +254,38 @@ impl OpenedSource {
     }
 }
 
-/// Combines the operator shares, and decrypts the root keys with the operator key.
+/// Combines the operator shares, and decrypts the root keys with the operator key. Shares of
+/// another generation do no harm: they may be meant for a backup that the key journal needs.
 pub(super) fn decrypt_roots(
     domain: DomainId,
     record: &OperatorKeyRecord,
     shares: &[Zeroizing<String>],
 ) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
     let mut pool = OperatorSharePool::default();
+    let mut other_generation = None;
     for share in shares {
-        if let PoolProgress::Complete(operator) = pool.add(share, domain, record, 0)? {
-            let roots = operator.unwrap_roots(domain, record);
-            return if roots.is_empty() {
-                Err(RecoverError::NoRoot)
-            } else {
-                Ok((operator, roots))
-            };
+        match pool.add(share, domain, record, 0) {
+            Ok(PoolProgress::Incomplete { .. }) => {}
+            Ok(PoolProgress::Complete(operator)) => {
+                let roots = operator.unwrap_roots(domain, record);
+                return if roots.is_empty() {
+                    Err(RecoverError::NoRoot)
+                } else {
+                    Ok((operator, roots))
+                };
+            }
+            Err(error @ PoolError::OtherGeneration { .. }) => {
+                other_generation = other_generation.or(Some(error));
+            }
+            Err(error) => return Err(error.into()),
         }
     }
-    Err(RecoverError::TooFewShares { given: pool.len(), threshold: record.split.threshold() })
+    Err(match other_generation {
+        Some(error) => error.into(),
+        None => {
+            RecoverError::TooFewShares { given: pool.len(), threshold: record.split.threshold() }
+        }
+    })
 }
 
 fn public_record(

@@ -1,6 +1,7 @@
 //! The node that a recovery makes the only member, and whether this node may have the root key.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use conclave_pki::{ClusterName, RegionName};
 use conclave_proto::Feature;
@@ -9,6 +10,7 @@ use conclave_seal::membership::Placement;
 use crate::config::Config;
 use crate::data_dir::renewed_tls;
 use crate::recovery::error::RecoverError;
+use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{DomainTerms, OpenedSource, SourceSummary};
 
 /// What the k operators decide when they begin a recovery, a restore or a promotion.
@@ -22,6 +24,8 @@ pub struct RecoveryOptions {
     pub add_region: Option<RegionName>,
     /// The domain gives up [`SourceSummary::lost_audit`].
     pub accept_audit_loss: bool,
+    /// The key versions that the key journal adds to the source.
+    pub saved_keys: Option<Arc<SavedKeys>>,
 }
 
 impl RecoveryOptions {

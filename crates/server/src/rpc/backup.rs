@@ -8,6 +8,7 @@ use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_api::grpc::metadata::client_of;
 use conclave_audit::parameters::Step;
 use conclave_kms::{AdminAction, Caller};
+use conclave_proto::record::VerifiedBackup;
 use conclave_proto::v1::backup_server::Backup;
 use conclave_proto::v1::{
     CreateBackupRequest, CreateBackupResponse, ReadSegmentRequest, ReadSegmentResponse,
@@ -125,6 +126,8 @@ async fn record_backup(
         procedure.end(Some(&failure), Vec::new()).await;
         return Ok(());
     };
+    // The caller's repository need not be the one that the nodes use.
+    let backup = VerifiedBackup { journal: None, ..backup };
     let ListUpdate { guards, writes, parameters } = add_backup(procedure.hosted, backup)?;
     procedure.commit_result(guards, writes, &parameters, &[]).await?;
     Ok(())

@@ -1,0 +1,37 @@
+//! The node's part of the *key journal*, which keeps the key versions that are newer than a backup.
+//! `conclave_kms::journal` has the txns, and `conclave_backup` the objects in the repository.
+//!
+//! - `save`: the leader copies the keys that have a *marker* into the repository.
+//! - `repository_check`: each node checks that all nodes use the same repository.
+//! - `restore`: a recovered node adds the saved keys, before it serves.
+
+pub(crate) mod repository_check;
+pub(crate) mod restore;
+pub(crate) mod save;
+
+use std::time::Duration;
+
+use conclave_api::error::RequestError;
+use conclave_kms::{Caller, Request};
+use futures::future::join_all;
+
+use crate::execute::outcome::CommittedRequest;
+use crate::execute::request::commit_request;
+use crate::node::domain_host::DomainHost;
+
+/// The txns that are on their way at once. They share batches in the Raft log.
+const CONCURRENT_TXNS: usize = 16;
+
+/// Commits requests of the node itself at the same time, and returns their outcomes in order.
+async fn commit_together(
+    DomainHost { node, hosted }: &DomainHost,
+    requests: &[Request],
+) -> Result<Vec<CommittedRequest>, RequestError> {
+    let caller = Caller::node(&hosted.name);
+    let counters = &node.request_counters;
+    let mut commits = Vec::new();
+    for request in requests {
+        commits.push(commit_request(hosted, counters, &caller, Duration::ZERO, request, None));
+    }
+    join_all(commits).await.into_iter().collect()
+}

@@ -1,0 +1,181 @@
+//! Adds the keys from the journal to a recovered domain, before its node serves.
+//!
+//! 1. The offline step has put the keys into the file `saved-keys`, under the domain key of its
+//!    source, and has bound the file's hash to the disk key.
+//! 2. The txn of the recovery copies the hash into the records. That txn also ends the validity of
+//!    the old root key, so from then on only the records can vouch for the file.
+//! 3. While the hash is there, the node refuses requests, retires no domain key and runs no
+//!    scheduled action. It rotates the domain key, and commits one `RestoreKey` for each key.
+//! 4. A last txn removes the hash, and notes which objects the domain now covers.
+//!
+//! `RestoreKey` is idempotent, so after a crash the node simply repeats step 3.
+
+use std::time::{Duration, Instant};
+
+use conclave_api::error::{RequestError, precondition, unavailable};
+use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::Step;
+use conclave_backup::{JournalCoverage, read_restores, write_restores};
+use conclave_kms::journal::{RestoreEffect, RestoreKey, SavedKey};
+use conclave_kms::{Request, Response};
+use conclave_proto::record::{JournalEntry, JournalRestores, StagedKeys};
+use conclave_proto::seal::Recovered;
+use conclave_store::Write;
+use tokio::time::sleep;
+use tracing::{error, info, warn};
+
+use super::{CONCURRENT_TXNS, commit_together};
+use crate::admin::domain_key::{domain_key_due, rotate_domain_key_while};
+use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
+use crate::findings::FindingKind;
+use crate::hosted::HostedDomain;
+use crate::hosted::records::Guards;
+use crate::key_journal::{RestoreOutcome, UNFIT_MATERIAL, group_by_key};
+use crate::node::domain_host::DomainHost;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The skipped keys that `conclave recover finish` names. The logs name all.
+const SKIPPED_KEYS_MAX: usize = 100;
+
+const JOB: &str = "key restore";
+
+/// The journal's part of the txn of a recovery.
+pub(crate) struct RestoreStart {
+    /// The level that the saved keys need. 0 without saved keys.
+    pub(crate) feature_level: u32,
+    pub(crate) write: Write,
+}
+
+impl RestoreStart {
+    /// The disk key has authenticated `recovered`.
+    ///
+    /// # Errors
+    /// If the saved keys are not those of the offline step.
+    pub(crate) fn read(hosted: &HostedDomain, recovered: &Recovered) -> Result<Self, RequestError> {
+        let pending_sha256 = recovered.keys_sha256.clone();
+        let feature_level = match pending_sha256.is_empty() {
+            true => 0,
+            false => read_saved_keys(hosted, &pending_sha256)?.feature_level,
+        };
+        let coverage = JournalCoverage::read(&hosted.replica.view(), recovered.committed_index);
+        let restores = JournalRestores { covered: coverage.into_ranges(), pending_sha256 };
+        Ok(Self { feature_level, write: write_restores(restores) })
+    }
+}
+
+/// Returns at once on a node that was never recovered.
+pub(crate) async fn run_key_restore(host: DomainHost) {
+    let DomainHost { node, hosted } = &host;
+    if hosted.dir.recovered.as_ref().is_none_or(|recovered| recovered.keys_sha256.is_empty()) {
+        return;
+    }
+    while hosted.awaits_recovery_txn() {
+        hosted.wait_until_open().await;
+        if !hosted.is_restoring_keys() {
+            sleep(POLL_INTERVAL).await;
+        } else if let Err(error) = restore_keys(&host).await {
+            error!(reason = error.message, "cannot restore the keys of the journal, trying again");
+            node.findings.raise(FindingKind::JobFailing, JOB, &error.message);
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+    node.findings.clear(FindingKind::JobFailing, JOB);
+    if let Err(error) = hosted.dir.delete_saved_keys() {
+        warn!(%error, "the keys of the journal are restored; delete this file by hand");
+    }
+}
+
+/// Returns whether no restore is running any more at `deadline`.
+pub(crate) async fn wait_for_restore(hosted: &HostedDomain, deadline: Instant) -> bool {
+    while hosted.is_restoring_keys() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    true
+}
+
+async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
+    let hosted = &host.hosted;
+    let JournalRestores { covered, pending_sha256 } = read_restores(&hosted.replica.view());
+    let staged = read_saved_keys(hosted, &pending_sha256)?;
+    // The lost nodes know the old domain key, so it must not encrypt the restored or new material.
+    rotate_domain_key_while(hosted, domain_key_due, Instant::now() + COMMIT_TIMEOUT).await?;
+    let mut outcome = RestoreOutcome::default();
+    let mut skipped = 0;
+    // The newest keys come first, so that an alias that was moved goes to its last key.
+    for keys in group_by_key(&staged.keys).rchunks(CONCURRENT_TXNS) {
+        let mut requests = Vec::new();
+        for key in keys {
+            requests.push(build_request(hosted, &key.entries)?);
+        }
+        for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
+            let reason = match committed.reply {
+                Ok(Response::RestoredKey(restored)) => {
+                    let has_gained =
+                        matches!(restored.effect, RestoreEffect::Created | RestoreEffect::Extended);
+                    outcome.restored_keys += u64::from(has_gained);
+                    restored.has_unfit_material.then(|| UNFIT_MATERIAL.to_owned())
+                }
+                Ok(_) => return Err(unavailable("RestoreKey has an unexpected response")),
+                Err(refusal) => Some(refusal.to_string()),
+            };
+            if let Some(reason) = reason {
+                warn!(key = %key.id, reason, "a key of the journal is skipped");
+                skipped += 1;
+                if skipped <= SKIPPED_KEYS_MAX {
+                    outcome.skipped_keys.push(format!("{}: {reason}", key.id));
+                }
+            }
+        }
+    }
+    let mut coverage = JournalCoverage::from(covered);
+    // A later restore must read the skipped keys again.
+    if skipped == 0 {
+        coverage.extend(staged.objects);
+    }
+    let restored = outcome.restored_keys;
+    hosted.journal.set_restore_outcome(outcome);
+    let parameters = vec![
+        Step::End.to_parameter(),
+        ("restoredKeys", restored.to_string()),
+        ("skippedKeys", skipped.to_string()),
+    ];
+    let action = AuditAction::RestoreKey.name();
+    let event = SystemEvent { action, parameters, ..SystemEvent::default() };
+    let ended = JournalRestores { covered: coverage.into_ranges(), pending_sha256: Vec::new() };
+    let writes = [write_restores(ended)];
+    let revision = commit_event_without_retry(hosted, &event, &writes, Guards::new()).await?;
+    info!(restored, skipped, "the keys of the journal are restored");
+    wait_applied(hosted, revision.log_index.0, Instant::now() + COMMIT_TIMEOUT).await
+}
+
+/// The offline step has encrypted the entries itself, so each must decrypt.
+fn build_request(
+    hosted: &HostedDomain,
+    entries: &[&JournalEntry],
+) -> Result<Request, RequestError> {
+    hosted.with_keyring(|keyring| {
+        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+        let mut saved = Vec::new();
+        for entry in entries {
+            let key = SavedKey::decrypt(entry, keyring);
+            saved.push(key.map_err(|error| precondition(error.to_string()))?);
+        }
+        let restore =
+            RestoreKey::new(saved).ok_or_else(|| precondition("the saved keys differ"))?;
+        Ok(Request::from(restore))
+    })
+}
+
+fn read_saved_keys(hosted: &HostedDomain, sha256: &[u8]) -> Result<StagedKeys, RequestError> {
+    hosted.dir.saved_keys(sha256).map_err(|error| {
+        error!(%error, "cannot read the keys of the journal");
+        precondition(
+            "the file saved-keys in the data directory is missing or was changed; put it back, or begin the restore or the recovery again",
+        )
+    })
+}

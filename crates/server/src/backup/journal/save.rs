@@ -1,0 +1,343 @@
+//! The leader's loop that saves new key versions. Each round has these steps:
+//!
+//! 1. Read the marked keys from one view of the records.
+//! 2. Make sure of a *base*: a backup in the repository that opens these records. Without a base,
+//!    ask the backup job for one, and wait. A running backup delays nothing else.
+//! 3. Write one signed object, read it back, and check that the base is still there.
+//! 4. Delete the markers. A key that has changed since step 1 keeps its marker.
+//!
+//! A leader that stops after step 3 leaves an unconfirmed object. Its successor saves the same keys
+//! again, and a restore reads both objects.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use conclave_api::error::{RequestError, unavailable};
+use conclave_backup::{
+    BackupError, EncodedObject, JOURNAL_FORMAT, Location, Manifest, OBJECT_BYTES_MAX, Repository,
+};
+use conclave_kms::journal::{JournalMode, UnsavedKeys, read_confirmed_object, read_unsaved};
+use conclave_proto::record::{EncryptedRecord, JournalContent, JournalEntry};
+use conclave_store::{Kind, RecordId, View};
+use prost::Message;
+use tokio::time::{sleep, timeout};
+use tracing::{error, info};
+
+use super::{CONCURRENT_TXNS, commit_together};
+use crate::execute::commit::{COMMIT_TIMEOUT, wait_applied};
+use crate::findings::FindingKind;
+use crate::hosted::HostedDomain;
+use crate::key_journal::JournalTerms;
+use crate::links::leader::is_open_leader;
+use crate::node::domain_host::DomainHost;
+
+/// The time between two rounds without markers.
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+/// The shortest time between two looks at the markers, however busy the log is.
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// In the mode `follow` nobody waits, so keys gather for this long and share an object.
+const GATHER_TIME: Duration = Duration::from_millis(250);
+/// The pause after a failure doubles between these bounds.
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(250);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
+/// How often the leader looks for a base while it has none.
+const BASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the leader looks for a newer base. Without new keys, this shows a failed repository.
+const BASE_AGE_MAX: Duration = Duration::from_secs(30);
+/// A longer round, or a longer wait of keys for a backup, is a finding.
+const DELAY_MAX: Duration = Duration::from_secs(5);
+/// The blobs in one object. The rest of the limit is room for the last key and for the framing.
+const BLOB_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize / 4;
+
+const JOB: &str = "key journal";
+
+pub(crate) async fn run_key_journal(host: DomainHost) {
+    let DomainHost { node, hosted } = &host;
+    let mut saver = Saver::new(&host);
+    let mut retry_after = RETRY_AFTER_MIN;
+    let mut failing_since = None::<Instant>;
+    loop {
+        let round = saver.run_watched_round().await;
+        let is_first_failure = round.is_err() && failing_since.is_none();
+        failing_since = round.is_err().then(|| failing_since.unwrap_or_else(Instant::now));
+        let is_late = failing_since.is_some_and(|since| since.elapsed() >= DELAY_MAX);
+        let failure = round.as_ref().err();
+        let cause = failure.and_then(|error| error.detail(is_late && has_markers(hosted)));
+        node.findings.set(FindingKind::JournalFailing, "", cause);
+        let of_node = failure.filter(|error| matches!(error, SaveError::Node(_)));
+        node.findings.set(FindingKind::JobFailing, JOB, of_node.map(ToString::to_string));
+        match round {
+            Ok(NextRound::AtOnce) => tokio::task::yield_now().await,
+            Ok(NextRound::After(pause)) => sleep(pause).await,
+            Ok(NextRound::AtMarker) => _ = timeout(IDLE_INTERVAL, wait_for_marker(hosted)).await,
+            Err(SaveError::NoBase) => {
+                if is_first_failure {
+                    info!("the key journal waits for a backup that it can extend");
+                }
+                sleep(BASE_POLL_INTERVAL).await;
+            }
+            Err(error) => {
+                saver.log_failure(&error);
+                sleep(retry_after).await;
+                retry_after = (retry_after * 2).min(RETRY_AFTER_MAX);
+                continue;
+            }
+        }
+        retry_after = RETRY_AFTER_MIN;
+        saver.has_logged_failure = false;
+    }
+}
+
+enum NextRound {
+    AtOnce,
+    After(Duration),
+    AtMarker,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SaveError {
+    #[error("the leader has no section [backup] in its configuration")]
+    NoRepository,
+    #[error("the leader waits for a backup with the present domain key and operator shares")]
+    NoBase,
+    #[error(transparent)]
+    Repository(#[from] BackupError),
+    #[error(transparent)]
+    Node(#[from] RequestError),
+}
+
+impl SaveError {
+    /// The detail of the finding. A store may quote the signed request in its error, so only the
+    /// log has that reason.
+    fn detail(&self, has_late_keys: bool) -> Option<String> {
+        match self {
+            Self::NoRepository => Some(self.to_string()),
+            Self::NoBase => has_late_keys.then(|| self.to_string()),
+            Self::Repository(_) => {
+                Some("the backup repository fails; the node's log has the reason".to_owned())
+            }
+            Self::Node(_) => None,
+        }
+    }
+}
+
+/// The state that one round leaves to the next.
+struct Saver<'a> {
+    host: &'a DomainHost,
+    /// An open bucket, which keeps its connections.
+    bucket: Option<Repository>,
+    base: Option<Base>,
+    /// The next round goes on after this marker, so that no key starves.
+    after: Option<RecordId>,
+    has_logged_failure: bool,
+}
+
+struct Base {
+    manifest: Manifest,
+    found_at: Instant,
+}
+
+/// What a round has read from one view of the records.
+struct Batch {
+    terms: JournalTerms,
+    is_base_recorded: bool,
+    log_index: u64,
+    feature_level: u32,
+    /// The name of the last confirmed object, or empty.
+    previous: String,
+    unsaved: UnsavedKeys,
+}
+
+impl<'a> Saver<'a> {
+    fn new(host: &'a DomainHost) -> Self {
+        Self { host, bucket: None, base: None, after: None, has_logged_failure: false }
+    }
+
+    /// Runs a round. A silent store fails only after a long timeout, so the finding comes earlier.
+    async fn run_watched_round(&mut self) -> Result<NextRound, SaveError> {
+        let host = self.host;
+        let mut round = Box::pin(async move {
+            loop {
+                if let Some(next) = self.try_round().await? {
+                    return Ok::<_, SaveError>(next);
+                }
+            }
+        });
+        if let Ok(ended) = timeout(DELAY_MAX, &mut round).await {
+            return ended;
+        }
+        let cause = "the backup repository or the quorum is slow, or does not answer";
+        host.node.findings.raise(FindingKind::JournalFailing, "", cause);
+        round.await
+    }
+
+    /// Returns `None` if the base has changed, and the round must begin again.
+    async fn try_round(&mut self) -> Result<Option<NextRound>, SaveError> {
+        let DomainHost { node, hosted } = self.host;
+        let after = self.after.take();
+        let Some(batch) = Batch::read(hosted, after.as_ref())? else {
+            self.bucket = None;
+            self.base = None;
+            hosted.journal.set_wants_backup(false);
+            return Ok(Some(NextRound::After(IDLE_INTERVAL)));
+        };
+        let location = &node.config.backup.as_ref().ok_or(SaveError::NoRepository)?.to;
+        let base = self.base.take().filter(|base| {
+            batch.terms.accepts(&base.manifest) && base.found_at.elapsed() < BASE_AGE_MAX
+        });
+        if base.is_some() && batch.unsaved.is_empty() {
+            self.base = base;
+            hosted.journal.set_wants_backup(!batch.is_base_recorded);
+            return Ok(Some(after.map_or(NextRound::AtMarker, |_| NextRound::AtOnce)));
+        }
+        let repository = self.bucket.take();
+        // A folder is opened for each round, because it may have been moved or mounted again.
+        let repository = repository.map_or_else(|| Repository::open_or_create(location), Ok)?;
+        let saved = self.save(&repository, base, batch).await;
+        if let Err(SaveError::Repository(_)) = saved {
+            hosted.journal.set_wants_backup(false);
+        }
+        self.bucket = matches!(location, Location::S3 { .. }).then_some(repository);
+        saved
+    }
+
+    /// Sets `self.base` only once the base has proved usable, so a failure leads to a new search.
+    async fn save(
+        &mut self,
+        repository: &Repository,
+        base: Option<Base>,
+        batch: Batch,
+    ) -> Result<Option<NextRound>, SaveError> {
+        let hosted = &self.host.hosted;
+        let Some(base) = base else {
+            self.base = find_base(hosted, repository, &batch.terms).await?;
+            hosted.journal.set_wants_backup(self.base.is_none() || !batch.is_base_recorded);
+            // The base may be newer than the batch, so the keys are read again.
+            return self.base.as_ref().map(|_| None).ok_or(SaveError::NoBase);
+        };
+        let mut confirmed = batch.previous.clone();
+        if !batch.unsaved.entries.is_empty() {
+            let object = batch.sign_object(hosted, &base.manifest)?;
+            repository.add_journal_object(&object).await?;
+            if !repository.has_backup(&base.manifest).await? {
+                return Ok(None);
+            }
+            confirmed = object.name.to_string();
+        }
+        self.base = Some(base);
+        hosted.journal.set_wants_backup(!batch.is_base_recorded);
+        self.delete_markers(&batch, &confirmed).await?;
+        self.after = batch.unsaved.next;
+        Ok(Some(match (self.after, batch.terms.mode) {
+            (None, JournalMode::Follow) => NextRound::After(GATHER_TIME),
+            _ => NextRound::AtOnce,
+        }))
+    }
+
+    async fn delete_markers(&self, batch: &Batch, object: &str) -> Result<(), RequestError> {
+        let requests = batch.unsaved.save_requests(object, &batch.previous);
+        // The first txn also notes the object, and would conflict with the others.
+        let (first, others) = requests.split_at(requests.len().min(1));
+        let mut groups = vec![first];
+        groups.extend(others.chunks(CONCURRENT_TXNS));
+        for group in groups {
+            let mut log_index = 0;
+            for committed in commit_together(self.host, group).await? {
+                log_index = log_index.max(committed.revision.log_index.0);
+                committed.reply?;
+            }
+            wait_applied(&self.host.hosted, log_index, Instant::now() + COMMIT_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    /// Logs only the first of consecutive failures.
+    fn log_failure(&mut self, error: &SaveError) {
+        if !std::mem::replace(&mut self.has_logged_failure, true) {
+            error!(reason = error.to_string(), "the key journal cannot save keys, trying again");
+        }
+    }
+}
+
+impl Batch {
+    /// `None` unless the journal is on, and this node is the open leader.
+    fn read(hosted: &HostedDomain, after: Option<&RecordId>) -> Result<Option<Self>, RequestError> {
+        if !is_open_leader(hosted) {
+            return Ok(None);
+        }
+        let view = hosted.replica.view();
+        let Some(terms) = JournalTerms::read(&view) else { return Ok(None) };
+        let previous = read_confirmed_object(&view).map_err(unreadable)?;
+        Ok(Some(Self {
+            is_base_recorded: terms.is_recorded(&view),
+            terms,
+            log_index: view.applied().0,
+            feature_level: view.feature_level(),
+            previous: previous.map(|object| object.name).unwrap_or_default(),
+            unsaved: read_unsaved(&view, after, BLOB_BYTES_MAX).map_err(unreadable)?,
+        }))
+    }
+
+    fn sign_object(
+        &self,
+        hosted: &HostedDomain,
+        base: &Manifest,
+    ) -> Result<EncodedObject, RequestError> {
+        let JournalTerms { operator, history, .. } = &self.terms;
+        let content = JournalContent {
+            format: JOURNAL_FORMAT,
+            log_index: self.log_index,
+            time_ms: hosted.best_time_ms(),
+            recovery_ms: history.time_ms,
+            operator_generation: operator.generation.0,
+            feature_level: self.feature_level,
+            journal_starts: self.terms.base.starts,
+            domain_keys: domain_keys_of(&self.unsaved.entries),
+            backup: base.id.clone(),
+            previous: self.previous.clone(),
+            keys: self.unsaved.entries.clone(),
+        };
+        hosted.with_keyring(|keyring| {
+            // A restore with the present operator shares refuses an older identity key.
+            let keyring = keyring.filter(|it| *it.identity_key().keys() == operator.identity);
+            let keyring = keyring.ok_or_else(|| unavailable("this node lacks the newest keys"))?;
+            Ok(EncodedObject::new(&content, |message| keyring.identity_key().sign(message)))
+        })
+    }
+}
+
+/// The newest backup of this history, if the journal can extend it.
+async fn find_base(
+    hosted: &HostedDomain,
+    repository: &Repository,
+    terms: &JournalTerms,
+) -> Result<Option<Base>, BackupError> {
+    let is_own = |log_index| hosted.is_in_own_history(log_index);
+    let newest = repository.newest_backup(hosted.known_id(), is_own).await?;
+    let manifest = newest.filter(|manifest| terms.accepts(manifest));
+    Ok(manifest.map(|manifest| Base { manifest, found_at: Instant::now() }))
+}
+
+fn domain_keys_of(entries: &[JournalEntry]) -> Vec<u32> {
+    let records = entries.iter().flat_map(|entry| &entry.records);
+    let decoded = records.filter_map(|record| EncryptedRecord::decode(&*record.blob).ok());
+    BTreeSet::from_iter(decoded.map(|record| record.epoch)).into_iter().collect()
+}
+
+fn has_markers(hosted: &HostedDomain) -> bool {
+    !hosted.replica.view().list(Kind::Unsaved, None, 1).is_empty()
+}
+
+async fn wait_for_marker(hosted: &HostedDomain) {
+    let mut applied = hosted.replica.applied_watch();
+    loop {
+        sleep(INTERVAL_MIN).await;
+        if has_markers(hosted) || applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn unreadable(error: impl std::fmt::Display) -> RequestError {
+    unavailable(format!("cannot read the records: {error}"))
+}
