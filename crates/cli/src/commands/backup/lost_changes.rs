@@ -17,6 +17,7 @@ use conclave_audit::{
 use conclave_backup::{BackupError, Manifest, Repository, SignedManifest, read_segment};
 use conclave_proto::audit::Entry;
 use conclave_seal::Keyring;
+use conclave_server::recovery::JournalSummary;
 use serde_json::{Value, json};
 
 use crate::{commands::audit::history::HistoryReader, error::CliError, time::utc};
@@ -128,6 +129,11 @@ impl LostChanges {
             true => Ok(()),
             false => Err(CliError::NotDone("its audit log does not continue this backup".into())),
         }
+    }
+
+    /// Drops the creations, rotations and imports that the key journal brings back.
+    pub(super) fn drop_saved(&mut self, journal: &JournalSummary) {
+        self.changes.drop_saved(&journal.change_times_ms);
     }
 
     fn known_until(&self) -> String {

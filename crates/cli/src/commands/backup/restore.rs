@@ -1,8 +1,9 @@
 //! `conclave backup restore`: builds the data directory of one empty node from a backup.
 //!
-//! The command verifies the backup, lists the losses, and then works like `conclave recover begin`.
+//! The command verifies the backup, reads the key journal, lists the losses, and then works like
+//! `conclave recover begin`.
 
-use std::{fmt::Display, path::PathBuf};
+use std::{fmt::Display, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use conclave_backup::{
@@ -23,12 +24,12 @@ use crate::{
     app::App,
     commands::{
         operator::shares::read_or_prompt,
-        recover::{self, RecoveryFlags},
+        recover::{self, RecoveryFlags, saved_keys},
     },
     error::CliError,
     output::printable,
     recovery_file,
-    time::{now_ms, utc},
+    time::{PastTime, now_ms, utc},
 };
 
 #[derive(Debug, Args)]
@@ -50,6 +51,9 @@ pub(crate) struct RestoreArgs {
     /// repeat for incremental exports.
     #[arg(long, value_name = "FILE")]
     history: Vec<PathBuf>,
+    /// Ignore the keys that the key journal has saved after this time, such as the time of a theft.
+    #[arg(long, value_name = "TIME")]
+    keys_until: Option<PastTime>,
     /// Verify the backup and the shares, list the losses, and stop.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
@@ -66,6 +70,7 @@ const OLD_NODES_WARNING: &str = "\nThe old nodes must never run again: two clust
 two histories. To rehearse a restore, use `conclave drill restore`.\n";
 
 pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
+    let journal_options = saved_keys::options(args.keys_until, &args.flags.options())?;
     let shares = read_or_prompt(app, &args.share_files)?;
     let repository = Repository::open(&args.location)?;
     let id = &repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default();
@@ -77,14 +82,21 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
                 error => error,
             }
         })?;
-    let options = args.flags.options();
+    let mut options = args.flags.options();
     if let Some(config) = &args.config {
         recovery::check_target(config, &DomainTerms::read(&backup.keys), &options)?;
     }
     let keyring = recovery::open_backup(&signed, &backup, &shares)?;
     let manifest = signed.unauthenticated();
 
-    let (mut report, mut newer) = (to_text(manifest), Vec::new());
+    let source =
+        RecoveryInput::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
+    let saved = recovery::read_saved_keys(&source, &repository, &shares, &journal_options);
+    let saved = Arc::new(app.wait("reading the key journal", saved).await?);
+    options.saved_keys = Some(Arc::clone(&saved));
+
+    let mut report = to_text(manifest) + &saved_keys::to_text(saved.summary());
+    let mut newer = Vec::new();
     let catalog = repository.catalog().await.unwrap_or_else(|error| {
         report += &format!("\nNewer backups were not used: {}\n", printable(&error.to_string()));
         Catalog::default()
@@ -135,9 +147,11 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         Err(error) => report += &format!("\nExpired certificates are not listed: {error}\n"),
     }
     drop(keyring);
+    lost.drop_saved(saved.summary());
     report += &lost.to_text();
     let describe = |mut json: Value| {
         json["backup"] = with_history(to_json(manifest), catalog.get(id));
+        json["journal"] = saved_keys::to_json(saved.summary());
         json["undone"] = lost.to_json();
         json
     };
@@ -145,8 +159,6 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
         return app.show(&describe(json!({})), |out| write!(out, "{report}"));
     };
 
-    let source =
-        RecoveryInput::Snapshot { file: backup.snapshot(), audit: backup.audit_dir().to_owned() };
     let summary = app.wait("reading", recovery::inspect(&source)).await?;
     app.show_for_review(&(report + OLD_NODES_WARNING + "\n"), !args.yes)?;
     if !args.yes {

@@ -1,6 +1,10 @@
 //! What a recovery, a theft and new operator shares leave for people to do. The test `disasters`
 //! finds these words for each such cell of docs/reference/disasters.md.
 
+use conclave_proto::v1::RecoveredNode;
+
+use crate::output::printable;
+
 /// After a restore, a recovery or a promotion.
 pub(super) const AFTER_RECOVERY: &str = "\
 The certificates of the former members stay valid: run `conclave certificate revoke` for each machine that you no longer control.";
@@ -25,3 +29,23 @@ These have ended, if the domain had any (see docs/reference/disasters.md):
 pub(super) const AFTER_NEW_SHARES: &str = "\
 Each linked domain suspends its link until its operators run `conclave link add` with the new id.
 Unused approvals and join tokens end: approve again.";
+
+/// What the key journal has added in a recovery. Empty if it has added nothing.
+pub(super) fn describe_key_restore(recovered: &RecoveredNode) -> String {
+    if recovered.restoring_keys {
+        return "\nThe node is still restoring the keys of the journal, and refuses requests until \
+                `conclave status` no longer says so.\n"
+            .to_owned();
+    }
+    let mut text = match recovered.restored_keys {
+        0 => String::new(),
+        count => format!("\nKeys that the journal has created or extended: {count}\n"),
+    };
+    if !recovered.skipped_keys.is_empty() {
+        text += "\nThese keys of the journal were skipped; `conclave audit list --action RestoreKey` has all:\n";
+    }
+    for skipped in &recovered.skipped_keys {
+        text += &format!("  {}\n", printable(skipped));
+    }
+    text
+}

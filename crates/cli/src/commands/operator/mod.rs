@@ -153,8 +153,17 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             let shares = read_or_prompt(app, &share_files)?;
             let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
-            let RecoveredNode { state, share_epoch, alone, clients_held } = &reply.value;
-            let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone, "clients_held": clients_held });
+            let RecoveredNode { state, share_epoch, alone, clients_held, .. } = &reply.value;
+            let RecoveredNode { restoring_keys, restored_keys, skipped_keys, .. } = &reply.value;
+            let json = json!({
+                "state": state,
+                "share_epoch": share_epoch,
+                "alone": alone,
+                "clients_held": clients_held,
+                "restoring_keys": restoring_keys,
+                "restored_keys": restored_keys,
+                "skipped_keys": skipped_keys,
+            });
             let next = match alone {
                 true => {
                     "The node serves all keys, and is the only member. The operator shares stay valid.\n\
@@ -172,6 +181,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             };
             app.show(&with_meta(json, &reply), |out| {
                 writeln!(out, "{}: {}\n{next}", reply.endpoint, printable(state))?;
+                write!(out, "{}", aftermath::describe_key_restore(&reply.value))?;
                 if *alone {
                     writeln!(out, "\n{}", aftermath::AFTER_RECOVERY)?;
                     writeln!(out, "{}", aftermath::ENDED_CREDENTIALS)?;

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::app::App;
 use crate::commands::operator::shares::read_or_prompt;
+use crate::commands::recover::saved_keys::{self, JournalFlags};
 use crate::commands::recover::{self, RecoveryFlags};
 use crate::error::CliError;
 use crate::output::printable;
@@ -31,26 +32,37 @@ pub(crate) struct PromoteArgs {
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     switched_off: Vec<NodeName>,
     #[command(flatten)]
+    journal: JournalFlags,
+    #[command(flatten)]
     flags: RecoveryFlags,
 }
 
 pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
     let (shares, options) = (read_or_prompt(app, &args.share_files)?, args.flags.options());
     let promotion = Promotion::prepare(&args.config, &shares, &options);
-    let promotion = app.wait("reading", promotion).await?;
+    let mut promotion = app.wait("reading", promotion).await?;
     let summary = promotion.summary().clone();
     let mut switched_off: Vec<String> = args.switched_off.iter().map(|it| it.to_string()).collect();
     if let Some(name) = switched_off.iter().find(|name| !summary.members.contains(name)) {
         let members = printable(&summary.members.join(", "));
         return Err(CliError::Usage(format!("{name} is no member; the members are {members}")));
     }
-    // A person may take minutes to confirm, so the members are asked again afterwards.
+    let journal = args.journal.open(&summary, &options).await?;
+    // A person may take minutes to confirm, so the journal and the members are read again afterwards.
     let mut shown = None;
+    let mut saved = None;
     let (survey, verdict) = loop {
+        if let Some(journal) = &journal {
+            let read = promotion.read_saved_keys(&journal.repository, &shares, &journal.options);
+            saved = Some(app.wait("reading the key journal", read).await?);
+        }
+        let keys = saved_keys::describe_for_disk(&summary, saved.as_ref().map(|it| it.summary()));
         let survey = app.wait("asking the members", promotion.survey()).await?;
-        if shown.as_ref() != Some(&survey.verdict) {
-            app.show_for_review(&describe(&survey, &summary), args.switched_off.is_empty())?;
-            shown = Some(survey.verdict.clone());
+        let facts = Some((survey.verdict.clone(), keys.clone()));
+        if shown != facts {
+            let text = describe(&survey, &summary) + &keys;
+            app.show_for_review(&text, args.switched_off.is_empty())?;
+            shown = facts;
         }
         let verdict = survey.verdict.clone();
         match verdict.map_err(|obstacle| CliError::NotDone(printable(&obstacle.to_string())))? {
@@ -73,6 +85,7 @@ pub(super) async fn run(app: &App, args: &PromoteArgs) -> Result<(), CliError> {
     json["may_lose_writes"] = json!(verdict != Verdict::Lossless);
     json["members"] = survey.members.iter().map(member_json).collect();
     json["recovered_from"] = recover::to_json(&summary);
+    json["journal"] = json!(saved.map(|saved| saved_keys::to_json(saved.summary())));
     app.show(&json, |out| {
         writeln!(out, "The old files are in {}.", old_files.display())?;
         recover::write_next_steps(out, &created, &args.config, &summary)

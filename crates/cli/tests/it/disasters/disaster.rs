@@ -31,7 +31,10 @@ impl Disaster {
     /// Makes the backup or stops the standby, so that the copy lacks all later changes.
     pub(super) fn take_copy(self, site: &mut Site) {
         match self {
-            Self::Restore => drop(site.run("backup create --to for-restore")),
+            Self::Restore => {
+                let create = format!("backup create --to {}", site.storage("backups").display());
+                site.backup = site.json(&create)["id"].as_str().unwrap().to_owned();
+            }
             Self::Recovery | Self::Promotion => {
                 // A node answers a listing only after it has applied all earlier changes.
                 site.cluster.set_endpoints(&["n3"]);
@@ -48,7 +51,10 @@ impl Disaster {
         site.last_index = site.node_status("n1")["applied_index"].as_u64().unwrap();
         match self {
             Self::Restore => restore(site),
-            Self::Recovery => recover(site, ""),
+            Self::Recovery => {
+                let flags = site.keys_from();
+                recover(site, &flags);
+            }
             Self::Promotion => promote(site),
             Self::StolenNode => {
                 site.cluster.kill("n2");
@@ -76,15 +82,17 @@ fn restore(site: &mut Site) {
     lose_home_region(site);
     site.cluster.kill("n3");
     site.take_disk("n3");
-    site.follow_guide(
-        "backup restore for-restore --history history.jsonl --config n3/conclave.toml --yes",
-    );
+    let backup = format!("{} --backup {}", site.storage("backups").display(), site.backup);
+    site.follow_guide(&format!(
+        "backup restore {backup} --history history.jsonl --config n3/conclave.toml --yes"
+    ));
     finish(site);
 }
 
 fn promote(site: &mut Site) {
     lose_home_region(site);
-    site.follow_guide("standby promote --config n3/conclave.toml --switched-off n1,n2");
+    let flags = format!("--switched-off n1,n2 {}", site.keys_from());
+    site.follow_guide(&format!("standby promote --config n3/conclave.toml {flags}"));
     finish(site);
     site.follow_guide("standby lost-changes --data-dir n1/data");
 }

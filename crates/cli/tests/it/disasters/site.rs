@@ -27,6 +27,8 @@ pub(super) struct Site {
     pub(super) said: String,
     /// The last log index before the disaster.
     pub(super) last_index: u64,
+    /// The id of the backup that a restore takes.
+    pub(super) backup: String,
     /// The linked domain, of a domain in use.
     other: Option<Cluster>,
     /// The clock of all nodes and commands, of a held domain.
@@ -39,8 +41,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// A domain with all listeners, a backup job, a shipping target, an issuing CA, an approver and
-    /// a link.
+    /// A domain with all listeners, a backup job, the key journal, a shipping target, an issuing
+    /// CA, an approver and a link.
     pub(super) fn in_use() -> Self {
         let storage = tempfile::tempdir().unwrap();
         let backups = storage.path().join("backups");
@@ -61,6 +63,7 @@ impl Site {
         site.cluster.restart("n3");
         site.cluster.unseal("n3");
 
+        site.run("backup journal set follow");
         site.enable_ca("", "");
         site.attempt_as(RENEWING, "certificate renew").unwrap();
         site.run("access set --approver auditor --threshold 1");
@@ -103,6 +106,7 @@ impl Site {
             cluster: Cluster::start_with(NODES.len(), &flags),
             said: String::new(),
             last_index: 0,
+            backup: String::new(),
             other: None,
             clock: None,
             days_passed: 0,
@@ -171,6 +175,21 @@ impl Site {
         let status = self.status();
         let mut nodes = status["nodes"].as_array().unwrap().iter();
         nodes.find(|node| node["id"] == id).cloned().unwrap_or_default()
+    }
+
+    /// Waits until the key journal has a backup to extend, and has saved every key.
+    pub(super) fn wait_for_journal(&self) -> Result<(), String> {
+        eventually(|| {
+            let status = self.status();
+            let journal = &status["restart_readiness"]["journal"];
+            require(journal["waiting_keys"] == 0 && journal["awaits_backup"] == false, journal)
+        })
+    }
+
+    /// The flag with which a recovery or a promotion reads the key journal of a domain in use.
+    pub(super) fn keys_from(&self) -> String {
+        let flag = |_| format!("--keys-from {}", self.storage("backups").display());
+        self.other.as_ref().map(flag).unwrap_or_default()
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -22,6 +22,10 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
     vec![
         job(&["backup"], Row::new("scheduled backups", ALWAYS, |_| probe(backs_up))),
         job(
+            &["key journal", "journal repository", "key restore"],
+            Row::new("the key journal", ALWAYS, |_| probe(saves_keys)),
+        ),
+        job(
             &["&name", "watching {name}"],
             Row::new("shipping of the audit log", ALWAYS, |_| {
                 probe(|site| ship_audit_entry(site).map(drop))
@@ -124,6 +128,15 @@ fn backs_up(site: &mut Site) -> Result<(), String> {
         let is_new = |it: &Value| it["log_index"].as_u64() > Some(site.last_index);
         require(backups.any(is_new), &listed)
     })
+}
+
+fn saves_keys(site: &mut Site) -> Result<(), String> {
+    site.wait_for_journal()?;
+    let count = || std::fs::read_dir(site.storage("backups/keys")).map_or(0, Iterator::count);
+    let before = count();
+    site.new_key();
+    eventually(|| require(count() > before, "no new object"))?;
+    site.wait_for_journal()
 }
 
 fn indexes(site: &mut Site) -> Result<(), String> {

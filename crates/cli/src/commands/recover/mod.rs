@@ -8,9 +8,12 @@
 //!    Shamir shares that people hold. The node then decrypts and replaces the root key.
 //! 4. After `begin --hold-clients`, `admit-clients` lets the applications in.
 
+pub(crate) mod saved_keys;
+
 use std::{
     io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use clap::{Args, Subcommand};
@@ -21,6 +24,7 @@ use conclave_server::recovery::{
 };
 use serde_json::{Value, json};
 
+use self::saved_keys::JournalFlags;
 use crate::{
     app::App,
     commands::operator::{self, OperatorCommand, RecoverArgs, shares::read_or_prompt},
@@ -63,7 +67,13 @@ impl RecoveryFlags {
     pub(crate) fn options(&self) -> RecoveryOptions {
         let Self { hold_clients, finalize_upgrade, ref add_region, accept_audit_loss } = *self;
         let add_region = add_region.clone();
-        RecoveryOptions { hold_clients, finalize_upgrade, add_region, accept_audit_loss }
+        RecoveryOptions {
+            hold_clients,
+            finalize_upgrade,
+            add_region,
+            accept_audit_loss,
+            saved_keys: None,
+        }
     }
 }
 
@@ -97,6 +107,8 @@ pub(crate) struct BeginArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
+    journal: JournalFlags,
+    #[command(flatten)]
     flags: RecoveryFlags,
 }
 
@@ -104,7 +116,14 @@ pub(crate) async fn run(app: &App, command: RecoverCommand) -> Result<(), CliErr
     match command {
         RecoverCommand::Inspect(args) => {
             let summary = inspect(app, &args.source()?).await?;
-            app.show(&to_json(&summary), |out| out.write_all(to_text(&summary).as_bytes()))
+            app.show(&to_json(&summary), |out| {
+                write!(
+                    out,
+                    "{}{}",
+                    to_text(&summary),
+                    saved_keys::describe_for_disk(&summary, None)
+                )
+            })
         }
         RecoverCommand::Begin(args) => begin(app, &args).await,
         // The node knows whether it was recovered, so the call is the same as for a lost HSM.
@@ -146,10 +165,16 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
     let shares = read_or_prompt(app, &args.share_files)?;
     let summary = inspect(app, &source).await?;
-    let options = args.flags.options();
+    let mut options = args.flags.options();
     recovery::check_target(&args.config, &summary.terms, &options)?;
     options.check_audit_loss(&summary)?;
-    app.print_note(&to_text(&summary));
+    if let Some(journal) = args.journal.open(&summary, &options).await? {
+        let saved =
+            recovery::read_saved_keys(&source, &journal.repository, &shares, &journal.options);
+        options.saved_keys = Some(Arc::new(app.wait("reading the key journal", saved).await?));
+    }
+    let journal = options.saved_keys.as_ref().map(|saved| saved.summary());
+    app.print_note(&(to_text(&summary) + &saved_keys::describe_for_disk(&summary, journal)));
     if !args.yes {
         confirm(&summary.domain)?;
     }
@@ -157,6 +182,7 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let created = app.wait("creating the data directory", created).await?;
     let mut json = created_json(&created);
     json["recovered_from"] = to_json(&summary);
+    json["journal"] = json!(journal.map(saved_keys::to_json));
     app.show(&json, |out| write_next_steps(out, &created, &args.config, &summary))
 }
 
@@ -253,11 +279,13 @@ fn to_text(summary: &SourceSummary) -> String {
     };
     let lost_audit = describe_lost_audit(summary).map(|text| format!("- {text}"));
     let lost_audit = lost_audit.unwrap_or_default();
+    let unless_saved =
+        if summary.terms.has_journal { ", unless the key journal adds these keys" } else { "" };
     format!(
         "{facts}\nWhat is lost, and what is uncertain:\n\
          - All changes committed after log entry {last_index} ({}) are lost, including created, \
          changed or disabled keys, and created or removed principals. Ciphertexts under keys \
-         created since then can never be decrypted.\n\
+         created since then can never be decrypted{unless_saved}.\n\
          - Audit entries from number {} on are lost. With a later checkpoint, `conclave \
          audit verify` will report the missing entries.\n\
          {lost_audit}{uncertain}\
