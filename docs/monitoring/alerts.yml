@@ -397,6 +397,22 @@ groups:
           runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavebackupjobfailing"
           summary: "The backup job of {{ $labels.instance }} fails"
           description: "Read the reason in the node's log, and check the destination in [backup]."
+      - alert: ConclaveKeyJournalBehind
+        expr: max by (job) (conclave_backup_journal_oldest_waiting_seconds unless on (job, instance) conclave_quorum_bool == 0) > 60
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeyjournalbehind"
+          summary: "A key version of {{ $labels.job }} has waited {{ $value | humanizeDuration }} for the key journal"
+          description: "`conclave doctor` names the cause. Under the mode `require`, new keys do not work meanwhile."
+      - alert: ConclaveKeyJournalRepositoryDiffers
+        expr: conclave_findings{kind="journal-repository-differs"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: "file:///usr/share/doc/conclave/book/guides/troubleshooting.html#conclavekeyjournalrepositorydiffers"
+          summary: "{{ $labels.instance }} does not share the repository of the key journal"
+          description: "Give all nodes the same bucket or shared directory in [backup]."
 
   - name: conclave-audit
     rules:

@@ -13,6 +13,7 @@ use conclave_seal::SealKind;
 use super::advice::{explain_no_quorum, find_outdated_reporter};
 use super::code::Code;
 use super::findings;
+use super::journal;
 use super::kms_seals::{check_kms_seals, kms_failure};
 use super::nodes::check_nodes;
 use super::placement::check_placement;
@@ -43,7 +44,8 @@ const SHARES: &str = "shares";
 const BACKUP: &str = "backup";
 const RESTART_READINESS: &str = "restart readiness";
 /// The checks that judge the group by the records of the answering node.
-const CHECKS_OF_RECORDS: [&str; 4] = [PLACEMENT, SHARES, BACKUP, RESTART_READINESS];
+const CHECKS_OF_RECORDS: [&str; 5] =
+    [PLACEMENT, SHARES, BACKUP, findings::JOURNAL, RESTART_READINESS];
 
 type Check = fn(&Observation, &mut Vec<Problem>);
 
@@ -79,7 +81,10 @@ pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
     // The status does not tell whether links or rules exist, so only a problem shows these checks.
     let optional = [findings::LINKS, findings::KEYS].map(|name| run((name, |_, _| {})));
     let optional = optional.into_iter().filter(|(_, found)| !found.is_empty());
-    CHECKS.map(run).into_iter().chain(optional).collect()
+    let is_journal_on = journal::of(&seen.status).is_some_and(journal::is_on);
+    let of_journal = Some(run((findings::JOURNAL, check_journal)));
+    let of_journal = of_journal.filter(|(_, found)| is_journal_on || !found.is_empty());
+    CHECKS.map(run).into_iter().chain(of_journal).chain(optional).collect()
 }
 
 fn check_quorum(seen: &Observation, problems: &mut Vec<Problem>) {
@@ -271,6 +276,10 @@ fn check_backup(Observation { status, .. }: &Observation, problems: &mut Vec<Pro
     problems.push(Problem::warning(code, "", message, next));
 }
 
+fn check_journal(seen: &Observation, problems: &mut Vec<Problem>) {
+    problems.extend(journal::check_backlog(&seen.status, *seen.time_ms.start()));
+}
+
 fn check_restart_readiness(Observation { status, .. }: &Observation, problems: &mut Vec<Problem>) {
     let Some(readiness) = &status.restart_readiness else { return };
     let proved = readiness.operator_shares.iter().filter(|share| share.is_proved).count();
@@ -365,6 +374,7 @@ mod tests {
             let owner = match of_keys.iter().any(|prefix| code.starts_with(prefix)) {
                 true => "keys",
                 false if code.starts_with("link-") => "link",
+                false if ["journal-failing", "journal-objects-kept"].contains(&&*code) => "journal",
                 false => "n2",
             };
             assert_eq!(problems, [format!("{code} {owner}")]);

@@ -60,6 +60,7 @@ codes! {
     BackupMissing = "backup-missing",
     BackupOld = "backup-old",
     BackupLacksKey = "backup-lacks-key",
+    JournalBehind = "journal-behind",
     NoWayToReopen = "no-way-to-reopen",
     TooFewOperators = "too-few-operators",
     SingleLoss = "single-loss",

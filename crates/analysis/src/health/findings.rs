@@ -9,6 +9,8 @@ use super::problem::{Problem, Severity, runbook};
 pub(super) const LINKS: &str = "links";
 /// The check of the residency rules, and of the copies of multi-region keys.
 pub(super) const KEYS: &str = "keys";
+/// The check of the key journal.
+pub(super) const JOURNAL: &str = "key journal";
 
 const ISSUER_FETCH_ADVICE: &str = "check that all nodes reach this URL, that it has the key set, and \
     that the approved CA has signed its server's certificate. A new URL or CA needs k operators and \
@@ -24,10 +26,12 @@ pub(super) fn problems_of(check: &str, status: &StatusResponse) -> Vec<Problem> 
                 continue;
             }
             let parts = [meaning.summary, subject, detail].into_iter().filter(|it| !it.is_empty());
-            // The leader reports on links and keys, and a new leader does not make a problem new.
+            // The leader reports on links, keys and the journal, and a new leader does not make a
+            // problem new.
             let owner = match check {
                 LINKS => "link",
                 KEYS => "keys",
+                JOURNAL if finding.kind() != FindingKind::JournalRepositoryDiffers => "journal",
                 _ => node.id.as_str(),
             };
             let code = finding.kind().code();
@@ -76,6 +80,21 @@ fn meaning(kind: FindingKind) -> Meaning {
             "backup",
             "has a failing backup job",
             "read the reason in the node's log, and check the destination in `[backup]`",
+        ),
+        FindingKind::JournalFailing => failure(
+            JOURNAL,
+            "cannot save new key versions",
+            "read the reason in the node's log, and repair the repository in `[backup]`. Under the mode `require`, `conclave backup journal set follow` releases the waiting keys",
+        ),
+        FindingKind::JournalRepositoryDiffers => warning(
+            JOURNAL,
+            "does not share the repository of the key journal",
+            "give all nodes the same bucket or shared directory in `[backup]`, and restart them one at a time",
+        ),
+        FindingKind::JournalObjectsKept => warning(
+            JOURNAL,
+            "keeps journal objects of another history",
+            "move them out of the repository once the domain has all their keys, or you need none of the others. They may have the only copy of a key",
         ),
         FindingKind::TlsFilesRefused => failure(
             "certificates",

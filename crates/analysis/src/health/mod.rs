@@ -5,6 +5,7 @@ mod baseline;
 mod checks;
 mod code;
 mod findings;
+pub mod journal;
 mod kms_seals;
 mod nodes;
 mod placement;

@@ -5,6 +5,7 @@ use conclave_proto::v1::{FindingKind, NodeShareState, NodeStatus, RestartReadine
 use conclave_seal::SealKind;
 use serde_json::{Value, json};
 
+use super::journal;
 use crate::text::utc;
 
 /// The line in `conclave status`.
@@ -72,5 +73,6 @@ pub fn to_json(readiness: &RestartReadiness) -> Value {
         "backup": word(readiness.backup().as_str_name(), "BACKUP_STATE_"),
         "last_backup": time(readiness.backup_ms),
         "backup_lacks_key_version": readiness.backup_lacks_key_version,
+        "journal": readiness.journal.as_ref().map(journal::to_json),
     })
 }

@@ -95,6 +95,29 @@ fn every_query_of_the_dashboard_is_valid() {
 }
 
 #[test]
+fn only_a_long_wait_for_the_key_journal_and_a_separate_repository_raise_an_alert() {
+    const AGE: &str = "backup_journal_oldest_waiting_seconds{job=\"eu\",instance=\"n1\"}";
+    const QUORUM: &str = "quorum_bool{job=\"eu\",instance=\"n1\"}";
+    const DIFFERS: &str = "findings{job=\"eu\",kind=\"journal-repository-differs\"}";
+    let cases = [
+        (vec![(AGE, "0 4 0 60 1 0 3 0 2 5 4")], None),
+        (vec![(AGE, "0+60x10"), (QUORUM, "1x10")], Some("Behind")),
+        // A node without a quorum has old records.
+        (vec![(AGE, "0+60x10"), (QUORUM, "0x10")], None),
+        (vec![(DIFFERS, "1x10")], Some("RepositoryDiffers")),
+    ];
+    let tests = cases.map(|(series, alert)| {
+        let input = series.iter().map(|(name, values)| json!({ "series": format!("conclave_{name}"), "values": values }));
+        let firing = alert.map(|name| json!({ "labels": format!("{{alertname=\"ConclaveKeyJournal{name}\"}}"), "value": 1 }));
+        let expr = "count by (alertname) (ALERTS{alertstate=\"firing\", alertname=~\".*Journal.*\"})";
+        let test = json!({ "expr": expr, "eval_time": "10m", "exp_samples": firing.as_slice() });
+        json!({ "interval": "1m", "input_series": input.collect::<Value>(), "promql_expr_test": [test] })
+    });
+    let rules = document("monitoring/alerts.yml");
+    promtool(["test", "rules"], &json!({ "rule_files": [rules], "tests": tests })).unwrap();
+}
+
+#[test]
 fn each_kind_of_unusual_use_and_a_stale_run_raise_exactly_their_alert() {
     let fresh = ("last_run_timestamp_seconds".to_owned(), "0+60x240");
     let finding =

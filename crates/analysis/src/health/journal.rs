@@ -1,0 +1,105 @@
+//! The state of the *key journal*, which copies each new key version into the backup repository.
+
+use conclave_kms::journal::JournalMode;
+use conclave_proto::v1::{JournalStatus, StatusResponse};
+use serde_json::{Value, json};
+
+use super::code::Code;
+use super::findings;
+use super::problem::Problem;
+use crate::text::utc;
+
+/// A healthy journal takes seconds. Equals the limit of the alert `ConclaveKeyJournalBehind`.
+const WAITING_MS_MAX: u64 = 60_000;
+
+/// `None` before init, and from a node that is older than the journal.
+pub fn of(status: &StatusResponse) -> Option<&JournalStatus> {
+    status.restart_readiness.as_ref()?.journal.as_ref()
+}
+
+/// Whether new key versions go to the repository.
+pub fn is_on(journal: &JournalStatus) -> bool {
+    journal.mode != JournalMode::Off.name()
+}
+
+/// Whether the repository has every key version that the answering node knows.
+pub fn is_all_saved(journal: &JournalStatus) -> bool {
+    is_on(journal) && journal.waiting_keys == 0 && !journal.awaits_backup
+}
+
+/// The journal for scripts and the console.
+pub fn to_json(journal: &JournalStatus) -> Value {
+    let time = |ms: u64| (ms != 0).then(|| utc(ms));
+    json!({
+        "mode": journal.mode,
+        "all_saved": is_all_saved(journal),
+        "waiting_keys": journal.waiting_keys,
+        "blocked_keys": journal.blocked_keys,
+        "waiting_since": time(journal.oldest_waiting_ms),
+        "last_saved": time(journal.last_saved_ms),
+        "awaits_backup": journal.awaits_backup,
+    })
+}
+
+/// The problems that `conclave doctor` reports about the journal.
+pub fn find_problems(status: &StatusResponse, now_ms: u64) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(check_backlog(status, now_ms));
+    problems.extend(findings::problems_of(findings::JOURNAL, status));
+    problems
+}
+
+/// Judges by the records, and so also notices a leader that hangs without a finding.
+pub(super) fn check_backlog(status: &StatusResponse, now_ms: u64) -> Option<Problem> {
+    let journal = of(status).filter(|journal| is_on(journal) && journal.waiting_keys > 0)?;
+    let JournalStatus { waiting_keys, blocked_keys, oldest_waiting_ms, .. } = *journal;
+    let age_ms = now_ms.saturating_sub(oldest_waiting_ms);
+    if age_ms <= WAITING_MS_MAX {
+        return None;
+    }
+    let message = format!(
+        "keys with a version that the journal lacks: {waiting_keys}; the oldest has waited for {} s",
+        age_ms / 1000
+    );
+    let next = "repair the repository in `[backup]`; the leader's log has the reason";
+    Some(match blocked_keys {
+        0 => Problem::warning(Code::JournalBehind, "", message, next),
+        _ => {
+            let message = format!("{message}. Their new versions cannot be used yet");
+            Problem::failure(Code::JournalBehind, "", message, next)
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_proto::v1::RestartReadiness;
+
+    use super::*;
+    use crate::health::Severity;
+
+    #[test]
+    fn only_a_long_wait_is_a_problem_and_it_is_a_failure_if_keys_are_unusable() {
+        const SINCE_MS: u64 = 1_800_000_000_000;
+        for (mode, blocked_keys, age_ms, expected) in [
+            ("follow", 0, WAITING_MS_MAX, None),
+            ("follow", 0, WAITING_MS_MAX + 1, Some(Severity::Warning)),
+            ("require", 2, WAITING_MS_MAX + 1, Some(Severity::Failure)),
+            // Markers stay when the journal is turned off.
+            ("off", 0, WAITING_MS_MAX + 1, None),
+        ] {
+            let journal = JournalStatus {
+                mode: mode.to_owned(),
+                waiting_keys: 2,
+                blocked_keys,
+                oldest_waiting_ms: SINCE_MS,
+                ..JournalStatus::default()
+            };
+            assert!(!is_all_saved(&journal));
+            let readiness = RestartReadiness { journal: Some(journal), ..Default::default() };
+            let status =
+                StatusResponse { restart_readiness: Some(readiness), ..Default::default() };
+            let problem = check_backlog(&status, SINCE_MS + age_ms);
+            assert_eq!(problem.map(|it| it.severity), expected, "{mode}, {age_ms} ms");
+        }
+    }
+}
