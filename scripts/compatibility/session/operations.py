@@ -55,6 +55,8 @@ def backups(session: Recorder) -> None:
     session.step("backup list", "backups")
     session.step("backup verify", "backups --history history.jsonl")
     session.step("backup restore", f"backups --dry-run --history history.jsonl {SHARES}", "dry run")
+    session.step("backup journal set", "off")
+    session.step("backup journal status")
 
 
 def drills(session: Recorder) -> None:

@@ -181,7 +181,7 @@ pub(super) const FORMAT_FLAGS: &str = "--json --format -o";
 /// command is never suggested until it is listed here.
 pub(super) const HARMLESS_COMMANDS: &str = "add agent cancel-deletion check completions configure console create \
     data-key decrypt describe dev doctor enable encrypt enrol enroll events explain export gaps get \
-    help history import inspect inventory issue list login lost-changes mac options prove public-key \
+    help history import inspect inventory issue journal list login lost-changes mac options prove public-key \
     random re-encrypt receipt register renew replay report request server settings show sign simulate \
     start-code status tag tags token tombstone undrain unseal unused unusual usage verify verify-mac \
     verify-receipt who-can";

@@ -1,7 +1,9 @@
-//! `conclave backup`: creates, lists, verifies and restores backups. Only `create` needs a cluster.
+//! `conclave backup`: creates, lists, verifies and restores backups. Only `create` and `journal`
+//! need a cluster.
 
 mod create;
 mod histories;
+mod journal;
 mod list;
 mod lost_changes;
 mod restore;
@@ -18,12 +20,15 @@ pub(crate) enum BackupCommand {
     Create(create::CreateArgs),
     /// List the backups in a folder or an S3 bucket, without verifying their data.
     List(list::ListArgs),
-    /// Read backups completely, and check their signatures and hashes.
+    /// Read backups completely, and check their signatures and hashes, and those of the key journal.
     Verify(verify::VerifyArgs),
     /// Create the data directory of one empty node from a backup, with k operator shares.
     ///
     /// Lists the changes that the restore would undo, and asks before writing anything.
     Restore(restore::RestoreArgs),
+    /// Copy each new key version into the backup repository, so that a restore loses no key.
+    #[command(subcommand)]
+    Journal(journal::JournalCommand),
 }
 
 pub(crate) async fn run(app: &App, command: BackupCommand) -> Result<(), CliError> {
@@ -32,5 +37,6 @@ pub(crate) async fn run(app: &App, command: BackupCommand) -> Result<(), CliErro
         BackupCommand::List(args) => list::run(app, &args).await,
         BackupCommand::Verify(args) => verify::run(app, &args).await,
         BackupCommand::Restore(args) => restore::run(app, &args).await,
+        BackupCommand::Journal(command) => journal::run(app, command).await,
     }
 }

@@ -1,18 +1,23 @@
-//! `conclave backup verify`: checks backups offline, without any secret.
+//! `conclave backup verify`: checks backups and the key journal offline, without any secret.
 
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_backup::{BackupError, Catalog, Location, Manifest, Repository, VerifiedSegments};
+use conclave_backup::{
+    BackupError, Catalog, Journal, Location, Manifest, Repository, VerifiedSegments,
+};
 use conclave_pki::domain::DomainId;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     histories::{describe_split, describe_superseded, with_history},
     lost_changes::read_history,
     summary::{require_domain, to_json},
 };
-use crate::{app::App, error::CliError, output::printable};
+use crate::{app::App, error::CliError, output::printable, time::utc};
+
+const JOURNAL_ADVICE: &str = "A restore goes on without these objects of the key journal. If the \
+cluster still runs, make a new backup, which has their keys.";
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
@@ -49,6 +54,11 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             Err(error) => return Err(error.into()),
         }
     }
+    let journal = app.wait("verifying", read_journal(app, &repository, &catalog, &valid)).await?;
+    if let Some(Journal { problems, .. }) = journal.as_ref().filter(|it| !it.problems.is_empty()) {
+        failures.extend(problems.iter().map(|problem| printable(&problem.to_string())));
+        failures.push(JOURNAL_ADVICE.to_owned());
+    }
     if !failures.is_empty() {
         failures.push(match valid.last() {
             Some(newest) => format!("The newest valid backup is {}.", newest.id),
@@ -68,7 +78,12 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let backups: Vec<_> =
         valid.iter().map(|it| with_history(to_json(it), catalog.get(&it.id))).collect();
     app.show(
-        &json!({ "verified": true, "backups": backups, "signed_before_domain_id": earlier }),
+        &json!({
+            "verified": true,
+            "backups": backups,
+            "signed_before_domain_id": earlier,
+            "journal": journal.as_ref().map(journal_json),
+        }),
         |out| {
             for Manifest { id, checkpoint, .. } in &valid {
                 writeln!(out, "{id} is valid, with {} audit entries.", checkpoint.size)?;
@@ -82,6 +97,13 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
                     )?;
                 }
             }
+            if let Some(last_ms) = journal.as_ref().and_then(last_saved_ms) {
+                writeln!(
+                    out,
+                    "The key journal is valid, and was last written at {}.",
+                    utc(last_ms)
+                )?;
+            }
             write!(out, "{}", describe_split(&catalog))?;
             match args.history.last() {
                 Some(path) => {
@@ -91,6 +113,38 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             }
         },
     )
+}
+
+/// Reads the objects that a restore of any of the `valid` backups of the latest history would add.
+/// `None` without a valid backup, and if the store refuses the listing.
+async fn read_journal(
+    app: &App,
+    repository: &Repository,
+    catalog: &Catalog,
+    valid: &[Manifest],
+) -> Result<Option<Journal>, BackupError> {
+    let is_superseded = |id: &str| catalog.get(id).is_some_and(|it| it.superseded_by.is_some());
+    let oldest = valid.iter().find(|backup| !is_superseded(&backup.id)).or(valid.first());
+    let Some(oldest) = oldest else { return Ok(None) };
+    match repository.journal_names().await {
+        Ok(names) if names.is_empty() => Ok(Some(Journal::default())),
+        Ok(_) => {
+            let coverage = repository.download_snapshot(oldest).await?.journal_coverage();
+            repository.read_journal(oldest.domain, &coverage).await.map(Some)
+        }
+        Err(error) => {
+            app.print_warning(&format!("warning: the key journal was not checked: {error}"));
+            Ok(None)
+        }
+    }
+}
+
+fn last_saved_ms(journal: &Journal) -> Option<u64> {
+    journal.objects.iter().map(|object| object.time_ms).max()
+}
+
+fn journal_json(journal: &Journal) -> Value {
+    json!({ "objects": journal.objects.len(), "last_saved": last_saved_ms(journal).map(utc) })
 }
 
 /// The first id of the domain, according to a backup that `domain` has signed. New operator shares
