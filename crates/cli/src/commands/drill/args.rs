@@ -38,6 +38,7 @@ pub(crate) enum DrillCommand {
     /// Restore a backup into a throw-away node on this machine, and decrypt with that node.
     ///
     /// KEY is a symmetric key that is older than the backup; by default, the first key of the canary.
+    /// With a key journal, the drill also decrypts under the newest saved key.
     /// The node holds all keys of the domain in memory, so use a machine as trusted as a node.
     Restore(RestoreArgs),
     /// End the running drill and its fault.

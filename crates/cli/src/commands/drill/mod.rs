@@ -7,6 +7,8 @@
 mod args;
 mod canary;
 mod failover;
+mod journal;
+mod probe;
 mod publish;
 mod restore;
 mod routes;

@@ -1,5 +1,5 @@
 //! `conclave drill restore`: restores a backup into a sandbox, and decrypts a fresh ciphertext of
-//! the live cluster there.
+//! the live cluster there. With a key journal, it also decrypts under the newest saved key.
 //!
 //! The RTO is the time from the first read of the backup to the plaintext. The RPO is the age of
 //! the backup.
@@ -7,6 +7,7 @@
 //! The sandbox has all keys of the domain. So if the live domain or the backup has allowed regions,
 //! the live cluster must audit the region of this machine before any share is used.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use conclave_analysis::drill::{Check, Report, Span, Verdict};
@@ -16,11 +17,13 @@ use conclave_proto::Exception;
 use conclave_proto::v1;
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::OperatorShare;
-use conclave_server::recovery::{self, RecoveryInput};
+use conclave_server::recovery::{self, JournalOptions, RecoveryInput, RecoveryOptions};
 use zeroize::Zeroizing;
 
 use super::args::RestoreArgs;
 use super::canary::canary_alias;
+use super::journal::{JournalProbe, require_intact};
+use super::probe::Probe;
 use super::publish::{Publisher, new_report};
 use super::sandbox::Sandbox;
 use crate::app::{App, StopSignals};
@@ -141,35 +144,43 @@ impl RestoreDrill<'_> {
         self.audit_region(manifest, &backup).await.map_err(EarlyEnd::Refused)?;
         recovery::open_backup(&signed, &backup, &self.shares)?;
         self.add_check("shares", true, "the operator shares open the backup".to_owned());
-        let Some(ciphertext_blob) = self.check_key(backup_ms).await else { return Ok(()) };
+        let (file, audit) = (backup.snapshot(), backup.audit_dir().to_owned());
+        let source = RecoveryInput::Snapshot { file, audit };
+        let all = JournalOptions::default();
+        let saved = recovery::read_saved_keys(&source, &repository, &self.shares, &all).await?;
+        require_intact(saved.summary())?;
+        let Some(probe) = self.check_key(backup_ms).await else { return Ok(()) };
+        let (journal_probe, detail) =
+            JournalProbe::prepare(self.live, saved.summary(), &self.report.id).await;
+        let journal_check = self.report.checks.len();
+        if let Some(detail) = detail {
+            self.add_check("journal", true, detail);
+        }
         if self.args.report.check {
             return Ok(());
         }
         self.end_step("read and verify");
 
-        let (file, audit) = (backup.snapshot(), backup.audit_dir().to_owned());
-        let source = RecoveryInput::Snapshot { file, audit };
         let summary = recovery::inspect(&source).await?;
-        recovery::begin(
-            &source,
-            &summary,
-            &self.sandbox.config(),
-            &self.shares,
-            &Default::default(),
-        )
-        .await?;
+        let options = RecoveryOptions { saved_keys: Some(Arc::new(saved)), ..Default::default() };
+        recovery::begin(&source, &summary, &self.sandbox.config(), &self.shares, &options).await?;
         self.end_step("build the data directory");
         self.sandbox.start_node().await?;
         self.end_step("start the node");
         let client = self.sandbox.client.clone();
         self.sandbox.start_codes().check(&client).await?.recover(&client, &self.shares).await?;
         self.end_step("recover the domain");
-        let request = v1::DecryptRequest { ciphertext_blob, ..Default::default() };
-        if client.decrypt(request).await?.value.plaintext != self.report.id.as_bytes() {
+        if !probe.decrypt(&client).await? {
             let problem = "the restored node returned a wrong plaintext";
             return Err(CliError::NotDone(problem.to_owned()).into());
         }
         self.report.rto_ms = Some(self.end_step("decrypt"));
+        if let Some(probe) = journal_probe {
+            match probe.decrypt(&client).await? {
+                Some(gap) => self.report.checks[journal_check].detail += &gap,
+                None => _ = self.end_step("decrypt under the journal's newest key"),
+            }
+        }
         Ok(())
     }
 
@@ -207,7 +218,7 @@ impl RestoreDrill<'_> {
 
     /// Encrypts the drill's id on the live cluster. `None` blocks the drill: a missing key or
     /// permission says nothing about the backup.
-    async fn check_key(&mut self, backup_ms: u64) -> Option<Vec<u8>> {
+    async fn check_key(&mut self, backup_ms: u64) -> Option<Probe> {
         let key_id = self.args.key.clone().name().unwrap_or_else(|| canary_alias(1));
         let encrypted = self.encrypt_live(&key_id, backup_ms).await;
         let advice = "give an older key with --key, or make a backup after a failover drill";
@@ -216,17 +227,13 @@ impl RestoreDrill<'_> {
             Ok(None) => format!("{key_id} is not in the backup; {advice}"),
             Err(error) => format!("cannot use {key_id} on the live cluster: {error}"),
         };
-        let ciphertext = encrypted.ok().flatten();
-        self.add_check("key", ciphertext.is_some(), detail);
-        ciphertext
+        let probe = encrypted.ok().flatten();
+        self.add_check("key", probe.is_some(), detail);
+        probe
     }
 
     /// `None` if the backup cannot have the key.
-    async fn encrypt_live(
-        &self,
-        key_id: &str,
-        backup_ms: u64,
-    ) -> Result<Option<Vec<u8>>, CliError> {
+    async fn encrypt_live(&self, key_id: &str, backup_ms: u64) -> Result<Option<Probe>, CliError> {
         let key_id = key_id.to_owned();
         let request = v1::DescribeKeyRequest { key_id: key_id.clone(), ..Default::default() };
         let key = match self.live.describe_key(request).await {
@@ -236,14 +243,7 @@ impl RestoreDrill<'_> {
         if key.is_none_or(|key| key.creation_date_ms > backup_ms) {
             return Ok(None);
         }
-        let plaintext = self.report.id.clone().into_bytes();
-        let request = v1::EncryptRequest { key_id, plaintext, ..Default::default() };
-        let ciphertext_blob = self.live.encrypt(request).await?.value.ciphertext_blob;
-        // The restored node will need the same permission.
-        let request =
-            v1::DecryptRequest { ciphertext_blob: ciphertext_blob.clone(), ..Default::default() };
-        self.live.decrypt(request).await?;
-        Ok(Some(ciphertext_blob))
+        Ok(Some(Probe::encrypt(self.live, &key_id, &self.report.id).await?))
     }
 
     fn add_check(&mut self, name: &str, passed: bool, detail: String) {

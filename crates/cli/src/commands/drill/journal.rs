@@ -1,0 +1,92 @@
+//! The part of a restore drill that proves the key journal: the restored node must decrypt a live
+//! ciphertext under the newest key that it can have only from the journal.
+
+use conclave_client::{Client, ClientError};
+use conclave_proto::Exception;
+use conclave_proto::v1::EnableKeyRequest;
+use conclave_server::recovery::JournalSummary;
+
+use super::probe::Probe;
+use crate::error::CliError;
+
+/// The newest keys may be key pairs, disabled, or closed to the drill's principal. Each attempt
+/// leaves an audit entry on the live cluster, so the drill does not try them all.
+const ATTEMPTS_MAX: usize = 5;
+
+/// A live ciphertext under a key version from the journal.
+pub(super) struct JournalProbe {
+    key_id: String,
+    probe: Probe,
+}
+
+/// Fails if a real restore would miss an object.
+pub(super) fn require_intact(summary: &JournalSummary) -> Result<(), CliError> {
+    let mut problems: Vec<_> = summary.problems.iter().map(ToString::to_string).collect();
+    let unlisted = summary.listing_error.as_ref().filter(|_| summary.is_on);
+    problems.extend(unlisted.map(|error| format!("the key journal was not read: {error}")));
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(CliError::NotDone(problems.join("; "))),
+    }
+}
+
+impl JournalProbe {
+    /// Encrypts under the newest usable key. Also returns the detail for the report, which is
+    /// `None` if the journal adds nothing to the backup.
+    pub(super) async fn prepare(
+        live: &Client,
+        summary: &JournalSummary,
+        plaintext: &str,
+    ) -> (Option<Self>, Option<String>) {
+        let added = summary.keys.len();
+        let skipped = summary.skipped.len();
+        let counts = format!("keys with saved versions: {added}, skipped: {skipped}");
+        let mut first_error = None;
+        for key in summary.keys.iter().rev().take(ATTEMPTS_MAX) {
+            match Probe::encrypt(live, &key.key_id, plaintext).await {
+                Ok(probe) => {
+                    let detail = format!("{counts}; the newest usable key is {}", key.key_id);
+                    let found = Self { key_id: key.key_id.clone(), probe };
+                    return (Some(found), Some(detail));
+                }
+                Err(error) => _ = first_error.get_or_insert(error),
+            }
+        }
+        let detail = match first_error {
+            Some(error) => Some(format!(
+                "{counts}; NOT TESTED, because the live cluster refuses the newest keys: {error}"
+            )),
+            None => (skipped > 0).then_some(counts),
+        };
+        (None, detail)
+    }
+
+    /// Decrypts on the restored node. Returns the reason if the principal's rights prevent the
+    /// test, which says nothing about the journal.
+    pub(super) async fn decrypt(&self, restored: &Client) -> Result<Option<String>, CliError> {
+        let has_name = |error: &ClientError, it: Exception| error.name() == it.name();
+        let mut result = self.probe.decrypt(restored).await;
+        if result.as_ref().is_err_and(|error| has_name(error, Exception::Disabled)) {
+            let enabled = restored.enable_key(EnableKeyRequest { key_id: self.key_id.clone() });
+            result = match enabled.await {
+                Ok(_) => self.probe.decrypt(restored).await,
+                Err(error) => Err(error),
+            };
+        }
+        match result {
+            Ok(true) => Ok(None),
+            // The policies and roles are older than the live ones.
+            Err(error) if has_name(&error, Exception::AccessDenied) => {
+                Ok(Some(format!("; NOT TESTED, because the restored node refuses: {error}")))
+            }
+            Ok(false) => Err(CliError::NotDone(format!(
+                "the journal's key {} returned a wrong plaintext",
+                self.key_id
+            ))),
+            Err(error) => Err(CliError::NotDone(format!(
+                "the journal's key {} does not decrypt: {error}. If the key was rotated during the drill, repeat the drill",
+                self.key_id
+            ))),
+        }
+    }
+}
