@@ -36,7 +36,7 @@ export function overviewView(visit) {
 }
 
 /** @param {Health} health */
-function summary({ nodes, leader, no_quorum, spare_voters, placement, backup_ms }) {
+function summary({ nodes, leader, no_quorum, spare_voters, placement, backup_ms, journal, problems }) {
   const open = nodes.filter((node) => node.state === "open");
   const leading = open.find((node) => node.name === leader && !no_quorum);
   const spare = spare_voters ? `${count(spare_voters, "voter")} may stop` : "No further voter may stop";
@@ -58,7 +58,21 @@ function summary({ nodes, leader, no_quorum, spare_voters, placement, backup_ms 
       backup_ms ? `${utc(backup_ms).slice(11)} UTC` : "",
       !backup_ms,
     ),
+    journal &&
+      tile(
+        "Key journal",
+        journal.mode,
+        describeJournal(journal),
+        problems.some((problem) => problem.code.startsWith("journal-")),
+      ),
   ];
+}
+
+/** @param {NonNullable<Health["journal"]>} journal */
+function describeJournal({ mode, waiting_keys, awaits_backup }) {
+  if (mode === "off") return "A restore loses newer keys";
+  if (waiting_keys) return `${count(waiting_keys, "key")} not saved yet`;
+  return awaits_backup ? "Waits for a backup" : "All keys are saved";
 }
 
 /**

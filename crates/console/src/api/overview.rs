@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_analysis::health::{
-    Observation, explain_no_quorum, has_quorum, is_current, placement_json, run_checks,
+    Observation, explain_no_quorum, has_quorum, is_current, journal, placement_json, run_checks,
 };
 use conclave_client::{Client, ClientError};
 use conclave_input::time::now_ms;
@@ -54,6 +54,7 @@ pub(super) async fn health(call: Call) -> CallResult {
         "placement": status.placement.as_ref().map(placement_json),
         "drill_targets": targets.map(|target| &target.name).collect::<Vec<_>>(),
         "backup_ms": status.restart_readiness.as_ref().map_or(0, |it| it.backup_ms),
+        "journal": journal::of(status).map(journal::to_json),
         "nodes": status.nodes.iter().map(member_json).collect::<Value>(),
         "link_findings": link_findings(status),
         "problems": problems,

@@ -85,6 +85,7 @@ def check_rights(cluster, dev, key):
     assert sum(row["count"] for row in rows if filters.items() <= row.items()) == len(denials)
     ok("a key's entries and its use include the denials under its alias")
 
+    assert eve.call("health")["journal"]["mode"] == "off"
     before = audit("--principal eve")
     for _ in range(5):
         assert eve.call("health")["leader"] == "n1"
