@@ -20,6 +20,7 @@ use conclave_proto::{Exception, RefusalCause};
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::show::BACKUPS_NOTE;
 use crate::{
     app::App,
     error::CliError,
@@ -142,7 +143,8 @@ pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), Cl
         key_material_id: args.material.unwrap_or_default(),
     };
     let reply = app.wait("deleting", client.delete_imported_key_material(request)).await?;
-    show(app, &reply.map(|deleted| (deleted.key_id, deleted.key_material_id)), None, &[])
+    let notes = [BACKUPS_NOTE.to_owned()];
+    show(app, &reply.map(|deleted| (deleted.key_id, deleted.key_material_id)), None, &notes)
 }
 
 /// Errors never quote the content, which is secret.

@@ -12,6 +12,10 @@ use crate::{
     time::utc,
 };
 
+/// The cluster cannot know who has copies of its backup repository.
+pub(super) const BACKUPS_NOTE: &str =
+    "earlier backups and objects of the key journal keep the material until they are deleted";
+
 /// Calls DescribeKey, for [`show_metadata`].
 pub(super) async fn describe(
     client: &Client,
@@ -105,6 +109,7 @@ pub(super) fn show_tombstone(
             ("arn", response.key_id.clone()),
             ("destroyed", utc(response.destroyed_date_ms)),
             ("copies", copies),
+            ("note", BACKUPS_NOTE.to_owned()),
         ]);
         write!(out, "{text}")
     })

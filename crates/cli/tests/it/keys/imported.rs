@@ -207,7 +207,8 @@ fn deleted_material_is_gone_and_imported_material_is_there_whoever_dies() {
                 changed.assert_other_material_is_refused(&cluster);
                 changed.import(&cluster, None).unwrap();
             } else {
-                key(&cluster, &["delete-material", &changed.id]).unwrap();
+                let deleted = key(&cluster, &["delete-material", &changed.id]).unwrap();
+                assert!(deleted["notes"][0].as_str().unwrap().contains("key journal"));
             }
             for id in &dying {
                 cluster.kill(id);
