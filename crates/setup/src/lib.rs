@@ -14,7 +14,9 @@ mod tool_config;
 
 pub use description::{Balancer, Client, DESCRIPTION_BYTES_MAX, Description, MONITOR, Node, Ports};
 pub use host::Host;
-pub use node_config::{differing_settings, node_config, read_domain_id, with_domain_id};
+pub use node_config::{
+    BackupLayout, backup_layout, differing_settings, node_config, read_domain_id, with_domain_id,
+};
 pub use review::{InitialValues, initial_values, review, review_edits};
 pub use setup_file::{SETUP_BYTES_MAX, SetupFile};
 pub use text::SetupError;

@@ -23,9 +23,7 @@ pub fn node_config(description: &Description, node: &Node) -> String {
         let addresses: Vec<_> = balancer.addresses.iter().map(ToString::to_string).collect();
         config.insert("proxy_protocol_from".to_owned(), addresses.into());
     }
-    merge(&mut config, &description.settings);
-    merge(&mut config, &node.settings);
-    config.iter_mut().for_each(|(_, value)| insert_name(value, node.name.as_ref()));
+    merge(&mut config, &settings_of(description, node));
 
     let listen = |port| Value::from(SocketAddr::new(node.listen, port).to_string());
     for (key, port) in [("api", node.ports.api), ("peer", node.ports.peer)] {
@@ -45,6 +43,40 @@ pub fn node_config(description: &Description, node: &Node) -> String {
         config.insert("zone".to_owned(), zone.as_str().into());
     }
     format!("{HEADER}{config}")
+}
+
+/// The destinations of the nodes' backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupLayout {
+    /// No node writes to a bucket. A folder is usually lost with its machine.
+    NoBucket,
+    /// All nodes write to the same place in a bucket, as the key journal needs.
+    SharedBucket,
+    /// Some nodes write to a bucket, but not all to the same place.
+    Mixed,
+}
+
+/// Compares `backup.to` of all nodes.
+pub fn backup_layout(description: &Description) -> BackupLayout {
+    let bucket_of = |node| {
+        let settings = settings_of(description, node);
+        let to = settings.get("backup")?.get("to")?.as_str()?;
+        Some(to.strip_prefix("s3://")?.trim_end_matches('/').to_owned())
+    };
+    let buckets: BTreeSet<_> = description.nodes.iter().map(bucket_of).collect();
+    match (buckets.len(), buckets.first()) {
+        (1, Some(Some(_))) => BackupLayout::SharedBucket,
+        (0 | 1, _) => BackupLayout::NoBucket,
+        _ => BackupLayout::Mixed,
+    }
+}
+
+/// The common settings with the node's own, and with the node's name in place of the placeholder.
+fn settings_of(description: &Description, node: &Node) -> Table {
+    let mut settings = description.settings.clone();
+    merge(&mut settings, &node.settings);
+    settings.iter_mut().for_each(|(_, value)| insert_name(value, node.name.as_ref()));
+    settings
 }
 
 /// The domain id in a configuration.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use toml::Value;
 
 use crate::description::Description;
-use crate::node_config::NAME_PLACEHOLDER;
+use crate::node_config::{BackupLayout, NAME_PLACEHOLDER, backup_layout};
 
 /// The fields that only `operator init` reads, by name.
 pub type InitialValues = BTreeMap<String, String>;
@@ -32,6 +32,12 @@ pub fn review(description: &Description) -> Vec<String> {
     }
     if description.shares.as_ref().is_some_and(|shares| shares.starts_with("1-of-")) {
         warnings.push("shares: a single person can unseal, and can add a node".to_owned());
+    }
+    if backup_layout(description) == BackupLayout::Mixed {
+        warnings.push(
+            "backup.to: differs between the nodes, so `operator init` leaves the key journal off; give all nodes the same bucket and prefix"
+                .to_owned(),
+        );
     }
     let of_nodes = description.nodes.iter().map(|node| &node.settings);
     for (key, value) in [&description.settings].into_iter().chain(of_nodes).flatten() {
@@ -130,6 +136,7 @@ mod tests {
             ("zone = \"b\"", "zone = \"a\"", "2 of the 3 nodes are in the zone a"),
             ("2-of-3", "1-of-3", "a single person"),
             ("{node}", "{name}", "backup.to: the braces stay"),
+            ("\"/backups", "\"s3://backups", "leaves the key journal off"),
             ("\"/backups", "\"backups", "give an absolute path"),
         ] {
             let warnings = review(&edited(from, to));

@@ -8,14 +8,17 @@
 //!    with which people unseal nodes. The domain does not exist yet.
 //! 3. Write the operator shares and the domain id to files.
 //! 4. *Commit*: the node creates the domain.
-//! 5. With the description of a cluster: save the domain's variables, and create the principals.
+//! 5. With the description of a cluster: save the domain's variables, create the principals, and
+//!    turn the key journal on if all nodes back up to one bucket.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conclave_client::{Client, Endpoint};
+use conclave_kms::journal::JournalMode;
 use conclave_pki::domain::DomainId;
-use conclave_proto::v1::{CreatePrincipalRequest, InitPlan};
+use conclave_proto::v1::{CreatePrincipalRequest, InitPlan, SetBackupJournalRequest};
+use conclave_setup::{BackupLayout, backup_layout};
 use serde_json::json;
 
 use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
@@ -187,7 +190,7 @@ fn adopt_description(
     Ok(())
 }
 
-/// Saves the variables of the new domain, and creates the principals of the description.
+/// Saves the variables of the new domain, and applies the rest of the description.
 async fn finish_description(
     app: &App,
     workspace: &Workspace,
@@ -216,7 +219,22 @@ async fn finish_description(
         app.wait("creating the principals", client.create_principal(request)).await?;
         app.print_warning(&note);
     }
+    if backup_layout(&workspace.description) == BackupLayout::SharedBucket {
+        start_journal(app, &client).await;
+    }
     Ok(())
+}
+
+/// A failure is only a warning, because nodes of an older version have no journal.
+async fn start_journal(app: &App, client: &Client) {
+    let request = SetBackupJournalRequest { mode: JournalMode::Follow.name().to_owned() };
+    let set = app.wait("turning the key journal on", client.set_backup_journal(request)).await;
+    app.print_warning(&match set {
+        Ok(_) => "The key journal copies each new key version into the bucket.".to_owned(),
+        Err(error) => format!(
+            "warning: the key journal may be off: {error}. Run `conclave backup journal set follow`"
+        ),
+    });
 }
 
 /// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a

@@ -78,6 +78,8 @@ fn a_described_cluster_encrypts_and_has_probes_and_backups_without_a_restart() {
         wait_for("a scheduled backup", LONG, || result(&list).ok().filter(is_valid));
     }
 
+    assert_eq!(result("backup journal status").unwrap()["mode"], "off");
+
     // A member takes only the id of its own domain, and no other files without --replace.
     site.fails(&on("n1", &format!("set-domain-id {}", "1".repeat(32))), 1, id);
     site.ok(&on("n1", &format!("set-domain-id {id}")));
@@ -91,4 +93,30 @@ fn a_described_cluster_encrypts_and_has_probes_and_backups_without_a_restart() {
     let after = site.read("n1/etc/conclave.toml");
     assert!(after.contains("keep = 3") && after.contains(id), "{after}");
     assert_eq!(site.read("n1/etc/conclave.toml.previous"), before);
+}
+
+#[cfg(feature = "s3")]
+#[test]
+fn a_description_with_a_bucket_turns_the_key_journal_on() {
+    let store = conclave_s3_mock::Store::start();
+    let site = Site::new(&["n1"]);
+    site.edit("cluster.toml", "../backups", "s3://bucket/eu");
+    site.ok("cluster configure --new-ca");
+    assert!(
+        site.command(&install("n1")).envs(store.variables()).output().unwrap().status.success()
+    );
+    let mut command = site.command("server --config n1/etc/conclave.toml");
+    let _server = Server(command.envs(store.variables()).stdout(Stdio::null()).spawn().unwrap());
+    let file = site.path("n1/run/start-code");
+    let start_code = wait_for("the start code", LONG, || std::fs::read_to_string(&file).ok());
+    site.write("start-codes", &start_code);
+
+    site.ok("operator init --in . --shares-out shares");
+    assert!(site.ok("backup journal status").contains("follow"));
+    wait_for("the first backup", LONG, || {
+        let status = json(&mut site.command("backup journal status --output json")).unwrap();
+        (status["all_saved"] == true).then_some(())
+    });
+    site.ok("key create --client-cert pki/bob.pem --client-key pki/bob.key");
+    wait_for("a journal object", LONG, || store.bucket().keys("eu/keys/").pop());
 }
