@@ -1,0 +1,129 @@
+"""Measures the mode `follow` of the key journal, on three nodes with SeaweedFS as their repository.
+
+The time until a version is saved runs from the audit entry that made it to the entry SaveKeys for its key, in cluster
+time. Fails if the 99th percentile reaches 5 s, or if every run of Encrypt with the journal is slower than every run
+without it.
+"""
+
+import argparse
+import json
+import math
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from integrations import counterparts, sandbox
+from integrations.harness.cluster import Cluster, audit, conclave
+from integrations.tests.support import backup_store
+from integrations.tests.support.backup_store import BackupStore, wait_until_saved
+
+P99_MS_MAX = 5000
+ENTRIES_MAX = 1_000_000
+# Not a divisor of a second, so that the versions meet every phase of the leader's loop.
+SINGLE_PAUSE_SECS = 0.037
+RUN_SECS = 2
+
+
+def launch() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/benchmarks/key-journal", description=__doc__)
+    parser.add_argument("--single", type=int, default=100, help="keys that are created and rotated one at a time")
+    parser.add_argument("--burst", type=int, default=10_000, help="the least number of keys in the burst")
+    parser.add_argument("--rounds", type=int, default=4, help="runs of Encrypt in each mode")
+    parser.add_argument("--clients", type=int, default=32, choices=range(1, 257), metavar="1..256")
+    settings = vars(parser.parse_args())
+    if not (1 <= settings["single"] <= 10_000 and 1 <= settings["burst"] <= 50_000 and 3 <= settings["rounds"] <= 20):
+        parser.error("give 1 to 10000 single keys, a burst of 1 to 50000, and 3 to 20 rounds")
+    programs = {
+        "conclave": Path(os.environ["CONCLAVE_BIN"]),
+        "weed": counterparts.install("weed", Path(os.environ["COUNTERPARTS"])),
+    }
+    unshare = sandbox.find_unshare_command() or sys.exit("The benchmark needs root or user namespaces.")
+    with tempfile.TemporaryDirectory(prefix="key-journal-") as folder:
+        Path(folder, "settings.json").write_text(json.dumps(settings))
+        try:
+            sandbox.run(unshare, __spec__.name, Path(folder), programs)
+        except subprocess.CalledProcessError as error:
+            sys.exit(error.returncode)
+
+
+def main() -> None:
+    settings = json.loads(Path("settings.json").read_text())
+    clients = f"--clients {settings['clients']}"
+    BackupStore()
+    cluster = Cluster(sections=backup_store.SECTION)
+    set_mode(cluster, "follow")
+
+    keys = []
+    for _ in range(settings["single"]):
+        keys.append(conclave("key create")["arn"])
+        time.sleep(SINGLE_PAUSE_SECS)
+    for key in keys:
+        conclave(f"key rotate {key}")
+        time.sleep(SINGLE_PAUSE_SECS)
+    created = 0.0
+    wait_until_saved(cluster)
+    while created < settings["burst"]:
+        created += bench(f"--op create-key {clients}") * RUN_SECS
+    wait_until_saved(cluster)
+    delays = read_delays_ms()
+    parts = {"one at a time": delays[: 2 * len(keys)], "burst": delays[2 * len(keys) :]}
+
+    print(f"Three nodes and SeaweedFS on {os.cpu_count()} cores.\n")
+    print("| new versions | count | saved after, p50, ms | p99, ms | longest, ms |\n|---|---:|---:|---:|---:|")
+    misses = []
+    for name, part in parts.items():
+        p50, p99, longest = (sorted(part)[math.ceil(share * len(part)) - 1] for share in (0.5, 0.99, 1))
+        print(f"| {name} | {len(part):,} | {p50:,} | {p99:,} | {longest:,} |")
+        if p99 >= P99_MS_MAX:
+            misses.append(name)
+
+    rates: dict[str, list[float]] = {"follow": [], "off": []}
+    for number in range(settings["rounds"]):
+        for mode in list(rates)[:: -1 if number % 2 else 1]:
+            set_mode(cluster, mode)
+            rates[mode].append(bench(f"{keys[0]} {clients}"))
+    print("\n| mode | Encrypts/s, median | slowest run | fastest run |\n|---|---:|---:|---:|")
+    for mode, runs in rates.items():
+        print(f"| {mode} | {statistics.median(runs):,.0f} | {min(runs):,.0f} | {max(runs):,.0f} |")
+    print(f"\nfollow against off: {statistics.median(rates['follow']) / statistics.median(rates['off']):.2f}")
+    if max(rates["follow"]) < min(rates["off"]):
+        misses.append("the rate of Encrypt")
+    if misses:
+        sys.exit("Beyond the limit: " + "; ".join(misses))
+
+
+def set_mode(cluster: Cluster, mode: str) -> None:
+    """Turning the journal on causes a backup, which must not run beside a measurement."""
+    conclave(f"backup journal set {mode}")
+    if mode != "off":
+        wait_until_saved(cluster)
+
+
+def bench(arguments: str) -> float:
+    result = conclave(f"bench {arguments} --seconds {RUN_SECS}")
+    assert not result["errors"], result
+    return float(result["ops_per_second"])
+
+
+def read_delays_ms() -> list[int]:
+    """The time until each new version was saved, in the order of their creation."""
+    entries = []
+    for action in ("CreateKey", "RotateKeyOnDemand", "SaveKeys"):
+        entries += audit(f"--action {action} --outcome success --limit {ENTRIES_MAX} --timeout 300")
+    saved_ms: dict[str, int] = {}
+    delays = []
+    for entry in sorted(entries, key=lambda entry: entry["index"], reverse=True):
+        if entry["action"] == "SaveKeys":
+            ids = next(pair["value"] for pair in entry["parameters"] if pair["name"] == "KeyIds")
+            saved_ms.update(dict.fromkeys(ids.split(","), entry["time_ms"]))
+        else:
+            delays.append(saved_ms[entry["resources"][0].rpartition("/")[2]] - entry["time_ms"])
+    return delays[::-1]
+
+
+if __name__ == "__main__":
+    launch()

@@ -1,0 +1,63 @@
+"""SeaweedFS as the backup repository of a cluster, and the state of the key journal."""
+
+import json
+import os
+import signal
+from pathlib import Path
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+from integrations.harness.cluster import Cluster, conclave
+from integrations.harness.processes import Server, wait_for
+
+BUCKET = "backups"
+LOCATION = f"s3://{BUCKET}/eu"
+SECTION = f'[backup]\nto = "{LOCATION}"\n'
+ENDPOINT = "http://127.0.0.1:8333"
+ACCESS_KEY = "conclave"
+SECRET = "only-for-this-test"
+
+
+class BackupStore:
+    """Nodes and commands that start later get the store's variables."""
+
+    def __init__(self) -> None:
+        credentials = [{"accessKey": ACCESS_KEY, "secretKey": SECRET}]
+        identity = {"name": ACCESS_KEY, "actions": ["Admin"], "credentials": credentials}
+        Path("s3.json").write_text(json.dumps({"identities": [identity]}))
+        Path("objects").mkdir()
+        os.environ.update(
+            AWS_ENDPOINT_URL_S3=ENDPOINT,
+            AWS_ALLOW_HTTP="true",
+            AWS_ACCESS_KEY_ID=ACCESS_KEY,
+            AWS_SECRET_ACCESS_KEY=SECRET,
+        )
+        self.s3 = boto3.client("s3", endpoint_url=ENDPOINT, config=Config(retries={"total_max_attempts": 1}))
+        self.start()
+
+    def start(self) -> None:
+        flags = "-ip 127.0.0.1 -ip.bind 127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB 256 -volume.max 30"
+        # SeaweedFS would make an administrator of the access key in its environment.
+        without_key = {"AWS_ACCESS_KEY_ID": None, "AWS_SECRET_ACCESS_KEY": None}
+        self._server = Server("weed", f"weed server -dir objects {flags} -s3 -s3.config s3.json", without_key)
+        self._server.wait_until(self._takes_objects, pause_secs=0.5)
+
+    def kill(self) -> None:
+        self._server.stop(signal.SIGKILL)
+
+    def _takes_objects(self) -> bool:
+        try:
+            if not self.s3.list_buckets().get("Buckets"):
+                self.s3.create_bucket(Bucket=BUCKET)
+            self.s3.put_object(Bucket=BUCKET, Key="probe", Body=os.urandom(4096))
+        except (BotoCoreError, ClientError):
+            return False
+        return True
+
+
+def wait_until_saved(cluster: Cluster) -> None:
+    """Asks every node, because only the node that has acknowledged a write surely knows it."""
+    for node in cluster.nodes:
+        status = f"backup journal status --endpoints https://{node.api}"
+        wait_for(f"{node.name} to report all keys as saved", lambda status=status: conclave(status)["all_saved"])
