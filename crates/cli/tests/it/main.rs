@@ -19,6 +19,7 @@ mod common;
 mod disasters;
 mod faults;
 mod harness;
+mod journal;
 mod keys;
 mod links;
 mod membership;

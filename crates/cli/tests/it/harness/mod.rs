@@ -75,6 +75,16 @@ impl Cluster {
         Self::start_dev(conclave(), nodes, flags)
     }
 
+    /// Starts with `variables` in the environment of all nodes and commands.
+    pub fn start_in_env(nodes: usize, flags: &[&str], variables: &[(String, String)]) -> Self {
+        let mut dev = conclave();
+        dev.envs(variables.iter().cloned());
+        let mut cluster = Self::start_dev(dev, nodes, flags);
+        cluster.nodes.iter_mut().for_each(|node| node.env.extend(variables.iter().cloned()));
+        cluster.extend_env(variables.iter().cloned());
+        cluster
+    }
+
     /// Starts the nodes with another version. Commands still use the binary under test.
     pub fn start_binary(binary: &str, nodes: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::start_dev(Command::new(binary), nodes, flags);

@@ -92,6 +92,7 @@ fn a_backup_of_the_first_format_stays_readable() {
     }
     let report = json(restore.arg("--dry-run")).unwrap();
     assert_eq!(report["backup"]["audit_origin"], "conclave/dev/local");
+    assert!(report["journal"]["problems"].as_array().is_none_or(Vec::is_empty), "{report}");
 }
 
 #[test]

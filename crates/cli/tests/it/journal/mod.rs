@@ -1,0 +1,14 @@
+//! P10: with the key journal, a restore loses no saved key version.
+//!
+//! `CONCLAVE_JOURNAL_KEYS` sets the number of keys in each group that a test creates. Above 1,000,
+//! a group fills several journal objects.
+
+mod crash;
+mod damage;
+#[cfg(feature = "s3")]
+mod follow;
+mod kills;
+#[cfg(feature = "s3")]
+mod outage;
+mod promotion;
+mod site;
