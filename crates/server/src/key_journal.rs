@@ -48,6 +48,8 @@ pub(crate) struct RestoreOutcome {
     pub(crate) restored_keys: u64,
     /// The first skipped keys, each with the reason.
     pub(crate) skipped_keys: Vec<String>,
+    /// The first keys that came back without an alias, each with the alias.
+    pub(crate) lost_aliases: Vec<String>,
 }
 
 /// All saved states of one key.

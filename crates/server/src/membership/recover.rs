@@ -124,7 +124,8 @@ pub(crate) async fn recover_with_shares(
     };
     // A large journal takes longer than a client waits. The restore then goes on by itself.
     let restoring_keys = !wait_for_restore(hosted, began + OPEN_ALONE_TIMEOUT).await;
-    let RestoreOutcome { restored_keys, skipped_keys } = hosted.journal.restore_outcome();
+    let RestoreOutcome { restored_keys, skipped_keys, lost_aliases } =
+        hosted.journal.restore_outcome();
     let state = hosted.state().as_str().to_owned();
     let clients_held = hosted.clients_held_since_ms().is_some();
     Ok(RecoveredNode {
@@ -135,6 +136,7 @@ pub(crate) async fn recover_with_shares(
         restoring_keys,
         restored_keys,
         skipped_keys,
+        lost_aliases,
     })
 }
 

@@ -47,5 +47,11 @@ pub(super) fn describe_key_restore(recovered: &RecoveredNode) -> String {
     for skipped in &recovered.skipped_keys {
         text += &format!("  {}\n", printable(skipped));
     }
+    if !recovered.lost_aliases.is_empty() {
+        text += "\nThese keys came back without an alias, because it is taken:\n";
+    }
+    for alias in &recovered.lost_aliases {
+        text += &format!("  {}\n", printable(alias));
+    }
     text
 }

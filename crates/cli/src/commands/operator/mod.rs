@@ -163,6 +163,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                 "restoring_keys": restoring_keys,
                 "restored_keys": restored_keys,
                 "skipped_keys": skipped_keys,
+                "lost_aliases": reply.value.lost_aliases,
             });
             let next = match alone {
                 true => {

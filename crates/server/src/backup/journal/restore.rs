@@ -36,8 +36,8 @@ use crate::node::domain_host::DomainHost;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The skipped keys that `conclave recover finish` names. The logs name all.
-const SKIPPED_KEYS_MAX: usize = 100;
+/// The skipped keys, and the aliases, that `conclave recover finish` names. The log names all.
+const NAMED_MAX: usize = 100;
 
 const JOB: &str = "key restore";
 
@@ -107,7 +107,9 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     let mut outcome = RestoreOutcome::default();
     let mut skipped = 0;
     // The newest keys come first, so that an alias that was moved goes to its last key.
-    for keys in group_by_key(&staged.keys).rchunks(CONCURRENT_TXNS) {
+    let mut all_keys = group_by_key(&staged.keys);
+    all_keys.reverse();
+    for keys in all_keys.chunks(CONCURRENT_TXNS) {
         let mut requests = Vec::new();
         for key in keys {
             requests.push(build_request(hosted, &key.entries)?);
@@ -118,6 +120,12 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
                     let has_gained =
                         matches!(restored.effect, RestoreEffect::Created | RestoreEffect::Extended);
                     outcome.restored_keys += u64::from(has_gained);
+                    for alias in &restored.taken_aliases {
+                        warn!(key = %key.id, alias, "a key of the journal comes back without this alias");
+                        if outcome.lost_aliases.len() < NAMED_MAX {
+                            outcome.lost_aliases.push(format!("{}: {alias}", key.id));
+                        }
+                    }
                     restored.has_unfit_material.then(|| UNFIT_MATERIAL.to_owned())
                 }
                 Ok(_) => return Err(unavailable("RestoreKey has an unexpected response")),
@@ -126,7 +134,7 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
             if let Some(reason) = reason {
                 warn!(key = %key.id, reason, "a key of the journal is skipped");
                 skipped += 1;
-                if skipped <= SKIPPED_KEYS_MAX {
+                if skipped <= NAMED_MAX {
                     outcome.skipped_keys.push(format!("{}: {reason}", key.id));
                 }
             }
