@@ -30,12 +30,13 @@ pub use explanation::{Excess, Explanation, Obstacle, Remedy, StatementLocation};
 pub use grant::Grant;
 pub use limits::{MATCH_STEPS_MAX, POLICY_BYTES_MAX, STATEMENTS_MAX, VALUES_MAX};
 pub use schedule::{Schedule, ScheduleError, time_zone_data_version};
+pub use syntax::account::AccountId;
 pub use syntax::condition::{Condition, Network, Values};
 pub use syntax::document::{Policy, PolicyKind, Statement, StatementEffect};
 pub use syntax::element::Selector;
 pub use syntax::operator::{Comparison, Operator, Quantifier};
 pub use syntax::pattern::{Pattern, Version};
 pub use syntax::principal::{
-    AccountId, Principal, UserArn, is_principal_name, is_role_name, is_role_path, without_role_path,
+    Principal, UserArn, is_principal_name, is_role_name, is_role_path, without_role_path,
 };
 pub use warnings::{Environment, Warning};

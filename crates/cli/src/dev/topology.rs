@@ -93,7 +93,7 @@ impl Topology {
         let placement = is_placed.then(|| place(&sites, args));
         Ok(Self {
             domain: domain.to_string(),
-            account: args.account.clone(),
+            account: args.account,
             placement: placement.transpose()?,
             sites,
         })

@@ -1,5 +1,6 @@
 //! The policy language: checked types for all elements, and the parser.
 
+pub(crate) mod account;
 pub(crate) mod condition;
 pub(crate) mod document;
 pub(crate) mod element;

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use super::account::AccountId;
 use super::element::{ObjectReader, Selector, one_or_many, parse_string};
 use super::json::Json;
 use crate::context::AccessRequest;
@@ -52,23 +53,6 @@ pub fn without_role_path(arn: &str) -> Cow<'_, str> {
     }
 }
 
-/// An AWS account id: 12 digits.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AccountId(String);
-
-impl AccountId {
-    /// Returns `None` unless `text` has exactly 12 digits.
-    pub fn parse(text: &str) -> Option<Self> {
-        let is_account = text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit());
-        is_account.then(|| Self(text.to_owned()))
-    }
-
-    /// The 12 digits.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
 /// The ARN of an IAM user: `arn:aws:iam::ACCOUNT:user/NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserArn {
@@ -97,7 +81,7 @@ impl UserArn {
 
 impl fmt::Display for UserArn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{ARN_PREFIX}{}:user/{}", self.account.0, self.name)
+        write!(f, "{ARN_PREFIX}{}:user/{}", self.account, self.name)
     }
 }
 
@@ -168,7 +152,7 @@ impl Principal {
             }
             Self::Role { name, .. } => request.roles.contains(name),
         };
-        is_named && self.account().is_none_or(|account| account.0 == request.account)
+        is_named && self.account().is_none_or(|account| account.as_str() == request.account)
     }
 }
 
@@ -176,9 +160,9 @@ impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Everyone => f.write_str("*"),
-            Self::Account(account) => write!(f, "{ARN_PREFIX}{}:root", account.0),
+            Self::Account(account) => write!(f, "{ARN_PREFIX}{account}:root"),
             Self::User(user) => user.fmt(f),
-            Self::Role { account, name } => write!(f, "{ARN_PREFIX}{}:role/{name}", account.0),
+            Self::Role { account, name } => write!(f, "{ARN_PREFIX}{account}:role/{name}"),
         }
     }
 }
