@@ -10,6 +10,7 @@ pub(crate) mod computation;
 pub(crate) mod context;
 pub(crate) mod decide;
 pub(crate) mod idempotency;
+mod key_lookup;
 pub(crate) mod link_question;
 mod managed_key;
 pub(crate) mod new_regions;

@@ -186,7 +186,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
             if txn.reads.counts(copy)? {
                 save_key(txn, key, &mut key.to_stored())?;
                 txn.keep_writes_after_refusal();
-                let arn = txn.domain.key_arn(key.id);
+                let arn = txn.key_arn(key);
                 return Err(LinkRefusal::PendingReplicaDeletion { arn }.into());
             }
         }

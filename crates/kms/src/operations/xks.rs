@@ -183,7 +183,7 @@ fn decrypt(
         .find_map(|version| parts.decrypt(key.id, version.material.as_ref()?.symmetric()?, aad))
         .ok_or(Refusal::InvalidCiphertext)?;
     Ok(Response::Decrypt(v1::DecryptResponse {
-        key_id: txn.domain.key_arn(key.id),
+        key_id: txn.key_arn(&key),
         plaintext: plaintext.expose().to_vec(),
         ..Default::default()
     }))

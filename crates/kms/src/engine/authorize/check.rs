@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use conclave_input::time::DAY_MS;
 use conclave_policy::{
-    AccessRequest, ConditionKey, Context, DenyMeaning, Grant, IdentityPolicy, Outcome, Policies,
-    Policy, Verdict, time_zone_data_version, without_role_path,
+    AccessRequest, ConditionKey, Context, DenyMeaning, IdentityPolicy, Outcome, Policies, Policy,
+    Verdict, time_zone_data_version,
 };
 use conclave_proto::audit::{AccessCheck, ConditionValue};
 
@@ -19,10 +19,8 @@ use crate::model::access::{
 };
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
-use crate::model::grant::{GrantId, GrantOperation};
-use crate::model::identity::session::is_own_grant;
 use crate::model::key_ref::{AliasName, KeyId};
-use crate::model::records::{GrantRecord, KeyPolicyRecord, KeyRecord};
+use crate::model::records::{KeyPolicyRecord, KeyRecord};
 
 pub(super) struct Check {
     pub(super) action: String,
@@ -145,7 +143,7 @@ impl Check {
             && subject.has_from_operators(BuiltInRole::KeyAdministrator, txn.now_ms);
         let stored = txn.reads.key_policy(key.id)?.filter(|_| !is_repair);
         let policy = stored.unwrap_or_else(|| txn.cache.default_key_policy(txn.domain));
-        let resource = txn.domain.key_arn(key.id);
+        let resource = txn.key_arn(&key);
         Ok(Self { key: Some((key, policy)), ..Self::new(action, resource) })
     }
 
@@ -300,7 +298,7 @@ impl Check {
         })
     }
 
-    fn facts<'a>(&'a self, txn: &'a TxnBuilder<'_>, subject: &'a Subject) -> Facts<'a> {
+    pub(super) fn facts<'a>(&'a self, txn: &'a TxnBuilder<'_>, subject: &'a Subject) -> Facts<'a> {
         Facts {
             domain: txn.domain,
             entry: &txn.entry,
@@ -312,47 +310,6 @@ impl Check {
             approvals: 0,
             mfa_age_seconds: subject.mfa_age_seconds,
         }
-    }
-
-    /// Finds a grant that covers the check. A grant allows nothing for its own issuer. Otherwise,
-    /// every key administrator could use every key.
-    fn find_grant(
-        &self,
-        txn: &mut TxnBuilder<'_>,
-        subject: &Subject,
-    ) -> Result<Option<GrantId>, DecideError> {
-        let name = self.action.strip_prefix("kms:");
-        let operation = GrantOperation::ALL.iter().find(|known| Some(known.name()) == name);
-        let (Some(key), Some(operation)) = (self.key_id(), operation) else { return Ok(None) };
-        let caller = txn.domain.principal_arn(&subject.principal.name);
-        let roles = subject.role_names.iter().map(|role| txn.domain.role_arn(role));
-        let identities: Vec<String> = [caller].into_iter().chain(roles).collect();
-        let facts = self.facts(txn, subject);
-        if *operation == GrantOperation::RetireGrant {
-            let Some(Ok(id)) = facts.list("GrantId").first().map(|id| GrantId::parse(id)) else {
-                return Ok(None);
-            };
-            let grant = txn.reads.grant_of_key(key, id)?.filter(|it| may_retire(it, &identities));
-            return Ok(grant.map(|grant| grant.public_id()));
-        }
-        let context = facts.encryption_context();
-        let child = Grant {
-            operations: &facts.list("Operations"),
-            context_equals: &facts.parameters("EncryptionContextEquals."),
-            context_subset: &facts.parameters("EncryptionContextSubset."),
-        };
-        txn.reads.find_grant(key, &identities, |stored| {
-            let grant = Grant {
-                operations: &stored.operations.names(),
-                context_equals: &stored.context_equals,
-                context_subset: &stored.context_subset,
-            };
-            !is_own_grant(&stored.issuer, txn.domain, &txn.entry)
-                && match operation {
-                    GrantOperation::CreateGrant => grant.allows_delegation(&child),
-                    _ => grant.allows(operation.name(), &context),
-                }
-        })
     }
 }
 
@@ -429,11 +386,4 @@ pub(super) fn read_meaning<'a>(
         true => txn.reads.feature_level().map(deny_meaning),
         false => Ok(DenyMeaning::Literal),
     }
-}
-
-/// The retiring principal may retire a grant, and the grantee may if the grant says so.
-fn may_retire(grant: &GrantRecord, identities: &[String]) -> bool {
-    let is_caller = |arn: &str| identities.iter().any(|own| without_role_path(arn) == **own);
-    grant.retiring.as_deref().is_some_and(is_caller)
-        || is_caller(&grant.grantee) && grant.operations.contains(GrantOperation::RetireGrant)
 }

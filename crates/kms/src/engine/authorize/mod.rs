@@ -15,6 +15,7 @@ mod certificate;
 mod check;
 pub(crate) mod consent;
 mod denial;
+mod grants;
 mod level_changes;
 mod operators;
 mod planned;

@@ -49,7 +49,7 @@ pub(crate) fn allows_use_of_new_key(
     let unusable = |source| DecideError::Record { record: key_record_id(key.key_id()), source };
     let key = KeyRecord::decode(&key.encode()).map_err(unusable)?;
     let policy = KeyPolicyRecord::decode(&KeyPolicyRecord::encode(policy)).map_err(unusable)?;
-    let names = (action.to_owned(), txn.domain.key_arn(key.id));
+    let names = (action.to_owned(), txn.key_arn(&key));
     let check = Check::of_planned_key(names, (key.into(), policy.into()), alias);
     let evaluations = evaluate_all(txn, &subject, &[check], subject.approvals_max())?;
     Ok(evaluations.iter().all(|it| it.is_allowed()))

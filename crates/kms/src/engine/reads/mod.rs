@@ -18,6 +18,7 @@
 //! The *keyring* holds the *domain keys*, which encrypt the records and are numbered by *epoch*.
 
 mod access;
+mod aliases;
 mod certificates;
 pub(crate) mod identity;
 pub(crate) mod journal;
@@ -45,9 +46,9 @@ pub(crate) use self::services::SERVICES;
 use super::cache::{Cache, CachedRecord};
 use super::plan::DecideError;
 use crate::model::grant::GrantId;
-use crate::model::key_ref::{AliasName, KeyId};
+use crate::model::key_ref::KeyId;
 use crate::model::records::{
-    AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
+    GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
 };
 
 /// The expected digest of each record. `None`: the record must be absent.
@@ -116,18 +117,6 @@ impl<'a> Reads<'a> {
         }
     }
 
-    pub(crate) fn alias(
-        &mut self,
-        name: &AliasName,
-    ) -> Result<Option<Arc<AliasRecord>>, DecideError> {
-        let record = self.alias_record_id(name);
-        match self.read_cached(record)? {
-            None => Ok(None),
-            Some(CachedRecord::Alias(alias)) => Ok(Some(alias)),
-            Some(_) => Err(misplaced(record)),
-        }
-    }
-
     pub(crate) fn principal(
         &mut self,
         name: &str,
@@ -177,24 +166,8 @@ impl<'a> Reads<'a> {
         }
     }
 
-    pub(crate) fn alias_record_id(&self, name: &AliasName) -> RecordId {
-        self.keyring.name_id(Kind::Alias, self.account, name.as_str())
-    }
-
     pub(crate) fn principal_record_id(&self, name: &str) -> RecordId {
         self.keyring.name_id(Kind::Principal, self.account, name)
-    }
-
-    /// The aliases of a key, sorted. Guarding the child set is enough, since moving an alias to a
-    /// different key changes the set.
-    pub(crate) fn aliases_of(&mut self, key: KeyId) -> Result<Vec<String>, DecideError> {
-        let set = alias_set(key);
-        let mut names = Vec::new();
-        for record in self.children(set, ALIASES_MAX as usize) {
-            names.push(self.unguarded_alias(record)?.name.clone());
-        }
-        names.sort();
-        Ok(names)
     }
 
     /// Guards a record without decoding. Returns the guard, or `None` if the record does not exist.
@@ -234,10 +207,6 @@ impl<'a> Reads<'a> {
 
     pub(crate) fn has_room_for_key(&mut self, max: u32) -> bool {
         self.has_room(ChildSet::new(DOMAIN, Kind::Key), max)
-    }
-
-    pub(crate) fn has_room_for_alias(&mut self, key: KeyId) -> bool {
-        self.has_room(alias_set(key), ALIASES_MAX)
     }
 
     pub(crate) fn has_room_for_grant(&mut self, key: KeyId) -> bool {
@@ -281,27 +250,6 @@ impl<'a> Reads<'a> {
         limit: usize,
     ) -> (Vec<RecordId>, bool) {
         split_page(self.view.list(kind, after, limit + 1), limit)
-    }
-
-    /// A page of a key's aliases, and whether more follow.
-    pub(crate) fn unguarded_page_of_aliases(
-        &self,
-        key: KeyId,
-        after: Option<&RecordId>,
-        limit: usize,
-    ) -> (Vec<RecordId>, bool) {
-        split_page(self.view.children(&alias_set(key), after, limit + 1), limit)
-    }
-
-    pub(crate) fn unguarded_alias(
-        &self,
-        record: RecordId,
-    ) -> Result<Arc<AliasRecord>, DecideError> {
-        match self.unguarded(record)? {
-            Some((_, CachedRecord::Alias(alias))) => Ok(alias),
-            Some(_) => Err(misplaced(record)),
-            None => Err(DecideError::Vanished { record }),
-        }
     }
 
     pub(crate) fn unguarded_principal(
@@ -473,10 +421,6 @@ pub(crate) fn grant_record_id(id: GrantId) -> RecordId {
 
 fn grant_set(key: KeyId) -> ChildSet {
     ChildSet::new(key_record_id(key), Kind::Grant)
-}
-
-fn alias_set(key: KeyId) -> ChildSet {
-    ChildSet::new(key_record_id(key), Kind::Alias)
 }
 
 /// Cuts a page to `limit` records. The caller reads `limit + 1` records, to learn whether more

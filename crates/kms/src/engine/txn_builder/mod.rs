@@ -34,7 +34,7 @@ use super::reads::{Reads, RecordGuards, key_record_id};
 use super::response::Response;
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
-use crate::model::key_ref::{AliasName, DomainInfo, KeyId, KeyName, KeyRef};
+use crate::model::key_ref::{DomainInfo, KeyId, KeyRef};
 use crate::model::key_state::check_usable;
 use crate::model::material::{KeyPair, Material};
 use crate::model::period::Days;
@@ -142,56 +142,9 @@ impl<'a> TxnBuilder<'a> {
         self.reads.principal(name)?.ok_or_else(unknown)
     }
 
-    /// Resolves a key reference and adds the key to the audit entry. Accepts keys in every state.
-    pub(crate) fn find_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
-        let key = self.resolve_key(key_ref)?;
-        self.check_authorized(key.id)?;
-        self.add_key_resource(key.id);
-        Ok(key)
-    }
-
-    /// Guards against an operation that forgets a key in `describe`, and so skips the key policy.
-    fn check_authorized(&self, key: KeyId) -> Result<(), DecideError> {
-        if self.authorized_keys.contains(&key) {
-            return Ok(());
-        }
-        Err(DecideError::Unauthorized { arn: self.domain.key_arn(key) })
-    }
-
-    /// Resolves a key reference, without a check of the key policy.
-    pub(crate) fn resolve_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
-        self.check_domain(key_ref)?;
-        let id = match &key_ref.name {
-            KeyName::Id(id) => *id,
-            KeyName::Alias(alias) => match self.reads.alias(alias)? {
-                Some(alias) => alias.key,
-                None if AliasName::service_in(alias.as_str()).is_some() => {
-                    return Err(
-                        IntegrationRefusal::NoManagedKey { arn: key_ref.arn(self.domain) }.into()
-                    );
-                }
-                None => return Err(Refusal::UnknownAlias { arn: key_ref.arn(self.domain) }.into()),
-            },
-            KeyName::Unassigned(_) => {
-                return Err(Refusal::UnknownKey { arn: key_ref.arn(self.domain) }.into());
-            }
-        };
-        self.reads
-            .key(id)?
-            .ok_or_else(|| Refusal::UnknownKey { arn: self.domain.key_arn(id) }.into())
-    }
-
-    /// Refuses an ARN of a different region or account.
-    pub(crate) fn check_domain(&self, key_ref: &KeyRef) -> Result<(), Refusal> {
-        match &key_ref.arn_domain {
-            Some(named) if named.name != self.domain.name => {
-                Err(Refusal::ForeignArn { region: named.name.clone() })
-            }
-            Some(named) if named != self.domain => {
-                Err(Refusal::UnknownKey { arn: key_ref.arn(self.domain) })
-            }
-            _ => Ok(()),
-        }
+    /// The ARN of an existing key.
+    pub(crate) fn key_arn(&self, key: &KeyRecord) -> String {
+        self.domain.key_arn(key.id)
     }
 
     /// Finds a key and registers the use with [`Self::use_key`].
@@ -214,7 +167,7 @@ impl<'a> TxnBuilder<'a> {
         action: Action,
     ) -> Result<(), Abort> {
         self.check_authorized(key.id)?;
-        let arn = self.domain.key_arn(key.id);
+        let arn = self.key_arn(key);
         check_usable(key.state, &arn)?;
         key.check_created(&arn)?;
         self.check_transit_keys(key)?;
@@ -253,8 +206,8 @@ impl<'a> TxnBuilder<'a> {
     ) -> Result<(u32, &'k BackingKey), Abort> {
         match key.current() {
             Some(current) => Ok(current),
-            None if !key.external => Err(key.refuse_encryption(self.domain.key_arn(key.id)).into()),
-            None => Err(Refusal::PendingImport { arn: self.domain.key_arn(key.id) }.into()),
+            None if !key.external => Err(key.refuse_encryption(self.key_arn(key)).into()),
+            None => Err(Refusal::PendingImport { arn: self.key_arn(key) }.into()),
         }
     }
 

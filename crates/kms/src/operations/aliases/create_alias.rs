@@ -31,7 +31,7 @@ impl WriteOperation for CreateAlias {
         let AliasParams { alias, key } = &self.0;
         txn.add_resource(txn.domain.alias_arn(alias));
         let key = txn.find_key(key)?;
-        check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
+        check_metadata_editable(key.state, &txn.key_arn(&key))?;
         create_alias(txn, alias, key.id)?;
         txn.mark_if_canary(&key.description);
         Ok(WriteOutcome::empty(txn.now_ms))

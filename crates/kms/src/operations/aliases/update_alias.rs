@@ -31,7 +31,7 @@ impl WriteOperation for UpdateAlias {
         let AliasParams { alias, key } = &self.0;
         let (record, stored) = find_alias(txn, alias)?;
         let key = txn.find_key(key)?;
-        let arn = txn.domain.key_arn(key.id);
+        let arn = txn.key_arn(&key);
         check_metadata_editable(key.state, &arn)?;
         // The old key only loses a name, so any state is acceptable.
         let old = txn.reads.key(stored.key)?;

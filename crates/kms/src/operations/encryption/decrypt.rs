@@ -181,7 +181,7 @@ fn decrypt_transit(
     let (plaintext, version) = transit::decrypt(&key, params.ciphertext.bytes(), &params.context)?;
     // Shows auditors who still has ciphertexts of Vault.
     txn.add_parameter("CiphertextFormat", "transit".to_owned());
-    let (key_arn, material_id) = (txn.domain.key_arn(key.id), Some(hex::encode(version.id)));
+    let (key_arn, material_id) = (txn.key_arn(&key), Some(hex::encode(version.id)));
     Ok(DecryptOutput { plaintext, key_arn, algorithm, material_id })
 }
 
@@ -208,10 +208,5 @@ fn decrypt_oaep(
     let decrypted = params.decrypted.get(current.id, compute)?;
     let plaintext = decrypted.as_ref().as_ref().ok_or(Refusal::InvalidCiphertext)?;
     let plaintext = Secret::copy_from(plaintext.expose());
-    Ok(DecryptOutput {
-        plaintext,
-        key_arn: txn.domain.key_arn(key.id),
-        algorithm,
-        material_id: None,
-    })
+    Ok(DecryptOutput { plaintext, key_arn: txn.key_arn(&key), algorithm, material_id: None })
 }

@@ -110,7 +110,7 @@ pub(crate) fn encrypt(
     plaintext: &Secret,
 ) -> Result<EncryptOutput, Abort> {
     let key = txn.find_usable_key(&encryption.key, KeyUsage::EncryptDecrypt, action)?;
-    let (arn, algorithm) = (txn.domain.key_arn(key.id), encryption.algorithm.name());
+    let (arn, algorithm) = (txn.key_arn(&key), encryption.algorithm.name());
     if !key.spec.encryption_algorithms().contains(&encryption.algorithm) {
         return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
     }

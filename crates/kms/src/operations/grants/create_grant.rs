@@ -81,7 +81,7 @@ impl WriteOperation for CreateGrant {
     /// has forgotten the outcome of that attempt.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
-        let arn = txn.domain.key_arn(key.id);
+        let arn = txn.key_arn(&key);
         check_usable(key.state, &arn)?;
         self.operations.check_key(key.spec, key.usage).map_err(Refusal::from)?;
         if key.spec != KeySpec::SymmetricDefault && !self.constraints.is_empty() {

@@ -67,6 +67,6 @@ pub(super) fn find_grant(
         GrantRef::Own(id) => txn.reads.grant_of_key(key.id, id)?,
         GrantRef::Foreign(_) => None,
     };
-    let unknown = || Refusal::UnknownGrant { id: id.to_string(), arn: txn.domain.key_arn(key.id) };
+    let unknown = || Refusal::UnknownGrant { id: id.to_string(), arn: txn.key_arn(&key) };
     grant.ok_or_else(|| unknown().into())
 }

@@ -45,7 +45,7 @@ impl Operation for DeleteImportedKeyMaterial {
 impl WriteOperation for DeleteImportedKeyMaterial {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
-        let arn = txn.domain.key_arn(key.id);
+        let arn = txn.key_arn(&key);
         check_external(&key, &arn)?;
         let id = match &self.material_id {
             None => key.newest().map(|(_, current)| current.id),

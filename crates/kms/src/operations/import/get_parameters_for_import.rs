@@ -45,7 +45,7 @@ impl Operation for GetParametersForImport {
 impl ReadOperation for GetParametersForImport {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
-        let arn = txn.domain.key_arn(key.id);
+        let arn = txn.key_arn(&key);
         check_importable(&key, &arn)?;
         if !self.wrapping.has_room_for(key.spec) {
             let (algorithm, wrapping_spec) = self.wrapping.names();

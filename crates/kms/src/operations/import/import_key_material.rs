@@ -108,7 +108,7 @@ impl Operation for ImportKeyMaterial {
 impl WriteOperation for ImportKeyMaterial {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
-        let arn = txn.domain.key_arn(key.id);
+        let arn = txn.key_arn(&key);
         check_importable(&key, &arn)?;
         self.check_symmetric_only_fields(key.spec)?;
         self.check_valid_to(txn.now_ms)?;

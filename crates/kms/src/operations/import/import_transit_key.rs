@@ -103,7 +103,7 @@ impl Operation for ImportTransitKey {
 impl WriteOperation for ImportTransitKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
-        check_importable(&key, &txn.domain.key_arn(key.id))?;
+        check_importable(&key, &txn.key_arn(&key))?;
         if key.spec != KeySpec::SymmetricDefault || key.multi_region || key.versions() > 0 {
             return Err(IntegrationRefusal::TransitTarget.into());
         }

@@ -51,7 +51,7 @@ impl ReadOperation for Decapsulate {
         let shared = shared.map_err(|_| Refusal::InvalidCiphertext)?;
         txn.check_dry_run(self.dry_run)?;
         Ok(Response::Decapsulate(v1::DecapsulateResponse {
-            key_id: txn.domain.key_arn(key.id),
+            key_id: txn.key_arn(&key),
             shared_secret: shared.expose().to_vec(),
             encapsulation_algorithm: EncapsulationAlgorithm::MlKem.name().to_owned(),
         }))

@@ -61,7 +61,7 @@ impl ReadOperation for DeriveSharedSecret {
         let shared = private.agree(&peer).map_err(|_| Invalid::PublicKey)?;
         txn.check_dry_run(self.dry_run)?;
         Ok(Response::DeriveSharedSecret(v1::DeriveSharedSecretResponse {
-            key_id: txn.domain.key_arn(key.id),
+            key_id: txn.key_arn(&key),
             shared_secret: shared.expose().to_vec(),
             key_agreement_algorithm: KeyAgreementAlgorithm::Ecdh.name().to_owned(),
             key_origin: if key.external { "EXTERNAL" } else { "AWS_KMS" }.to_owned(),

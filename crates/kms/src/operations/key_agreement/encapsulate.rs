@@ -39,7 +39,7 @@ impl ReadOperation for Encapsulate {
         let encapsulated = private.public().encapsulate().map_err(DecideError::from)?;
         txn.check_dry_run(self.dry_run)?;
         Ok(Response::Encapsulate(v1::EncapsulateResponse {
-            key_id: txn.domain.key_arn(key.id),
+            key_id: txn.key_arn(&key),
             shared_secret: encapsulated.shared_secret.expose().to_vec(),
             shared_secret_ciphertext_blob: encapsulated.ciphertext,
             encapsulation_algorithm: EncapsulationAlgorithm::MlKem.name().to_owned(),

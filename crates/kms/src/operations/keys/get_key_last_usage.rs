@@ -36,7 +36,7 @@ impl ReadOperation for GetKeyLastUsage {
             cloud_trail_event_id: last.audit_index.to_string(),
         });
         Ok(Response::GetKeyLastUsage(v1::GetKeyLastUsageResponse {
-            key_id: txn.domain.key_arn(key.id),
+            key_id: txn.key_arn(&key),
             key_last_usage: last,
             // Uses are tracked from the creation of the key.
             tracking_start_date_ms: key.created_ms,

@@ -29,7 +29,7 @@ impl Operation for GetPublicKey {
 impl ReadOperation for GetPublicKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
-        let arn = txn.domain.key_arn(key.id);
+        let arn = txn.key_arn(&key);
         check_usable(key.state, &arn)?;
         key.check_created(&arn)?;
         if !key.spec.is_asymmetric() {

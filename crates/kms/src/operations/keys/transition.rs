@@ -19,7 +19,7 @@ pub(crate) fn apply_transition(
     transition: Transition,
 ) -> Result<WriteOutcome, Abort> {
     let key = txn.find_key(key)?;
-    let arn = txn.domain.key_arn(key.id);
+    let arn = txn.key_arn(&key);
     let state = match next_state(transition, key.state, txn.now_ms, &arn)? {
         // After a cancelled deletion, a key with missing material is pending import again.
         KeyState::Disabled if !key.has_all_material() => KeyState::PendingImport,
@@ -65,7 +65,7 @@ fn rotate_on_demand(
     if key.spec != KeySpec::SymmetricDefault {
         return Err(Refusal::NotRotatable.into());
     }
-    let arn = txn.domain.key_arn(key.id);
+    let arn = txn.key_arn(key);
     let counting = check_changeable(txn, key)?;
     if key.pending.as_ref().is_some_and(|pending| pending.is_unsaved) {
         return Err(JournalRefusal::RotationUnsaved { arn }.into());

@@ -32,7 +32,7 @@ impl Operation for UpdateKeyDescription {
 impl WriteOperation for UpdateKeyDescription {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
-        check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
+        check_metadata_editable(key.state, &txn.key_arn(&key))?;
         // Skip a write without changes. Encrypting the record anew changes its digest, so every
         // concurrent request that read the key would have to run again.
         if key.description != self.description.as_str() {

@@ -106,12 +106,12 @@ impl WriteOperation for ReplicateKey {
         let (key, name) = (txn.find_key(&self.key)?, self.region.as_str());
         // AWS KMS replicates a key before its material is imported.
         if key.state != KeyState::PendingImport {
-            check_usable(key.state, &txn.domain.key_arn(key.id))?;
+            check_usable(key.state, &txn.key_arn(&key))?;
         }
         check_multi_region(txn, &key)?;
         // The replica would encrypt at once.
         if key.awaits_journal() {
-            return Err(JournalRefusal::Unsaved { arn: txn.domain.key_arn(key.id) }.into());
+            return Err(JournalRefusal::Unsaved { arn: txn.key_arn(&key) }.into());
         }
         let counting = check_changeable(txn, &key)?;
         if name == txn.domain.name || counting.iter().any(|(copy, _)| copy.domain == name) {
@@ -185,7 +185,7 @@ impl WriteOperation for ReplicateKey {
 pub(super) fn check_multi_region(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
     // A key from format 1 may have the flag without such an id, which a linked domain requires.
     if !key.multi_region || !key.id.is_multi_region() {
-        return Err(Refusal::NotPrimary { arn: txn.domain.key_arn(key.id) }.into());
+        return Err(Refusal::NotPrimary { arn: txn.key_arn(key) }.into());
     }
     txn.require(Feature::Links)
 }

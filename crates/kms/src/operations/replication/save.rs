@@ -182,7 +182,7 @@ pub(crate) fn check_changeable(
 ) -> Result<Vec<(KeyCopy, Link)>, Abort> {
     check_not_updating(txn, key)?;
     if let Some(copies) = key.copies.as_ref().filter(|copies| !copies.is_primary()) {
-        let (arn, name) = (txn.domain.key_arn(key.id), copies.header.primary_copy().domain.clone());
+        let (arn, name) = (txn.key_arn(key), copies.header.primary_copy().domain.clone());
         return Err(LinkRefusal::Replica { arn, name }.into());
     }
     let mut counting = Vec::new();
@@ -202,7 +202,7 @@ pub(crate) fn check_changeable(
 /// Refuses a key that has named a new primary, which has not answered yet.
 pub(crate) fn check_not_updating(txn: &TxnBuilder<'_>, key: &KeyRecord) -> Result<(), LinkRefusal> {
     if key.copies.as_ref().is_some_and(|copies| copies.is_handing_over) {
-        return Err(LinkRefusal::Updating { arn: txn.domain.key_arn(key.id) });
+        return Err(LinkRefusal::Updating { arn: txn.key_arn(key) });
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ impl UpdatePrimaryRegion {
     }
 
     fn hand_over(&self, txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
-        let (arn, name) = (txn.domain.key_arn(key.id), self.region.as_str());
+        let (arn, name) = (txn.key_arn(key), self.region.as_str());
         check_usable(key.state, &arn)?;
         check_multi_region(txn, key)?;
         let counting: Vec<_> = check_changeable(txn, key)?.into_iter().map(|it| it.0).collect();
@@ -80,7 +80,7 @@ impl UpdatePrimaryRegion {
 /// Makes our replica the primary. A pending rotation goes on, because the lost primary may already
 /// have encrypted with that version.
 fn promote(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
-    let arn = txn.domain.key_arn(key.id);
+    let arn = txn.key_arn(key);
     check_metadata_editable(key.state, &arn)?;
     check_multi_region(txn, key)?;
     if key.is_primary() {

@@ -14,7 +14,7 @@ pub(super) fn set_rotation_period(
     period: Option<RotationPeriod>,
 ) -> Result<WriteOutcome, Abort> {
     let key = txn.find_key(key)?;
-    let arn = txn.domain.key_arn(key.id);
+    let arn = txn.key_arn(&key);
     // Keys with imported material rotate only on demand, to newly imported material. AWS KMS
     // reports the origin here in every state, even while the key is pending import.
     if key.external {

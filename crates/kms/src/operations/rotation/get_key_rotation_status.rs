@@ -37,7 +37,7 @@ impl ReadOperation for GetKeyRotationStatus {
         let can_add_version = key.versions() < VERSIONS_MAX;
         Ok(Response::GetKeyRotationStatus(v1::GetKeyRotationStatusResponse {
             key_rotation_enabled: rotation.is_some(),
-            key_id: txn.domain.key_arn(key.id),
+            key_id: txn.key_arn(&key),
             rotation_period_in_days: rotation
                 .map(|it| it.period_days.try_into().unwrap_or(i32::MAX)),
             next_rotation_date_ms: rotation

@@ -47,7 +47,7 @@ impl ReadOperation for ListKeyRotations {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
         check_rotatable(&key)?;
-        let arn = txn.domain.key_arn(key.id);
+        let arn = txn.key_arn(&key);
         let all = self.include == IncludeKeyMaterial::AllKeyMaterial;
         let current = key.versions();
         let pending = key.pending.as_ref().filter(|_| all);

@@ -57,6 +57,6 @@ impl MacParams {
         let mac_key = current.material.as_ref().and_then(|material| material.mac());
         let output = use_key(mac_key.ok_or_else(incompatible)?)?;
         txn.check_dry_run(self.dry_run)?;
-        Ok((output, txn.domain.key_arn(key.id)))
+        Ok((output, txn.key_arn(&key)))
     }
 }

@@ -68,7 +68,7 @@ impl ReadOperation for Sign {
         })?;
         txn.check_dry_run(self.params.dry_run)?;
         Ok(Response::Sign(v1::SignResponse {
-            key_id: txn.domain.key_arn(key.id),
+            key_id: txn.key_arn(&key),
             signature,
             signing_algorithm: self.params.algorithm.name().to_owned(),
         }))

@@ -45,7 +45,7 @@ impl ReadOperation for Verify {
         let public = txn.key_pair(&key, current)?.public().ok_or(Refusal::InvalidSignature)?;
         self.verify(public)?;
         txn.check_dry_run(self.params.dry_run)?;
-        Ok(Response::Verify(self.response(txn.domain.key_arn(key.id))))
+        Ok(Response::Verify(self.response(txn.key_arn(&key))))
     }
 }
 

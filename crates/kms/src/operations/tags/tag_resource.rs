@@ -48,7 +48,7 @@ pub(super) fn change_tags(
     change: impl FnOnce(&KeyRecord) -> Result<Tags, Refusal>,
 ) -> Result<WriteOutcome, Abort> {
     let key = txn.find_key(key)?;
-    check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
+    check_metadata_editable(key.state, &txn.key_arn(&key))?;
     let tags = change(&key)?;
     // Skip a write without changes. Encrypting the record anew changes its digest, so every
     // concurrent request that read the key would have to run again.
