@@ -21,6 +21,14 @@ pub struct AccessRequest<'a> {
     pub resource_account: &'a str,
 }
 
+impl AccessRequest<'_> {
+    /// Whether the resource belongs to another account than the caller. Both sides must then name
+    /// each other, and no wildcard counts as a name.
+    pub fn crosses_accounts(&self) -> bool {
+        self.account != self.resource_account
+    }
+}
+
 /// The values of the condition keys for a request. Numbers are decimal, dates are seconds since 1970,
 /// and booleans are `true` or `false`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -18,7 +18,7 @@ pub enum PolicyError {
     /// A syntax error, a duplicate member, or excessive nesting.
     #[error("This policy contains invalid Json: {reason}")]
     Json { reason: String },
-    /// A principal is malformed or belongs to a different account.
+    /// A principal is malformed or belongs to an unknown account.
     #[error(
         "Policy contains a statement with one or more invalid principals. {path} names '{value}'"
     )]

@@ -56,7 +56,11 @@ pub fn check_policy(
         Err(error) => checked.error = Some(error.to_string()),
         Ok(policy) => {
             checked.warnings.extend(policy.warnings(environment).iter().map(ToString::to_string));
-            checked.warnings.extend(policy.locks_everybody_out().then(|| LOCKOUT.to_owned()));
+            checked.warnings.extend(
+                policy
+                    .locks_everybody_out(environment.account.as_deref())
+                    .then(|| LOCKOUT.to_owned()),
+            );
         }
     }
     checked

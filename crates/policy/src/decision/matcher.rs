@@ -11,6 +11,7 @@ use crate::syntax::condition::{Condition, Values, parse_bool, parse_number};
 use crate::syntax::document::{Statement, StatementEffect};
 use crate::syntax::operator::{Comparison, Quantifier};
 use crate::syntax::pattern::Pattern;
+use crate::syntax::principal::Principal;
 use crate::syntax::wildcard::{self, BYTES_PER_STEP, Budget, Token};
 
 /// The fixed cost of a comparison of strings, an allocation or a search in the context.
@@ -31,7 +32,26 @@ impl Statement {
         let ignores_paths = meaning == DenyMeaning::WithAws
             && self.effect == StatementEffect::Deny
             && !named.negated;
-        named.matches(|principal| principal.matches(request, ignores_paths))
+        let needs_name = self.needs_names(request);
+        named.matches(|principal| {
+            principal.matches(request, ignores_paths)
+                && !(needs_name && *principal == Principal::Everyone)
+        })
+    }
+
+    /// Whether the statement counts only as far as it names the other account. A Deny never needs to.
+    fn needs_names(&self, request: &AccessRequest<'_>) -> bool {
+        self.effect == StatementEffect::Allow && request.crosses_accounts()
+    }
+
+    /// Whether an entry of `Resource` lets an Allow cross to a resource of `account`. In a key
+    /// policy, `*` is the key itself, and the `Principal` does the naming.
+    pub(crate) fn crosses_with(&self, resource: &Pattern, account: &str) -> bool {
+        !self.resources.negated
+            && match self.principals {
+                Some(_) => resource.variables.is_empty(),
+                None => resource.written_account() == Some(account),
+            }
     }
 
     /// Whether `Action` or `NotAction` selects an action, given in lower case with its prefix.
@@ -63,15 +83,22 @@ impl<'a> Matcher<'a> {
     }
 
     /// Whether the resource and all conditions match.
-    pub(crate) fn applies(&self, statement: &Statement, resource: &str) -> bool {
+    pub(crate) fn applies(&self, statement: &Statement, request: &AccessRequest<'_>) -> bool {
         let effect = statement.effect;
-        self.resource(statement, resource).satisfies(effect)
+        self.resource(statement, request).satisfies(effect)
             && statement.conditions.iter().all(|c| self.condition(c).satisfies(effect))
     }
 
-    pub(crate) fn resource(&self, statement: &Statement, resource: &str) -> Truth {
-        let matches = |pattern| self.text(pattern, Comparison::StringLike, resource);
-        self.any(&statement.resources.values, matches).negate_if(statement.resources.negated)
+    pub(crate) fn resource(&self, statement: &Statement, request: &AccessRequest<'_>) -> Truth {
+        let needs_name = statement.needs_names(request);
+        let matches = |pattern| {
+            if needs_name && !statement.crosses_with(pattern, request.resource_account) {
+                return Truth::False;
+            }
+            self.text(pattern, Comparison::StringLike, request.resource)
+        };
+        let is_negated = statement.resources.negated && !needs_name;
+        self.any(&statement.resources.values, matches).negate_if(is_negated)
     }
 
     pub(crate) fn condition(&self, condition: &Condition) -> Truth {

@@ -16,7 +16,8 @@ pub struct Policies<'a> {
     pub mode: Mode,
     /// The meaning of a Deny at the domain's feature level.
     pub meaning: DenyMeaning,
-    /// `None` if the resource is not a key. The identity policies then decide alone.
+    /// `None` if the resource is not a key. The identity policies then decide alone, and allow
+    /// nothing in another account.
     pub key_policy: Option<&'a Policy>,
     /// The policies of the caller's roles.
     pub identity: &'a [IdentityPolicy<'a>],
@@ -112,7 +113,8 @@ impl<'a> Policies<'a> {
     }
 
     /// Decides a request. `grant` is the id of a grant that covers the request. A grant counts as an
-    /// Allow in both layers, so a Deny still wins.
+    /// Allow in both layers, so a Deny still wins. Across accounts, a grant replaces only the key
+    /// policy.
     pub fn evaluate(
         &self,
         request: &AccessRequest<'_>,
@@ -138,12 +140,20 @@ impl<'a> Policies<'a> {
         if self.key_policy_can_suffice(request) && key.direct_allow.is_some() {
             return verdict(Outcome::Allow, &[key.direct_allow]);
         }
+        if request.crosses_accounts() && key.allow.is_none() && identity.allow.is_some() {
+            let Some(id) = grant else {
+                return verdict(Outcome::ImplicitDeny(Layer::KeyPolicy), &[]);
+            };
+            let mut allowed = verdict(Outcome::Allow, &[identity.allow]);
+            allowed.decided_by.insert(0, format!("grant:{id}"));
+            return allowed;
+        }
         let lacking = match (key.allow, identity.allow) {
             (_, None) => Layer::Identity,
             (None, _) if self.key_policy.is_some() => Layer::KeyPolicy,
             _ => return verdict(Outcome::Allow, &[key.allow, identity.allow]),
         };
-        match grant {
+        match grant.filter(|_| !request.crosses_accounts()) {
             Some(id) => {
                 Verdict { outcome: Outcome::Allow, decided_by: vec![format!("grant:{id}")] }
             }
@@ -153,7 +163,7 @@ impl<'a> Policies<'a> {
 
     /// Whether AWS's rule for a caller in the key's account applies.
     pub(crate) fn key_policy_can_suffice(&self, request: &AccessRequest<'_>) -> bool {
-        self.mode == Mode::Aws && request.account == request.resource_account
+        self.mode == Mode::Aws && !request.crosses_accounts()
     }
 
     pub(crate) fn statements(&self) -> impl Iterator<Item = &'a Statement> {
@@ -186,8 +196,7 @@ impl<'a> Findings<'a> {
         for (index, statement) in policy.statements.iter().enumerate() {
             let applies = statement.matches_principal(request, meaning)
                 && statement.matches_action(lowercase_action)
-                && (matcher.applies(statement, request.resource)
-                    || readings.find(statement).is_some());
+                && (matcher.applies(statement, request) || readings.find(statement).is_some());
             if !applies {
                 continue;
             }
@@ -201,6 +210,20 @@ impl<'a> Findings<'a> {
                 self.direct_allow.get_or_insert(found);
             }
         }
+    }
+}
+
+impl Policy {
+    /// Whether an Allow names the other side of a request across accounts, for whatever action and
+    /// under whatever conditions: the caller in a key policy, or the resource's account in an
+    /// identity policy.
+    pub fn names_other_side(&self, request: &AccessRequest<'_>) -> bool {
+        self.statements.iter().any(|statement| {
+            let mut resources = statement.resources.values.iter();
+            statement.effect == StatementEffect::Allow
+                && statement.matches_principal(request, DenyMeaning::Literal)
+                && resources.any(|it| statement.crosses_with(it, request.resource_account))
+        })
     }
 }
 

@@ -101,7 +101,7 @@ impl<'a> Readings<'a> {
 
     fn applies(&mut self, statement: &Statement, reading: &Reading) -> bool {
         self.matcher.reading = reading.clone();
-        self.matcher.applies(statement, self.request.resource)
+        self.matcher.applies(statement, self.request)
     }
 
     /// Whether a negated element exempts the user's ARN. The exemption covers the user's roles too.
@@ -112,7 +112,7 @@ impl<'a> Readings<'a> {
         let Statement { resources, conditions, effect, .. } = statement;
         let by_resource = resources.negated
             && resources.values.iter().flat_map(Pattern::variables).any(is_arn)
-            && !self.matcher.resource(statement, self.request.resource).satisfies(*effect);
+            && !self.matcher.resource(statement, self.request).satisfies(*effect);
         by_resource
             || conditions.iter().any(|condition| {
                 condition.operator.comparison.is_negated()

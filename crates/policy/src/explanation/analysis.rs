@@ -17,9 +17,16 @@ const EDITS_MAX: usize = 2;
 
 impl Policies<'_> {
     /// Explains a denied request. `context` needs the values of [`Self::all_condition_keys`].
+    ///
+    /// Across accounts, the explanation covers only the layer in the outcome, so that it quotes the
+    /// policies of only one side.
     pub fn explain(&self, request: &AccessRequest<'_>, context: &Context) -> Explanation {
-        if self.evaluate(request, context, None).outcome == Outcome::Allow {
-            return Explanation { obstacles: Vec::new(), request_change: None };
+        let layer = match self.evaluate(request, context, None).outcome {
+            Outcome::Allow => return Explanation::default(),
+            Outcome::ExplicitDeny(layer) | Outcome::ImplicitDeny(layer) => layer,
+        };
+        if request.crosses_accounts() {
+            return self.explain_one_side(layer, request, context);
         }
         let key = self.compare(Layer::KeyPolicy, request, context);
         let identity = self.compare(Layer::Identity, request, context);
@@ -45,7 +52,24 @@ impl Policies<'_> {
         let is_cheap = key.iter().chain(&identity).all(|candidate| candidate.is_cheap);
         let request_change =
             is_cheap.then(|| find_request_change(self, request, context)).flatten();
-        Explanation { obstacles, request_change }
+        Explanation { obstacles, request_change, crosses_accounts: false }
+    }
+
+    fn explain_one_side(
+        &self,
+        layer: Layer,
+        request: &AccessRequest<'_>,
+        context: &Context,
+    ) -> Explanation {
+        let candidates = self.compare(layer, request, context);
+        let denies = candidates.iter().filter(|c| !c.is_allow() && c.mismatches.is_empty());
+        let mut obstacles: Vec<_> = denies.map(|deny| deny.as_deny(request, context)).collect();
+        let nearest = nearest_allow(&candidates, request);
+        if let Some(mut obstacle) = missing_allow(layer, nearest, request, context) {
+            obstacle.details.push(NO_WILDCARD.to_owned());
+            obstacles.push(obstacle);
+        }
+        Explanation { obstacles, request_change: None, crosses_accounts: true }
     }
 
     /// Compares every statement of a layer with the request.
@@ -76,8 +100,7 @@ impl Policies<'_> {
                 if !statement.matches_action(&action) {
                     mismatches.push(Mismatch::Action);
                 }
-                let applies =
-                    mismatches.is_empty() && deciding.applies(statement, request.resource);
+                let applies = mismatches.is_empty() && deciding.applies(statement, request);
                 let reading = mismatches.is_empty().then(|| readings.find(statement)).flatten();
                 if !applies && reading.is_none() {
                     mismatches.extend(other_mismatches(statement, request, &diagnosing));
@@ -128,6 +151,8 @@ enum Mismatch<'a> {
     Cost,
 }
 
+const NO_WILDCARD: &str = "The key and the caller are in different accounts, so each side must name \
+    the other. No wildcard stands for an account";
 const TOO_EXPENSIVE: &str = "Comparing the policy with this request takes too long, which counts \
     against the caller. Use fewer wildcards or shorter values";
 
@@ -137,8 +162,7 @@ fn other_mismatches<'a>(
     matcher: &Matcher<'_>,
 ) -> Vec<Mismatch<'a>> {
     let fails = |truth: Truth| !truth.satisfies(statement.effect);
-    let resource =
-        fails(matcher.resource(statement, request.resource)).then_some(Mismatch::Resource);
+    let resource = fails(matcher.resource(statement, request)).then_some(Mismatch::Resource);
     let conditions = statement.conditions.iter().filter(|c| fails(matcher.condition(c)));
     resource.into_iter().chain(conditions.map(Mismatch::Condition)).collect()
 }

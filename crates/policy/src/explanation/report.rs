@@ -14,7 +14,7 @@ const OMISSION: &str = "\nFurther lines are omitted.";
 
 /// The reasons for a denial. The text has at most 2,000 bytes, and no control characters except line
 /// ends. The text quotes the policies, so only a reader of the policies should see the text.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Explanation {
     /// Every Deny that applies, and then every layer that lacks an Allow. The remedies of all
     /// obstacles together allow the request. Empty if the policies allow the request.
@@ -22,6 +22,8 @@ pub struct Explanation {
     /// Values for a single condition key that would allow the request under the unchanged policies.
     /// An empty list means a request without the key.
     pub request_change: Option<(ConditionKey, Vec<String>)>,
+    /// Whether the key is in another account than the caller. `obstacles` then has only one layer.
+    pub crosses_accounts: bool,
 }
 
 /// A Deny that applies, or a layer without an Allow.
@@ -54,8 +56,12 @@ pub struct StatementLocation {
 
 impl Explanation {
     /// Drops the missing Allows if a grant covers the request, because the grant stands in for them.
+    /// Across accounts, it does not stand in for the caller's roles.
     pub fn with_grant(mut self, has_grant: bool) -> Self {
-        self.obstacles.retain(|obstacle| obstacle.is_explicit || !has_grant);
+        let needs_roles = self.crosses_accounts;
+        self.obstacles.retain(|it| {
+            it.is_explicit || !has_grant || needs_roles && it.layer == Layer::Identity
+        });
         self
     }
 

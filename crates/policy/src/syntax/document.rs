@@ -2,6 +2,7 @@
 
 use conclave_proto::Feature;
 
+use super::account::AccountId;
 use super::condition::{Condition, parse_conditions};
 use super::element::{ObjectReader, Selector, one_or_many, parse_string, parse_strings};
 use super::json::Json;
@@ -125,14 +126,22 @@ impl Policy {
     /// [`PolicyError::Principal`] for the first principal of a different account, and
     /// [`PolicyError::DeniesNobody`] if a Deny exempts the whole account.
     pub fn check_account(&self, account: &str) -> Result<(), PolicyError> {
+        self.check_accounts(|id| id.as_str() == account)
+    }
+
+    /// Like [`Self::check_account`], for a policy that may name several accounts.
+    ///
+    /// # Errors
+    /// As for [`Self::check_account`].
+    pub fn check_accounts(&self, is_known: impl Fn(AccountId) -> bool) -> Result<(), PolicyError> {
         for (number, statement) in self.statements.iter().enumerate() {
             let Some(principals) = &statement.principals else { continue };
             for principal in &principals.values {
-                if principals.negated && principal.includes_everybody() {
+                if principals.negated && principal.is_collective() {
                     let path = format!("Statement[{number}].NotPrincipal");
                     return Err(PolicyError::DeniesNobody { path });
                 }
-                if principal.account().is_none_or(|id| id.as_str() == account) {
+                if principal.account().is_none_or(|id| is_known(*id)) {
                     continue;
                 }
                 let member = if principals.negated { "NotPrincipal" } else { "Principal" };

@@ -69,6 +69,12 @@ impl Pattern {
         self.variables.iter().map(|variable| &variable.key)
     }
 
+    /// The account part of an ARN as written, which may be a wildcard. `None` if the pattern has a
+    /// variable anywhere.
+    pub(crate) fn written_account(&self) -> Option<&str> {
+        self.written.split(':').nth(4).filter(|_| self.variables.is_empty())
+    }
+
     /// Whether an action pattern matches the action, regardless of case.
     pub(crate) fn matches_action(&self, action: &str) -> bool {
         self.matches_lowercase_action(&action.to_ascii_lowercase())

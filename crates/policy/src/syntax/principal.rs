@@ -88,7 +88,7 @@ impl fmt::Display for UserArn {
 /// A principal in a policy statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
-    /// `*`: every caller.
+    /// `*`: in an Allow every caller of the key's account, and in a Deny every caller.
     Everyone,
     /// `ACCOUNT` or `arn:aws:iam::ACCOUNT:root`: every caller of the account.
     Account(AccountId),
@@ -124,9 +124,14 @@ impl Principal {
         is_role_path(name).then(|| Self::Role { account, name: name.to_owned() })
     }
 
-    /// Whether the principal stands for all callers of a domain, which has a single account.
-    pub(crate) fn includes_everybody(&self) -> bool {
+    /// Whether the principal stands for all callers of at least one account.
+    pub(crate) fn is_collective(&self) -> bool {
         matches!(self, Self::Everyone | Self::Account(_))
+    }
+
+    /// Whether the principal belongs to another account than `own`. False if `own` is unknown.
+    pub(crate) fn is_foreign(&self, own: Option<&str>) -> bool {
+        self.account().zip(own).is_some_and(|(id, own)| id.as_str() != own)
     }
 
     /// The account that the principal belongs to. `None` for `*`.

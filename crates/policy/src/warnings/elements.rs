@@ -34,7 +34,9 @@ pub(super) fn check_principals(
         };
         if !is_role_name(name) {
             findings.defect(format!("{principal} matches nobody. Name a role without a path"));
-        } else if known.as_ref().is_some_and(|known| !known.contains(name)) {
+        } else if !principal.is_foreign(environment.account.as_deref())
+            && known.as_ref().is_some_and(|known| !known.contains(name))
+        {
             let text = format!("{principal} does not exist, and matches nobody. Check the name");
             // An Allow often outlives a principal who has left.
             findings.add(text, is_deny);
@@ -78,7 +80,8 @@ pub(super) fn check_resources(
     if actions.iter().any(|action| is_action_on_key(action)) {
         shapes.push(match environment.key_arn.as_deref().filter(|_| is_key_policy) {
             Some(arn) => Shape::literal(arn),
-            None => Shape::kms_arn(environment, "key"),
+            None if is_key_policy => Shape::kms_arn(environment, "key"),
+            None => Shape::kms_arn(&environment.with_any_account(), "key"),
         });
     }
     if !is_key_policy && actions.iter().any(|action| ALIAS_ACTIONS.contains(action)) {

@@ -12,8 +12,10 @@ use crate::syntax::principal::Principal;
 pub struct Environment {
     /// The meaning of a Deny at the domain's feature level.
     pub meaning: DenyMeaning,
-    /// The account of the domain.
+    /// The account of the key or the role that has the policy.
     pub account: Option<String>,
+    /// Whether the domain is known to have no other account.
+    pub is_single_account: bool,
     /// The region in the ARNs of the domain.
     pub region: Option<String>,
     /// The key that has the policy.
@@ -56,17 +58,19 @@ impl Policy {
     /// Whether the account, the principals, the roles or the schedules of a domain can add a warning
     /// about a Deny, a resource or a condition.
     pub fn names_objects(&self) -> bool {
-        self.statements.iter().any(|statement| {
-            let mut principals = statement.principals.iter().flat_map(|named| &named.values);
-            statement.effect == StatementEffect::Deny
-                && principals.any(|it| !Principal::includes_everybody(it))
-                || statement.resources.values.iter().any(|resource| resource.as_str() != "*")
-                || statement.condition_keys().any(|key| {
-                    is_account(key)
-                        || *key == ConditionKey::Schedules
-                        || key.definition().value_type == ValueType::Arn
-                })
-        })
+        let first = self.principals().find_map(Principal::account).map(|id| id.as_str());
+        self.principals().any(|it| it.is_foreign(first))
+            || self.statements.iter().any(|statement| {
+                let mut principals = statement.principals.iter().flat_map(|named| &named.values);
+                statement.effect == StatementEffect::Deny
+                    && principals.any(|it| !Principal::is_collective(it))
+                    || statement.resources.values.iter().any(|resource| resource.as_str() != "*")
+                    || statement.condition_keys().any(|key| {
+                        is_account(key)
+                            || *key == ConditionKey::Schedules
+                            || key.definition().value_type == ValueType::Arn
+                    })
+            })
     }
 
     /// Whether a condition or a variable reads the key.

@@ -3,6 +3,7 @@
 //! A *defect* is a part of a statement that can never match, or that always matches against its
 //! evident intent. The other warnings are *advice* about a statement that can be right.
 
+mod accounts;
 mod changes;
 mod conditions;
 mod elements;
@@ -32,6 +33,7 @@ impl Policy {
             findings.statement = statement.label(index);
             let actions = matched_actions(statement, self.kind);
             elements::check_principals(statement, environment, &mut findings);
+            accounts::check_deny(self, statement, environment, &mut findings);
             elements::check_actions(statement, &actions, &mut findings);
             if !actions.is_empty() {
                 elements::check_resources(statement, &actions, environment, &mut findings);
@@ -43,20 +45,25 @@ impl Policy {
     }
 
     /// Whether a key policy lets nobody replace the policy, whatever the caller and the request.
-    pub fn locks_everybody_out(&self) -> bool {
+    /// Only callers of the key's `account` can, so the statements for other accounts do not matter.
+    pub fn locks_everybody_out(&self, account: Option<&str>) -> bool {
+        let own = self.own_account(account);
+        let is_everybody = |it: &Principal| it.is_collective() && !it.is_foreign(own);
         let relevant = || self.statements.iter().filter(|it| it.matches_action("kms:putkeypolicy"));
         let denies_all = |it: &Statement| {
             it.effect == StatementEffect::Deny
                 && it.conditions.is_empty()
                 && !it.resources.negated
                 && it.resources.values.iter().any(|resource| resource.as_str() == "*")
-                && it.principals.as_ref().is_some_and(|named| {
-                    !named.negated && named.values.iter().any(Principal::includes_everybody)
-                })
+                && it
+                    .principals
+                    .as_ref()
+                    .is_some_and(|named| !named.negated && named.values.iter().any(is_everybody))
         };
         let allows_somebody = |it: &Statement| {
             let mut principals = it.principals.iter().flat_map(|named| &named.values);
-            it.effect == StatementEffect::Allow && principals.any(|named| !named.has_path())
+            it.effect == StatementEffect::Allow
+                && principals.any(|named| !named.has_path() && !named.is_foreign(own))
         };
         self.kind == PolicyKind::Key
             && (relevant().any(denies_all) || !relevant().any(allows_somebody))
@@ -102,6 +109,7 @@ fn check_conditions(
             ));
             continue;
         }
+        let environment = &*environment.for_key(statement, key);
         let on_key = || statement.conditions.iter().filter(|condition| condition.key == *key);
         let is_in_every_action = with_key == actions.len();
         if let Some(text) = on_key().find_map(|it| values::find_defect(statement, it, environment))

@@ -104,6 +104,10 @@ fn shapes_of(
             "In an Allow or an exception, the key is user/NAME in the domain's account, and never \
              the ARN of a role. Name a role under Principal or NotPrincipal",
         ),
+        K::GranteePrincipal | K::RetiringPrincipal if !environment.is_single_account => (
+            vec![user, role, Shape::literal("arn:aws:iam::").account(environment).text(":root")],
+            "Write the ARN of a user, of a role or of another account. Users and roles have no paths here",
+        ),
         K::PrincipalArn | K::GranteePrincipal | K::RetiringPrincipal => (
             vec![user, role],
             "Write user/NAME or role/NAME in the domain's account. Users and roles have no paths here",

@@ -15,6 +15,7 @@ const APP_WITH_PATH: &str = "arn:aws:iam::111111111111:role/x/app";
 fn environment() -> Environment {
     let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
     Environment {
+        is_single_account: true,
         meaning: DenyMeaning::WithAws,
         account: Some(ACCOUNT.to_owned()),
         region: Some("eu-west-1".to_owned()),
@@ -174,7 +175,7 @@ fn a_deny_from_aws_is_a_defect_under_the_old_meaning() {
 
 #[test]
 fn a_certain_lockout_is_found_without_a_caller() {
-    let locks = |statements: &[Value]| parse(statements, PolicyKind::Key).locks_everybody_out();
+    let locks = |statements: &[Value]| parse(statements, PolicyKind::Key).locks_everybody_out(None);
     let enable = allow(json!({"Principal": {"AWS": ROOT}}));
     assert!(locks(&[allow(json!({"Principal": "*", "Action": "kms:Decrypt"}))]));
     assert!(locks(&[enable.clone(), deny(json!({"Principal": "*", "Action": "kms:Put*"}))]));
