@@ -24,7 +24,7 @@ mod schema;
 /// Holds every service that nodes offer to each other.
 const PEER: &str = "conclave/peer/v1/peer.proto";
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "conclave/audit/v1/audit.proto",
     "conclave/store/v1/store.proto",
     "conclave/record/v1/record.proto",
@@ -34,6 +34,7 @@ const FILES: [&str; 16] = [
     "conclave/v1/cluster.proto",
     "conclave/v1/backup.proto",
     "conclave/v1/aws.proto",
+    "conclave/record/v1/account.proto",
     "conclave/record/v1/drill.proto",
     "conclave/record/v1/certificate.proto",
     "conclave/record/v1/identity.proto",

@@ -10,6 +10,8 @@ pub const ALIAS_NAME: &str = "AliasName";
 pub const TARGET_KEY_ID: &str = "TargetKeyId";
 /// The `host:port` of the load balancer that has passed the request on.
 pub const PROXY_ADDRESS: &str = "ProxyAddress";
+/// The 12 digits of the caller's account. Absent for a caller of the first account.
+pub const CALLER_ACCOUNT: &str = "CallerAccount";
 /// The domain that gets a replica.
 pub const REPLICA_REGION: &str = "ReplicaRegion";
 /// The number of versions of a key that leave for a linked domain.

@@ -127,7 +127,8 @@ pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};
 pub use model::access;
 pub use model::access_key::AccessKeyId;
-pub use model::action::{Action, AdminAction};
+pub use model::account::{Account, MalformedAccount};
+pub use model::action::{Action, AdminAction, Scope};
 pub use model::algorithm::{
     EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, MacAlgorithm,
     SigningAlgorithm,

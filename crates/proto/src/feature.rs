@@ -70,6 +70,8 @@ define_features! {
     HybridRecoveryKey: 11, "a hybrid recovery key";
     /// Markers of unsaved keys, and versions that wait for the journal or come from it.
     KeyJournal: 11, "the key journal";
+    /// Accounts besides the first. An older node would take their records for the first account's.
+    Accounts: 12, "a further account";
 }
 
 impl Feature {

@@ -95,11 +95,15 @@ pub enum Kind {
     RoleTrusts = 80,
     /// The services that have a managed key, a singleton.
     Services = 83,
+    /// An account besides the first, a child of the domain.
+    Account = 88,
+    /// The names and quotas of all these accounts, a singleton.
+    AccountIndex = 89,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 38] = [
+    pub const ALL: [Kind; 40] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -138,6 +142,8 @@ impl Kind {
         Kind::Issuer,
         Kind::RoleTrusts,
         Kind::Services,
+        Kind::Account,
+        Kind::AccountIndex,
     ];
 
     /// Whether records of this kind are stored unencrypted.

@@ -106,6 +106,7 @@ impl Key {
     ) -> KeyFacts<'a> {
         let metadata = &self.metadata;
         KeyFacts {
+            account: &metadata.aws_account_id,
             spec: &metadata.key_spec,
             usage: &metadata.key_usage,
             origin: &metadata.origin,
@@ -193,6 +194,7 @@ impl Model {
         let mut environment = Environment {
             meaning: deny_meaning(self.feature_level),
             account: Some(self.domain.account.clone()),
+            is_single_account: true,
             region: Some(self.domain.name.clone()),
             users: self.known.principals.then(|| self.principals.keys().cloned().collect()),
             roles: self.known.roles.then(|| self.roles.keys().cloned().chain(built_in).collect()),

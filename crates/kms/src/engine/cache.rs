@@ -5,17 +5,18 @@
 //!
 //! The cache holds key material in plaintext, so sealing a node (wiping its keys) clears the cache.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::mem;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
 use conclave_store::{BlobDigest, Kind, RecordId};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message;
 
 use crate::model::access::{Role, Settings, default_key_policy};
+use crate::model::account::AccountIndex;
 use crate::model::certificate_family::CertificateFamily;
 use crate::model::identity::issuer::Issuer;
 use crate::model::key_ref::DomainInfo;
@@ -31,7 +32,8 @@ pub const CACHE_ENTRIES_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub struct Cache {
     generations: Mutex<Generations>,
-    default_key_policy: OnceLock<Arc<KeyPolicyRecord>>,
+    /// By the id of the account.
+    default_key_policies: RwLock<BTreeMap<String, Arc<KeyPolicyRecord>>>,
 }
 
 /// An approximation of LRU at the cost of a lookup. A full young generation replaces the old
@@ -58,6 +60,8 @@ pub(crate) enum CachedRecord {
     Residency(Arc<Rules>),
     CertificateFamily(Arc<CertificateFamily>),
     CertificateEntry(Arc<record::CertificateEntry>),
+    Account(Arc<record::Account>),
+    AccountIndex(Arc<AccountIndex>),
     /// The record of a deleted principal or role, which only keeps the name taken.
     Deleted,
 }
@@ -95,6 +99,10 @@ impl CachedRecord {
             Kind::CertificateEntry => {
                 Self::CertificateEntry(Arc::new(Message::decode(plaintext.expose())?))
             }
+            Kind::Account => Self::Account(Arc::new(Message::decode(plaintext.expose())?)),
+            Kind::AccountIndex => Self::AccountIndex(
+                AccountIndex::parse(Message::decode(plaintext.expose())?)?.into(),
+            ),
             _ => return Err(RecordError::Misplaced),
         })
     }
@@ -125,12 +133,15 @@ impl Cache {
         self.generations().insert(id, (digest, decoded));
     }
 
-    /// The policy of all keys without a stored policy.
+    /// The policy of an account's keys without a stored policy.
     pub(crate) fn default_key_policy(&self, domain: &DomainInfo) -> Arc<KeyPolicyRecord> {
-        let parse = || {
-            KeyPolicyRecord::parse(default_key_policy(domain)).expect("an account has 12 digits")
-        };
-        Arc::clone(self.default_key_policy.get_or_init(|| parse().into()))
+        if let Some(known) = self.default_key_policies.read().get(&domain.account) {
+            return Arc::clone(known);
+        }
+        let parsed = KeyPolicyRecord::parse(default_key_policy(domain));
+        let policy = Arc::new(parsed.expect("an account has 12 digits"));
+        self.default_key_policies.write().insert(domain.account.clone(), Arc::clone(&policy));
+        policy
     }
 
     fn generations(&self) -> MutexGuard<'_, Generations> {
@@ -168,6 +179,7 @@ mod tests {
             CachedRecord::Alias(Arc::new(AliasRecord {
                 key,
                 name: String::new(),
+                account: Default::default(),
                 created_ms: 0,
                 updated_ms: 0,
             })),

@@ -15,6 +15,7 @@ use conclave_store::View;
 
 use super::cache::Cache;
 use crate::model::access_key::AccessKeyId;
+use crate::model::account::Account;
 use crate::model::identity::session::Session;
 use crate::model::key_ref::DomainInfo;
 use crate::params::RequestId;
@@ -39,9 +40,9 @@ pub struct RequestContext<'a> {
     /// The region in the node's member record, if it differs from `region`. Either may be empty. A
     /// Deny applies under both regions, and an Allow only under `region`.
     pub member_region: Option<&'a str>,
-    /// The region and account parts of ARNs.
+    /// The region and account parts of the first account's ARNs.
     pub domain: &'a DomainInfo,
-    /// The domain's key quota. Keys pending deletion count too.
+    /// The key quota of all accounts together. Keys pending deletion count too.
     pub keys_max: u32,
     /// The sender of the request.
     pub caller: &'a Caller,
@@ -86,6 +87,18 @@ impl Caller {
             user_agent: None,
             request_id: RequestId::random(),
             retry_of: None,
+        }
+    }
+
+    /// Equal for all attempts of a request. One subject can hold roles of several accounts, so the
+    /// name includes a further account. No other name begins with 12 digits and a slash.
+    pub(crate) fn idempotency_key(&self, keyring: &Keyring, account: Account) -> [u8; 32] {
+        let request_id = self.request_id.as_str();
+        match account {
+            Account::First => keyring.idempotency_key(&self.principal, request_id),
+            Account::Further(id) => {
+                keyring.idempotency_key(&format!("{id}/{}", self.principal), request_id)
+            }
         }
     }
 

@@ -13,17 +13,18 @@ use conclave_crypto::Secret;
 
 use super::audit_fields::AccessTargets;
 use super::authorize::session::check_session;
-use super::authorize::{acts_as, authorize, check_certificate};
+use super::authorize::{acts_as, authorize, check_certificate, deny_outside_first_account};
 use super::computation::Computation;
 use super::context::RequestContext;
 use super::link_question::LinkQuestion;
 use super::managed_key::{create_managed_key, find_first_use};
 use super::plan::{DecideError, Plan};
+use super::reads::CallerAccount;
 use super::request::{Request, RequestKind};
 use super::response::Response;
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
 use crate::model::access_key::AccessKeyId;
-use crate::model::action::Action;
+use crate::model::action::{Action, Scope};
 use crate::model::refusal::Refusal;
 use crate::model::refusal::certificate::CertificateRefusal;
 
@@ -63,7 +64,8 @@ pub fn decide_blocking(
 /// [`DecideError`] if the node cannot decide. The server must then skip the commit and report an
 /// internal error.
 pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decision, DecideError> {
-    let mut txn = TxnBuilder::new(ctx);
+    let home = CallerAccount::find(ctx, request.operation().chosen_account())?;
+    let mut txn = TxnBuilder::in_account(ctx, &home);
     let reply = match admit_and_perform(&mut txn, request) {
         Ok(output) => Ok(output),
         Err(Abort::Refused(refusal)) => Err(refusal),
@@ -88,7 +90,8 @@ pub fn may_refuse_credential(
     ctx: &mut RequestContext<'_>,
     request: &Request,
 ) -> Result<bool, DecideError> {
-    let txn = &mut TxnBuilder::new(ctx);
+    let home = CallerAccount::find(ctx, request.operation().chosen_account())?;
+    let txn = &mut TxnBuilder::in_account(ctx, &home);
     match identify(txn, request) {
         Err(Abort::Failed(error)) => Err(error),
         Err(Abort::Refused(refusal)) => lacks_credential(txn, request, &refusal),
@@ -104,7 +107,8 @@ pub fn may_refuse_credential(
 /// # Errors
 /// [`DecideError`] if the principal's record cannot be read.
 pub fn is_authorized(ctx: &mut RequestContext<'_>, request: &Request) -> Result<bool, DecideError> {
-    let txn = &mut TxnBuilder::new(ctx);
+    let home = CallerAccount::find(ctx, request.operation().chosen_account())?;
+    let txn = &mut TxnBuilder::in_account(ctx, &home);
     match identify(txn, request).and_then(|targets| admit(txn, request, targets)) {
         Err(Abort::Failed(error)) => Err(error),
         admitted => Ok(admitted.is_ok()),
@@ -174,7 +178,12 @@ fn admit(txn: &mut TxnBuilder<'_>, request: &Request, targets: AccessTargets) ->
         {
             "health-check"
         }
-        RequestKind::Approved(_) => "approval:operators",
+        RequestKind::Approved(_) => {
+            if request.action().scope() == Scope::Domain {
+                deny_outside_first_account(txn, request.action())?;
+            }
+            "approval:operators"
+        }
         _ if request.action() == Action::EnrolClient => "enrolment-token",
         _ if request.action() == Action::AssumeRoleWithWebIdentity => "trust",
         _ => return authorize(txn, request, targets),

@@ -3,6 +3,7 @@
 //! The engine knows operations only through the traits in `request.rs`. Start at `decide.rs`.
 
 mod abort;
+mod accounts;
 pub(crate) mod audit_fields;
 pub(crate) mod authorize;
 pub(crate) mod cache;

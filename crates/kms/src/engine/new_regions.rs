@@ -26,7 +26,7 @@ pub fn check_new_regions(
     regions: &[String],
 ) -> Result<(RecordId, Option<GuardDigest>), RegionsError> {
     let cache = Cache::new();
-    // Only the ids of named records depend on the account.
+    // Only the ids of named records depend on the first account.
     let mut reads = Reads::new(view, keyring, &cache, "");
     let (rules, old) = (reads.residency()?, reads.allowed_regions()?);
     let new = regions.iter().cloned().collect();

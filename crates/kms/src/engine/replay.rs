@@ -9,6 +9,7 @@
 use super::context::RequestContext;
 use super::idempotency::IdempotencyRecord;
 use super::plan::DecideError;
+use super::reads::CallerAccount;
 use super::request::{Request, RequestKind};
 use super::response::Response;
 use crate::model::refusal::Refusal;
@@ -26,13 +27,14 @@ pub fn replay(
     repeated: Option<&Refusal>,
 ) -> Result<Result<Response, Refusal>, DecideError> {
     let request_id = ctx.caller.request_id.as_str();
-    let idempotency_key = ctx.keyring.idempotency_key(&ctx.caller.principal, request_id);
+    let home = CallerAccount::find(ctx, request.operation().chosen_account())?;
+    let idempotency_key = ctx.caller.idempotency_key(ctx.keyring, home.account);
     let stored = IdempotencyRecord::decrypt(ctx.keyring, &idempotency_key, encrypted)?;
     match &request.kind {
         RequestKind::Write(operation, fingerprint) if stored.fingerprint == fingerprint => {
             match stored.refusal(repeated) {
                 Some(refusal) => Ok(Err(refusal)),
-                None => Ok(Ok(operation.response(&stored.outcome()?, ctx.domain))),
+                None => Ok(Ok(operation.response(&stored.outcome()?, &home.domain))),
             }
         }
         _ => Ok(Err(Invalid::RequestIdReused { request_id: request_id.to_owned() }.into())),

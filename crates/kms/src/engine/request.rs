@@ -13,6 +13,7 @@ use std::any::Any;
 use std::fmt;
 
 use conclave_crypto::{Entropy, sha256};
+use conclave_policy::AccountId;
 use prost::Message;
 
 use super::audit_fields::AuditFields;
@@ -30,6 +31,11 @@ pub(crate) trait Operation: Any + fmt::Debug + Send + Sync {
 
     /// Adds the request's resources and parameters to the audit entry. Never add a secret.
     fn describe(&self, audit: &mut AuditFields<'_>);
+
+    /// For a login, whose caller has no account yet: the account that the request names.
+    fn chosen_account(&self) -> Option<AccountId> {
+        None
+    }
 
     /// The ciphertext or message that the request processes. Approvers see the SHA-256 hash.
     fn payload(&self) -> Option<&[u8]> {

@@ -8,12 +8,36 @@ use super::built_in_role::BuiltInRole;
 /// The action in policies for the destination key of ReEncrypt.
 pub(crate) const RE_ENCRYPT_TO: &str = "kms:ReEncryptTo";
 
+/// The reach of an action among accounts. No policy can widen it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Only the first account performs the action.
+    Domain,
+    /// Every account performs the action, on its own resources.
+    Account,
+    /// Like `Account`, and also on a key of another account if both sides name each other.
+    Shared,
+}
+
+impl Scope {
+    /// The reason why a further account is denied an action of the scope `Domain`.
+    pub const DOMAIN_ONLY: &str = "only the first account administers the domain";
+
+    /// The scope of an action as policies name it.
+    pub fn of_policy_action(name: &str) -> Option<Self> {
+        let is_named = |action: &&Action| {
+            action.policy_name() == name || **action == Action::ReEncrypt && name == RE_ENCRYPT_TO
+        };
+        Action::ALL.iter().find(is_named).map(|action| action.scope())
+    }
+}
+
 macro_rules! define_actions {
     (
-        procedures { $($(#[$step_doc:meta])* $step:ident: roles [$($step_role:ident),*] $(, since $since:ident)?;)* }
+        procedures { $($(#[$step_doc:meta])* $step:ident: scope $step_scope:ident, roles [$($step_role:ident),*] $(, since $since:ident)?;)* }
         operations { $(
             $(#[$doc:meta])* $prefix:ident $name:ident: $kind:ident $(($parser:path))?,
-            roles [$($role:ident),*] $(, $flag:ident $($value:literal)? $($feature:ident)?)*;
+            scope $scope:ident, roles [$($role:ident),*] $(, $flag:ident $($value:literal)? $($feature:ident)?)*;
         )* }
     ) => {
         /// An operation, named as in AWS KMS where AWS KMS has an equivalent.
@@ -31,9 +55,9 @@ macro_rules! define_actions {
 
         /// The row of each action, in the order of the variants.
         static ROWS: &[Row] = &[
-            $(Row::new("conclave", AuditAction::$step, &[$(BuiltInRole::$step_role),*])$(.since(Feature::$since))?,)*
+            $(Row::new("conclave", AuditAction::$step, Scope::$step_scope, &[$(BuiltInRole::$step_role),*])$(.since(Feature::$since))?,)*
             $(
-                Row::new(stringify!($prefix), AuditAction::$name, &[$(BuiltInRole::$role),*])
+                Row::new(stringify!($prefix), AuditAction::$name, Scope::$scope, &[$(BuiltInRole::$role),*])
                     $(.$flag($($value)? $(Feature::$feature)?))*,
             )*
         ];
@@ -73,6 +97,11 @@ impl Action {
         [self.row().prefix, ":", name].concat()
     }
 
+    /// The accounts that may perform the action.
+    pub fn scope(self) -> Scope {
+        self.row().scope
+    }
+
     /// The built-in roles that allow the action.
     pub fn roles(self) -> &'static [BuiltInRole] {
         self.row().roles
@@ -109,6 +138,7 @@ struct Row {
     prefix: &'static str,
     /// The row with the class. An operation without such a row does not compile.
     audited: AuditAction,
+    scope: Scope,
     roles: &'static [BuiltInRole],
     is_costly: bool,
     use_number: Option<u32>,
@@ -119,9 +149,10 @@ impl Row {
     const fn new(
         prefix: &'static str,
         audited: AuditAction,
+        scope: Scope,
         roles: &'static [BuiltInRole],
     ) -> Self {
-        Self { prefix, audited, roles, is_costly: false, use_number: None, feature_level: 1 }
+        Self { prefix, audited, scope, roles, is_costly: false, use_number: None, feature_level: 1 }
     }
 
     const fn costly(self) -> Self {

@@ -21,7 +21,7 @@ const MULTI_REGION_PREFIX: &str = "mrk-";
 /// The UUID version that marks a multi-region key (RFC 9562: for custom use).
 const MULTI_REGION_VERSION: u8 = 8;
 
-/// The region and account parts of a domain's ARNs. A domain is one Raft group with its keys, and
+/// The region and account parts of one account's ARNs. A domain is one Raft group with its keys, and
 /// takes the place of an AWS region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainInfo {
@@ -32,7 +32,7 @@ pub struct DomainInfo {
 }
 
 impl DomainInfo {
-    /// `arn:aws:kms:<domain>:<account>:key/<id>`.
+    /// `arn:aws:kms:<domain>:<account>:key/<id>`, for a key of this account.
     pub fn key_arn(&self, id: KeyId) -> String {
         // Every request needs a key ARN, and `format!` would grow the string twice.
         let mut buffer = Uuid::encode_buffer();

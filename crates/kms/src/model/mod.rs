@@ -4,6 +4,7 @@
 
 pub mod access;
 pub(crate) mod access_key;
+pub(crate) mod account;
 pub(crate) mod action;
 pub(crate) mod algorithm;
 pub(crate) mod aws_enum;

@@ -8,6 +8,7 @@ pub(super) use crate::engine::plan::DecideError;
 pub(super) use crate::engine::request::{Operation, ReadOperation, WriteOperation};
 pub(super) use crate::engine::response::Response;
 pub(super) use crate::engine::txn_builder::{Abort, TxnBuilder};
+pub(super) use crate::model::account::Account;
 pub(super) use crate::model::action::Action;
 pub(super) use crate::model::aws_enum::AwsEnum;
 pub(super) use crate::model::grant::{GrantId, GrantRef};

@@ -28,7 +28,7 @@ macro_rules! define_conversions {
         procedures $procedures:tt
         operations { $(
             $(#[$doc:meta])* $prefix:ident $name:ident: $kind:ident $(($parser:path))?,
-            roles $roles:tt $(, $flag:ident $($value:literal)? $($feature:ident)?)*;
+            scope $scope:ident, roles $roles:tt $(, $flag:ident $($value:literal)? $($feature:ident)?)*;
         )* }
     ) => {$($(
         impl TryFrom<message::$name> for Request {

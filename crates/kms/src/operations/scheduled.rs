@@ -34,6 +34,8 @@ const GRANTS_PER_TXN_MAX: usize = 50;
 #[derive(Debug)]
 struct ScheduledAction {
     key: KeyId,
+    /// In the key's account, which need not be the account of the deciding node.
+    arn: String,
     due: RecordId,
     kind: ScheduledActionKind,
     /// A time that the clocks of a majority of voters have passed.
@@ -67,18 +69,26 @@ impl Request {
             return Ok(None);
         }
         let Some(key) = txn.reads.scheduled_key(due)? else { return Ok(None) };
-        let kind = match txn.reads.key(key)? {
-            Some(key) => find_due_action(&mut txn, &key, passed_ms)?,
-            None => Some(ScheduledActionKind::DeleteGrants),
+        let (kind, account) = match txn.reads.key(key)? {
+            Some(key) => (find_due_action(&mut txn, &key, passed_ms)?, key.account),
+            None => (Some(ScheduledActionKind::DeleteGrants), former_account(&mut txn, key)?),
         };
         let Some(kind) = kind else { return Ok(None) };
         // The recovery may have undone a CancelKeyDeletion, which the operators have yet to repeat.
         if kind == ScheduledActionKind::Destroy && txn.reads.are_clients_held() {
             return Ok(None);
         }
-        let operation = ScheduledAction { key, due, kind, passed_ms };
+        let arn = txn.domain_of(account).key_arn(key);
+        let operation = ScheduledAction { key, arn, due, kind, passed_ms };
         Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(operation)))))
     }
+}
+
+/// The account of a destroyed key.
+fn former_account(txn: &mut TxnBuilder<'_>, key: KeyId) -> Result<Account, DecideError> {
+    let stored = txn.reads.tombstone(key)?.unwrap_or_default().account;
+    let record = tombstone_record_id(key);
+    Account::from_stored(&stored).map_err(|it| DecideError::Record { record, source: it.into() })
 }
 
 /// The action to run now. A rotation waits while the link to a copy is suspended.
@@ -130,15 +140,14 @@ impl Operation for ScheduledAction {
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        audit.add_key_id(self.key);
+        audit.add_resource(self.arn.clone());
         audit.put("ClocksPast", &self.passed_ms.to_string());
     }
 }
 
 impl ReadOperation for ScheduledAction {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let domain = txn.domain;
-        let not_due = || Abort::from(Refusal::NotDue { arn: domain.key_arn(self.key) });
+        let not_due = || Abort::from(Refusal::NotDue { arn: self.arn.clone() });
         // An earlier transaction may have deleted or moved the record.
         if txn.reads.scheduled_key(self.due)? != Some(self.key) {
             return Err(not_due());
@@ -192,7 +201,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
         }
         announce_destruction(txn, key.id, copies)?;
     }
-    annotate_replaced_policy(txn, key.id)?;
+    annotate_replaced_policy(txn, key)?;
     let record = key_record_id(key.id);
     txn.delete(record);
     for (kind, limit) in [(Kind::Alias, ALIASES_MAX as usize), (Kind::KeyPolicy, 1)] {
@@ -202,6 +211,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
     }
     let tombstone = record::Tombstone {
         key_id: key.id.bytes().to_vec(),
+        account: key.account.to_stored(),
         destroyed_ms: txn.now_ms,
         domain_key: txn.keyring.domain_key_epoch(),
         copy_ids: key.copies.iter().flat_map(|it| it.used_ids()).map(|id| id.0).collect(),

@@ -46,12 +46,15 @@ impl PrincipalRef {
 
     /// The canonical form for records and responses. Refuses a principal of a different account.
     pub(crate) fn arn(&self, domain: &DomainInfo) -> Result<String, Refusal> {
-        match split_arn(&self.0) {
-            Some((account, _)) if account.as_str() != domain.account => {
-                Err(Refusal::InvalidPrincipal { given: self.as_given() })
-            }
-            _ => Ok(domain.identity_arn(&self.0)),
+        match self.other_account(domain) {
+            Some(_) => Err(Refusal::InvalidPrincipal { given: self.as_given() }),
+            None => Ok(domain.identity_arn(&self.0)),
         }
+    }
+
+    /// The account in the ARN, unless it is that of `domain`.
+    pub(crate) fn other_account(&self, domain: &DomainInfo) -> Option<AccountId> {
+        split_arn(&self.0).map(|(id, _)| id).filter(|id| id.as_str() != domain.account)
     }
 
     /// NAME or role/NAME, without an account or a path.

@@ -191,7 +191,7 @@ fn no_mutation_is_read_only_and_every_use_of_a_key_is() {
     macro_rules! rows {
         (procedures $steps:tt operations { $(
             $(#[$doc:meta])* $prefix:ident $name:ident: $kind:ident $(($parser:path))?,
-            roles $roles:tt $(, $flag:ident $($value:literal)? $($feature:ident)?)*;
+            scope $scope:ident, roles $roles:tt $(, $flag:ident $($value:literal)? $($feature:ident)?)*;
         )* }) => { [$((Action::$name, stringify!($kind), stringify!($($flag)*))),*] };
     }
     let mut changing_reads = BTreeSet::new();

@@ -54,7 +54,7 @@ impl Check {
         action: Action,
         targets: Vec<(String, Target)>,
     ) -> Result<Vec<Self>, Abort> {
-        let (domain, mut checks) = (txn.domain, Vec::new());
+        let (domain, mut checks) = (subject.domain(txn.domain), Vec::new());
         for (name, target) in targets {
             let check = match target {
                 Target::Domain => Self::new(name, "*".to_owned()),
@@ -80,6 +80,7 @@ impl Check {
                 Target::Principal(principal) => Self::new(name, domain.principal_arn(&principal)),
                 Target::AccessKey(id) => {
                     let owner = txn.reads.principal_at(id.principal_record())?;
+                    let owner = owner.filter(|it| it.account == subject.account);
                     let arn = owner.map_or("*".to_owned(), |it| domain.principal_arn(&it.name));
                     Self { named: Some(id.to_string()), ..Self::new(name, arn) }
                 }
@@ -147,6 +148,10 @@ impl Check {
         Ok(Self { key: Some((key, policy)), ..Self::new(action, resource) })
     }
 
+    pub(super) fn key(&self) -> Option<&KeyRecord> {
+        self.key.as_ref().map(|(key, _)| &**key)
+    }
+
     pub(super) fn key_id(&self) -> Option<KeyId> {
         self.key.as_ref().map(|(key, _)| key.id)
     }
@@ -167,7 +172,7 @@ impl Check {
         let policies = self.policies(txn, subject, &identity)?;
         let keys = policies.all_condition_keys();
         evaluation.context = self.context(txn, subject, keys, evaluation.approvals)?;
-        let request = self.request(&txn.domain.account, subject);
+        let request = self.request(&subject.domain(txn.domain).account, subject);
         let is_explicit = matches!(evaluation.verdict.outcome, Outcome::ExplicitDeny(_));
         let has_grant = is_explicit && self.find_grant(txn, subject)?.is_some();
         let explanation = match self.is_missing {
@@ -196,7 +201,7 @@ impl Check {
         policies: Policies<'_>,
         approvals: u32,
     ) -> Result<Evaluation, DecideError> {
-        let request = self.request(&txn.domain.account, subject);
+        let request = self.request(&subject.domain(txn.domain).account, subject);
         let keys = policies.condition_keys(&request);
         let reads_schedules = keys.contains(&ConditionKey::Schedules);
         let context = self.context(txn, subject, keys, approvals)?;
@@ -275,6 +280,7 @@ impl Check {
             }
         }
         let key = self.key.as_ref().map(|(key, _)| KeyFacts {
+            account: &subject.domain(txn.domain).account,
             spec: key.spec.name(),
             usage: key.usage.name(),
             origin: if key.external { "EXTERNAL" } else { "AWS_KMS" },
@@ -300,7 +306,7 @@ impl Check {
 
     pub(super) fn facts<'a>(&'a self, txn: &'a TxnBuilder<'_>, subject: &'a Subject) -> Facts<'a> {
         Facts {
-            domain: txn.domain,
+            domain: subject.domain(txn.domain),
             entry: &txn.entry,
             member_region: txn.member_region,
             action: &self.action,

@@ -10,7 +10,7 @@ use super::check::{Check, Evaluation};
 use super::subject::Subject;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::access::{BuiltInRole, DELETION_PROTECTION, EMERGENCY_APPROVAL, built_in_role};
-use crate::model::action::Action;
+use crate::model::action::{Action, Scope};
 use crate::model::refusal::Refusal;
 
 /// Denies the request of a caller without a principal.
@@ -36,6 +36,23 @@ pub(super) fn unknown_principal(txn: &mut TxnBuilder<'_>, action: Action) -> Ref
     };
     let resource = txn.entry.resources.first().cloned().unwrap_or_else(|| "*".to_owned());
     Refusal::Denied { principal, action: needed, resource, hint }
+}
+
+/// Denies a caller of a further account a request that concerns the whole domain.
+pub(crate) fn deny_outside_first_account(
+    txn: &mut TxnBuilder<'_>,
+    action: Action,
+) -> Result<(), Refusal> {
+    if txn.account().is_first() {
+        return Ok(());
+    }
+    txn.entry.decided_by = vec!["scope:domain".to_owned()];
+    Err(Refusal::Denied {
+        principal: txn.caller.principal.clone(),
+        action: action.policy_name(),
+        resource: "*".to_owned(),
+        hint: format!("because {}", Scope::DOMAIN_ONLY),
+    })
 }
 
 /// Denies a request that the policies allow, but the issuing CA's two-person rule does not.

@@ -21,7 +21,7 @@ impl Check {
     ) -> Result<Option<GrantId>, DecideError> {
         let name = self.action.strip_prefix("kms:");
         let operation = GrantOperation::ALL.iter().find(|known| Some(known.name()) == name);
-        let (Some(key), Some(operation)) = (self.key_id(), operation) else { return Ok(None) };
+        let (Some(key), Some(operation)) = (self.key(), operation) else { return Ok(None) };
         let caller = txn.domain.principal_arn(&subject.principal.name);
         let roles = subject.role_names.iter().map(|role| txn.domain.role_arn(role));
         let identities: Vec<String> = [caller].into_iter().chain(roles).collect();
@@ -30,7 +30,8 @@ impl Check {
             let Some(Ok(id)) = facts.list("GrantId").first().map(|id| GrantId::parse(id)) else {
                 return Ok(None);
             };
-            let grant = txn.reads.grant_of_key(key, id)?.filter(|it| may_retire(it, &identities));
+            let grant =
+                txn.reads.grant_of_key(key.id, id)?.filter(|it| may_retire(it, &identities));
             return Ok(grant.map(|grant| grant.public_id()));
         }
         let context = facts.encryption_context();

@@ -3,6 +3,7 @@
 //! `decide` calls [`authorize`] after [`check_certificate`], before an operation runs. The steps are:
 //!
 //! 1. `subject.rs` reads the caller's principal, the caller's roles and the domain's settings.
+//!    The action's *scope* must admit the caller's account, whatever the policies say.
 //! 2. `check.rs` turns each resource of the request into a *check*, and evaluates the check.
 //! 3. If a check fails only for lack of approvals, or the request needs a second person,
 //!    `approvals.rs` counts the approvals of the request, or opens an approval request.
@@ -28,6 +29,7 @@ pub(crate) use self::approvals::{APPROVALS_MAX, ROLE_POLICY_PARAMETER, tally_req
 use self::approvals::{Approved, Demand};
 pub(crate) use self::certificate::check_certificate;
 use self::check::{Check, Evaluation, evaluate_all};
+pub(crate) use self::denial::deny_outside_first_account;
 pub use self::level_changes::find_policy_changes;
 pub(crate) use self::operators::use_operator_approvals;
 pub(crate) use self::planned::{allows_policy_change, allows_use_of_new_key};
@@ -38,7 +40,7 @@ use super::plan::DecideError;
 use super::request::Request;
 use super::txn_builder::{Abort, TxnBuilder};
 use crate::model::access::{BuiltInRole, EnrolmentRule};
-use crate::model::action::Action;
+use crate::model::action::{Action, Scope};
 use crate::model::refusal::Refusal;
 
 /// Authorizes a request, and records the decision in the audit entry.
@@ -57,6 +59,9 @@ pub(crate) fn authorize(
         return Err(denial::unknown_principal(txn, request.action()).into());
     };
     subject.describe(&mut txn.entry);
+    if request.action().scope() == Scope::Domain {
+        deny_outside_first_account(txn, request.action())?;
+    }
     let checks = Check::resolve_all(txn, &subject, request.action(), targets.required)?;
     txn.entry.checks = checks.iter().map(Check::to_audit).collect();
     let Approved { evaluations, lacks_second_person, mut hint } =
@@ -128,7 +133,9 @@ pub(crate) fn acts_as(txn: &mut TxnBuilder<'_>, arn: &str) -> Result<bool, Decid
     Ok(is_named && !txn.reads.are_clients_held())
 }
 
+/// Whether the subject operates the domain. Every account has a role of that name.
 fn is_operator(subject: &Subject) -> bool {
-    !subject.is_session
+    subject.account.is_first()
+        && !subject.is_session
         && subject.role_names.iter().any(|role| role == BuiltInRole::Operator.name())
 }

@@ -10,6 +10,8 @@ use crate::engine::plan::DecideError;
 use crate::engine::reads::Reads;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::access::{BuiltInRole, Role, Settings};
+use crate::model::account::Account;
+use crate::model::key_ref::DomainInfo;
 use crate::model::records::PrincipalRecord;
 
 /// How long a TOTP code counts as a second factor. Policies can demand a shorter time.
@@ -17,6 +19,10 @@ pub(crate) const MFA_SESSION_MS: u64 = 3_600_000;
 
 pub(super) struct Subject {
     pub(super) principal: Arc<PrincipalRecord>,
+    /// The account of the principal and of its roles.
+    pub(super) account: Account,
+    /// `None` if `account` is the caller's. An approver can be in another account.
+    other_domain: Option<DomainInfo>,
     pub(super) settings: Arc<Settings>,
     /// The names of `roles`.
     pub(super) role_names: Vec<String>,
@@ -44,25 +50,28 @@ impl Subject {
         };
         let mfa_age_seconds = mfa_age_seconds(txn, &principal);
         let is_session = txn.caller.session.is_some();
-        let subject = Self::with_roles(txn, principal, Reads::role)?;
+        let subject = Self::with_roles(txn, txn.account(), principal, Reads::role_in)?;
         Ok(Some(Self { mfa_age_seconds, is_session, ..subject }))
     }
 
-    /// Reads a principal other than the caller, without a second factor.
+    /// Reads a principal of any account other than the caller, without a second factor.
     pub(super) fn read_other(
         txn: &mut TxnBuilder<'_>,
         name: &str,
     ) -> Result<Option<Self>, DecideError> {
-        let principal = txn.reads.principal(name)?;
+        let principal = txn.reads.any_principal(name)?;
         principal
-            .map(|principal| Self::with_roles(txn, principal, Reads::role_of_other))
+            .map(|principal| {
+                Self::with_roles(txn, principal.account, principal, Reads::role_of_other)
+            })
             .transpose()
     }
 
     fn with_roles<'a>(
         txn: &mut TxnBuilder<'a>,
+        account: Account,
         principal: Arc<PrincipalRecord>,
-        read_role: impl Fn(&mut Reads<'a>, &str) -> Result<Option<Arc<Role>>, DecideError>,
+        read_role: impl Fn(&mut Reads<'a>, Account, &str) -> Result<Option<Arc<Role>>, DecideError>,
     ) -> Result<Self, DecideError> {
         let mut names: Vec<&String> = principal.roles.iter().collect();
         names.extend(principal.temporary_roles(txn.now_ms).map(|held| &held.role));
@@ -70,16 +79,23 @@ impl Subject {
         names.dedup();
         let mut roles = Vec::new();
         for name in names {
-            roles.extend(read_role(&mut txn.reads, name)?);
+            roles.extend(read_role(&mut txn.reads, account, name)?);
         }
         Ok(Self {
             settings: txn.reads.settings()?,
             principal,
+            account,
+            other_domain: (account != txn.account()).then(|| txn.domain_of(account).into_owned()),
             role_names: roles.iter().map(|role| role.info().name.clone()).collect(),
             roles,
             mfa_age_seconds: None,
             is_session: false,
         })
+    }
+
+    /// The parts of the subject's ARNs, given those of the caller's.
+    pub(super) fn domain<'a>(&'a self, of_caller: &'a DomainInfo) -> &'a DomainInfo {
+        self.other_domain.as_ref().unwrap_or(of_caller)
     }
 
     /// Whether k operators have given the principal this role. They could rebuild the root key, so

@@ -46,6 +46,7 @@ impl TxnBuilder<'_> {
         };
         self.reads
             .key(id)?
+            .filter(|key| key.account == self.account())
             .ok_or_else(|| Refusal::UnknownKey { arn: self.domain.key_arn(id) }.into())
     }
 

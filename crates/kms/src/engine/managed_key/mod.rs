@@ -22,7 +22,6 @@ use crate::model::key_state::KeyState;
 use crate::model::material::Material;
 use crate::model::period::after_days;
 use crate::model::records::{AliasRecord, KeyPolicyRecord, StoredKey, new_version};
-use crate::model::refusal::Refusal;
 use crate::model::spec::{KeySpec, KeyUsage};
 
 const ROTATION_DAYS: u32 = 365;
@@ -43,6 +42,10 @@ pub(super) fn find_first_use(
     txn: &mut TxnBuilder<'_>,
     targets: &AccessTargets,
 ) -> Result<Option<PlannedKey>, DecideError> {
+    // Services and their keys belong to the first account.
+    if !txn.account().is_first() {
+        return Ok(None);
+    }
     for (action, target) in &targets.required {
         if let Target::Key(key) = target
             && let KeyName::Alias(alias) = &key.name
@@ -95,9 +98,7 @@ pub(super) fn create_managed_key(
     PlannedKey { service, alias, key, policy }: PlannedKey,
 ) -> Result<KeyId, Abort> {
     txn.entry.decided_by = vec![format!("service:{service}")];
-    if !txn.reads.has_room_for_key(txn.keys_max) {
-        return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
-    }
+    txn.check_key_quota()?;
     let mut audit = AuditFields::new(Action::CreateKey, txn.domain);
     audit.put("KeySpec", SPEC.name());
     audit.put("KeyUsage", USAGE.name());
@@ -113,8 +114,13 @@ pub(super) fn create_managed_key(
     txn.reads.guard(key_record_id(id));
     txn.put_new_key(id, &key)?;
     txn.put_child(key_record_id(id), key_policy_record_id(id), &KeyPolicyRecord::encode(&policy));
-    let stored =
-        AliasRecord { name: alias.to_string(), key: id, created_ms: txn.now_ms, updated_ms: 0 };
+    let stored = AliasRecord {
+        name: alias.to_string(),
+        account: txn.account(),
+        key: id,
+        created_ms: txn.now_ms,
+        updated_ms: 0,
+    };
     txn.put_child(key_record_id(id), txn.reads.alias_record_id(&alias), &stored.encode());
     Ok(id)
 }

@@ -12,13 +12,16 @@ use super::{ACCESS_SETTINGS, Reads, grant_record_id, grant_set, key_record_id, m
 use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
 use crate::model::access::{APPROVERS_MAX, Role, Settings, built_in_role};
+use crate::model::account::{ACCOUNT_PREFIX_BYTES, Account};
 use crate::model::grant::GrantId;
 use crate::model::key_ref::KeyId;
-use crate::model::records::{ApprovalRecord, GrantRecord, KeyPolicyRecord};
+use crate::model::records::{ApprovalRecord, GrantRecord, KeyPolicyRecord, KeyRecord};
 
 /// The grants of one key for one grantee have ids with a common prefix of this length. A decision
 /// therefore finds the caller's grants without an index.
 const GRANTEE_PREFIX_BYTES: usize = 6;
+/// The same for a key of a further account, after the account's prefix.
+const FURTHER_GRANTEE_PREFIX_BYTES: usize = 3;
 /// The page size of a search for grants.
 const GRANTS_PER_PAGE: usize = 16;
 /// The principal and the certificate of each approver, and the records of the operation itself.
@@ -43,15 +46,19 @@ impl Reads<'_> {
         Ok(matches!(self.unguarded(record)?, Some((_, CachedRecord::Deleted))))
     }
 
-    /// Whether a principal or a role of this name has ever existed. `name` is NAME or role/NAME.
-    pub(crate) fn is_taken(&mut self, name: &str) -> bool {
+    /// Whether the caller's account has ever had a principal or a role of this name. `name` is NAME
+    /// or role/NAME.
+    pub(crate) fn is_taken(&mut self, name: &str) -> Result<bool, DecideError> {
         let record = match name.strip_prefix("role/") {
-            Some(role) if built_in_role(role).is_some() => return true,
+            Some(role) if built_in_role(role).is_some() => return Ok(true),
             Some(role) => self.role_record_id(role),
+            None if self.unguarded_accounts()?.account_of_name(name) != self.account => {
+                return Ok(false);
+            }
             None => self.principal_record_id(name),
         };
         self.guard_if_room(record);
-        self.view.digest(&record).is_some()
+        Ok(self.view.digest(&record).is_some())
     }
 
     /// Guards one of many records, as long as the transaction has room to spare.
@@ -94,23 +101,35 @@ impl Reads<'_> {
         }
     }
 
-    /// A built-in role or a stored role. `None` for a deleted role too.
+    /// A built-in role, or a stored role of the caller's account. `None` for a deleted role too.
     pub(crate) fn role(&mut self, name: &str) -> Result<Option<Arc<Role>>, DecideError> {
+        self.role_in(self.account, name)
+    }
+
+    pub(crate) fn role_in(
+        &mut self,
+        account: Account,
+        name: &str,
+    ) -> Result<Option<Arc<Role>>, DecideError> {
         if let Some(role) = built_in_role(name) {
             return Ok(Some(Arc::clone(role)));
         }
-        let record = self.role_record_id(name);
+        let record = self.name_id_in(account, Kind::Role, name);
         self.guard(record);
         self.unguarded_role(record)
     }
 
     /// Like [`Self::role`], for a role of an approver or of a token's creator. Eleven approvers can
     /// hold more roles than a transaction has guards, so beyond some thirty guards none is added.
-    pub(crate) fn role_of_other(&mut self, name: &str) -> Result<Option<Arc<Role>>, DecideError> {
+    pub(crate) fn role_of_other(
+        &mut self,
+        account: Account,
+        name: &str,
+    ) -> Result<Option<Arc<Role>>, DecideError> {
         if let Some(role) = built_in_role(name) {
             return Ok(Some(Arc::clone(role)));
         }
-        let record = self.role_record_id(name);
+        let record = self.name_id_in(account, Kind::Role, name);
         self.guard_if_room(record);
         self.unguarded_role(record)
     }
@@ -127,7 +146,7 @@ impl Reads<'_> {
     }
 
     pub(crate) fn role_record_id(&self, name: &str) -> RecordId {
-        self.keyring.name_id(Kind::Role, self.account, name)
+        self.name_id_in(self.account, Kind::Role, name)
     }
 
     pub(crate) fn approval(
@@ -165,21 +184,25 @@ impl Reads<'_> {
     }
 
     /// Turns unique bytes into the id of a grant for `grantee`, an ARN.
-    pub(crate) fn grant_id(&self, key: KeyId, grantee: &str, mut unique: [u8; 16]) -> GrantId {
-        let grantee = without_role_path(grantee);
-        let prefix = self.keyring.name_id(Kind::Grant, self.account, &format!("{key} {grantee}"));
-        unique[..GRANTEE_PREFIX_BYTES].copy_from_slice(&prefix.id()[..GRANTEE_PREFIX_BYTES]);
+    pub(crate) fn grant_id(&self, key: &KeyRecord, grantee: &str, mut unique: [u8; 16]) -> GrantId {
+        let name = format!("{} {}", key.id, without_role_path(grantee));
+        let prefix = self.name_id_in(key.account, Kind::Grant, &name);
+        let length = match key.account {
+            Account::First => GRANTEE_PREFIX_BYTES,
+            Account::Further(_) => ACCOUNT_PREFIX_BYTES + FURTHER_GRANTEE_PREFIX_BYTES,
+        };
+        unique[..length].copy_from_slice(&prefix.id()[..length]);
         GrantId::new(unique)
     }
 
     /// The records that can be grants of `key` for `grantee`.
-    pub(crate) fn unguarded_grants_for(&self, key: KeyId, grantee: &str) -> Vec<RecordId> {
+    pub(crate) fn unguarded_grants_for(&self, key: &KeyRecord, grantee: &str) -> Vec<RecordId> {
         let first = grant_record_id(self.grant_id(key, grantee, [0; 16]));
         let last = grant_record_id(self.grant_id(key, grantee, [0xff; 16]));
         let mut found = Vec::new();
         loop {
             let after = *found.last().unwrap_or(&first);
-            let page = self.view.children(&grant_set(key), Some(&after), GRANTS_PER_PAGE);
+            let page = self.view.children(&grant_set(key.id), Some(&after), GRANTS_PER_PAGE);
             let before = found.len();
             found.extend(page.into_iter().filter(|record| *record <= last));
             if found.len() - before < GRANTS_PER_PAGE {
@@ -192,7 +215,7 @@ impl Reads<'_> {
     /// new grants.
     pub(crate) fn find_grant(
         &mut self,
-        key: KeyId,
+        key: &KeyRecord,
         grantees: &[String],
         is_wanted: impl Fn(&GrantRecord) -> bool,
     ) -> Result<Option<GrantId>, DecideError> {
@@ -201,7 +224,7 @@ impl Reads<'_> {
                 let Some((guard, CachedRecord::Grant(grant))) = self.unguarded(record)? else {
                     return Err(misplaced(record));
                 };
-                if grant.key == key
+                if grant.key == key.id
                     && without_role_path(&grant.grantee) == **grantee
                     && is_wanted(&grant)
                 {
@@ -210,7 +233,7 @@ impl Reads<'_> {
                 }
             }
         }
-        self.guard_members(grant_set(key));
+        self.guard_members(grant_set(key.id));
         Ok(None)
     }
 

@@ -7,24 +7,34 @@ use conclave_store::{ChildSet, Kind, RecordId};
 use super::{ALIASES_MAX, Reads, key_record_id, misplaced, split_page};
 use crate::engine::cache::CachedRecord;
 use crate::engine::plan::DecideError;
+use crate::model::account::Account;
 use crate::model::key_ref::{AliasName, KeyId};
 use crate::model::records::AliasRecord;
 
 impl Reads<'_> {
+    /// An alias of the caller's account.
     pub(crate) fn alias(
         &mut self,
         name: &AliasName,
     ) -> Result<Option<Arc<AliasRecord>>, DecideError> {
-        let record = self.alias_record_id(name);
+        self.alias_in(self.account, name)
+    }
+
+    pub(crate) fn alias_in(
+        &mut self,
+        account: Account,
+        name: &AliasName,
+    ) -> Result<Option<Arc<AliasRecord>>, DecideError> {
+        let record = self.name_id_in(account, Kind::Alias, name.as_str());
         match self.read_cached(record)? {
             None => Ok(None),
-            Some(CachedRecord::Alias(alias)) => Ok(Some(alias)),
+            Some(CachedRecord::Alias(alias)) if alias.account == account => Ok(Some(alias)),
             Some(_) => Err(misplaced(record)),
         }
     }
 
     pub(crate) fn alias_record_id(&self, name: &AliasName) -> RecordId {
-        self.keyring.name_id(Kind::Alias, self.account, name.as_str())
+        self.name_id_in(self.account, Kind::Alias, name.as_str())
     }
 
     /// The aliases of a key, sorted. Guarding the child set is enough, since moving an alias to a

@@ -75,15 +75,19 @@ impl Reads<'_> {
                 trusts.push(trust.clone());
             }
         }
-        Ok(record::RoleTrusts { trusts, changed_ms: stored.changed_ms })
+        Ok(record::RoleTrusts {
+            trusts,
+            changed_ms: stored.changed_ms,
+            account: self.account.to_stored(),
+        })
     }
 
     pub(crate) fn issuer_record_id(&self, name: &str) -> RecordId {
-        self.keyring.name_id(Kind::Issuer, self.account, name)
+        self.keyring.name_id(Kind::Issuer, self.first_account, name)
     }
 
     pub(crate) fn trusts_record_id(&self, role: &str) -> RecordId {
-        self.keyring.name_id(Kind::RoleTrusts, self.account, role)
+        self.name_id_in(self.account, Kind::RoleTrusts, role)
     }
 
     fn unguarded_trusts(&self, record: RecordId) -> Result<Arc<record::RoleTrusts>, DecideError> {

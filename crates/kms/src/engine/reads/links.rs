@@ -82,13 +82,13 @@ impl Reads<'_> {
     }
 
     pub(crate) fn link_record_id(&self, name: &str) -> RecordId {
-        self.keyring.name_id(Kind::Link, self.account, name)
+        self.keyring.name_id(Kind::Link, self.first_account, name)
     }
 
     /// The task of `key` for `domain`, or without a key the full pass.
     pub(crate) fn task_record_id(&self, domain: &str, key: Option<KeyId>) -> RecordId {
         let key = key.map(|key| key.to_string()).unwrap_or_default();
-        self.keyring.name_id(Kind::SyncTask, self.account, &format!("{domain}/{key}"))
+        self.keyring.name_id(Kind::SyncTask, self.first_account, &format!("{domain}/{key}"))
     }
 
     fn link_at(&mut self, record: RecordId) -> Result<Option<Link>, DecideError> {

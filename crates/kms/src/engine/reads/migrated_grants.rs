@@ -13,7 +13,7 @@ use super::Reads;
 use crate::engine::plan::DecideError;
 use crate::model::grant::GrantId;
 use crate::model::key_ref::KeyId;
-use crate::model::records::GrantRecord;
+use crate::model::records::{GrantRecord, KeyRecord};
 
 /// Few ordinary ids have these bytes after the prefix.
 const MARK: [u8; 2] = [0xf0, 0x01];
@@ -63,13 +63,14 @@ impl Reads<'_> {
     /// The migrated grant that a repeated CreateGrant with a name stands for.
     pub(crate) fn unguarded_migrated_twin(
         &self,
+        key: &KeyRecord,
         wanted: &GrantRecord,
     ) -> Result<Option<Arc<GrantRecord>>, DecideError> {
         if wanted.name.is_none() {
             return Ok(None);
         }
         let has_mark = |record: &RecordId| record.id()[6..8] == MARK;
-        let records = self.unguarded_grants_for(wanted.key, &wanted.grantee);
+        let records = self.unguarded_grants_for(key, &wanted.grantee);
         for record in records.into_iter().filter(has_mark) {
             let grant = self.unguarded_grant(record)?;
             if grant.as_ref().is_some_and(|it| it.encode_parameters() == wanted.encode_parameters())

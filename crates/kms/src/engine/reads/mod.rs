@@ -18,6 +18,7 @@
 //! The *keyring* holds the *domain keys*, which encrypt the records and are numbered by *epoch*.
 
 mod access;
+mod accounts;
 mod aliases;
 mod certificates;
 pub(crate) mod identity;
@@ -40,11 +41,13 @@ use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainK
 use conclave_store::{ChildSet, GuardDigest, Kind, LastUse, RecordId, TimeMs, TxnBody, View};
 use prost::Message;
 
+pub(crate) use self::accounts::{ACCOUNT_INDEX, CallerAccount};
 pub(crate) use self::certificates::ISSUING_CA;
 pub(crate) use self::links::LINKS_MAX;
 pub(crate) use self::services::SERVICES;
 use super::cache::{Cache, CachedRecord};
 use super::plan::DecideError;
+use crate::model::account::Account;
 use crate::model::grant::GrantId;
 use crate::model::key_ref::KeyId;
 use crate::model::records::{
@@ -63,7 +66,7 @@ pub const ALIASES_MAX: u32 = 50;
 /// The maximum number of grants per key, as in AWS KMS.
 pub const GRANTS_MAX: u32 = 50_000;
 
-/// The parent of all keys. The store counts the children of a record for quotas.
+/// The parent of the first account's keys. The store counts the children of a record for quotas.
 pub(crate) const DOMAIN: RecordId = RecordId::singleton(Kind::Domain);
 
 pub(crate) const ACCESS_SETTINGS: RecordId = RecordId::singleton(Kind::AccessSettings);
@@ -73,7 +76,10 @@ pub(crate) struct Reads<'a> {
     view: &'a dyn View,
     keyring: &'a Keyring,
     cache: &'a Cache,
-    account: &'a str,
+    /// The 12 digits in the ids of all names that are unique in the domain.
+    first_account: &'a str,
+    /// The account in which names are looked up.
+    pub(super) account: Account,
     guards: RecordGuards,
     child_set_guards: ChildSetGuards,
     count_limits: CountLimits,
@@ -88,13 +94,14 @@ impl<'a> Reads<'a> {
         view: &'a dyn View,
         keyring: &'a Keyring,
         cache: &'a Cache,
-        account: &'a str,
+        first_account: &'a str,
     ) -> Self {
         Self {
             view,
             keyring,
             cache,
-            account,
+            first_account,
+            account: Account::First,
             guards: RecordGuards::default(),
             child_set_guards: ChildSetGuards::default(),
             count_limits: CountLimits::default(),
@@ -105,7 +112,10 @@ impl<'a> Reads<'a> {
 
     /// A reader of the same view, whose guards belong to no transaction.
     pub(crate) fn unguarded_copy(&self) -> Self {
-        Self::new(self.view, self.keyring, self.cache, self.account)
+        Self {
+            account: self.account,
+            ..Self::new(self.view, self.keyring, self.cache, self.first_account)
+        }
     }
 
     pub(crate) fn key(&mut self, id: KeyId) -> Result<Option<Arc<KeyRecord>>, DecideError> {
@@ -117,7 +127,16 @@ impl<'a> Reads<'a> {
         }
     }
 
+    /// A principal of the caller's account. To the caller, other accounts have none.
     pub(crate) fn principal(
+        &mut self,
+        name: &str,
+    ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
+        Ok(self.any_principal(name)?.filter(|principal| principal.account == self.account))
+    }
+
+    /// A principal of any account.
+    pub(crate) fn any_principal(
         &mut self,
         name: &str,
     ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
@@ -135,7 +154,7 @@ impl<'a> Reads<'a> {
         }
     }
 
-    /// Like [`Self::principal`], by the id of the record.
+    /// Like [`Self::any_principal`], by the id of the record.
     pub(crate) fn principal_at(
         &mut self,
         record: RecordId,
@@ -167,7 +186,7 @@ impl<'a> Reads<'a> {
     }
 
     pub(crate) fn principal_record_id(&self, name: &str) -> RecordId {
-        self.keyring.name_id(Kind::Principal, self.account, name)
+        self.keyring.name_id(Kind::Principal, self.first_account, name)
     }
 
     /// Guards a record without decoding. Returns the guard, or `None` if the record does not exist.
@@ -203,10 +222,6 @@ impl<'a> Reads<'a> {
             }
             _ => Ok(stored),
         }
-    }
-
-    pub(crate) fn has_room_for_key(&mut self, max: u32) -> bool {
-        self.has_room(ChildSet::new(DOMAIN, Kind::Key), max)
     }
 
     pub(crate) fn has_room_for_grant(&mut self, key: KeyId) -> bool {

@@ -32,7 +32,7 @@ impl Reads<'_> {
         }
         for alias in self.aliases_of(version.id)? {
             let Some(name) = AliasName::transit_name_in(&alias) else { continue };
-            let latest = match self.alias(&name)? {
+            let latest = match self.alias_in(version.account, &name)? {
                 Some(stored) if stored.key == version.id => continue,
                 Some(stored) => self.key(stored.key)?,
                 None => None,

@@ -6,16 +6,18 @@ use conclave_store::{Write, newest_key_version};
 use super::TxnBuilder;
 use crate::engine::plan::DecideError;
 use crate::engine::reads::journal::{marker_record_id, marker_write};
-use crate::engine::reads::{DOMAIN, key_record_id, scheduled_action_record_id};
+use crate::engine::reads::{key_record_id, scheduled_action_record_id};
+use crate::model::account::Account;
 use crate::model::journal::JournalMode;
 use crate::model::key_ref::KeyId;
 use crate::model::records::{StoredKey, canary};
 
 impl TxnBuilder<'_> {
-    /// Writes a new key as a child of the domain.
+    /// Writes a new key as a child of its account.
     pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) -> Result<(), DecideError> {
         let write = self.encrypt_key(id, key)?;
-        self.writes.push(write.under(DOMAIN));
+        let account = Account::from_stored(&key.account).expect("a checked account has set it");
+        self.writes.push(write.under(account.parent()));
         Ok(())
     }
 

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use conclave_audit::annotation::{Annotations, attach_user_agent};
 use conclave_audit::new_entry;
+use conclave_audit::parameters::CALLER_ACCOUNT;
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{Feature, audit, record};
 use conclave_seal::Keyring;
@@ -30,8 +31,9 @@ use super::cache::Cache;
 use super::context::{Caller, RequestContext};
 use super::idempotency::{IdempotencyRecord, WriteOutcome};
 use super::plan::{DecideError, Plan};
-use super::reads::{Reads, RecordGuards, key_record_id};
+use super::reads::{CallerAccount, Reads, RecordGuards, key_record_id};
 use super::response::Response;
+use crate::model::account::Account;
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{DomainInfo, KeyId, KeyRef};
@@ -50,7 +52,10 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) keyring: &'a Keyring,
     pub(crate) entropy: &'a mut dyn Entropy,
     pub(crate) now_ms: u64,
+    /// With the caller's account.
     pub(crate) domain: &'a DomainInfo,
+    /// With the first account.
+    pub(super) first_domain: &'a DomainInfo,
     pub(crate) keys_max: u32,
     pub(crate) member_region: Option<&'a str>,
     pub(crate) caller: &'a Caller,
@@ -79,6 +84,7 @@ pub(crate) struct TxnBuilder<'a> {
 }
 
 impl<'a> TxnBuilder<'a> {
+    /// A txn in the first account, for a lookup of the node itself.
     pub(crate) fn new(ctx: &'a mut RequestContext<'_>) -> Self {
         Self {
             reads: Reads::new(ctx.view, ctx.keyring, ctx.cache, &ctx.domain.account),
@@ -86,6 +92,7 @@ impl<'a> TxnBuilder<'a> {
             entropy: ctx.entropy,
             now_ms: ctx.now_ms,
             domain: ctx.domain,
+            first_domain: ctx.domain,
             keys_max: ctx.keys_max,
             member_region: ctx.member_region,
             caller: ctx.caller,
@@ -102,6 +109,14 @@ impl<'a> TxnBuilder<'a> {
             key_uses: Vec::new(),
             returns_import_token: false,
         }
+    }
+
+    /// A txn that resolves names in the account `home`.
+    pub(crate) fn in_account(ctx: &'a mut RequestContext<'_>, home: &'a CallerAccount<'_>) -> Self {
+        let mut txn = Self::new(ctx);
+        txn.reads.account = home.account;
+        txn.domain = &*home.domain;
+        txn
     }
 
     /// Adds the request to the audit entry, and returns the permissions that the request needs.
@@ -140,11 +155,6 @@ impl<'a> TxnBuilder<'a> {
         let name = &self.caller.principal;
         let unknown = || Refusal::UnknownPrincipal { name: name.clone() }.into();
         self.reads.principal(name)?.ok_or_else(unknown)
-    }
-
-    /// The ARN of an existing key.
-    pub(crate) fn key_arn(&self, key: &KeyRecord) -> String {
-        self.domain.key_arn(key.id)
     }
 
     /// Finds a key and registers the use with [`Self::use_key`].
@@ -228,7 +238,7 @@ impl<'a> TxnBuilder<'a> {
         if dry_run { Err(Refusal::DryRun.into()) } else { Ok(()) }
     }
 
-    /// Adds a key to the resources of the audit entry.
+    /// Adds a key of the caller's account to the resources of the audit entry.
     pub(crate) fn add_key_resource(&mut self, id: KeyId) {
         self.add_resource(self.domain.key_arn(id));
     }
@@ -295,7 +305,7 @@ impl<'a> TxnBuilder<'a> {
 
     /// The idempotency key, derived from the principal and the request id.
     pub(crate) fn idempotency_key(&self) -> [u8; 32] {
-        self.keyring.idempotency_key(&self.caller.principal, self.caller.request_id.as_str())
+        self.caller.idempotency_key(self.keyring, self.account())
     }
 
     /// Builds the plan, with the encrypted audit entry. A request with a `fingerprint` is a
@@ -382,6 +392,10 @@ impl<'a> TxnBuilder<'a> {
         }
         // Added last, because an approval covers the parameters, and must fit any later connection.
         entry.parameters.extend(self.caller.proxy_parameter());
+        if let Some(id) = self.account().further() {
+            let name = CALLER_ACCOUNT.to_owned();
+            entry.parameters.push(audit::Pair { name, value: id.to_string() });
+        }
         entry.outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome) as i32;
         entry.reason = refusal.map(Refusal::reason).unwrap_or_default();
         entry

@@ -23,7 +23,7 @@ pub const MEMBER_REGION: &str = "(region of the member)";
 /// The facts for one check of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Facts<'a> {
-    /// The domain that decides.
+    /// The domain that decides, with the account of the caller.
     pub domain: &'a DomainInfo,
     /// The request, with the action and the resource of each check.
     pub entry: &'a Entry,
@@ -47,6 +47,7 @@ pub struct Facts<'a> {
 #[derive(Debug, Clone, Copy)]
 #[expect(missing_docs, reason = "the names are standard")]
 pub struct KeyFacts<'a> {
+    pub account: &'a str,
     pub spec: &'a str,
     pub usage: &'a str,
     pub origin: &'a str,
@@ -161,7 +162,8 @@ impl<'a> Facts<'a> {
                 Some(role) => domain.role_arn(role),
                 None => domain.principal_arn(&entry.principal),
             },
-            K::PrincipalAccount | K::CallerAccount | K::ResourceAccount => domain.account.clone(),
+            K::PrincipalAccount | K::CallerAccount => domain.account.clone(),
+            K::ResourceAccount => self.key.map_or(&*domain.account, |key| key.account).to_owned(),
             K::PrincipalType => session_role(entry).map_or("User", |_| "AssumedRole").to_owned(),
             // A pattern for the names of principals must not match a subject.
             K::Username => session_role(entry).is_none().then(|| entry.principal.clone())?,

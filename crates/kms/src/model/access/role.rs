@@ -65,6 +65,6 @@ impl Role {
         let v1::RoleInfo { name, description, policies, .. } = self.info.clone();
         let policies =
             policies.into_iter().map(|(key, value)| record::Tag { key, value }).collect();
-        record::Role { name, description, policies, deleted: false }
+        record::Role { name, description, policies, ..Default::default() }
     }
 }

@@ -111,10 +111,14 @@ pub(crate) fn grant_issuer(domain: &DomainInfo, entry: &Entry) -> String {
 
 /// Whether the caller of `entry` counts as the `issuer` of a grant, and so gains nothing from the
 /// grant. One person can have two subjects of a role, or two roles for a subject, so either counts.
+/// `domain` has the caller's account: roles of two accounts can have the same name.
 pub fn is_own_grant(issuer: &str, domain: &DomainInfo, entry: &Entry) -> bool {
     let Some(own_role) = session_role(entry) else {
         return issuer == domain.principal_arn(&entry.principal);
     };
     let session = issuer.split_once(":assumed-role/").and_then(|(_, rest)| rest.split_once('/'));
-    session.is_some_and(|(role, principal)| role == own_role || principal == entry.principal)
+    session.is_some_and(|(_, principal)| {
+        principal == entry.principal
+            || issuer == assumed_role_arn(&domain.account, own_role, principal)
+    })
 }

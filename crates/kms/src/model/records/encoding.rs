@@ -2,6 +2,7 @@
 
 use conclave_proto::record;
 
+use crate::model::account::MalformedAccount;
 use crate::model::key_ref::KeyId;
 use crate::model::refusal::Refusal;
 
@@ -27,6 +28,8 @@ pub enum RecordError {
     Decode(#[from] prost::DecodeError),
     #[error("an id in the record has the wrong length")]
     Id,
+    #[error(transparent)]
+    Account(#[from] MalformedAccount),
     /// The contents belong to a different kind of record or a different id.
     #[error("the contents do not match the record id")]
     Misplaced,

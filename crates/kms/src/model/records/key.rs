@@ -15,6 +15,7 @@ use prost::Message;
 use zeroize::Zeroize;
 
 use super::encoding::{RecordError, decode_key_id, stored_tags};
+use crate::model::account::Account;
 use crate::model::journal::HeldVersion;
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::KeyState;
@@ -26,6 +27,7 @@ use crate::model::spec::{KeySpec, KeyUsage, VERSIONS_MAX};
 #[derive(Debug)]
 pub(crate) struct KeyRecord {
     pub(crate) id: KeyId,
+    pub(crate) account: Account,
     pub(crate) spec: KeySpec,
     pub(crate) usage: KeyUsage,
     /// Whether the key material is imported (origin `EXTERNAL`).
@@ -277,6 +279,7 @@ impl KeyRecord {
         }
         Ok(Self {
             id: decode_key_id(&stored.id)?,
+            account: Account::from_stored(&stored.account)?,
             spec,
             usage,
             external: stored.external,
@@ -300,6 +303,7 @@ impl KeyRecord {
     pub(crate) fn to_stored(&self) -> StoredKey {
         let mut stored = StoredKey::new(record::Key {
             id: self.id.bytes().to_vec(),
+            account: self.account.to_stored(),
             description: self.description.clone(),
             tags: stored_tags(&self.tags),
             state: self.state.to_proto() as i32,

@@ -7,12 +7,14 @@ use prost::Message;
 use super::encoding::{RecordError, stored_tags, tag_pairs};
 use crate::model::access::enrolment_info;
 use crate::model::access_key::{AccessKey, AccessKeyId};
+use crate::model::account::Account;
 use crate::model::principal::{PrincipalName, Roles};
 
 /// The roles, tags and credentials for the name in a client certificate.
 #[derive(Debug, Default)]
 pub(crate) struct PrincipalRecord {
     pub(crate) name: String,
+    pub(crate) account: Account,
     /// The permanent roles, sorted. The list can name deleted roles.
     pub(crate) roles: Vec<String>,
     /// Sorted by key.
@@ -34,6 +36,7 @@ impl PrincipalRecord {
     /// Returns `None` for the record of a deleted principal.
     pub(crate) fn decode(plaintext: &Secret) -> Result<Option<Self>, RecordError> {
         let stored = record::Principal::decode(plaintext.expose())?;
+        let account = Account::from_stored(&stored.account)?;
         let mut access_keys = Vec::new();
         for record::AccessKey { id, secret, created_ms, certificate_serial } in stored.access_keys {
             let id = AccessKeyId(id.try_into().map_err(|_| RecordError::Id)?);
@@ -44,6 +47,7 @@ impl PrincipalRecord {
             |mut totp: record::Totp| (Secret::from_vec(std::mem::take(&mut totp.secret)), totp);
         Ok((!stored.deleted).then(|| Self {
             name: stored.name,
+            account,
             roles: stored.roles,
             tags: tag_pairs(stored.tags),
             rights_version: stored.rights_version,
@@ -69,6 +73,7 @@ impl PrincipalRecord {
         };
         record::Principal {
             name: self.name.clone(),
+            account: self.account.to_stored(),
             roles: self.roles.clone(),
             tags: stored_tags(&self.tags),
             rights_version: self.rights_version,

@@ -80,6 +80,11 @@ pub enum Refusal {
          raise limits.keys"
     )]
     KeyLimit { max: u32 },
+    #[error(
+        "The account has reached its quota of {max} keys; delete keys, or ask an operator of the \
+         first account for a higher quota"
+    )]
+    AccountKeyLimit { max: u32 },
     #[error("Key {arn} has {max} aliases and has reached its quota; delete an alias first")]
     AliasLimit { arn: String, max: u32 },
     /// A retry of CreateKey came after the store had forgotten the outcome of the first attempt.
@@ -370,6 +375,7 @@ impl Refusal {
             Self::RotationLimit { .. }
             | Self::TooManyDomainKeys { .. }
             | Self::KeyLimit { .. }
+            | Self::AccountKeyLimit { .. }
             | Self::AccessKeyLimit
             | Self::TemporaryRoleLimit { .. }
             | Self::GranteeLimit { .. }

@@ -1,5 +1,5 @@
 //! The names in a grant or a key policy that nobody has yet. Whoever gets such a name later gets its
-//! rights too, so the response warns of them.
+//! rights too, so the response warns of them. It says nothing about the names of another account.
 
 use conclave_policy::{Policy, Principal};
 
@@ -11,8 +11,9 @@ use crate::params::PrincipalRef;
 pub(crate) struct Names(Vec<String>);
 
 impl Names {
-    pub(crate) fn in_policy(policy: Option<&Policy>) -> Self {
+    pub(crate) fn in_policy(policy: Option<&Policy>, domain: &DomainInfo) -> Self {
         let name = |principal: &Principal| match principal {
+            _ if principal.account().is_some_and(|id| id.as_str() != domain.account) => None,
             Principal::User(user) => Some(user.name().to_owned()),
             Principal::Role { name, .. } if !name.contains('/') => Some(format!("role/{name}")),
             _ => None,
@@ -20,14 +21,25 @@ impl Names {
         Self::new(policy.into_iter().flat_map(Policy::principals).filter_map(name).collect())
     }
 
-    pub(crate) fn in_grant(grantee: &PrincipalRef, retiring: Option<&PrincipalRef>) -> Self {
-        Self::new(retiring.into_iter().chain([grantee]).map(PrincipalRef::name).collect())
+    pub(crate) fn in_grant(
+        grantee: &PrincipalRef,
+        retiring: Option<&PrincipalRef>,
+        domain: &DomainInfo,
+    ) -> Self {
+        let named = retiring.into_iter().chain([grantee]);
+        let own = named.filter(|principal| principal.other_account(domain).is_none());
+        Self::new(own.map(PrincipalRef::name).collect())
     }
 
     /// The value of [`WriteOutcome::warning`].
-    pub(crate) fn find_unknown(&self, txn: &mut TxnBuilder<'_>) -> u64 {
-        let unknown = self.bits().filter(|(_, name)| !txn.reads.is_taken(name));
-        unknown.map(|(bit, _)| bit).sum()
+    pub(crate) fn find_unknown(&self, txn: &mut TxnBuilder<'_>) -> Result<u64, DecideError> {
+        let mut unknown = 0;
+        for (bit, name) in self.bits() {
+            if !txn.reads.is_taken(name)? {
+                unknown |= bit;
+            }
+        }
+        Ok(unknown)
     }
 
     /// The names that [`Self::find_unknown`] has found.

@@ -52,8 +52,13 @@ pub(crate) fn create_alias(
         return Err(Refusal::AliasExists { arn: txn.domain.alias_arn(alias) }.into());
     }
     check_alias_quota(txn, key)?;
-    let created =
-        AliasRecord { name: alias.as_str().to_owned(), key, created_ms: txn.now_ms, updated_ms: 0 };
+    let created = AliasRecord {
+        name: alias.as_str().to_owned(),
+        account: txn.account(),
+        key,
+        created_ms: txn.now_ms,
+        updated_ms: 0,
+    };
     let record = txn.reads.alias_record_id(alias);
     txn.put_child(key_record_id(key), record, &created.encode());
     Ok(())

@@ -8,7 +8,7 @@ use crate::params::{parse_record_marker, record_marker};
 
 #[derive(Debug)]
 pub(crate) struct ListAliases {
-    /// `None` lists the aliases of all keys.
+    /// `None` lists the aliases of all keys of the account.
     key: Option<KeyRef>,
     limit: PageLimit,
     after: Option<RecordId>,
@@ -45,7 +45,7 @@ impl ReadOperation for ListAliases {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let (limit, after) = (self.limit.get(), self.after.as_ref());
         let (page, truncated) = match &self.key {
-            None => txn.reads.unguarded_page(Kind::Alias, after, limit),
+            None => txn.reads.unguarded_page_in_account(Kind::Alias, after, limit)?,
             Some(key) => {
                 let key = txn.resolve_key(key)?;
                 txn.reads.unguarded_page_of_aliases(key.id, after, limit)

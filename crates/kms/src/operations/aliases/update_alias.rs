@@ -47,6 +47,7 @@ impl WriteOperation for UpdateAlias {
             check_alias_quota(txn, key.id)?;
             let moved = AliasRecord {
                 name: stored.name.clone(),
+                account: stored.account,
                 key: key.id,
                 created_ms: stored.created_ms,
                 updated_ms: txn.now_ms,

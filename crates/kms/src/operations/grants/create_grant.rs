@@ -94,8 +94,8 @@ impl WriteOperation for CreateGrant {
             return Err(Refusal::RolePathTooEarly { given: role.as_given() }.into());
         }
         let mut grant = self.grant(txn, key.id)?;
-        grant.id = self.id(txn, &grant);
-        if let Some(twin) = txn.reads.unguarded_migrated_twin(&grant)? {
+        grant.id = self.id(txn, &key, &grant);
+        if let Some(twin) = txn.reads.unguarded_migrated_twin(&key, &grant)? {
             (grant.id, grant.former_id) = (twin.id, twin.former_id);
         }
         match txn.reads.grant(grant.id)? {
@@ -114,7 +114,7 @@ impl WriteOperation for CreateGrant {
                 // Concurrent requests can exceed this limit a little, without harm.
                 let is_delegated = txn.entry.decided_by.iter().any(|it| it.starts_with("grant:"));
                 let max = if is_delegated { DELEGATED_GRANTS_MAX } else { GRANTS_PER_GRANTEE_MAX };
-                if txn.reads.unguarded_grants_for(key.id, &grant.grantee).len() >= max {
+                if txn.reads.unguarded_grants_for(&key, &grant.grantee).len() >= max {
                     return Err(Refusal::GranteeLimit { arn, max }.into());
                 }
                 txn.check_dry_run(self.dry_run)?;
@@ -128,11 +128,11 @@ impl WriteOperation for CreateGrant {
             txn.now_ms,
             KeySummary { id: key.id, state: key.state, versions },
         );
-        let warning = self.names().find_unknown(txn);
+        let warning = self.names(txn.domain).find_unknown(txn)?;
         Ok(WriteOutcome { item_id: grant.public_id().bytes().to_vec(), warning, ..outcome })
     }
 
-    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
         let (Some(key), Ok(grant)) = (outcome.key, outcome.item_id.as_slice().try_into()) else {
             return Response::Done;
         };
@@ -141,14 +141,14 @@ impl WriteOperation for CreateGrant {
         Response::CreateGrant(v1::CreateGrantResponse {
             grant_token,
             grant_id: grant.to_string(),
-            unknown_names: self.names().unknown(outcome),
+            unknown_names: self.names(domain).unknown(outcome),
         })
     }
 }
 
 impl CreateGrant {
-    fn names(&self) -> Names {
-        Names::in_grant(&self.grantee, self.retiring.as_ref())
+    fn names(&self, domain: &DomainInfo) -> Names {
+        Names::in_grant(&self.grantee, self.retiring.as_ref(), domain)
     }
 
     /// Builds the record with a placeholder id.
@@ -169,13 +169,13 @@ impl CreateGrant {
         })
     }
 
-    fn id(&self, txn: &TxnBuilder<'_>, grant: &GrantRecord) -> GrantId {
+    fn id(&self, txn: &TxnBuilder<'_>, key: &KeyRecord, grant: &GrantRecord) -> GrantId {
         let unique = if self.name.is_none() {
             txn.keyring.derived_grant_id(&txn.idempotency_key())
         } else {
             let digest = hex::encode(sha256(&[&grant.encode_parameters()]));
             *txn.keyring.name_id(Kind::Grant, &txn.domain.account, &digest).id()
         };
-        txn.reads.grant_id(grant.key, &grant.grantee, unique)
+        txn.reads.grant_id(key, &grant.grantee, unique)
     }
 }

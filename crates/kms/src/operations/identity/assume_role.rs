@@ -197,6 +197,7 @@ impl ReadOperation for AssumeRole {
             trusted_subject: trust.subject.clone(),
             issuer_key_id: token.issuer_key_id,
             theft_ms: issuer.theft_ms,
+            account: txn.account().to_stored(),
         };
         // A search for the access key id then finds the session from its start.
         txn.entry.access_key_id.clone_from(&session.access_key_id);

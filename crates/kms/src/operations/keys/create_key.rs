@@ -116,15 +116,16 @@ impl WriteOperation for CreateKey {
     /// id. A retry may come after the store has forgotten the outcome of the first attempt. The
     /// retry then finds the key, or the tombstone of the destroyed key, and creates no second key.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        if self.properties.multi_region && !txn.account().is_first() {
+            return Err(Refusal::unsupported("A multi-region key outside the first account").into());
+        }
         let id = KeyId::new(txn.keyring.derived_key_id(&txn.idempotency_key()));
         let id = if self.properties.multi_region { id.into_multi_region() } else { id };
         txn.add_key_resource(id);
         if txn.reads.key(id)?.is_some() || txn.reads.tombstone(id)?.is_some() {
             return Err(Refusal::KeyExists { arn: txn.domain.key_arn(id) }.into());
         }
-        if !txn.reads.has_room_for_key(txn.keys_max) {
-            return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
-        }
+        txn.check_key_quota()?;
         // No rule lists a key before its creation, so only a tag can pin a new key.
         if !self.tags.pairs().is_empty() {
             let (rules, regions) = (txn.reads.residency()?, txn.reads.allowed_regions()?);
@@ -140,6 +141,7 @@ impl WriteOperation for CreateKey {
         let KeyProperties { spec, usage, external, multi_region } = self.properties;
         let mut key = StoredKey::new(record::Key {
             id: id.bytes().to_vec(),
+            account: txn.account().to_stored(),
             description: self.description.as_str().to_owned(),
             tags: stored_tags(self.tags.pairs()),
             created_ms: txn.now_ms,
@@ -162,7 +164,7 @@ impl WriteOperation for CreateKey {
         key.is_canary = self.is_canary();
         txn.put_new_key(id, &key)?;
         let outcome = WriteOutcome::for_key(txn.now_ms, KeySummary { id, state, versions });
-        let warning = self.names().find_unknown(txn);
+        let warning = self.names(txn.domain).find_unknown(txn)?;
         Ok(WriteOutcome { item_id, warning, is_unsaved: key.awaits_journal(), ..outcome })
     }
 
@@ -179,7 +181,7 @@ impl WriteOperation for CreateKey {
             }
         });
         key.iter_mut().filter(|_| outcome.is_unsaved).for_each(show_as_creating);
-        let unknown_names = self.names().unknown(outcome);
+        let unknown_names = self.names(domain).unknown(outcome);
         Response::CreateKey(v1::CreateKeyResponse { key_metadata: key, unknown_names })
     }
 }
@@ -192,7 +194,7 @@ impl CreateKey {
             && canary::is_canary(alias, self.description.as_str())
     }
 
-    fn names(&self) -> Names {
-        Names::in_policy(self.policy.as_ref().map(PolicyDocument::policy))
+    fn names(&self, domain: &DomainInfo) -> Names {
+        Names::in_policy(self.policy.as_ref().map(PolicyDocument::policy), domain)
     }
 }

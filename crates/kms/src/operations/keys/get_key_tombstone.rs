@@ -38,6 +38,7 @@ impl ReadOperation for GetKeyTombstone {
             KeyName::Id(id) => txn.reads.tombstone(id)?,
             KeyName::Alias(_) | KeyName::Unassigned(_) => None,
         };
+        let found = found.filter(|it| it.account == txn.account().to_stored());
         let tombstone = found.ok_or_else(|| Refusal::NotDestroyed { arn: arn.clone() })?;
         let epochs = txn.reads.domain_keys()?;
         let is_in_use = epochs.is_some_and(|epochs| {

@@ -1,8 +1,5 @@
-//! ListKeys: returns a page of key ids, after a ReadIndex.
+//! ListKeys: returns a page of the ids of the account's keys, after a ReadIndex.
 
-use conclave_store::Kind;
-
-use crate::engine::reads::key_record_id;
 use crate::operations::prelude::*;
 
 #[derive(Debug)]
@@ -36,9 +33,7 @@ impl Operation for ListKeys {
 
 impl ReadOperation for ListKeys {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let after = self.after.map(key_record_id);
-        let (page, truncated) =
-            txn.reads.unguarded_page(Kind::Key, after.as_ref(), self.limit.get());
+        let (page, truncated) = txn.reads.unguarded_page_of_keys(self.after, self.limit.get());
         let ids: Vec<_> = page.iter().map(|record| KeyId::new(*record.id())).collect();
         let entry = |id: &KeyId| v1::KeyListEntry {
             key_id: id.to_string(),

@@ -43,14 +43,14 @@ impl WriteOperation for PutKeyPolicy {
     /// deletion.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
-        annotate_replaced_policy(txn, key.id)?;
+        annotate_replaced_policy(txn, &key)?;
         put_policy(txn, key.id, &self.policy, self.bypass_lockout_check)?;
-        let warning = Names::in_policy(Some(self.policy.policy())).find_unknown(txn);
+        let warning = Names::in_policy(Some(self.policy.policy()), txn.domain).find_unknown(txn)?;
         Ok(WriteOutcome { warning, ..WriteOutcome::empty(txn.now_ms) })
     }
 
-    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
-        let unknown_names = Names::in_policy(Some(self.policy.policy())).unknown(outcome);
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
+        let unknown_names = Names::in_policy(Some(self.policy.policy()), domain).unknown(outcome);
         Response::PutKeyPolicy(v1::PutKeyPolicyResponse { unknown_names })
     }
 }
@@ -75,9 +75,13 @@ pub(crate) fn put_policy(
 }
 
 /// Adds the key's present policy to the audit entry of the request that ends the policy's use.
-pub(crate) fn annotate_replaced_policy(txn: &mut TxnBuilder<'_>, key: KeyId) -> Result<(), Abort> {
-    let stored = txn.reads.key_policy(key)?;
-    let policy = stored.unwrap_or_else(|| txn.cache.default_key_policy(txn.domain));
+pub(crate) fn annotate_replaced_policy(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRecord,
+) -> Result<(), Abort> {
+    let stored = txn.reads.key_policy(key.id)?;
+    let policy =
+        stored.unwrap_or_else(|| txn.cache.default_key_policy(&txn.domain_of(key.account)));
     txn.annotations.add_replaced_policy(None, &policy.text);
     Ok(())
 }

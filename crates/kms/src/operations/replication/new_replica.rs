@@ -72,9 +72,7 @@ impl NewReplica {
         if !txn.reads.children(ChildSet::new(key_record_id(key), Kind::Grant), 1).is_empty() {
             return Err(LinkRefusal::GrantsRemain { arn }.into());
         }
-        if !txn.reads.has_room_for_key(txn.keys_max) {
-            return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
-        }
+        txn.check_key_quota()?;
         Ok(())
     }
 

@@ -104,6 +104,8 @@ fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
         | Kind::ScheduledAction
         | Kind::Tombstone
         | Kind::Residency
+        | Kind::Account
+        | Kind::AccountIndex
         | Kind::SyncTask => &[],
     }
 }

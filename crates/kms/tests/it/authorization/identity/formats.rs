@@ -39,7 +39,7 @@ fn golden_records_and_session_token() {
     };
     check(&record::Trust { has_claim_paths: true, ..Default::default() }, "3801");
     check(
-        &record::RoleTrusts { trusts: vec![trust], changed_ms: 2 },
+        &record::RoleTrusts { trusts: vec![trust], changed_ms: 2, ..Default::default() },
         "0a220901000000000000001201691903000000000000002201732a060a016b12017630061002",
     );
     let session = record::Session {
@@ -53,6 +53,7 @@ fn golden_records_and_session_token() {
         trusted_subject: "*".into(),
         issuer_key_id: 9,
         theft_ms: 10,
+        account: String::new(),
     };
     check(
         &session,
