@@ -130,7 +130,7 @@ impl<'a> AuditFields<'a> {
     /// Adds the key from a ciphertext's header as a resource, if the header parses.
     pub(crate) fn add_ciphertext_key(&mut self, bytes: &[u8]) {
         if let Some(envelope) = Envelope::parse(bytes) {
-            self.add_key_id(envelope.header.key);
+            self.add_key_arn(&KeyRef::in_any_account(envelope.header.key));
         }
     }
 

@@ -203,6 +203,9 @@ pub struct KeyRef {
     /// The region and account of an ARN. `None` for a bare id or alias.
     pub(crate) arn_domain: Option<DomainInfo>,
     pub(crate) name: KeyName,
+    /// Whether the id comes from a ciphertext or a grant token, which name no account. Any other bare
+    /// id or alias means the caller's account.
+    pub(crate) is_in_any_account: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -224,7 +227,12 @@ impl KeyName {
 
 impl KeyRef {
     pub(crate) fn from_id(key: KeyId) -> Self {
-        Self { arn_domain: None, name: KeyName::Id(key) }
+        Self { arn_domain: None, name: KeyName::Id(key), is_in_any_account: false }
+    }
+
+    /// The key of a ciphertext or a grant token.
+    pub(crate) fn in_any_account(key: KeyId) -> Self {
+        Self { is_in_any_account: true, ..Self::from_id(key) }
     }
 
     /// Parses any of the four forms.
@@ -264,7 +272,7 @@ impl KeyRef {
                 Some(id) => id,
                 None => KeyName::Alias(AliasName::parse_syntax(text)?),
             };
-            return Some(Self { arn_domain: None, name });
+            return Some(Self { arn_domain: None, name, is_in_any_account: false });
         };
         let mut parts = arn.splitn(3, ':');
         let (region, account, resource) = (parts.next()?, parts.next()?, parts.next()?);
@@ -273,7 +281,13 @@ impl KeyRef {
             None => KeyName::Alias(AliasName::parse_syntax(resource)?),
         };
         let arn_domain = DomainInfo { name: region.to_owned(), account: account.to_owned() };
-        Some(Self { arn_domain: Some(arn_domain), name })
+        Some(Self { arn_domain: Some(arn_domain), name, is_in_any_account: false })
+    }
+
+    /// The account part of an ARN that names another account in the region of `domain`.
+    pub(crate) fn other_account(&self, domain: &DomainInfo) -> Option<&str> {
+        let named = self.arn_domain.as_ref()?;
+        (named.name == domain.name && named.account != domain.account).then_some(&*named.account)
     }
 
     /// The reference as an ARN. A bare id or alias belongs to `domain`.

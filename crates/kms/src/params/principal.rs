@@ -39,9 +39,20 @@ impl PrincipalRef {
         Ok(Self(text.to_owned()))
     }
 
-    /// Like [`Self::parse`], but returns `None` for an empty text.
+    /// Like [`Self::parse`], for a principal of a grant, which can also be a whole account.
+    pub(crate) fn parse_in_grant(field: &'static str, text: &str) -> Result<Self, Refusal> {
+        let given = Self(text.to_owned());
+        if given.is_account() { Ok(given) } else { Self::parse(field, text) }
+    }
+
+    /// Like [`Self::parse_in_grant`], but returns `None` for an empty text.
     pub(crate) fn parse_optional(field: &'static str, text: &str) -> Result<Option<Self>, Refusal> {
-        if text.is_empty() { Ok(None) } else { Self::parse(field, text).map(Some) }
+        if text.is_empty() { Ok(None) } else { Self::parse_in_grant(field, text).map(Some) }
+    }
+
+    /// Whether the text is `arn:aws:iam::ACCOUNT:root`.
+    pub(crate) fn is_account(&self) -> bool {
+        split_arn(&self.0).is_some_and(|(_, resource)| resource == "root")
     }
 
     /// The canonical form for records and responses. Refuses a principal of a different account.

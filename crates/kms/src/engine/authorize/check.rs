@@ -22,6 +22,11 @@ use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{AliasName, KeyId};
 use crate::model::records::{KeyPolicyRecord, KeyRecord};
 
+/// Equally true for a foreign key that exists and for one that does not.
+const NOT_SHARED: &str = "The key does not exist, or its account does not share it with the caller \
+    for this action.\nThe key policy or a grant must name the caller, and a role of the caller must \
+    name the key's account in Resource. No wildcard stands for an account.";
+
 pub(super) struct Check {
     pub(super) action: String,
     /// An ARN or `*`.
@@ -34,7 +39,10 @@ pub(super) struct Check {
     /// The alias of a key that is about to be created.
     planned_alias: Option<String>,
     /// Whether `resource` is a key or an alias that does not exist.
-    is_missing: bool,
+    pub(super) is_missing: bool,
+    /// The account of the resource, unless it is the subject's. Empty if the caller must not learn
+    /// the account.
+    pub(super) other_account: Option<String>,
 }
 
 /// The verdict on a check, with the inputs.
@@ -58,17 +66,7 @@ impl Check {
         for (name, target) in targets {
             let check = match target {
                 Target::Domain => Self::new(name, "*".to_owned()),
-                Target::Key(key_ref) => match txn.resolve_key(&key_ref) {
-                    Ok(key) => {
-                        let named = key_ref.is_alias().then(|| key_ref.arn(domain));
-                        Self { named, ..Self::of_key(txn, subject, name, key)? }
-                    }
-                    // The operation reports the missing key, if the caller may know.
-                    Err(Abort::Refused(_)) => {
-                        Self { is_missing: true, ..Self::new(name, key_ref.arn(domain)) }
-                    }
-                    Err(failure) => return Err(failure),
-                },
+                Target::Key(key_ref) => Self::of_key_ref(txn, subject, action, name, &key_ref)?,
                 Target::Alias(alias) => Self::new(name, domain.alias_arn(&alias)),
                 Target::KeyOfAlias(alias) => {
                     let Some(stored) = txn.reads.alias(&alias)? else { continue };
@@ -111,14 +109,25 @@ impl Check {
         let Some((key, _)) = self.key.as_ref().filter(|_| is_bound) else { return Ok(checks) };
         for transit in txn.reads.transit_keys_above(key)? {
             let Some(latest) = transit.latest else { continue };
-            let named = Some(txn.domain.alias_arn(&transit.name));
+            let named = Some(match self.other_account {
+                None => txn.domain.alias_arn(&transit.name),
+                Some(_) => self.named.as_ref().unwrap_or(&self.resource).clone(),
+            });
             checks.push(Self { named, ..Self::of_key(txn, subject, self.action.clone(), latest)? });
         }
         Ok(checks)
     }
 
     pub(super) fn new(action: String, resource: String) -> Self {
-        Self { action, resource, named: None, key: None, planned_alias: None, is_missing: false }
+        Self {
+            action,
+            resource,
+            named: None,
+            key: None,
+            planned_alias: None,
+            is_missing: false,
+            other_account: None,
+        }
     }
 
     /// A check of a key that is about to be created.
@@ -143,13 +152,19 @@ impl Check {
         let is_repair = matches!(action.as_str(), "kms:GetKeyPolicy" | "kms:PutKeyPolicy")
             && subject.has_from_operators(BuiltInRole::KeyAdministrator, txn.now_ms);
         let stored = txn.reads.key_policy(key.id)?.filter(|_| !is_repair);
-        let policy = stored.unwrap_or_else(|| txn.cache.default_key_policy(txn.domain));
+        let owner = txn.domain_of(key.account);
+        let policy = stored.unwrap_or_else(|| txn.cache.default_key_policy(&owner));
         let resource = txn.key_arn(&key);
-        Ok(Self { key: Some((key, policy)), ..Self::new(action, resource) })
+        let other_account = (key.account != subject.account).then(|| owner.account.clone());
+        Ok(Self { key: Some((key, policy)), other_account, ..Self::new(action, resource) })
     }
 
     pub(super) fn key(&self) -> Option<&KeyRecord> {
         self.key.as_ref().map(|(key, _)| &**key)
+    }
+
+    pub(super) fn key_policy(&self) -> Option<&Policy> {
+        self.key.as_ref().map(|(_, stored)| &stored.policy)
     }
 
     pub(super) fn key_id(&self) -> Option<KeyId> {
@@ -176,6 +191,7 @@ impl Check {
         let is_explicit = matches!(evaluation.verdict.outcome, Outcome::ExplicitDeny(_));
         let has_grant = is_explicit && self.find_grant(txn, subject)?.is_some();
         let explanation = match self.is_missing {
+            true if self.other_account.is_some() => NOT_SHARED.to_owned(),
             // A remedy would widen a policy, and the request would still fail.
             true => explain_missing(&self.resource),
             false => {
@@ -215,14 +231,18 @@ impl Check {
         Ok(Evaluation { verdict, context, approvals, reads_schedules, member_region })
     }
 
-    fn request<'a>(&'a self, account: &'a str, subject: &'a Subject) -> AccessRequest<'a> {
+    pub(super) fn request<'a>(
+        &'a self,
+        account: &'a str,
+        subject: &'a Subject,
+    ) -> AccessRequest<'a> {
         AccessRequest {
             account,
             principal: &subject.principal.name,
             roles: &subject.role_names,
             action: &self.action,
             resource: &self.resource,
-            resource_account: account,
+            resource_account: self.other_account.as_deref().unwrap_or(account),
         }
     }
 
@@ -232,7 +252,7 @@ impl Check {
         subject: &Subject,
         identity: &'a [IdentityPolicy<'a>],
     ) -> Result<Policies<'a>, DecideError> {
-        let key_policy = self.key.as_ref().map(|(_, stored)| &stored.policy);
+        let key_policy = self.key_policy();
         let all = identity.iter().map(|owner| owner.policy).chain(key_policy);
         let meaning = read_meaning(txn, all)?;
         Ok(Policies { mode: subject.settings.mode, meaning, key_policy, identity })
@@ -280,7 +300,7 @@ impl Check {
             }
         }
         let key = self.key.as_ref().map(|(key, _)| KeyFacts {
-            account: &subject.domain(txn.domain).account,
+            account: self.other_account.as_ref().unwrap_or(&subject.domain(txn.domain).account),
             spec: key.spec.name(),
             usage: key.usage.name(),
             origin: if key.external { "EXTERNAL" } else { "AWS_KMS" },

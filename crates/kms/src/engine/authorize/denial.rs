@@ -107,6 +107,12 @@ pub(super) fn denied(
              can give the role with `conclave access request --share-file`"
                 .to_owned()
         }
+        Outcome::ImplicitDeny(_) if check.is_missing && check.other_account.is_some() => explain(
+            "because the key does not exist, or its account does not share it for this action",
+        ),
+        Outcome::ImplicitDeny(Layer::Identity) if check.other_account.is_some() => {
+            explain("because no identity policy allows the action in the key's account")
+        }
         Outcome::ExplicitDeny(Layer::KeyPolicy) => {
             explain("with an explicit deny in the key policy")
         }

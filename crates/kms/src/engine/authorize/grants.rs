@@ -22,9 +22,7 @@ impl Check {
         let name = self.action.strip_prefix("kms:");
         let operation = GrantOperation::ALL.iter().find(|known| Some(known.name()) == name);
         let (Some(key), Some(operation)) = (self.key(), operation) else { return Ok(None) };
-        let caller = txn.domain.principal_arn(&subject.principal.name);
-        let roles = subject.role_names.iter().map(|role| txn.domain.role_arn(role));
-        let identities: Vec<String> = [caller].into_iter().chain(roles).collect();
+        let identities = self.identities(txn, subject);
         let facts = self.facts(txn, subject);
         if *operation == GrantOperation::RetireGrant {
             let Some(Ok(id)) = facts.list("GrantId").first().map(|id| GrantId::parse(id)) else {
@@ -52,6 +50,28 @@ impl Check {
                     _ => grant.allows(operation.name(), &context),
                 }
         })
+    }
+
+    /// Whether a grant of the key names the caller, as the grantee or as the retiring principal of
+    /// the grant in the request.
+    pub(super) fn has_any_grant(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+    ) -> Result<bool, DecideError> {
+        let Some(key) = self.key() else { return Ok(false) };
+        let identities = self.identities(txn, subject);
+        Ok(txn.reads.find_grant(key, &identities, |_| true)?.is_some()
+            || self.find_grant(txn, subject)?.is_some())
+    }
+
+    /// The ARNs under which a grant can name the caller. Only a foreign account can be named whole.
+    fn identities(&self, txn: &TxnBuilder<'_>, subject: &Subject) -> Vec<String> {
+        let domain = subject.domain(txn.domain);
+        let mut identities = vec![domain.principal_arn(&subject.principal.name)];
+        identities.extend(subject.role_names.iter().map(|role| domain.role_arn(role)));
+        identities.extend(self.other_account.is_some().then(|| domain.root_arn()));
+        identities
     }
 }
 

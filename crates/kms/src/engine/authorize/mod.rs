@@ -5,6 +5,7 @@
 //! 1. `subject.rs` reads the caller's principal, the caller's roles and the domain's settings.
 //!    The action's *scope* must admit the caller's account, whatever the policies say.
 //! 2. `check.rs` turns each resource of the request into a *check*, and evaluates the check.
+//!    `sharing.rs` admits a key of another account to a check.
 //! 3. If a check fails only for lack of approvals, or the request needs a second person,
 //!    `approvals.rs` counts the approvals of the request, or opens an approval request.
 //!
@@ -21,6 +22,7 @@ mod level_changes;
 mod operators;
 mod planned;
 pub(crate) mod session;
+mod sharing;
 mod subject;
 
 use conclave_proto::audit::AccessCheck;
@@ -86,6 +88,8 @@ pub(crate) fn authorize(
         refusal = Some(denial::lacks_second_person(txn, &checks[0], hint));
     }
     txn.authorized_keys = checks.iter().filter_map(Check::key_id).collect();
+    let shared = checks.iter().filter(|check| check.other_account.is_some());
+    txn.shared_keys = shared.filter_map(Check::key_id).collect();
     refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 

@@ -1,6 +1,11 @@
 //! Finds the key that a request names.
+//!
+//! An operation sees a key of another account only if the authorization has found it *shared* with
+//! the caller. For every other foreign key, it gets the refusal for a key that does not exist.
 
 use std::sync::Arc;
+
+use conclave_policy::AccountId;
 
 use super::plan::DecideError;
 use super::txn_builder::{Abort, TxnBuilder};
@@ -14,7 +19,7 @@ impl TxnBuilder<'_> {
     pub(crate) fn find_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
         let key = self.resolve_key(key_ref)?;
         self.check_authorized(key.id)?;
-        self.add_key_resource(key.id);
+        self.add_resource(self.key_arn(&key));
         Ok(key)
     }
 
@@ -26,8 +31,42 @@ impl TxnBuilder<'_> {
         Err(DecideError::Unauthorized { arn: self.domain.key_arn(key) })
     }
 
-    /// Resolves a key reference, without a check of the key policy.
+    /// Resolves a reference to an own or a shared key, without a check of the key policy.
     pub(crate) fn resolve_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
+        match self.resolve_own_key(key_ref) {
+            Err(Abort::Refused(refusal)) if !self.shared_keys.is_empty() => {
+                let key = self.find_foreign_key(key_ref, |_| true)?;
+                key.filter(|key| self.shared_keys.contains(&key.id)).ok_or(refusal.into())
+            }
+            resolved => resolved,
+        }
+    }
+
+    /// The key of another account that a reference names, whether or not the key is shared. Reads
+    /// no record for an ARN whose account fails `may_look_into`.
+    pub(crate) fn find_foreign_key(
+        &mut self,
+        key_ref: &KeyRef,
+        may_look_into: impl Fn(&str) -> bool,
+    ) -> Result<Option<Arc<KeyRecord>>, DecideError> {
+        if let (KeyName::Id(id), true) = (&key_ref.name, key_ref.is_in_any_account) {
+            let key = self.reads.key(*id)?.filter(|key| key.account != self.account());
+            return Ok(key.filter(|key| may_look_into(&self.domain_of(key.account).account)));
+        }
+        let digits = key_ref.other_account(self.domain).filter(|digits| may_look_into(digits));
+        let Some(account) = digits.and_then(AccountId::parse) else { return Ok(None) };
+        let account = self.account_with_id(account);
+        let id = match &key_ref.name {
+            KeyName::Id(id) => Some(*id),
+            KeyName::Alias(alias) => self.reads.alias_in(account, alias)?.map(|alias| alias.key),
+            KeyName::Unassigned(_) => None,
+        };
+        let Some(id) = id else { return Ok(None) };
+        Ok(self.reads.key(id)?.filter(|key| key.account == account))
+    }
+
+    /// Resolves a reference to a key of the caller's account.
+    pub(super) fn resolve_own_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
         self.check_domain(key_ref)?;
         let id = match &key_ref.name {
             KeyName::Id(id) => *id,

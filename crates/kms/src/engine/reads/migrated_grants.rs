@@ -36,7 +36,7 @@ impl Reads<'_> {
         }
         let (suffix, mut after) = (migrated_grant_suffix(id.bytes()), None);
         loop {
-            let page = self.unguarded_grants(Some(key), after, IDS_PER_PAGE);
+            let page = self.unguarded_grants(key, after, IDS_PER_PAGE);
             for record in page.iter().filter(|record| record.id().ends_with(&suffix)) {
                 let grant = self.unguarded_grant(*record)?;
                 if let Some(grant) = grant.filter(|grant| grant.former_id == Some(id)) {

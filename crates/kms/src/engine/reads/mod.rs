@@ -284,18 +284,14 @@ impl<'a> Reads<'a> {
         Ok(DomainKeyEpochs::read(self.view)?)
     }
 
-    /// Up to `limit` grants of `key`, or of all keys, in order of grant id.
+    /// Up to `limit` grants of `key`, in order of grant id.
     pub(crate) fn unguarded_grants(
         &self,
-        key: Option<KeyId>,
+        key: KeyId,
         after: Option<GrantId>,
         limit: usize,
     ) -> Vec<RecordId> {
-        let after = after.map(grant_record_id);
-        match key {
-            Some(key) => self.view.children(&grant_set(key), after.as_ref(), limit),
-            None => self.view.list(Kind::Grant, after.as_ref(), limit),
-        }
+        self.view.children(&grant_set(key), after.map(grant_record_id).as_ref(), limit)
     }
 
     /// Never adds the grant to the cache, since a long listing would evict all other records.

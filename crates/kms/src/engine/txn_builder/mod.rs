@@ -66,6 +66,8 @@ pub(crate) struct TxnBuilder<'a> {
     pub(crate) annotations: Annotations,
     /// The keys whose policies have allowed the request.
     pub(crate) authorized_keys: Vec<KeyId>,
+    /// Those of them that belong to another account.
+    pub(super) shared_keys: Vec<KeyId>,
     /// The new entry of the caller's certificate in the inventory. Even a refusal writes the entry.
     pub(crate) certificate_use: Option<(RecordId, Box<record::CertificateEntry>)>,
     /// The approvers whose approvals the request has used.
@@ -100,6 +102,7 @@ impl<'a> TxnBuilder<'a> {
             entry: ctx.caller.new_audit_entry("", (ctx.node, ctx.region), ctx.now_ms),
             annotations: Annotations::default(),
             authorized_keys: Vec::new(),
+            shared_keys: Vec::new(),
             certificate_use: None,
             approvers: Vec::new(),
             is_principal_unknown: false,
@@ -198,6 +201,9 @@ impl<'a> TxnBuilder<'a> {
             version.external && self.now_ms < Days::SHORTEST.after(version.created_ms);
         for transit in self.reads.transit_keys_above(version)? {
             match transit.latest {
+                Some(latest) if version.account != self.account() => {
+                    check_usable(latest.state, &self.key_arn(version))?;
+                }
                 Some(latest) => check_usable(latest.state, &self.domain.alias_arn(&transit.name))?,
                 None if may_await_name => {}
                 None => {

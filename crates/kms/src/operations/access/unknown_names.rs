@@ -27,7 +27,7 @@ impl Names {
         domain: &DomainInfo,
     ) -> Self {
         let named = retiring.into_iter().chain([grantee]);
-        let own = named.filter(|principal| principal.other_account(domain).is_none());
+        let own = named.filter(|it| !it.is_account() && it.other_account(domain).is_none());
         Self::new(own.map(PrincipalRef::name).collect())
     }
 

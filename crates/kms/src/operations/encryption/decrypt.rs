@@ -138,14 +138,16 @@ pub(crate) fn decrypt(
     let envelope = envelope.ok_or(Refusal::InvalidCiphertext)?;
     let id = envelope.header.key;
     if let Some(key_ref) = &params.key {
-        let named = txn.resolve_key(key_ref)?.id;
-        txn.add_key_resource(named);
-        if named != id {
+        let named = txn.resolve_key(key_ref)?;
+        txn.add_resource(txn.key_arn(&named));
+        if named.id != id {
             return Err(Refusal::IncorrectKey.into());
         }
     }
-    let key = txn.reads.key(id)?.ok_or(Refusal::InvalidCiphertext)?;
-    txn.add_key_resource(id);
+    let key = match txn.find_key(&KeyRef::in_any_account(id)) {
+        Err(Abort::Refused(_)) => return Err(Refusal::InvalidCiphertext.into()),
+        found => found?,
+    };
     txn.use_key(&key, KeyUsage::EncryptDecrypt, action)?;
     if params.algorithm != EncryptionAlgorithm::SymmetricDefault {
         return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
@@ -153,12 +155,12 @@ pub(crate) fn decrypt(
     let mut refusal = Refusal::InvalidCiphertext;
     for version in key.versions_numbered(envelope.header.version) {
         let Some(material) = &version.material else {
-            refusal = Refusal::PendingImport { arn: txn.domain.key_arn(id) };
+            refusal = Refusal::PendingImport { arn: txn.key_arn(&key) };
             continue;
         };
         let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
         if let Some(plaintext) = envelope.decrypt(material, &params.context) {
-            let (key_arn, material_id) = (txn.domain.key_arn(id), Some(hex::encode(version.id)));
+            let (key_arn, material_id) = (txn.key_arn(&key), Some(hex::encode(version.id)));
             return Ok(DecryptOutput { plaintext, key_arn, algorithm, material_id });
         }
     }

@@ -3,6 +3,7 @@
 use conclave_crypto::sha256;
 use conclave_store::Kind;
 
+use super::principal::resolve_principal;
 use crate::engine::reads::{GRANTS_MAX, grant_record_id, key_record_id};
 use crate::model::grant::{GrantOperation, GrantOperations};
 use crate::model::identity::session::grant_issuer;
@@ -42,7 +43,7 @@ impl CreateGrant {
         }
         Ok(Self {
             key: KeyRef::parse_id(&request.key_id)?,
-            grantee: PrincipalRef::parse("granteePrincipal", &request.grantee_principal)?,
+            grantee: PrincipalRef::parse_in_grant("granteePrincipal", &request.grantee_principal)?,
             retiring: PrincipalRef::parse_optional(
                 "retiringPrincipal",
                 &request.retiring_principal,
@@ -93,7 +94,7 @@ impl WriteOperation for CreateGrant {
         {
             return Err(Refusal::RolePathTooEarly { given: role.as_given() }.into());
         }
-        let mut grant = self.grant(txn, key.id)?;
+        let mut grant = self.grant(txn, &key)?;
         grant.id = self.id(txn, &key, &grant);
         if let Some(twin) = txn.reads.unguarded_migrated_twin(&key, &grant)? {
             (grant.id, grant.former_id) = (twin.id, twin.former_id);
@@ -152,14 +153,15 @@ impl CreateGrant {
     }
 
     /// Builds the record with a placeholder id.
-    fn grant(&self, txn: &TxnBuilder<'_>, key: KeyId) -> Result<GrantRecord, Refusal> {
-        let retiring = self.retiring.as_ref().map(|retiring| retiring.arn(txn.domain));
+    fn grant(&self, txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<GrantRecord, Abort> {
+        let grantee = resolve_principal(txn, &self.grantee, key.account)?;
+        let retiring = self.retiring.as_ref().map(|it| resolve_principal(txn, it, key.account));
         Ok(GrantRecord {
             id: GrantId::new([0; 16]),
             former_id: None,
-            key,
+            key: key.id,
             name: self.name.as_ref().map(|name| name.as_str().to_owned()),
-            grantee: self.grantee.arn(txn.domain)?,
+            grantee,
             retiring: retiring.transpose()?,
             operations: self.operations.clone(),
             context_equals: self.constraints.equals.pairs().to_vec(),

@@ -3,6 +3,7 @@
 use conclave_policy::without_role_path;
 
 use super::page::{SCANNED_GRANTS_MAX, build_grant_page};
+use super::principal::resolve_principal;
 use crate::engine::reads::grant_record_id;
 use crate::model::records::GrantRecord;
 use crate::operations::prelude::*;
@@ -59,13 +60,14 @@ impl Operation for ListGrants {
 impl ReadOperation for ListGrants {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
-        let grantee = self.grantee.as_ref().map(|grantee| grantee.arn(txn.domain)).transpose()?;
+        let grantee =
+            self.grantee.as_ref().map(|it| resolve_principal(txn, it, key.account)).transpose()?;
         let records = match self.id {
             Some(GrantRef::Own(id)) => {
                 vec![grant_record_id(txn.reads.resolve_grant_id(key.id, id)?)]
             }
             Some(GrantRef::Foreign(_)) => Vec::new(),
-            None => txn.reads.unguarded_grants(Some(key.id), self.after, SCANNED_GRANTS_MAX + 1),
+            None => txn.reads.unguarded_grants(key.id, self.after, SCANNED_GRANTS_MAX + 1),
         };
         let is_wanted = |grant: &GrantRecord| {
             let grantee_matches = grantee.as_ref().is_none_or(|grantee| {
@@ -73,6 +75,7 @@ impl ReadOperation for ListGrants {
             });
             grant.key == key.id && grantee_matches
         };
-        Ok(Response::ListGrants(build_grant_page(txn, &records, self.limit.get(), is_wanted)?))
+        let page = build_grant_page(txn, key.account, &records, self.limit.get(), is_wanted)?;
+        Ok(Response::ListGrants(page))
     }
 }

@@ -1,11 +1,12 @@
 //! Grants: permissions on a single key, stored as children of the key.
 //!
-//! `engine/authorize/check.rs` decides which requests a grant allows.
+//! `engine/authorize/grants.rs` decides which requests a grant allows.
 
 mod create_grant;
 mod list_grants;
 mod list_retirable_grants;
 mod page;
+mod principal;
 mod retire_grant;
 mod revoke_grant;
 

@@ -12,9 +12,10 @@ use crate::operations::prelude::*;
 pub(super) const SCANNED_GRANTS_MAX: usize = 200;
 
 /// Builds a page of up to `limit` matching grants. `records` holds at most [`SCANNED_GRANTS_MAX`] +
-/// 1 ids. The extra id only shows that more grants follow.
+/// 1 ids. The extra id only shows that more grants follow. Their keys belong to `owner`.
 pub(super) fn build_grant_page(
     txn: &TxnBuilder<'_>,
+    owner: Account,
     records: &[RecordId],
     limit: usize,
     is_wanted: impl Fn(&GrantRecord) -> bool,
@@ -30,8 +31,9 @@ pub(super) fn build_grant_page(
     }
     let truncated = scanned < records.len();
     let last = records[..scanned].last().filter(|_| truncated);
+    let domain = txn.domain_of(owner);
     Ok(v1::ListGrantsResponse {
-        grants: grants.iter().map(|grant| list_entry(grant, txn.domain)).collect(),
+        grants: grants.iter().map(|grant| list_entry(grant, &domain)).collect(),
         next_marker: last.map(|record| GrantId::new(*record.id()).to_string()),
         truncated,
         read_index: txn.reads.read_index(),
@@ -45,6 +47,8 @@ fn list_entry(grant: &GrantRecord, domain: &DomainInfo) -> v1::GrantListEntry {
         encryption_context_subset: grant.context_subset.iter().cloned().collect(),
         source_arn: None,
     });
+    // The issuer of a migrated grant may be no ARN.
+    let issuing_account = grant.issuer.split(':').nth(4).unwrap_or(&domain.account);
     v1::GrantListEntry {
         key_id: domain.key_arn(grant.key),
         grant_id: grant.public_id().to_string(),
@@ -52,7 +56,7 @@ fn list_entry(grant: &GrantRecord, domain: &DomainInfo) -> v1::GrantListEntry {
         creation_date_ms: grant.created_ms,
         grantee_principal: grant.grantee.clone(),
         retiring_principal: grant.retiring.clone(),
-        issuing_account: domain.root_arn(),
+        issuing_account: format!("arn:aws:iam::{issuing_account}:root"),
         operations: grant.operations.names(),
         constraints,
         issuer: grant.issuer.clone(),

@@ -23,7 +23,7 @@ impl RetireGrant {
             }
             token if !by_ids && !token.is_empty() => {
                 let GrantToken { key, grant } = GrantToken::parse(token)?;
-                (KeyRef::from_id(key), GrantRef::Own(grant))
+                (KeyRef::in_any_account(key), GrantRef::Own(grant))
             }
             _ => return Err(Invalid::AmbiguousGrant.into()),
         };

@@ -34,6 +34,12 @@ impl Operation for DescribeKey {
 impl ReadOperation for DescribeKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
+        if key.account != txn.account() {
+            // Aliases, tags and pins have listings of their own, which no account can share.
+            let metadata = key.metadata(&txn.domain_of(key.account));
+            let key_metadata = Some(v1::KeyMetadata { tags: Vec::new(), ..metadata });
+            return Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata }));
+        }
         let aliases = txn.reads.aliases_of(key.id)?;
         let (rules, none) = (txn.reads.residency()?, BTreeSet::new());
         let names = key.copies.as_ref().map_or(&none, |copies| &copies.pins);

@@ -1,5 +1,9 @@
 //! PutKeyPolicy: replaces the policy of a key. CreateKey shares the checks.
 
+use std::collections::BTreeSet;
+
+use conclave_policy::Principal;
+
 use crate::engine::authorize::allows_policy_change;
 use crate::engine::reads::{key_policy_record_id, key_record_id};
 use crate::model::records::KeyPolicyRecord;
@@ -55,7 +59,7 @@ impl WriteOperation for PutKeyPolicy {
     }
 }
 
-/// Validates and writes a key policy. The policy must not name foreign accounts, and must let the
+/// Validates and writes a key policy. The policy must name no unknown account, and must let the
 /// caller change the policy again, unless the caller bypasses the lockout check.
 pub(crate) fn put_policy(
     txn: &mut TxnBuilder<'_>,
@@ -65,7 +69,13 @@ pub(crate) fn put_policy(
 ) -> Result<(), Abort> {
     let policy = document.policy();
     check_condition_keys(txn, policy)?;
-    policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
+    let mut known = BTreeSet::new();
+    for id in policy.principals().filter_map(Principal::account) {
+        if txn.knows_account(*id)? {
+            known.insert(*id);
+        }
+    }
+    policy.check_accounts(|id| known.contains(&id)).map_err(Refusal::from)?;
     if !bypass_lockout_check && !allows_policy_change(txn, (txn.domain, key), policy)? {
         return Err(Refusal::PolicyLockout.into());
     }

@@ -1,7 +1,8 @@
 //! GetResidencyRules: returns the rules, after a ReadIndex.
 //!
 //! The operation also resolves names of keys, because an operator may not call DescribeKey, and
-//! because no key policy may hide a key from a rule.
+//! because no key policy may hide a key from a rule. The rules bind all accounts, so an id or the
+//! ARN of a key resolves in any account.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,9 +61,11 @@ impl ReadOperation for GetResidencyRules {
     }
 }
 
-fn resolve(txn: &TxnBuilder<'_>, key: &KeyRef) -> Result<Option<KeyId>, DecideError> {
+fn resolve(txn: &mut TxnBuilder<'_>, key: &KeyRef) -> Result<Option<KeyId>, DecideError> {
     if txn.check_domain(key).is_err() {
-        return Ok(None);
+        // A rule stores an alias without its account.
+        let key = txn.unguarded(|txn| txn.find_foreign_key(key, |_| !key.is_alias()))?;
+        return Ok(key.map(|key| key.id));
     }
     match &key.name {
         KeyName::Id(id) => Ok(txn.reads.unguarded_was_created(*id).then_some(*id)),

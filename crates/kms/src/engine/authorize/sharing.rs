@@ -1,0 +1,90 @@
+//! Decides whether a caller gets to see a key of another account at all.
+//!
+//! A key is *shared* with a caller if the action has the scope `Shared`, and each side has named the
+//! other somewhere. The policies then decide as usual, and a denial may give its cause. Any other
+//! foreign key gets exactly the check of a key that does not exist, so that neither the response nor
+//! the audit entry depends on what another account has done alone.
+
+use conclave_policy::AccessRequest;
+
+use super::check::Check;
+use super::subject::Subject;
+use crate::engine::plan::DecideError;
+use crate::engine::txn_builder::{Abort, TxnBuilder};
+use crate::model::action::{Action, Scope};
+use crate::model::key_ref::KeyRef;
+
+impl Check {
+    /// The check of the key that a request for `action` names. `name` is the action in policies.
+    pub(super) fn of_key_ref(
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        action: Action,
+        name: String,
+        key_ref: &KeyRef,
+    ) -> Result<Self, Abort> {
+        let mut check = match txn.resolve_own_key(key_ref) {
+            Ok(key) => Self::of_key(txn, subject, name, key)?,
+            Err(Abort::Refused(_)) => {
+                let missing = Self::of_missing_key(txn, name, key_ref);
+                match missing.find_shared_key(txn, subject, action, key_ref)? {
+                    Some(shared) => shared,
+                    None => return Ok(missing),
+                }
+            }
+            Err(failure) => return Err(failure),
+        };
+        check.named = key_ref.is_alias().then(|| key_ref.arn(txn.domain));
+        Ok(check)
+    }
+
+    /// In the first account, the operation reports the missing key if the roles allow the action,
+    /// as it does in a domain without accounts. A further account is denied whatever could be a
+    /// foreign key, as in AWS.
+    fn of_missing_key(txn: &TxnBuilder<'_>, name: String, key_ref: &KeyRef) -> Self {
+        let mut check = Self::new(name, key_ref.arn(txn.domain));
+        check.is_missing = true;
+        if txn.account().is_first() {
+            return check;
+        }
+        check.other_account = key_ref.other_account(txn.domain).map(str::to_owned);
+        if key_ref.is_in_any_account {
+            check.other_account = Some(String::new());
+            check.named = check.resource.rsplit(':').next().map(str::to_owned);
+        }
+        check
+    }
+
+    /// The check to use in place of this check of a missing key.
+    fn find_shared_key(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        subject: &Subject,
+        action: Action,
+        key_ref: &KeyRef,
+    ) -> Result<Option<Self>, DecideError> {
+        if action.scope() != Scope::Shared {
+            return Ok(None);
+        }
+        let own = &subject.domain(txn.domain).account;
+        let identity = subject.identity_policies();
+        let is_named_by_roles = |resource_account: &str| {
+            let request = AccessRequest { resource_account, ..self.request(own, subject) };
+            identity.iter().any(|owner| owner.policy.names_other_side(&request))
+        };
+        let Some(key) = txn.find_foreign_key(key_ref, is_named_by_roles)? else { return Ok(None) };
+        let check = Self::of_key(txn, subject, self.action.clone(), key)?;
+        let request = check.request(own, subject);
+        let is_in_policy = check.key_policy().is_some_and(|it| it.names_other_side(&request));
+        if !is_in_policy && !check.has_any_grant(txn, subject)? {
+            return Ok(None);
+        }
+        // The entry has assumed that a ciphertext's key is in the caller's account.
+        if key_ref.is_in_any_account {
+            for resource in txn.entry.resources.iter_mut().filter(|it| **it == self.resource) {
+                resource.clone_from(&check.resource);
+            }
+        }
+        Ok(Some(check))
+    }
+}
