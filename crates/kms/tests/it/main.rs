@@ -26,6 +26,7 @@ mod replication;
 mod residency;
 mod retries;
 mod scheduled;
+mod sharing;
 mod small_entries;
 mod unknown_fields;
 mod wycheproof;

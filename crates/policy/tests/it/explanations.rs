@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::case::{ADA, Case, KEY, ROOT, UMA, allow, deny};
-use crate::properties::cases;
+use crate::properties::{cases, local_cases};
 
 const TENANT: &str = "kms:EncryptionContext:tenant";
 
@@ -283,7 +283,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn the_proposed_changes_allow_every_denied_request(case in cases()) {
+    fn the_proposed_changes_allow_every_denied_request(case in local_cases()) {
         let explanation = explain(&case);
         prop_assert_eq!(explanation.obstacles.is_empty(), case.is_allowed());
         assert_changes_work(&case, &explanation);
@@ -297,6 +297,19 @@ fn enable() -> Value {
 fn named(mut statement: Value) -> Value {
     statement["Sid"] = json!("S");
     statement
+}
+
+proptest! {
+    #[test]
+    fn across_accounts_an_explanation_quotes_one_side(mut case in cases()) {
+        case.account = crate::case::OTHER_ACCOUNT;
+        case.resource_account = crate::case::ACCOUNT;
+        let explanation = explain(&case);
+        let mut layers: Vec<_> = explanation.obstacles.iter().map(|it| it.layer).collect();
+        layers.dedup();
+        prop_assert_eq!(layers.len(), usize::from(!case.is_allowed()));
+        prop_assert_eq!(explanation.request_change, None);
+    }
 }
 
 /// The identity policy allows everything. The statements have the Sid `S`.

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
+mod accounts;
 mod case;
 mod condition_keys;
 mod decisions;

@@ -1,11 +1,16 @@
 //! Properties of the evaluator on generated cases.
 
-use conclave_policy::{Context, DenyMeaning, Mode, Outcome, Policies};
+use conclave_policy::{Context, DenyMeaning, Layer, Mode, Outcome, Policies};
 use proptest::prelude::*;
 use serde_json::json;
 
 use crate::case::{Case, deny};
 use crate::generator::generate;
+
+/// Like [`cases`], with the key in the caller's account.
+pub(crate) fn local_cases() -> impl Strategy<Value = Case> {
+    cases().prop_map(|case| Case { resource_account: case.account, ..case })
+}
 
 /// Generated cases in both modes. Some single-valued keys have a second value.
 pub(crate) fn cases() -> impl Strategy<Value = Case> {
@@ -40,7 +45,9 @@ proptest! {
 
     #[test]
     fn a_grant_overcomes_exactly_the_implicit_denials(case in cases()) {
+        let is_foreign = case.account != case.resource_account;
         let expected = match case.verdict(None).outcome {
+            lacks_role @ Outcome::ImplicitDeny(Layer::Identity) if is_foreign => lacks_role,
             Outcome::ImplicitDeny(_) => Outcome::Allow,
             other => other,
         };

@@ -7,6 +7,7 @@ mod process;
 use std::collections::BTreeMap;
 
 use conclave_policy::{Layer, Mode, Outcome};
+use serde_json::Value;
 
 use crate::case::Case;
 use crate::generator::generate;
@@ -27,12 +28,14 @@ fn the_simulator_agrees_except_for_known_deviations() {
     };
     let mut outcomes = BTreeMap::<String, usize>::new();
     let mut differences = Vec::new();
+    let mut shared = 0;
     for start in (0..count).step_by(BATCH_CASES) {
         let seeds = start..count.min(start + BATCH_CASES);
-        let cases: Vec<_> = seeds.map(|seed| generate(seed as u64)).collect();
+        let cases: Vec<_> = seeds.map(case_for).collect();
         for (case, result) in cases.iter().zip(simulator.run(&cases)) {
             let outcome = our_outcome(case);
             *outcomes.entry(format!("{} {outcome:?}", case.mode.name())).or_default() += 1;
+            shared += usize::from(case.account != case.resource_account && case.is_allowed());
             if result != result_name(outcome) {
                 differences.push((case.clone(), result));
             }
@@ -56,6 +59,7 @@ fn the_simulator_agrees_except_for_known_deviations() {
     unexplained.truncate(20);
     assert!(unexplained.is_empty(), "{}", unexplained.join("\n"));
 
+    assert!(shared > count / 50, "only {shared} cases are allowed across accounts");
     for mode in ["strict", "aws"] {
         let share =
             |outcome: Outcome| outcomes[&format!("{mode} {outcome:?}")] as f64 / count as f64;
@@ -67,12 +71,47 @@ fn the_simulator_agrees_except_for_known_deviations() {
     }
 }
 
-/// The simulator gets a caller from another account for the mode `strict`. The same result must
-/// follow from `strict` within an account, and from `aws` across accounts.
+/// The simulator gets a caller from another account for the mode `strict`, and its result must follow
+/// from `strict` within an account. Across accounts, Conclave never allows more than that, and agrees
+/// if both sides name each other.
 fn our_outcome(case: &Case) -> Outcome {
     let outcome = Case { resource_account: case.account, ..case.clone() }.verdict(None).outcome;
-    assert_eq!(Case { mode: Mode::Aws, ..case.clone() }.verdict(None).outcome, outcome, "{case:?}");
+    let as_given = Case { mode: Mode::Aws, ..case.clone() }.verdict(None).outcome;
+    if case.account == case.resource_account || names_each_other(case) {
+        assert_eq!(as_given, outcome, "{case:?}");
+    } else if as_given != outcome {
+        assert!(matches!(as_given, Outcome::ImplicitDeny(_)), "{case:?}");
+        assert!(!matches!(outcome, Outcome::ExplicitDeny(_)), "{case:?}");
+    }
     outcome
+}
+
+/// Whether no Allow relies on a wildcard, a negation or a variable for the other account.
+fn names_each_other(case: &Case) -> bool {
+    let resources = |statement: &Value| match &statement["Resource"] {
+        Value::Array(list) => list.iter().map(Value::to_string).collect(),
+        single => vec![single.to_string()],
+    };
+    let is_plain =
+        |it: &Value| !it["Resource"].is_null() && !it["Resource"].to_string().contains("${");
+    let is_allow = |it: &&Value| it["Effect"] == "Allow";
+    let account = format!(":{}:", case.resource_account);
+    let mut of_key = case.key_policy.iter().flatten().filter(is_allow);
+    let mut of_roles = case.identity.iter().flatten().filter(is_allow);
+    of_key.all(|it| is_plain(it) && !it["Principal"].to_string().contains("\"*\""))
+        && of_roles.all(|it| is_plain(it) && resources(it).iter().all(|arn| arn.contains(&account)))
+}
+
+/// A generated case. Half of the foreign callers name the key's account in place of `*`.
+fn case_for(seed: usize) -> Case {
+    let mut case = generate(seed as u64);
+    if case.account != case.resource_account && seed.is_multiple_of(2) {
+        let named = format!("arn:aws:kms:*:{}:key/*", case.resource_account);
+        for statement in case.identity.iter_mut().flatten().filter(|it| it["Resource"] == "*") {
+            statement["Resource"] = named.as_str().into();
+        }
+    }
+    case
 }
 
 fn result_name(outcome: Outcome) -> &'static str {
