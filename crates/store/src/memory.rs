@@ -132,6 +132,10 @@ impl View for MemoryStore {
         self.state.children(set, after, limit)
     }
 
+    fn parent(&self, id: &RecordId) -> Option<RecordId> {
+        self.state.parent(id)
+    }
+
     fn count(&self, set: &ChildSet) -> u32 {
         self.state.count(set)
     }

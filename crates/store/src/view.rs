@@ -26,6 +26,9 @@ pub trait View {
     /// Lists up to `limit` children with ids greater than `after`, in id order.
     fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
 
+    /// The parent of the record. `None` if the record has no parent or does not exist.
+    fn parent(&self, id: &RecordId) -> Option<RecordId>;
+
     /// The number of children in the set.
     fn count(&self, set: &ChildSet) -> u32;
 

@@ -50,6 +50,10 @@ impl View for AppliedView<'_> {
         self.content.state.children(set, after, limit)
     }
 
+    fn parent(&self, id: &RecordId) -> Option<RecordId> {
+        self.content.state.parent(id)
+    }
+
     fn count(&self, set: &ChildSet) -> u32 {
         self.content.state.count(set)
     }

@@ -225,6 +225,9 @@ impl View for Spy<'_> {
     fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
         self.store.children(set, after, limit)
     }
+    fn parent(&self, id: &RecordId) -> Option<RecordId> {
+        self.store.parent(id)
+    }
     fn count(&self, set: &ChildSet) -> u32 {
         self.store.count(set)
     }
