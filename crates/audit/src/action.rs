@@ -131,6 +131,11 @@ define_actions! {
     EnrollMfa: ChangesRights;
     VerifyMfa: Authenticates;
     ResetMfa: ChangesRights;
+    CreateAccount: ChangesRights;
+    ListAccounts: Reads;
+    UpdateAccount: Operates;
+    AddAccountOperator: ChangesRights;
+    RemoveAccount: ChangesRights;
     PutIssuer: ChangesRights;
     RemoveIssuer: ChangesRights;
     UnfollowIssuer: ChangesRights;

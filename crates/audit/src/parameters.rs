@@ -12,6 +12,8 @@ pub const TARGET_KEY_ID: &str = "TargetKeyId";
 pub const PROXY_ADDRESS: &str = "ProxyAddress";
 /// The 12 digits of the caller's account. Absent for a caller of the first account.
 pub const CALLER_ACCOUNT: &str = "CallerAccount";
+/// The 12 digits of the further account in which a caller of the first account has acted.
+pub const ACCOUNT: &str = "Account";
 /// The domain that gets a replica.
 pub const REPLICA_REGION: &str = "ReplicaRegion";
 /// The number of versions of a key that leave for a linked domain.

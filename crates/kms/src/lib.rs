@@ -127,6 +127,7 @@ pub use engine::request::Request;
 pub use engine::response::{Response, WrongResponse};
 pub use model::access;
 pub use model::access_key::AccessKeyId;
+pub use model::account::{ACCOUNT_PRINCIPALS_MAX, ACCOUNT_ROLES_MAX, ACCOUNTS_MAX};
 pub use model::account::{Account, MalformedAccount};
 pub use model::action::{Action, AdminAction, Scope};
 pub use model::algorithm::{
@@ -138,6 +139,7 @@ pub use model::key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
 pub use model::key_state::KeyState;
 pub use model::records::{RecordError, canary, check_record, encode_principal};
 pub use model::refusal::Refusal;
+pub use model::refusal::account::AccountRefusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::integration::IntegrationRefusal;
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};

@@ -51,7 +51,7 @@ pub(super) async fn roles(call: Call, PageRequest { marker }: PageRequest) -> Ca
 }
 
 pub(super) async fn certificates(call: Call, PageRequest { marker }: PageRequest) -> CallResult {
-    let request = ListCertificatesRequest { limit: None, marker };
+    let request = ListCertificatesRequest { marker, ..Default::default() };
     let page = call.client().list_certificates(request).await?.value;
     let items = page.certificates.iter().map(|certificate| {
         json!({

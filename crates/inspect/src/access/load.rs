@@ -62,7 +62,7 @@ pub async fn load(
     let call = load_settings(client);
     if let Some(info) = read(&model, required.settings, "GetAccessSettings", call).await? {
         let parsed =
-            Settings::parse(info).map_err(|_| InspectError::Protocol("invalid settings"))?;
+            Settings::parse_listed(info).map_err(|_| InspectError::Protocol("invalid settings"))?;
         (model.settings, model.known.settings) = (Arc::new(parsed), true);
     }
     let call = fetch_principals(client);

@@ -6,6 +6,7 @@ use super::computation::Computation;
 use super::link_question::LinkQuestion;
 use super::plan::DecideError;
 use crate::model::refusal::Refusal;
+use crate::model::refusal::account::AccountRefusal;
 use crate::model::refusal::certificate::CertificateRefusal;
 use crate::model::refusal::identity::IdentityRefusal;
 use crate::model::refusal::integration::IntegrationRefusal;
@@ -23,6 +24,12 @@ pub(crate) enum Abort {
     NeedsComputation(Computation),
     /// Another domain must answer first.
     NeedsAnswer(Box<LinkQuestion>),
+}
+
+impl From<AccountRefusal> for Abort {
+    fn from(refusal: AccountRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
 }
 
 impl From<LinkRefusal> for Abort {

@@ -9,6 +9,7 @@
 //! operation touches.
 
 mod access;
+mod accounts;
 pub(crate) mod admin;
 mod aliases;
 pub(crate) mod certificates;

@@ -3,8 +3,9 @@
 
 use super::access::{approvals, mfa, principals, roles, settings};
 use super::{
-    admin, aliases, certificates, encryption, grants, identity, import, journal, key_agreement,
-    keys, links, policies, replication, residency, rotation, services, signing, tags, unsupported,
+    accounts, admin, aliases, certificates, encryption, grants, identity, import, journal,
+    key_agreement, keys, links, policies, replication, residency, rotation, services, signing,
+    tags, unsupported,
 };
 use crate::engine::request::Request;
 use crate::model::refusal::Refusal;

@@ -75,6 +75,18 @@ macro_rules! operation_table {
             conclave VerifyMfa: write(mfa::VerifyMfa::parse), scope Account, roles [];
             conclave ResetMfa: write(mfa::ResetMfa::parse), scope Account, roles [Operator];
 
+            // Further accounts.
+            conclave CreateAccount: write(accounts::CreateAccount::parse),
+                scope Domain, roles [Operator], costly, since Accounts;
+            conclave ListAccounts: list(accounts::ListAccounts::parse),
+                scope Domain, roles [Operator, Auditor], since Accounts;
+            conclave UpdateAccount: write(accounts::UpdateAccount::parse),
+                scope Domain, roles [Operator], since Accounts;
+            conclave AddAccountOperator: write(accounts::AddAccountOperator::parse),
+                scope Domain, roles [Operator], since Accounts;
+            conclave RemoveAccount: write(accounts::RemoveAccount::parse),
+                scope Domain, roles [Operator], since Accounts;
+
             // Workload identity.
             conclave PutIssuer: write(identity::PutIssuer::parse),
                 scope Domain, roles [Operator], since WorkloadIdentity;

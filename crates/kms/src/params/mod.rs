@@ -3,6 +3,7 @@
 //! A parameter is parsed once, with the limits of AWS KMS, and the type guarantees validity from
 //! then on. Types that the model needs too are defined there and re-exported here.
 
+mod account;
 mod grant;
 mod imported;
 mod labels;
@@ -16,6 +17,7 @@ mod region;
 mod tests;
 mod unsupported;
 
+pub use account::{ACCOUNT_NAME_BYTES_MAX, AccountName};
 pub use grant::{GrantConstraints, GrantName, GrantToken, GrantTokens};
 pub use imported::{MaterialDescription, MaterialIdText};
 pub use labels::{

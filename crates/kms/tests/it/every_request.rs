@@ -262,6 +262,14 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::RetireIssuingCaRequest {},
         v1::GetIssuingCaRequest {},
     ];
+    let operators = vec!["new.ada".to_owned(), "new.ben".to_owned()];
+    add![
+        v1::CreateAccountRequest { name: name(), operators, ..Default::default() },
+        v1::ListAccountsRequest::default(),
+        v1::UpdateAccountRequest { name: name(), keys_max: 1 },
+        v1::AddAccountOperatorRequest { name: name(), operator: "new.cyd".to_owned() },
+        v1::RemoveAccountRequest { name: name() },
+    ];
     add_names(&mut requests, &key, &alias_name);
     for export in [false, true] {
         requests.push(Request::from(ReadAudit { export, parameters: Vec::new() }));

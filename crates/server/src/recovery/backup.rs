@@ -50,7 +50,7 @@ pub async fn read_inventory(
     let is_kept = |kind| {
         kind < Kind::Key
             || matches!(kind, Kind::CertificateEntry | Kind::IssuingCa | Kind::Principal)
-            || matches!(kind, Kind::Role | Kind::AccessSettings)
+            || matches!(kind, Kind::Role | Kind::AccessSettings | Kind::AccountIndex)
     };
     let contents = read_keeping(&source, is_kept).await?;
     let mut ctx = RequestContext {

@@ -27,7 +27,7 @@ pub(super) enum AccessChange {
     /// A grant allows nothing for its issuer, and the answer lists who can create grants.
     Grants,
     /// Changes only a fact that the answer prints, or ignores: the values of a request, the state of
-    /// the key, or the credentials of a listed principal or subject.
+    /// the key, or the credentials of a listed principal, subject or account.
     AlreadyCovered,
     /// Concerns the root key or the domain's trust, which the holders of k shares control.
     NeedsShares,
@@ -67,6 +67,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::EnableKey
         | A::CancelKeyDeletion
         | A::CreateAccessKey
+        | A::AddAccountOperator
         | A::RenewCertificate
         | A::AssumeRoleWithWebIdentity
         | A::UpdateIssuerKeys
@@ -108,8 +109,10 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::RaiseFeatureLevel
         | A::RotateDomainKey
         | A::SetBackupJournal
+        | A::UpdateAccount
         // Removals. None of these records can hold a Deny.
         | A::DeletePrincipal
+        | A::RemoveAccount
         | A::DeleteAccessKey
         | A::DeleteApproval
         | A::RemoveIssuer
@@ -124,6 +127,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::RetireGrant
         | A::RevokeGrant
         // New objects, which have no rights on an existing key.
+        | A::CreateAccount
         | A::CreateRole
         | A::CreateKey
         | A::CreateIssuingCa
@@ -163,6 +167,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::GenerateRandom
         | A::ExportAudit
         | A::ListAudit
+        | A::ListAccounts
         | A::ListPrincipals
         | A::ListRoles
         | A::ListApprovals

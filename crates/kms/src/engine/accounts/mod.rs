@@ -1,5 +1,7 @@
 //! The parts of a transaction that depend on accounts.
 
+mod owners;
+
 use std::borrow::Cow;
 
 use conclave_crypto::Secret;

@@ -11,7 +11,8 @@
 //! each approver again.
 //!
 //! Under the issuing CA's two-person rule, some requests need a *second person*, whatever the
-//! policies say: another operator or key administrator, who need not be an approver of the settings.
+//! policies say: another operator or key administrator of the requester's account, who need not be an
+//! approver of the settings. The approvers are in the first account, and decide for all accounts.
 
 use conclave_audit::parameters::ROLES;
 use conclave_crypto::sha256;
@@ -120,14 +121,18 @@ pub(super) fn evaluate(
     let mut helpers = Vec::new();
     if !is_allowed {
         lacks.push(format!("has {count} of {needed} approvals"));
-        helpers.push(format!("Approvers ({})", subject.settings.info().approvers.join(", ")));
+        helpers.push(match subject.account.is_first() {
+            true => format!("Approvers ({})", subject.settings.info().approvers.join(", ")),
+            false => "The domain's approvers".to_owned(),
+        });
     }
     if lacks_second_person {
         lacks.push("needs a second person".to_owned());
         let start = if is_allowed { "Another" } else { "another" };
         // A client hold keeps key administrators out.
         let others = if txn.reads.are_clients_held() { "" } else { " or key administrator" };
-        helpers.push(format!("{start} operator{others}"));
+        let place = if subject.account.is_first() { "" } else { " of your account" };
+        helpers.push(format!("{start} operator{others}{place}"));
     }
     let next_step = match opened {
         Ok(()) => format!(

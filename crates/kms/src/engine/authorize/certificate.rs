@@ -41,7 +41,11 @@ pub(crate) fn check_certificate(txn: &mut TxnBuilder<'_>, request: &Request) -> 
     }
     // A step of a procedure may go into a membership entry, which takes only the step's writes.
     if has_level && request.digest.is_some() {
-        let used = entry_after_use(entry.as_deref(), certificate, txn.now_ms, USE_PRECISION_MS);
+        // The entry of a certificate that is older than its account moves there at once.
+        let is_placed =
+            txn.account().is_first() || txn.reads.unguarded_belongs_to(txn.account(), &record);
+        let precision_ms = if is_placed { USE_PRECISION_MS } else { 0 };
+        let used = entry_after_use(entry.as_deref(), certificate, txn.now_ms, precision_ms);
         txn.certificate_use = used.map(|used| (record, Box::new(used)));
     }
     Ok(())

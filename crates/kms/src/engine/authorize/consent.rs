@@ -40,7 +40,7 @@ pub(crate) struct Tally {
     pub(crate) consents: Vec<record::Consent>,
     /// How many come from the approvers in the access settings. Policies see this number.
     pub(crate) of_approvers: u32,
-    /// Whether one comes from an operator or a key administrator.
+    /// Whether one comes from an operator or a key administrator of the requester's account.
     pub(crate) has_second_person: bool,
 }
 
@@ -116,6 +116,7 @@ pub(crate) fn tally(
     not_before_ms: u64,
 ) -> Result<Tally, Abort> {
     let settings = txn.reads.settings()?;
+    let accounts = txn.reads.unguarded_accounts()?;
     let mut tally = Tally::default();
     for consent in consents.into_iter().filter(|it| it.principal != requester) {
         let fields = AuditFields::new(Action::Approve, txn.domain);
@@ -123,7 +124,8 @@ pub(crate) fn tally(
         let act = Act { fields, approvals: APPROVERS_MAX as u32, not_before_ms };
         let Ok(roles) = recheck(txn, &consent, act)? else { continue };
         let is_approver = settings.is_approver(&consent.principal);
-        let is_administrator = BuiltInRole::has_administrator(&roles);
+        let is_administrator = BuiltInRole::has_administrator(&roles)
+            && accounts.account_of_name(&consent.principal) == accounts.account_of_name(requester);
         if is_approver || is_administrator {
             tally.of_approvers += u32::from(is_approver);
             tally.has_second_person |= is_administrator;

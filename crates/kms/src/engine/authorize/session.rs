@@ -1,5 +1,5 @@
 //! The check of temporary credentials, before any policy. The reads are guards, so no request
-//! commits after the removal of its issuer, its trust or its role.
+//! commits after the removal of its issuer, its trust, its role or its account.
 
 use crate::engine::plan::DecideError;
 use crate::engine::txn_builder::{Abort, TxnBuilder};
@@ -21,11 +21,12 @@ pub(crate) fn check_session(txn: &mut TxnBuilder<'_>, action: Action) -> Result<
     Err(refusal.into())
 }
 
-/// The refusal for a session that has ended.
+/// The refusal for a session that has ended. `txn` must be in the session's account.
 pub(crate) fn find_end(
     txn: &mut TxnBuilder<'_>,
     session: &Session,
 ) -> Result<Option<IdentityRefusal>, DecideError> {
+    let account = txn.account();
     let (reads, content) = (&mut txn.reads, &session.content);
     let cause = if session.is_expired(txn.now_ms) {
         "their time is over"
@@ -36,6 +37,8 @@ pub(crate) fn find_end(
         .is_some_and(|it| it.keeps_sessions_of(content.issuer_key_id))
     {
         "the issuer or its key was removed, or an operator has ended the issuer's sessions"
+    } else if reads.is_account_removed(account)? {
+        "the account was removed"
     } else if reads.role(&content.role)?.is_none() {
         "the role was deleted"
     } else if !reads.trusts(&content.role)?.trusts.iter().any(|it| it.id == content.trust_id) {

@@ -12,6 +12,7 @@ use crate::engine::cache::CachedRecord;
 use crate::engine::context::RequestContext;
 use crate::engine::plan::DecideError;
 use crate::model::account::{Account, AccountIndex, account_in_id, account_record_id};
+use crate::model::identity::session::Session;
 use crate::model::key_ref::{DomainInfo, KeyId};
 
 pub(crate) const ACCOUNT_INDEX: RecordId = RecordId::singleton(Kind::AccountIndex);
@@ -37,8 +38,7 @@ impl<'a> CallerAccount<'a> {
     ) -> Result<Self, DecideError> {
         let reads = Reads::new(ctx.view, ctx.keyring, ctx.cache, &ctx.domain.account);
         let account = match (&ctx.caller.session, chosen) {
-            (Some(session), _) => Account::from_stored(&session.content.account)
-                .map_err(|_| misplaced(reads.issuer_record_id(&session.issuer)))?,
+            (Some(session), _) => return Self::of_session(ctx, session),
             (None, Some(id)) if reads.unguarded_accounts()?.contains(id) => Account::Further(id),
             (None, None) if ctx.caller.principal.contains('.') => {
                 reads.unguarded_accounts()?.account_of_name(&ctx.caller.principal)
@@ -46,6 +46,15 @@ impl<'a> CallerAccount<'a> {
             (None, _) => Account::First,
         };
         Ok(Self::new(ctx, account))
+    }
+
+    pub(crate) fn of_session(
+        ctx: &RequestContext<'a>,
+        session: &Session,
+    ) -> Result<Self, DecideError> {
+        let issuer = || ctx.keyring.name_id(Kind::Issuer, &ctx.domain.account, &session.issuer);
+        let account = Account::from_stored(&session.content.account);
+        Ok(Self::new(ctx, account.map_err(|_| misplaced(issuer()))?))
     }
 }
 

@@ -57,7 +57,7 @@ impl Reads<'_> {
 
     /// When a token has last replaced the credentials of this name; 0 if never.
     pub(crate) fn replaced_ms(&mut self, name: &str) -> Result<u64, DecideError> {
-        Ok(self.principal(name)?.map_or(0, |principal| principal.replaced_ms))
+        Ok(self.any_principal(name)?.map_or(0, |principal| principal.replaced_ms))
     }
 
     /// The status of a certificate of `family`. A certificate that a token has replaced is revoked.

@@ -33,7 +33,6 @@ use super::idempotency::{IdempotencyRecord, WriteOutcome};
 use super::plan::{DecideError, Plan};
 use super::reads::{CallerAccount, Reads, RecordGuards, key_record_id};
 use super::response::Response;
-use crate::model::account::Account;
 use crate::model::action::Action;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::{DomainInfo, KeyId, KeyRef};
@@ -261,7 +260,7 @@ impl<'a> TxnBuilder<'a> {
         self.entry.parameters.push(audit::Pair { name: name.to_owned(), value });
     }
 
-    /// Creates or overwrites a principal.
+    /// Overwrites an existing principal.
     pub(crate) fn put_principal(&mut self, stored: &record::Principal) {
         self.put_message(self.reads.principal_record_id(&stored.name), stored);
     }
@@ -342,7 +341,7 @@ impl<'a> TxnBuilder<'a> {
             && self.writes.len() < MAX_WRITES_PER_TXN
             && self.writes.iter().all(|write| write.record != record)
         {
-            self.put_message(record, &*entry);
+            self.put_certificate_entry(record, &entry)?;
         }
         let (idempotency_key, idempotency_record) = match fingerprint {
             None => (None, Vec::new()),

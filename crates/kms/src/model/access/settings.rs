@@ -50,7 +50,20 @@ impl Settings {
     ///
     /// # Errors
     /// [`Invalid`] for a value beyond the limits in `kms_roles.proto`.
-    pub fn parse(mut info: v1::AccessSettings) -> Result<Self, Refusal> {
+    pub fn parse(info: v1::AccessSettings) -> Result<Self, Refusal> {
+        Self::parse_with_hidden(info, 0)
+    }
+
+    /// Checks the settings in a response. A further account gets them without the approvers' names.
+    ///
+    /// # Errors
+    /// As for [`Self::parse`].
+    pub fn parse_listed(info: v1::AccessSettings) -> Result<Self, Refusal> {
+        let hidden = if info.approvers.is_empty() { info.approval_threshold } else { 0 };
+        Self::parse_with_hidden(info, hidden.min(APPROVERS_MAX as u32))
+    }
+
+    fn parse_with_hidden(mut info: v1::AccessSettings, hidden: u32) -> Result<Self, Refusal> {
         let mode = Mode::parse(&info.mode).ok_or_else(|| Invalid::UnknownEnumValue {
             field: "mode",
             value: truncated(&info.mode),
@@ -62,7 +75,7 @@ impl Settings {
         for approver in &info.approvers {
             PrincipalName::parse(approver)?;
         }
-        let approvers = info.approvers.len() as u32;
+        let approvers = info.approvers.len() as u32 + hidden;
         for (field, value, min, max) in [
             ("deletionProtectionDays", info.deletion_protection_days, 0, 3650),
             ("approvalThreshold", info.approval_threshold, approvers.min(1), approvers),

@@ -30,6 +30,16 @@ impl AccountIndex {
         self.by_id.values()
     }
 
+    /// The accounts that were not removed, sorted.
+    pub(crate) fn live_ids(&self) -> impl Iterator<Item = AccountId> {
+        self.by_id.iter().filter(|(_, entry)| !entry.removed).map(|(id, _)| *id)
+    }
+
+    /// `None` for the first account, which has no name.
+    pub(crate) fn name_of(&self, account: Account) -> Option<&str> {
+        Some(&self.by_id.get(&account.further()?)?.name)
+    }
+
     pub(crate) fn contains(&self, id: AccountId) -> bool {
         self.by_id.contains_key(&id)
     }
@@ -58,6 +68,7 @@ impl AccountIndex {
             id: account.id.clone(),
             name: account.name.clone(),
             keys_max: if account.removed { 0 } else { account.keys_max },
+            removed: account.removed,
         });
         entries.sort_by(|a, b| a.id.cmp(&b.id));
         record::AccountIndex { entries }

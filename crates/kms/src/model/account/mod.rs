@@ -15,6 +15,13 @@ pub(crate) use self::id_range::{ACCOUNT_PREFIX_BYTES, account_in_id};
 pub(crate) use self::index::AccountIndex;
 use super::key_ref::DomainInfo;
 
+/// The limit on further accounts, removed accounts included. One record lists them all.
+pub const ACCOUNTS_MAX: usize = 1_000;
+/// The limit on the principals of a further account, without deleted principals.
+pub const ACCOUNT_PRINCIPALS_MAX: u32 = 1_000;
+/// The limit on the stored roles of a further account, without deleted roles.
+pub const ACCOUNT_ROLES_MAX: u32 = 1_000;
+
 /// The owner of a record, or the account of a caller.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Account {

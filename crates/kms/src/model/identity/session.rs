@@ -35,7 +35,12 @@ impl Session {
     /// The name for rate limits and connections. All subjects under a wildcard share the name,
     /// because their owner can make any number of subjects.
     pub fn quota_name(&self) -> String {
-        subject_name(&self.issuer, &self.content.trusted_subject)
+        quota_name(self.account(), &self.issuer, &self.content.trusted_subject)
+    }
+
+    /// The 12 digits of the role's account. `None` for the first account.
+    pub fn account(&self) -> Option<&str> {
+        Some(self.content.account.as_str()).filter(|digits| !digits.is_empty())
     }
 
     /// `CT` and 32 hex digits.
@@ -59,6 +64,16 @@ impl Session {
         entry
             .parameters
             .push(Pair { name: SESSION_NAME.to_owned(), value: self.content.name.clone() });
+    }
+}
+
+/// The name under which the subjects of a trust count towards the limits. In a further account it
+/// begins with the account's 12 digits and a slash, because a subject can have roles in two accounts.
+pub(crate) fn quota_name(account: Option<&str>, issuer: &str, trusted_subject: &str) -> String {
+    let name = subject_name(issuer, trusted_subject);
+    match account {
+        Some(digits) => format!("{digits}/{name}"),
+        None => name,
     }
 }
 

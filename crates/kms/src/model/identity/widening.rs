@@ -46,6 +46,11 @@ pub enum IdentityChange {
         role: String,
         policies: BTreeMap<String, String>,
     },
+    /// The change of a role of a further account. Roles of two accounts can be alike in all else.
+    InAccount {
+        account: String,
+        change: Box<IdentityChange>,
+    },
 }
 
 impl IdentityChange {
@@ -66,6 +71,12 @@ impl IdentityChange {
         }
     }
 
+    /// The same change for a role of the further account with these 12 digits.
+    #[must_use]
+    pub fn in_account(self, account: impl fmt::Display) -> Self {
+        Self::InAccount { account: account.to_string(), change: Box::new(self) }
+    }
+
     /// The action that operators sign.
     pub fn to_action(&self) -> Action {
         let json = serde_json::to_vec(self).expect("numbers and texts always are JSON");
@@ -81,6 +92,7 @@ impl IdentityChange {
             Self::FollowIssuer { .. } => "following the keys of an issuer under these terms",
             Self::AddTrust { .. } => "this trust, with the present policies of the role,",
             Self::UpdateRole { .. } => "a change of the policies of a role with trusts",
+            Self::InAccount { change, .. } => change.noun(),
         }
     }
 }
@@ -103,6 +115,9 @@ impl fmt::Display for IdentityChange {
                 return keys.iter().try_for_each(line);
             }
             Self::FollowIssuer { source, .. } => return write!(f, "{source}"),
+            Self::InAccount { account, change } => {
+                return write!(f, "In the account {account:?}:\n{change}");
+            }
             Self::AddTrust {
                 subject,
                 claims,

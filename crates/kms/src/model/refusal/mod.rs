@@ -3,6 +3,7 @@
 //! A refusal is an expected outcome and not an internal error. Refusals are audited, and the caller
 //! sees the message.
 
+pub(crate) mod account;
 pub(crate) mod bounds;
 pub(crate) mod certificate;
 pub(crate) mod exception;
@@ -17,6 +18,7 @@ use conclave_pki::issuing::IssuingError;
 use conclave_policy::PolicyError;
 use conclave_proto::{Feature, RefusalCause, TooEarly, audit};
 
+use self::account::AccountRefusal;
 use self::certificate::CertificateRefusal;
 use self::exception::{Exception, GrpcCode, RefusalClass};
 use self::identity::IdentityRefusal;
@@ -37,6 +39,8 @@ pub enum Refusal {
     Invalid(#[from] Invalid),
     #[error(transparent)]
     Tags(#[from] InvalidTags),
+    #[error(transparent)]
+    Account(#[from] AccountRefusal),
     #[error(transparent)]
     Residency(#[from] ResidencyRefusal),
     #[error(transparent)]
@@ -317,6 +321,7 @@ impl Refusal {
         match self {
             Self::Invalid(_) | Self::AliasTypeMismatch { .. } => Exception::Validation,
             Self::Tags(_) => Exception::Tag,
+            Self::Account(refusal) => refusal.exception(),
             Self::Residency(refusal) => refusal.exception(),
             Self::Integration(refusal) => refusal.exception(),
             Self::Link(refusal) => refusal.exception(),

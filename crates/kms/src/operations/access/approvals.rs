@@ -8,6 +8,7 @@ use prost::Message;
 use super::name_uses::{self, Position};
 use crate::engine::authorize::consent::{Tally, own_consent};
 use crate::engine::authorize::{ROLE_POLICY_PARAMETER, tally_request};
+use crate::engine::reads::RecordPage;
 use crate::model::access::{BuiltInRole, verify_approval};
 use crate::model::records::ApprovalRecord;
 use crate::model::refusal::bounds::check_len;
@@ -41,6 +42,17 @@ impl ListApprovals {
         let after = parse_record_marker(Kind::Approval, &request.marker)?;
         Ok(Self { id, after, name_uses: None })
     }
+
+    fn find_page(&self, txn: &mut TxnBuilder<'_>) -> Result<RecordPage, DecideError> {
+        let after = self.after.as_ref();
+        Ok(match self.id {
+            Some(id) => RecordPage { records: vec![id], next: None },
+            None if is_approver(txn)? => {
+                txn.reads.unguarded_page_of_domain(Kind::Approval, after, SCANNED_MAX)
+            }
+            None => txn.reads.unguarded_page_of_approvals(after, SCANNED_MAX),
+        })
+    }
 }
 
 impl Operation for ListApprovals {
@@ -57,13 +69,10 @@ impl Operation for ListApprovals {
 
 impl ReadOperation for ListApprovals {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let (page, truncated) = match self.id {
-            Some(id) => (vec![id], false),
-            None => txn.reads.unguarded_page(Kind::Approval, self.after.as_ref(), SCANNED_MAX),
-        };
-        let next_marker = page.last().filter(|_| truncated).map(record_marker);
+        let page = self.find_page(txn)?;
+        let next_marker = page.next.as_ref().map(record_marker);
         let mut response = v1::ListApprovalsResponse { next_marker, ..Default::default() };
-        for id in page {
+        for id in page.records {
             let open = txn.reads.unguarded_approval(id)?;
             let Some(open) = open.filter(|open| !open.is_expired(txn.now_ms)) else { continue };
             let is_own = open.statement.requester == txn.caller.principal;
@@ -72,6 +81,7 @@ impl ReadOperation for ListApprovals {
             }
             if let Some(position) = self.name_uses.filter(|_| !is_own)
                 && let Some(name) = name_of_token(&open)
+                && is_of_own_account(txn, &open)?
             {
                 let (uses, next_marker) = name_uses::read_page(txn, name, position)?;
                 response.name_uses = Some(v1::NameUses { uses });
@@ -119,10 +129,20 @@ fn name_of_token(open: &ApprovalRecord) -> Option<&str> {
 
 /// Whether the caller is an approver, or can be the second person of the request.
 fn may_approve(txn: &mut TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool, Abort> {
+    if !is_of_own_account(txn, open)? {
+        return Ok(open.needed > 0 && is_approver(txn)?);
+    }
     let is_administrator =
         txn.caller.session.is_none() && BuiltInRole::has_administrator(&txn.entry.roles);
-    Ok(open.needs_second_person && is_administrator
-        || txn.reads.settings()?.is_approver(&txn.caller.principal))
+    Ok(open.needs_second_person && is_administrator || is_approver(txn)?)
+}
+
+fn is_approver(txn: &mut TxnBuilder<'_>) -> Result<bool, DecideError> {
+    Ok(txn.reads.settings()?.is_approver(&txn.caller.principal))
+}
+
+fn is_of_own_account(txn: &TxnBuilder<'_>, open: &ApprovalRecord) -> Result<bool, DecideError> {
+    Ok(txn.reads.unguarded_account_of(&open.statement.requester)? == txn.account())
 }
 
 #[derive(Debug)]
@@ -245,10 +265,16 @@ fn describe_id(audit: &mut AuditFields<'_>, id: RecordId) {
     audit.add_resource(format!("approval/{}", hex::encode(id.id())));
 }
 
-/// Finds an open request, and adds the requester and the action to the audit entry.
+/// Finds an open request, and adds the requester and the action to the audit entry. The request of
+/// another account exists only for those who may approve it.
 fn find_approval(txn: &mut TxnBuilder<'_>, id: RecordId) -> Result<ApprovalRecord, Abort> {
     let open = txn.reads.approval(id)?.filter(|open| !open.is_expired(txn.now_ms));
-    let open = open.ok_or_else(|| Refusal::UnknownApproval { id: hex::encode(id.id()) })?;
+    let unknown = || Refusal::UnknownApproval { id: hex::encode(id.id()) };
+    let open = open.ok_or_else(unknown)?;
+    if !is_of_own_account(txn, &open)? && !may_approve(txn, &open)? {
+        return Err(unknown().into());
+    }
+    txn.add_affected_account(txn.reads.unguarded_account_of(&open.statement.requester)?);
     txn.add_parameter("Requester", open.statement.requester.clone());
     txn.add_parameter("RequestedAction", open.statement.action.clone());
     Ok(open)

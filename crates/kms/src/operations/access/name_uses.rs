@@ -1,8 +1,8 @@
 //! The grants and key policies that give a name a meaning before a principal has it. The approver of
 //! an enrolment token sees them, because the token brings these rights besides its roles.
 //!
-//! No index leads from a name to these records, so the pages go through all key policies, and then
-//! through all grants.
+//! No index leads from a name to these records, so the pages go through all key policies of the
+//! account, and then through all its grants. The key of another account brings no right without a role.
 
 use conclave_policy::{Statement, StatementEffect};
 use conclave_store::{Kind, RecordId};
@@ -42,9 +42,8 @@ pub(super) fn read_page(
     let after = match position {
         Position::Grants(after) => after,
         Position::KeyPolicies(after) => {
-            let (page, has_more) =
-                txn.reads.unguarded_page(Kind::KeyPolicy, after.as_ref(), POLICIES_PER_PAGE);
-            for record in &page {
+            let page = txn.reads.unguarded_page_of_key_policies(after.as_ref(), POLICIES_PER_PAGE);
+            for record in &page.records {
                 let stored = txn.reads.unguarded_key_policy(*record)?;
                 for (label, statement) in stored.policy.statements_about(&txn.domain.account, name)
                 {
@@ -55,14 +54,15 @@ pub(super) fn read_page(
                     });
                 }
             }
-            if has_more {
-                return Ok((uses, page.last().map(record_marker)));
+            if let Some(next) = &page.next {
+                return Ok((uses, Some(record_marker(next))));
             }
             None
         }
     };
     let arn = txn.domain.principal_arn(name);
-    let (page, has_more) = txn.reads.unguarded_page(Kind::Grant, after.as_ref(), GRANTS_PER_PAGE);
+    let (page, has_more) =
+        txn.reads.unguarded_page_in_account(Kind::Grant, after.as_ref(), GRANTS_PER_PAGE)?;
     for record in &page {
         let Some(grant) = txn.reads.unguarded_grant(*record)? else { continue };
         let detail = if grant.grantee == arn {

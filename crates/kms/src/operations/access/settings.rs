@@ -27,8 +27,12 @@ impl Operation for GetAccessSettings {
 
 impl ReadOperation for GetAccessSettings {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
-        let settings = Some(txn.reads.settings()?.info().clone());
-        Ok(Response::GetAccessSettings(v1::GetAccessSettingsResponse { settings }))
+        let mut settings = txn.reads.settings()?.info().clone();
+        // The settings bind every account, but the approvers are names of the first account.
+        if !txn.account().is_first() {
+            settings.approvers.clear();
+        }
+        Ok(Response::GetAccessSettings(v1::GetAccessSettingsResponse { settings: Some(settings) }))
     }
 }
 
@@ -75,6 +79,7 @@ impl WriteOperation for PutAccessSettings {
         if txn.reads.settings()?.info().version != info.version {
             return Err(Refusal::Conflict.into());
         }
+        // Only principals of the first account: another account's operators would control them.
         for approver in &info.approvers {
             find_principal(txn, approver)?;
         }

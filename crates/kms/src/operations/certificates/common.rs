@@ -88,7 +88,7 @@ impl ActiveCa {
         family.0.replaced_ms = replaced_ms;
         let entry =
             record::CertificateEntry { keeps_previous, ..new_certificate_entry(&issued.identity) };
-        record_entry(txn, &family, &issued.identity, &entry);
+        record_entry(txn, &family, &issued.identity, &entry)?;
         txn.add_parameter("RenewedFrom", present.serial().to_owned());
         Ok(issued)
     }
@@ -126,9 +126,9 @@ pub(super) fn record_issuance(
     family: &CertificateFamily,
     issued: &Identity,
     token: Option<record::EnrolmentTerms>,
-) {
+) -> Result<(), DecideError> {
     let entry = record::CertificateEntry { token, ..new_certificate_entry(issued) };
-    record_entry(txn, family, issued, &entry);
+    record_entry(txn, family, issued, &entry)
 }
 
 fn record_entry(
@@ -136,13 +136,14 @@ fn record_entry(
     family: &CertificateFamily,
     issued: &Identity,
     entry: &record::CertificateEntry,
-) {
+) -> Result<(), DecideError> {
     put_family(txn, issued.lineage(), family);
-    txn.put_message(entry_record_id(issued.lineage()), entry);
+    txn.put_certificate_entry(entry_record_id(issued.lineage()), entry)?;
     txn.add_resource(owner_resource(issued.kind(), issued.name()));
     txn.add_parameter("Serial", issued.serial().to_owned());
     txn.add_parameter("NotAfterMs", end_ms(issued).to_string());
     txn.add_parameter("TbsSha256", hex::encode(issued.tbs_sha256()));
+    Ok(())
 }
 
 /// The holder of a certificate, as a resource of an audit entry.

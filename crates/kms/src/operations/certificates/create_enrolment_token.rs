@@ -129,7 +129,7 @@ impl ReadOperation for CreateEnrolmentToken {
                 token_epoch: ca.token_epoch,
                 replacement,
             };
-            record_issuance(txn, &family, &issued.identity, Some(token));
+            record_issuance(txn, &family, &issued.identity, Some(token))?;
         }
         Ok(Response::CreateEnrolmentToken(v1::CreateEnrolmentTokenResponse {
             key_pem: key.to_pem().expose().to_owned(),
@@ -142,11 +142,13 @@ impl ReadOperation for CreateEnrolmentToken {
 
 impl CreateEnrolmentToken {
     fn check_name(&self, txn: &mut TxnBuilder<'_>) -> Result<Option<record::Replacement>, Abort> {
+        txn.require_own_name(self.name.as_str())?;
         if self.replaces {
             return require_replaceable(txn, self.name.as_str(), self.roles.names()).map(Some);
         }
         require_new_name(txn, self.name.as_str())?;
         check_roles_exist(txn, &self.roles)?;
+        txn.require_room_for_principal()?;
         Ok(None)
     }
 

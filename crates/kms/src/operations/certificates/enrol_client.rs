@@ -76,18 +76,21 @@ impl ReadOperation for EnrolClient {
             if terms.replacement.is_some() {
                 replaced_ms = replace_credentials(txn, name, enrolment_of(terms))?;
             } else {
+                txn.require_own_name(name)?;
                 require_new_name(txn, name)?;
-                txn.put_principal(&record::Principal {
+                txn.require_room_for_principal()?;
+                let principal = record::Principal {
                     name: name.to_owned(),
                     roles: terms.roles.clone(),
                     created_ms: txn.now_ms,
                     enrolment: Some(enrolment_of(terms)),
                     ..Default::default()
-                });
+                };
+                txn.put_new_principal(txn.account(), principal)?;
             }
             terms.enrolled_key_sha256 = key.to_vec();
             (entry.first_use_ms, entry.last_use_ms) = (txn.now_ms, txn.now_ms);
-            txn.put_message(record, &entry);
+            txn.put_certificate_entry(record, &entry)?;
         }
         let holder = Holder { replaced_ms, keeps_previous: false };
         let issued = ca.issue_successor(txn, token, &self.request, holder)?;

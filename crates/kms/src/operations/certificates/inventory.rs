@@ -191,7 +191,7 @@ impl ReadOperation for RecordUses {
         txn.require(Feature::Certificates)?;
         for certificate in &self.0 {
             if let Some(entry) = entry_after_sighting(txn, certificate)? {
-                txn.put_message(entry_record_id(certificate.lineage()), &entry);
+                txn.put_certificate_entry(entry_record_id(certificate.lineage()), &entry)?;
             }
         }
         Ok(Response::Done)

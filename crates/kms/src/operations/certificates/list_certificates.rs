@@ -7,7 +7,9 @@ use conclave_store::{Kind, RecordId};
 
 use super::token_name::{find_replacement_fault, require_new_name};
 use super::token_terms::{TokenFault, check_standing, enrolment_of};
+use crate::engine::authorize::deny_outside_first_account;
 use crate::engine::context::RequestContext;
+use crate::engine::reads::RecordPage;
 use crate::model::access::enrolment_info;
 use crate::model::certificate_family::CertificateFamily;
 use crate::model::records::{entry_kind, entry_lineage};
@@ -18,12 +20,14 @@ use crate::params::{parse_record_marker, record_marker};
 pub(crate) struct ListCertificates {
     limit: PageLimit,
     after: Option<RecordId>,
+    all_accounts: bool,
 }
 
 impl ListCertificates {
     pub(crate) fn parse(request: v1::ListCertificatesRequest) -> Result<Self, Refusal> {
         let after = parse_record_marker(Kind::CertificateEntry, &request.marker)?;
-        Ok(Self { limit: PageLimit::parse(request.limit, 100, 1000)?, after })
+        let limit = PageLimit::parse(request.limit, 100, 1000)?;
+        Ok(Self { limit, after, all_accounts: request.all_accounts })
     }
 }
 
@@ -34,6 +38,9 @@ impl Operation for ListCertificates {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         audit.put("Limit", &self.limit.get().to_string());
+        if self.all_accounts {
+            audit.put("AllAccounts", "true");
+        }
     }
 }
 
@@ -41,17 +48,23 @@ impl ReadOperation for ListCertificates {
     /// The order is by record id, which is a hash of the name and the serial.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         txn.require(Feature::Certificates)?;
-        let (certificates, last) = read_page(txn, self.after.as_ref(), self.limit.get())?;
+        let after = self.after.as_ref();
+        let page = if self.all_accounts {
+            deny_outside_first_account(txn, Action::ListCertificates)?;
+            txn.reads.unguarded_page_of_domain(Kind::CertificateEntry, after, self.limit.get())
+        } else {
+            txn.reads.unguarded_page_of_own(Kind::CertificateEntry, after, self.limit.get())
+        };
         Ok(Response::ListCertificates(v1::ListCertificatesResponse {
-            certificates,
-            next_marker: last.as_ref().map(record_marker),
-            truncated: last.is_some(),
+            certificates: describe_page(txn, &page)?,
+            next_marker: page.next.as_ref().map(record_marker),
+            truncated: page.next.is_some(),
         }))
     }
 }
 
-/// A page of the inventory from the node's own records, with the `after` for the next page, if any.
-/// `ctx` must have the time.
+/// A page of the inventory of all accounts from the node's own records, with the `after` for the next
+/// page, if any. `ctx` must have the time.
 ///
 /// # Errors
 /// [`DecideError`] if the records cannot be read.
@@ -59,17 +72,16 @@ pub fn read_certificates(
     ctx: &mut RequestContext<'_>,
     after: Option<&RecordId>,
 ) -> Result<(Vec<v1::CertificateInfo>, Option<RecordId>), DecideError> {
-    read_page(&mut TxnBuilder::new(ctx), after, 500)
+    let txn = &mut TxnBuilder::new(ctx);
+    let page = txn.reads.unguarded_page_of_domain(Kind::CertificateEntry, after, 500);
+    Ok((describe_page(txn, &page)?, page.next))
 }
 
-fn read_page(
+fn describe_page(
     txn: &mut TxnBuilder<'_>,
-    after: Option<&RecordId>,
-    limit: usize,
-) -> Result<(Vec<v1::CertificateInfo>, Option<RecordId>), DecideError> {
-    let (page, truncated) = txn.reads.unguarded_page(Kind::CertificateEntry, after, limit);
-    let certificates = page.iter().map(|record| describe_entry(txn, *record));
-    Ok((certificates.collect::<Result<_, _>>()?, page.last().copied().filter(|_| truncated)))
+    page: &RecordPage,
+) -> Result<Vec<v1::CertificateInfo>, DecideError> {
+    page.records.iter().map(|record| describe_entry(txn, *record)).collect()
 }
 
 fn describe_entry(

@@ -3,6 +3,9 @@
 //!
 //! The operation has no idempotency record, because its lists do not fit into one. A repetition
 //! changes nothing.
+//!
+//! A further account revokes only the certificates of its own names. The first account manages the
+//! CA, and revokes any certificate: an account cannot stop the thief of its operators' certificates.
 
 use std::any::Any;
 
@@ -13,6 +16,7 @@ use conclave_store::{ReadError, View};
 
 use super::common::{owner_resource, put_family, read_family};
 use super::inventory::view_family;
+use crate::engine::authorize::deny_outside_first_account;
 use crate::engine::request::Request;
 use crate::model::certificate_family::CertificateFamily;
 use crate::model::principal::PrincipalName;
@@ -65,7 +69,7 @@ impl RevokeCertificate {
         keeps_previous: bool,
     ) -> Result<(Vec<String>, Vec<String>), Abort> {
         let (mut deleted, mut older) = (Vec::new(), Vec::new());
-        let Some(principal) = txn.reads.principal(self.name.as_str())? else {
+        let Some(principal) = txn.reads.any_principal(self.name.as_str())? else {
             return Ok((deleted, older));
         };
         let mut stored = principal.to_stored();
@@ -134,6 +138,14 @@ impl ReadOperation for RevokeCertificate {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         txn.require(Feature::Certificates)?;
         let (name, serial) = (self.name.as_str(), &self.serial);
+        let owner = match self.kind {
+            IdentityKind::Client => txn.reads.unguarded_account_of(name)?,
+            IdentityKind::Node => Account::First,
+        };
+        if owner != txn.account() {
+            deny_outside_first_account(txn, Action::RevokeCertificate)?;
+        }
+        txn.add_affected_account(owner);
         let record = entry_record_id(&self.lineage);
         let mut family = read_family(txn, &self.lineage)?;
         let entry = txn.reads.unguarded_certificate_entry(record)?;
@@ -151,7 +163,7 @@ impl ReadOperation for RevokeCertificate {
                 serial: serial.clone(),
                 ..Default::default()
             };
-            txn.put_message(record, &unseen);
+            txn.put_certificate_entry(record, &unseen)?;
         }
         let keeps_previous = entry.as_ref().is_some_and(|entry| entry.keeps_previous);
         let (deleted_access_keys, older_access_keys) = match self.kind {

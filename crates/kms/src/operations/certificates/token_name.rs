@@ -14,7 +14,7 @@ use crate::operations::prelude::*;
 /// Refuses every name that has a meaning already. The settings can name an approver before the
 /// principal exists.
 pub(super) fn require_new_name(txn: &mut TxnBuilder<'_>, name: &str) -> Result<(), Abort> {
-    let of = if txn.reads.principal(name)?.is_some() {
+    let of = if txn.reads.any_principal(name)?.is_some() {
         return Err(CertificateRefusal::NameExists { name: name.to_owned() }.into());
     } else if txn.reads.unguarded_is_removed(name)? {
         "a principal"
@@ -65,7 +65,7 @@ pub(super) fn find_replacement_fault(
     terms: &record::EnrolmentTerms,
 ) -> Result<Option<TokenFault>, Abort> {
     let Some(earlier) = &terms.replacement else { return Ok(None) };
-    let Some(principal) = txn.reads.principal(name)? else {
+    let Some(principal) = txn.reads.any_principal(name)? else {
         return Ok(Some(TokenFault::Ended("its principal was removed")));
     };
     Ok(if principal.replaced_ms != earlier.replaced_ms {

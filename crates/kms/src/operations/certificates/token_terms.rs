@@ -52,6 +52,10 @@ pub(super) fn check_standing(
     entry: &record::CertificateEntry,
     terms: &record::EnrolmentTerms,
 ) -> Result<Result<u32, TokenFault>, Abort> {
+    let accounts = txn.reads.unguarded_accounts()?;
+    if accounts.account_of_name(&entry.name) != accounts.account_of_name(&terms.creator) {
+        return Ok(Err(TokenFault::Ended("its name now belongs to another account")));
+    }
     let ca = txn.reads.issuing_ca()?;
     if let Some(cause) = find_end_by_ca(&ca, terms) {
         return Ok(Err(TokenFault::Ended(cause)));

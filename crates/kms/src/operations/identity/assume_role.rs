@@ -1,6 +1,6 @@
 //! AssumeRoleWithWebIdentity: gives temporary credentials to the subject of a verified token.
 //!
-//! The operation stores no session, so a retry simply gets further credentials.
+//! The role's ARN chooses the account. The operation stores no session, so a retry simply gets further credentials.
 
 use std::sync::Arc;
 
@@ -13,10 +13,11 @@ use conclave_proto::record;
 
 use super::common::{describe_issuer, put_issuer, random_bytes};
 use crate::engine::context::RequestContext;
+use crate::engine::reads::CallerAccount;
 use crate::engine::request::{Request, RequestKind};
 use crate::model::identity::diagnosis::HiddenCause;
 use crate::model::identity::issuer::Issuer;
-use crate::model::identity::session::SessionToken;
+use crate::model::identity::session::{SessionToken, quota_name};
 use crate::model::identity::text::require;
 use crate::model::identity::token::VerifiedToken;
 use crate::model::identity::trust::{check_duration, covers};
@@ -32,6 +33,8 @@ const SECRET_RANDOM_BYTES: usize = 30;
 pub struct SessionTerms {
     /// As named in the request.
     role_arn: String,
+    /// `None` for a bare name, which means a role of the first account.
+    account: Option<AccountId>,
     role: String,
     name: String,
     duration_seconds: Option<u32>,
@@ -44,11 +47,9 @@ impl SessionTerms {
     /// If the role, the name of the session or the duration is malformed.
     pub fn parse(request: &v1::AssumeRoleWithWebIdentityRequest) -> Result<Self, Refusal> {
         let (role_arn, name) = (&request.role_arn, &request.role_session_name);
-        let role =
-            match role_arn.strip_prefix("arn:aws:iam::").and_then(|it| it.split_once(":role/")) {
-                Some((account, role)) if AccountId::parse(account).is_some() => role,
-                _ => role_arn,
-            };
+        let parts = role_arn.strip_prefix("arn:aws:iam::").and_then(|it| it.split_once(":role/"));
+        let account = parts.and_then(|(digits, _)| AccountId::parse(digits));
+        let role = parts.filter(|_| account.is_some()).map_or(role_arn.as_str(), |(_, role)| role);
         let rule = "write arn:aws:iam::ACCOUNT:role/NAME, without a path";
         require(is_role_name(role), "RoleArn", role_arn, rule)?;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
@@ -57,6 +58,7 @@ impl SessionTerms {
         let duration = request.duration_seconds.map(|it| check_duration("durationSeconds", it));
         Ok(Self {
             role_arn: role_arn.clone(),
+            account,
             role: role.to_owned(),
             name: name.clone(),
             duration_seconds: duration.transpose()?,
@@ -88,8 +90,13 @@ impl AssumeRole {
     /// # Errors
     /// [`DecideError`] if a record cannot be read.
     pub fn find_quota(&self, ctx: &mut RequestContext<'_>) -> Result<RoleQuota, DecideError> {
-        Ok(match self.find_trust(&mut TxnBuilder::new(ctx))? {
-            Some((_, trust)) => RoleQuota::Trusted(subject_name(&trust.issuer, &trust.subject)),
+        let home = CallerAccount::find(ctx, self.terms.account)?;
+        let further = home.account.further();
+        let digits = further.as_ref().map(AccountId::as_str);
+        Ok(match self.find_trust(&mut TxnBuilder::in_account(ctx, &home))? {
+            Some((_, trust)) => {
+                RoleQuota::Trusted(quota_name(digits, &trust.issuer, &trust.subject))
+            }
             None => RoleQuota::Stranger(subject_name(&self.token.issuer, "*")),
         })
     }
@@ -100,11 +107,14 @@ impl AssumeRole {
     /// [`DecideError`] if a record cannot be read.
     pub fn find_cause(&self, ctx: &mut RequestContext<'_>) -> Result<HiddenCause, DecideError> {
         let Self { terms: SessionTerms { role, role_arn, .. }, token } = self;
-        let mut txn = TxnBuilder::new(ctx);
+        let home = CallerAccount::find(ctx, self.terms.account)?;
+        let mut txn = TxnBuilder::in_account(ctx, &home);
         let our_arn = txn.domain.role_arn(role);
         let mut cause = if role_arn != role && *role_arn != our_arn {
             let details = format!("write {our_arn}");
             HiddenCause { kind: "the role's ARN has another account", details }
+        } else if txn.reads.is_account_removed(home.account)? {
+            HiddenCause { kind: "the role's account was removed", details: String::new() }
         } else if txn.reads.role(role)?.is_none() {
             HiddenCause { kind: "the role does not exist", details: String::new() }
         } else {
@@ -132,6 +142,9 @@ impl AssumeRole {
         if !is_our_role || token.expires_ms <= txn.now_ms || txn.reads.role(role)?.is_none() {
             return Ok(None);
         }
+        if txn.reads.is_account_removed(txn.account())? {
+            return Ok(None);
+        }
         let stored = txn.reads.trusts(role)?;
         let covering = stored.trusts.iter().filter(|it| issuer.backs(it) && covers(it, token));
         let best = covering.max_by_key(|it| (it.duration_seconds_max, it.subject.len()));
@@ -156,6 +169,10 @@ impl From<AssumeRole> for Request {
 impl Operation for AssumeRole {
     fn action(&self) -> Action {
         Action::AssumeRoleWithWebIdentity
+    }
+
+    fn chosen_account(&self) -> Option<AccountId> {
+        self.terms.account
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {

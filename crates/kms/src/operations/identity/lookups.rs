@@ -7,6 +7,7 @@ use conclave_crypto::Secret;
 
 use crate::engine::authorize::session::find_end;
 use crate::engine::context::RequestContext;
+use crate::engine::reads::CallerAccount;
 use crate::model::identity::issuer::Issuer;
 use crate::model::identity::session::{Session, SessionToken};
 use crate::operations::prelude::*;
@@ -44,5 +45,6 @@ pub fn find_session_end(
     ctx: &mut RequestContext<'_>,
     session: &Session,
 ) -> Result<Option<Refusal>, DecideError> {
-    Ok(find_end(&mut TxnBuilder::new(ctx), session)?.map(Refusal::from))
+    let home = CallerAccount::of_session(ctx, session)?;
+    Ok(find_end(&mut TxnBuilder::in_account(ctx, &home), session)?.map(Refusal::from))
 }

@@ -62,6 +62,7 @@ impl WriteOperation for AddTrust {
         // An approval for an earlier issuer of this name does not count.
         stored.changed_ms = stored.changed_ms.max(issuer.changed_ms);
         let change = IdentityChange::add_trust(issuer.terms.clone(), &self.trust, role.info());
+        let change = for_own_account(txn, change);
         use_approvals(txn, &mut stored.changed_ms, &change, &self.approvals)?;
         let trust = self.trust.clone();
         stored.trusts.push(record::Trust {
@@ -149,6 +150,7 @@ pub(crate) fn approve_policies(
     if !stored.trusts.is_empty() {
         let change =
             IdentityChange::UpdateRole { role: role.name.clone(), policies: role.policies.clone() };
+        let change = for_own_account(txn, change);
         use_approvals(txn, &mut stored.changed_ms, &change, approvals)?;
         txn.put_message(txn.reads.trusts_record_id(&role.name), &stored);
     }
@@ -167,6 +169,14 @@ pub(crate) fn add_trusts_to(
         }
     }
     Ok(())
+}
+
+/// So an approval for the role of one account is useless in every other account.
+fn for_own_account(txn: &TxnBuilder<'_>, change: IdentityChange) -> IdentityChange {
+    match txn.account() {
+        Account::First => change,
+        Account::Further(id) => change.in_account(id),
+    }
 }
 
 fn has_subject(stored: &record::Trust, given: &v1::TrustInfo) -> bool {

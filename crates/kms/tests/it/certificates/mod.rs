@@ -205,7 +205,8 @@ impl Service {
     fn inventory(&mut self) -> Vec<v1::CertificateInfo> {
         let (mut all, mut marker) = (Vec::new(), Some(String::new()));
         while let Some(after) = marker {
-            let request = v1::ListCertificatesRequest { limit: Some(7), marker: after };
+            let request =
+                v1::ListCertificatesRequest { limit: Some(7), marker: after, all_accounts: false };
             let page: v1::ListCertificatesResponse = self.call("aud", request).response();
             all.extend(page.certificates);
             marker = page.next_marker;

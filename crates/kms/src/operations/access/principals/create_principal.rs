@@ -49,6 +49,7 @@ impl WriteOperation for CreatePrincipal {
     /// already exists, so the request is refused.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.name.as_str();
+        txn.require_own_name(name)?;
         if txn.reads.principal(name)?.is_some() {
             let role_options = self.roles.to_cli_options();
             return Err(Refusal::PrincipalExists { name: name.to_owned(), role_options }.into());
@@ -57,13 +58,15 @@ impl WriteOperation for CreatePrincipal {
             return Err(Refusal::NameTaken { name: name.to_owned() }.into());
         }
         check_roles_exist(txn, &self.roles)?;
-        txn.put_principal(&record::Principal {
+        txn.require_room_for_principal()?;
+        let stored = record::Principal {
             name: name.to_owned(),
             roles: self.roles.names().to_vec(),
             tags: stored_tags(self.tags.pairs()),
             created_ms: txn.now_ms,
             ..Default::default()
-        });
+        };
+        txn.put_new_principal(txn.account(), stored)?;
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 

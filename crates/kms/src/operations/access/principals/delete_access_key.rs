@@ -1,4 +1,5 @@
-//! DeleteAccessKey: deletes an access key of the caller. Operators can delete every access key.
+//! DeleteAccessKey: deletes an access key of the caller. Operators can delete every access key of
+//! their account.
 
 use conclave_proto::record;
 use conclave_store::RecordId;
@@ -35,6 +36,7 @@ impl Operation for DeleteAccessKey {
 impl WriteOperation for DeleteAccessKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let owner = txn.reads.principal_at(self.id.principal_record())?;
+        let owner = owner.filter(|owner| owner.account == txn.account());
         let Some(owner) = owner.filter(|owner| owner.access_key(self.id).is_some()) else {
             return Err(Refusal::UnknownAccessKey { id: self.id }.into());
         };
@@ -90,6 +92,7 @@ impl ReadOperation for DeleteAllAccessKeys {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         if let Some(owner) = txn.reads.principal_at(self.0)? {
             txn.add_resource(format!("principal/{}", owner.name));
+            txn.add_affected_account(owner.account);
             txn.put_principal(&record::Principal { access_keys: Vec::new(), ..owner.to_stored() });
         }
         Ok(Response::Done)

@@ -30,10 +30,15 @@ impl ReadOperation for GetCallerIdentity {
             ),
             None => (txn.own_principal()?, txn.domain.principal_arn(name)),
         };
+        let accounts = txn.reads.unguarded_accounts()?;
+        let further_accounts =
+            if txn.account().is_first() { accounts.live_ids().count() } else { 0 };
         Ok(Response::GetCallerIdentity(v1::GetCallerIdentityResponse {
             account: txn.domain.account.clone(),
             arn,
             principal: Some(principal.info(txn.now_ms)),
+            account_name: accounts.name_of(txn.account()).unwrap_or_default().to_owned(),
+            further_accounts: further_accounts as u32,
         }))
     }
 }

@@ -1,4 +1,4 @@
-//! ListPrincipals: returns a page of principals, after a ReadIndex.
+//! ListPrincipals: returns a page of the account's principals, after a ReadIndex.
 
 use conclave_store::{Kind, RecordId};
 
@@ -33,18 +33,16 @@ impl ReadOperation for ListPrincipals {
     /// of the name.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let limit = self.limit.get();
-        let (page, truncated) =
-            txn.reads.unguarded_page(Kind::Principal, self.after.as_ref(), limit);
-        let mut principals = Vec::with_capacity(page.len());
-        for record in &page {
+        let page = txn.reads.unguarded_page_of_own(Kind::Principal, self.after.as_ref(), limit);
+        let mut principals = Vec::with_capacity(page.records.len());
+        for record in &page.records {
             let listed = txn.reads.unguarded_principal(*record)?;
             principals.extend(listed.map(|principal| principal.info(txn.now_ms)));
         }
-        let last = page.last().filter(|_| truncated);
         Ok(Response::ListPrincipals(v1::ListPrincipalsResponse {
             principals,
-            next_marker: last.map(record_marker),
-            truncated,
+            next_marker: page.next.as_ref().map(record_marker),
+            truncated: page.next.is_some(),
             read_index: txn.reads.read_index(),
         }))
     }

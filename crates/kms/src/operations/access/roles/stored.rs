@@ -50,7 +50,8 @@ impl WriteOperation for CreateRole {
             return Err(Refusal::NameTaken { name }.into());
         }
         check_actions_known(txn, &self.role)?;
-        txn.put_message(record, &self.role.to_stored());
+        txn.require_room_for_role()?;
+        txn.put_role(self.role.to_stored());
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 
@@ -116,7 +117,7 @@ impl WriteOperation for UpdateRole {
         if info.policies != old.info().policies {
             approve_policies(txn, &info, &self.approvals)?;
         }
-        txn.put_message(txn.reads.role_record_id(&change.name), &Role::parse(info)?.to_stored());
+        txn.put_role(Role::parse(info)?.to_stored());
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 
@@ -155,7 +156,7 @@ impl WriteOperation for DeleteRole {
             txn.annotations.add_replaced_policy(Some(name), text);
         }
         let deleted = record::Role { name: self.name.clone(), deleted: true, ..Default::default() };
-        txn.put_message(txn.reads.role_record_id(&self.name), &deleted);
+        txn.put_role(deleted);
         Ok(WriteOutcome::empty(txn.now_ms))
     }
 
@@ -195,8 +196,11 @@ impl ReadOperation for ListRoles {
                 BuiltInRole::ALL.into_iter().filter_map(|role| built_in_role(role.name()));
             roles.extend(built_in.map(|role| role.info().clone()));
         }
-        let (page, truncated) =
-            txn.reads.unguarded_page(Kind::Role, self.after.as_ref(), self.limit.get());
+        let (page, truncated) = txn.reads.unguarded_page_in_account(
+            Kind::Role,
+            self.after.as_ref(),
+            self.limit.get(),
+        )?;
         for record in &page {
             roles.extend(txn.reads.unguarded_role(*record)?.map(|role| role.info().clone()));
         }

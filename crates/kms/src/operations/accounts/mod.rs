@@ -1,0 +1,17 @@
+//! The operations with which the first account administers the further accounts.
+//!
+//! None of them makes a credential, or changes an existing principal. So an operator of the first
+//! account needs the CA's key to act within another account.
+
+mod add_account_operator;
+mod common;
+mod create_account;
+mod list_accounts;
+mod remove_account;
+mod update_account;
+
+pub(crate) use add_account_operator::AddAccountOperator;
+pub(crate) use create_account::CreateAccount;
+pub(crate) use list_accounts::ListAccounts;
+pub(crate) use remove_account::RemoveAccount;
+pub(crate) use update_account::UpdateAccount;
