@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
+mod account_admin;
 mod annotations;
 mod authorization;
 mod certificates;

@@ -283,6 +283,8 @@ fn every_read_record_is_a_guard_that_holds() {
             // An absent hold must have no guard, whose kind would stop an older node. No hold can
             // begin after a decision, and `client_hold.rs` tests the guard on a present hold.
             read.remove(&RecordId::singleton(Kind::ClientHold));
+            // So would a guard on the index of accounts. `account_admin` tests the races with it.
+            read.remove(&RecordId::singleton(Kind::AccountIndex));
             let guarded: BTreeSet<_> = plan.body.guards.keys().copied().collect();
             assert_eq!(read, guarded, "{principal} {request:?}");
             assert!(!guarded.is_empty());

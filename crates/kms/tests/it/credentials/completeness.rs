@@ -9,13 +9,13 @@ use conclave_pki::IdentityKind;
 use conclave_store::{Kind, View};
 
 use super::kinds::CredentialKind;
-use super::trial::Trial;
+use super::trial::{Setting, Trial};
 
 #[test]
 fn each_row_tests_the_credential_that_it_names() {
     use CredentialKind::*;
     for kind in CredentialKind::ALL {
-        let mut trial = Trial::new(*kind);
+        let mut trial = Trial::new(*kind, Setting::FirstAccount);
         let presented = trial.create(None);
         let caller = trial.authenticate(&presented).unwrap();
         let expected = match kind {

@@ -1,5 +1,7 @@
 //! The columns of the table: how each control is applied, and how its effect is found out.
 
+use std::sync::Arc;
+
 use conclave_kms::identity::IdentityChange;
 use conclave_kms::{Caller, Plan};
 use conclave_proto::{seal, v1};
@@ -8,7 +10,8 @@ use conclave_store::{Kind, RecordId, View, Write};
 use serde_json::json;
 
 use super::kinds::CredentialKind;
-use super::trial::{ALLOW_ALL, Condition, OFFICE, OWNER, Presented, ROLE, SUBJECT, Trial};
+use super::trial::{ALLOW_ALL, Condition, OFFICE, Presented, ROLE, SUBJECT, Setting, Trial};
+use crate::account_admin::TEAM;
 use crate::authorization::identity::{distrust, remove_issuer};
 use crate::certificates::{revoke, set_roles};
 use crate::common::{Service, pairs};
@@ -79,6 +82,15 @@ impl Control {
         }
     }
 
+    /// Whether the control consists of a request, which another account's operator could send too.
+    pub(super) fn is_request(self, kind: CredentialKind) -> bool {
+        !matches!(
+            (self, kind),
+            (Self::Restore | Self::OlderRestore, _)
+                | (Self::Revocation, CredentialKind::ShareSignatures)
+        )
+    }
+
     fn condition(self) -> Option<Condition> {
         match self {
             Self::Approvals => Some(Condition::TwoApprovals),
@@ -90,40 +102,40 @@ impl Control {
 
     fn apply(self, trial: &mut Trial) {
         use CredentialKind::{LinkedDomain, Session, ShareSignatures, WebIdentityToken};
-        let service = &mut trial.service;
-        service.now_ms += 1_000;
+        trial.service.now_ms += 1_000;
+        let owner = Arc::clone(&trial.owner.certificate);
         match (self, trial.kind) {
             (Self::RemovedPrincipal, WebIdentityToken | Session) => {
                 let request = v1::RemoveTrustRequest { role: ROLE.to_owned(), ..distrust(SUBJECT) };
-                service.must("olga", request);
+                trial.administer(request);
             }
-            (Self::RemovedPrincipal, LinkedDomain) => remove_link(service),
+            (Self::RemovedPrincipal, LinkedDomain) => remove_link(trial),
             (Self::RemovedPrincipal, _) => {
-                service.must("olga", v1::DeletePrincipalRequest { name: OWNER.to_owned() });
+                trial.administer(v1::DeletePrincipalRequest { name: owner.name().to_owned() });
             }
-            (Self::Revocation, WebIdentityToken | Session) => service.must("olga", remove_issuer()),
-            (Self::Revocation, ShareSignatures) => replace_operator_key(service),
+            (Self::Revocation, WebIdentityToken | Session) => trial.administer(remove_issuer()),
+            (Self::Revocation, ShareSignatures) => replace_operator_key(&mut trial.service),
             (Self::Revocation, LinkedDomain) => {
-                service.must("olga", v1::SuspendLinkRequest { name: "eu".to_owned() });
+                trial.administer(v1::SuspendLinkRequest { name: "eu".to_owned() });
             }
-            (Self::Revocation, _) => service.must("olga", revoke(&trial.owner.certificate)),
+            (Self::Revocation, _) => trial.administer(revoke(&owner)),
             (Self::RemovedRole, WebIdentityToken | Session) => {
-                service.must("olga", v1::DeleteRoleRequest { name: ROLE.to_owned() });
+                trial.administer(v1::DeleteRoleRequest { name: ROLE.to_owned() });
             }
-            (Self::RemovedRole, _) => service.must("olga", set_roles(OWNER, &[])),
+            (Self::RemovedRole, _) => trial.administer(set_roles(owner.name(), &[])),
             (Self::Approvals, _) => {
-                deny(service, json!({ "NumericLessThan": { "conclave:Approvals": 2 } }));
+                deny(trial, json!({ "NumericLessThan": { "conclave:Approvals": 2 } }));
             }
             (Self::SecondFactor, _) => {
-                deny(service, json!({ "NumericGreaterThan": { "conclave:MfaAge": 300 } }));
+                deny(trial, json!({ "NumericGreaterThan": { "conclave:MfaAge": 300 } }));
             }
             (Self::Network, _) => {
-                deny(service, json!({ "NotIpAddress": { "aws:SourceIp": OFFICE } }));
+                deny(trial, json!({ "NotIpAddress": { "aws:SourceIp": OFFICE } }));
             }
-            (Self::Restore, _) => service.mark_recovery(),
+            (Self::Restore, _) => trial.service.mark_recovery(),
             (Self::OlderRestore, _) => {
-                service.store = trial.earlier.clone();
-                service.mark_recovery();
+                trial.service.store = trial.earlier.clone();
+                trial.service.mark_recovery();
             }
         }
     }
@@ -175,21 +187,23 @@ fn present(
 }
 
 /// Denies all but the proof of a second factor. The role has a trust, so the share holders sign.
-fn deny(service: &mut Service, condition: serde_json::Value) {
+fn deny(trial: &mut Trial, condition: serde_json::Value) {
     let statement = json!({ "Effect": "Deny", "NotAction": "conclave:VerifyMfa", "Resource": "*", "Condition": condition });
     let policy = json!({ "Statement": statement }).to_string();
     let attach = pairs(&[("all", ALLOW_ALL), ("limit", &policy)]);
     let change = IdentityChange::UpdateRole { role: ROLE.to_owned(), policies: attach.clone() };
-    let approvals = service.approve_identity(&change);
+    let change =
+        if trial.setting == Setting::FirstAccount { change } else { change.in_account(TEAM) };
+    let approvals = trial.service.approve_identity(&change);
     let name = ROLE.to_owned();
-    service.must("olga", v1::UpdateRoleRequest { name, attach, approvals, ..Default::default() });
+    trial.administer(v1::UpdateRoleRequest { name, attach, approvals, ..Default::default() });
 }
 
-fn remove_link(service: &mut Service) {
+fn remove_link(trial: &mut Trial) {
     let name = "eu".to_owned();
     let removal = seal::RemoveLink { name: name.clone() };
-    let approvals = service.operator_approvals(&approval::Action::RemoveLink(removal));
-    service.must("olga", v1::RemoveLinkRequest { name, approvals });
+    let approvals = trial.service.operator_approvals(&approval::Action::RemoveLink(removal));
+    trial.administer(v1::RemoveLinkRequest { name, approvals });
 }
 
 /// The write with which the server deals new operator shares.

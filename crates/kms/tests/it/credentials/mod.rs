@@ -14,7 +14,7 @@ use self::controls::Limit::{Anonymous, Apart, Ordinary};
 use self::controls::Verdict::{AtCreation, AtUse, Refused, Works};
 use self::controls::{Control, Limit, Verdict};
 use self::kinds::CredentialKind;
-use self::trial::Trial;
+use self::trial::{Setting, Trial};
 
 const COLUMNS: [Control; 8] = [
     Control::RemovedPrincipal,
@@ -55,10 +55,33 @@ fn expected_row(kind: CredentialKind) -> ([Verdict; COLUMNS.len()], Limit) {
 
 #[test]
 fn each_credential_answers_each_control_as_the_table_says() {
-    let mut differences = String::new();
+    compare_with_table(CredentialKind::ALL, Setting::FirstAccount);
+}
+
+#[test]
+fn the_table_holds_for_the_credentials_of_a_further_account() {
+    use CredentialKind::{Approval, LinkedDomain, ShareSignatures};
+    // Approvers, share holders and links belong to the domain.
+    let mut kinds = CredentialKind::ALL.to_vec();
+    kinds.retain(|kind| !matches!(kind, Approval | ShareSignatures | LinkedDomain));
+    compare_with_table(&kinds, Setting::FurtherAccount);
+}
+
+#[test]
+fn no_control_of_a_further_accounts_operator_reaches_a_credential_of_the_first() {
     for kind in CredentialKind::ALL {
+        let mut trial = Trial::new(*kind, Setting::ForeignOperator);
+        for control in COLUMNS.into_iter().filter(|control| control.is_request(*kind)) {
+            assert_eq!(control.judge(&mut trial), (Works, String::new()), "{kind:?}, {control:?}");
+        }
+    }
+}
+
+fn compare_with_table(kinds: &[CredentialKind], setting: Setting) {
+    let mut differences = String::new();
+    for kind in kinds {
         let (verdicts, limit) = expected_row(*kind);
-        let mut trial = Trial::new(*kind);
+        let mut trial = Trial::new(*kind, setting);
         for (control, expected) in COLUMNS.into_iter().zip(verdicts) {
             let (found, reason) = control.judge(&mut trial);
             if found != expected {

@@ -1,5 +1,5 @@
 //! A domain in which a credential is created and presented. Its owner is a principal or a subject
-//! with the stored role `duty`.
+//! with the stored role `duty`, in the first account or in the account `team`.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use conclave_crypto::totp;
 use conclave_kms::access::Settings;
 use conclave_kms::links::LinkPeer;
 use conclave_kms::xks::XksCaller;
-use conclave_kms::{AccessKeyId, Action, Caller, Refusal, Request, find_access_key};
+use conclave_kms::{AccessKeyId, Action, Caller, Refusal, Request, Scope, find_access_key};
 use conclave_pki::Identity;
 use conclave_proto::link::SyncKeyRequest;
 use conclave_proto::{Feature, v1};
@@ -16,14 +16,15 @@ use serde_json::json;
 
 use super::base32::decode_totp_secret;
 use super::kinds::CredentialKind;
+use crate::account_admin::{TEAM, add_staffed_account, new_principal, signed_trust};
 use crate::authorization::identity::{token, trust};
 use crate::certificates::{enrolment, renewal, replacement_request, token_request};
 use crate::common::approvals::{Signer, approval_id};
 use crate::common::certificates::{client, identity};
-use crate::common::{CallResult, Service, encrypt, pairs};
+use crate::common::{ACCOUNT, CallResult, Service, created, encrypt, pairs};
 use crate::replication::world::{EU, IE, World, rotate, strings};
 
-pub(super) const OWNER: &str = "owner";
+const OWNER: &str = "owner";
 pub(super) const ROLE: &str = "duty";
 pub(super) const SUBJECT: &str = "pod:a";
 pub(super) const ALLOW_ALL: &str =
@@ -39,8 +40,33 @@ pub(super) enum Condition {
     Network,
 }
 
+/// The account of the credential, and that of the operator who applies the controls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Setting {
+    FirstAccount,
+    FurtherAccount,
+    /// The operator of a further account tries the controls on a credential of the first account.
+    ForeignOperator,
+}
+
+impl Setting {
+    /// The principal `name` in the account of the credential.
+    pub(super) fn name(self, name: &str) -> String {
+        match self {
+            Self::FurtherAccount => format!("team.{name}"),
+            Self::FirstAccount | Self::ForeignOperator => name.to_owned(),
+        }
+    }
+
+    fn role_arn(self) -> String {
+        let account = if self == Self::FurtherAccount { TEAM } else { ACCOUNT };
+        format!("arn:aws:iam::{account}:role/{ROLE}")
+    }
+}
+
 pub(super) struct Trial {
     pub(super) kind: CredentialKind,
+    pub(super) setting: Setting,
     pub(super) service: Service,
     /// The owner's certificate from the root, with which the owner makes other credentials.
     pub(super) owner: Signer,
@@ -70,19 +96,28 @@ enum Proof {
 }
 
 impl Trial {
-    pub(super) fn new(kind: CredentialKind) -> Self {
+    pub(super) fn new(kind: CredentialKind, setting: Setting) -> Self {
         let (mut service, message) = match kind {
             CredentialKind::LinkedDomain => with_message_from_link(),
             _ => (Service::new(), None),
         };
         service.store.write(vec![feature_level::raise_to(Feature::LEVEL_MAX)]);
-        let key = service.key("");
+        add_staffed_account(&mut service, "team", TEAM);
+        let key =
+            created(service.call(&setting.name("ada"), v1::CreateKeyRequest::default())).key_id;
         let policies = pairs(&[("all", ALLOW_ALL)]);
-        let name = ROLE.to_owned();
-        service.must("olga", v1::CreateRoleRequest { name, policies, ..Default::default() });
-        service.add_principal(OWNER, &[ROLE, "key-administrator"]);
+        let role = v1::RoleInfo { name: ROLE.to_owned(), policies, ..Default::default() };
+        for account in [Setting::FirstAccount, Setting::FurtherAccount] {
+            let v1::RoleInfo { name, description, policies, .. } = role.clone();
+            service
+                .must(&account.name("olga"), v1::CreateRoleRequest { name, description, policies });
+            let owner = new_principal(&account.name(OWNER), &[ROLE, "key-administrator"]);
+            service.must(&account.name("olga"), owner);
+        }
         service.put_issuer("k8s", &[1]);
         service.add_trust(ROLE, trust(SUBJECT));
+        let request = signed_trust(&mut service, TEAM, &role, SUBJECT);
+        service.must("team.olga", request);
         service.enable_new_ca();
         service.choose_enrolment("two-person").reply.unwrap();
         let mut settings = Settings::default().info().clone();
@@ -90,7 +125,7 @@ impl Trial {
         settings.approval_threshold = 1;
         service.must("olga", v1::PutAccessSettingsRequest { settings: Some(settings) });
 
-        let owner = Signer::new(OWNER);
+        let owner = Signer::new(&setting.name(OWNER));
         let enrolled: v1::EnrollMfaResponse = service
             .call_with(&owner.certificate, v1::EnrollMfaRequest { nonce: vec![1; 16] })
             .response();
@@ -100,7 +135,7 @@ impl Trial {
             CredentialKind::LinkedDomain => World::unlinked()[IE].store.clone(),
             _ => start.clone(),
         };
-        Self { kind, service, owner, earlier, start, key, totp_secret, message }
+        Self { kind, setting, service, owner, earlier, start, key, totp_secret, message }
     }
 
     /// Forgets the credential and the control of the last cell.
@@ -112,6 +147,7 @@ impl Trial {
     /// Creates a credential with requests that meet `condition`.
     pub(super) fn create(&mut self, condition: Option<Condition>) -> Presented {
         let use_key = encrypt(&self.key, b"x");
+        let setting = self.setting;
         match self.kind {
             CredentialKind::RootCertificate => Presented::of(&self.owner.certificate, use_key),
             CredentialKind::IssuedCertificate => {
@@ -130,21 +166,22 @@ impl Trial {
             },
             CredentialKind::WebIdentityToken => {
                 let token = token(1, json!({ "sub": SUBJECT }));
-                let (_, request) = self.service.assume_request(ROLE, &token);
+                let (_, request) = self.service.assume_request(&setting.role_arn(), &token);
                 Presented { proof: Proof::WebIdentity(token), request }
             }
             CredentialKind::Session => Presented {
-                proof: Proof::Session(self.service.log_in(ROLE, SUBJECT)),
+                proof: Proof::Session(self.service.log_in(&setting.role_arn(), SUBJECT)),
                 request: use_key.try_into().unwrap(),
             },
             CredentialKind::EnrolmentToken => {
                 let token: v1::CreateEnrolmentTokenResponse =
-                    self.send_as_owner(token_request("shop"), condition).response();
+                    self.send_as_owner(token_request(&setting.name("shop")), condition).response();
                 Presented::of(&identity(&token.chain_pem), enrolment())
             }
             CredentialKind::ReplacementToken => {
-                let token: v1::CreateEnrolmentTokenResponse =
-                    self.send_as_owner(replacement_request("uma"), condition).response();
+                let token: v1::CreateEnrolmentTokenResponse = self
+                    .send_as_owner(replacement_request(&setting.name("uma")), condition)
+                    .response();
                 Presented::of(&identity(&token.chain_pem), enrolment())
             }
             CredentialKind::Approval => {
@@ -156,7 +193,10 @@ impl Trial {
                 presented
             }
             CredentialKind::SecondPerson => {
-                let presented = Presented::of(&client("olga"), token_request("shop"));
+                let presented = Presented::of(
+                    &client(&setting.name("olga")),
+                    token_request(&setting.name("shop")),
+                );
                 let id = self.approve_as_owner(&presented, condition);
                 self.service.sign_approval(&Signer::new("aud"), &id);
                 presented
@@ -211,7 +251,7 @@ impl Trial {
         let is_token = request.action() == Action::CreateEnrolmentToken;
         let approvers: &[&str] = match condition {
             Some(Condition::TwoApprovals) => &["ada", "aud"],
-            _ if is_token && caller.principal == OWNER => &["ada"],
+            _ if is_token && caller.principal == self.owner.certificate.name() => &["ada"],
             _ => &[],
         };
         let first = self.send_once(&caller, request);
@@ -224,7 +264,24 @@ impl Trial {
         for approver in approvers {
             self.service.sign_approval(&Signer::new(approver), &id);
         }
+        // In the first account, the approver ada is the second person too.
+        if is_token && self.setting == Setting::FurtherAccount {
+            self.service.sign_approval(&Signer::new("team.ada"), &id);
+        }
         self.send_once(&caller, request)
+    }
+
+    /// Sends the request of a control. Only a foreign operator may fail.
+    pub(super) fn administer(&mut self, request: impl TryInto<Request, Error = Refusal>) {
+        let request = request.try_into().unwrap();
+        let operator = match self.setting {
+            Setting::ForeignOperator => "team.olga".to_owned(),
+            _ if request.action().scope() == Scope::Domain => "olga".to_owned(),
+            setting => setting.name("olga"),
+        };
+        let caller = self.service.caller(&operator);
+        let reply = self.service.call_as(&caller, &request).reply;
+        assert!(reply.is_ok() || self.setting == Setting::ForeignOperator, "{reply:?}");
     }
 
     fn send_once(&mut self, caller: &Caller, request: &Request) -> CallResult {

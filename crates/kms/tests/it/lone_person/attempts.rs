@@ -12,6 +12,7 @@ use serde_json::json;
 use super::resources::{
     ALLOW_ALL, EMPTY_ROLE, Keys, PERSON, SPARE, TRUSTING_ROLE, grant, policy_for,
 };
+use crate::account_admin::{add_operator, new_principal};
 use crate::authorization::identity::{distrust, remove_issuer, token, trust};
 use crate::certificates::set_roles;
 use crate::common::{Service, decrypt, encrypt, pairs};
@@ -31,7 +32,8 @@ pub(super) enum Meaning {
     OnColleague,
     /// The retirement of a grant whose retiring principal is the person.
     OwnGrant,
-    /// A change of the person's own rights, or a change that the share holders have not signed.
+    /// A change of the person's own rights, or a change that the share holders have not signed. From
+    /// the first account, also a request for the people or the keys of another account.
     NeverAlone,
     /// The request for a token or a role that colleagues have approved, in some setups.
     Approved,
@@ -106,6 +108,7 @@ impl Attempts {
         attempts.add_rights(keys);
         attempts.add_key_uses(domain, keys);
         attempts.add_key_changes(domain, keys);
+        attempts.add_accounts(domain);
         attempts.add_signed_changes(domain, peer);
         let ciphertext = domain.encrypt(&keys.plain, b"x");
         for request in every_request(&keys.plain, "alias/plain", &ciphertext) {
@@ -323,6 +326,26 @@ impl Attempts {
             versions: vec![v1::TransitVersion { version: 1, encrypted_key_material }],
             ..Default::default()
         });
+    }
+
+    /// The first account administers the account `team`, but reaches none of its people and keys.
+    fn add_accounts(&mut self, service: &mut Service) {
+        self.add(v1::UpdateAccountRequest { name: "team".to_owned(), keys_max: 7 });
+        self.add(v1::RemoveAccountRequest { name: "empty".to_owned() });
+        self.add(add_operator("team", "team.repair"));
+        self.add_as(Meaning::NeverAlone, add_operator("team", "team.uma"));
+        self.add_as(Meaning::NeverAlone, token_request("team.guest", "operator"));
+
+        service.must(
+            "team.ada",
+            v1::CreateKeyRequest { alias: "alias/team".into(), ..Default::default() },
+        );
+        let encrypted: v1::EncryptResponse =
+            service.call("team.uma", encrypt("alias/team", b"x")).response();
+        self.add_as(Meaning::NeverAlone, decrypt(&encrypted.ciphertext_blob));
+        self.add_as(Meaning::NeverAlone, new_principal("team.guest", &["operator"]));
+        self.add_as(Meaning::NeverAlone, set_roles("team.uma", &["operator"]));
+        self.add_as(Meaning::NeverAlone, v1::ResetMfaRequest { name: "team.aud".to_owned() });
     }
 
     /// The share holders have signed harmless changes. The person also attaches these signatures to

@@ -8,6 +8,7 @@ use conclave_store::feature_level;
 
 use super::attempts::Attempts;
 use super::resources::{Keys, PERSON, add_roles};
+use crate::account_admin::{TEAM, add_empty_account, add_staffed_account};
 use crate::common::Service;
 use crate::common::approvals::Signer;
 use crate::replication::world;
@@ -52,6 +53,8 @@ impl Domain {
         domain.must("olga", v1::PutAccessSettingsRequest { settings });
         let keys = Keys::create(&mut domain);
         add_roles(&mut domain);
+        add_staffed_account(&mut domain, "team", TEAM);
+        add_empty_account(&mut domain, "empty", "");
         domain.enable_new_ca();
         domain.choose_enrolment(rule.name()).reply.unwrap();
 

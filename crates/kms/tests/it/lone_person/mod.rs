@@ -1,12 +1,14 @@
 //! A search for the lone person (P13). One person has one built-in role, and sends random sequences
 //! of all actions, with every credential that they can make. Honest colleagues remove the person's
 //! rights and restore backups in between. The `oracle` judges each request that succeeds.
+//! The person is in the first account, and in `further_account` in another.
 //!
 //! `CONCLAVE_SEQUENCES=100000` runs the long form. `CONCLAVE_SEED=N` runs the sequence N alone, or
 //! is the first seed of `CONCLAVE_SEQUENCES`.
 
 mod attempts;
 mod domain;
+mod further_account;
 mod moves;
 mod oracle;
 mod resources;

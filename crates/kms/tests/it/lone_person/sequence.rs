@@ -316,7 +316,7 @@ impl Credential {
         }
     }
 
-    fn to_caller(&self) -> Caller {
+    pub(super) fn to_caller(&self) -> Caller {
         let named = caller(self.owner(), "unsent");
         match self {
             Self::Certificate(signer) => Caller {

@@ -16,8 +16,13 @@ fn check(message: &impl Message, golden: &[&str]) {
 #[test]
 fn golden_accounts() {
     let (id, name) = (PAY.to_owned(), "p".to_owned());
-    let entry = record::AccountIndexEntry { id: id.clone(), name: name.clone(), keys_max: 3 };
-    check(&record::AccountIndex { entries: vec![entry] }, &["0a130a", DIGITS, "1201701803"]);
+    let entry = record::AccountIndexEntry {
+        id: id.clone(),
+        name: name.clone(),
+        keys_max: 3,
+        removed: true,
+    };
+    check(&record::AccountIndex { entries: vec![entry] }, &["0a150a", DIGITS, "12017018032001"]);
     let account = record::Account { id, name, keys_max: 3, created_ms: 4, removed: true };
     check(&account, &["0a", DIGITS, "120170180320042801"]);
 }

@@ -37,6 +37,7 @@ fn teams() -> Service {
             id: id.into(),
             name: name.into(),
             keys_max,
+            removed: false,
         });
         for (person, role) in crate::common::PRINCIPALS.into_iter().chain([("app", "app")]) {
             let principal = record::Principal {

@@ -167,12 +167,36 @@ pub(super) fn row(kind: Kind) -> Row {
             let workload = new_workload(site);
             succeeds(login(site, &workload))
         }),
+        Kind::Account => Row::new("further accounts, with their people and keys", ALWAYS, |site| {
+            let name = new_account(site);
+            let user = format!("{name}.kim");
+            site.run(&format!("pki issue client {user} --dir pki --days 1"));
+            let roles = "--role key-administrator --role key-user";
+            site.attempt_as(&format!("{name}.ada"), &format!("principal create {user} {roles}"))
+                .unwrap();
+            site.attempt_as(&user, "key create --alias app").unwrap();
+            site.write("plain", "hello");
+            site.attempt_as(&user, &format!("encrypt app --in plain --out {name}.enc")).unwrap();
+            succeeds_as(user, &format!("decrypt --in {name}.enc"))
+        }),
+        Kind::AccountIndex => Row::new("the names that accounts have taken", ALWAYS, |site| {
+            let line = format!("principal create {}.kim --role key-user", new_account(site));
+            is_refused("operator".to_owned(), &line, "belong to the account")
+        }),
         Kind::Services => Row::new("services with a managed key", ALWAYS, |site| {
             site.run("service register s3 --principal key-user");
             site.write("plain", "hello");
             succeeds_as("key-user".to_owned(), "encrypt alias/aws/s3 --in plain --out managed")
         }),
     }
+}
+
+/// Creates an account whose operator `NAME.ada` has a certificate, and returns the name.
+fn new_account(site: &mut Site) -> String {
+    let name = site.new_name();
+    site.run(&format!("account create {name} --operator {name}.ada --operator {name}.ben"));
+    site.run(&format!("pki issue client {name}.ada --dir pki --days 1"));
+    name
 }
 
 fn prove_share(site: &Site, number: usize) -> String {

@@ -86,6 +86,7 @@ fn golden_approvals() {
         v1::RoleInfo { name: "r".into(), policies: pairs(&[("p", "t")]), ..Default::default() };
     let claims = pairs(&[("/a/b", "c")]);
     let nested = v1::TrustInfo { claims, has_claim_paths: true, ..trust("s") };
+    let update = IdentityChange::UpdateRole { role: "r".into(), policies: role.policies.clone() };
     for (change, digest) in [
         (
             IdentityChange::PutIssuer { issuer: terms("k8s"), keys },
@@ -100,9 +101,10 @@ fn golden_approvals() {
             "ec5d6d93d05edb60d2154eb268a16d5493008c87fd25ab1f0854cac0b9cdfc49",
         ),
         (
-            IdentityChange::UpdateRole { role: role.name, policies: role.policies },
-            "9fdd7f300e88d2c9f46372c4ba3899e0812fcd40a1083605f38c699b859e4cce",
+            update.clone().in_account("222222222222"),
+            "7903f17b7cb15366748eae9d2bda6609f191aecd400804b7afe921c1707451d0",
         ),
+        (update, "9fdd7f300e88d2c9f46372c4ba3899e0812fcd40a1083605f38c699b859e4cce"),
     ] {
         let approval = seal::Approval { action: Some(change.to_action()), ..Default::default() };
         check(&approval, &format!("e208220a20{digest}"));

@@ -61,7 +61,7 @@ pub(crate) fn token(key: u64, changes: Value) -> String {
     sign(key, &json!({ "alg": "EdDSA", "kid": format!("k{key}") }), &claims(changes))
 }
 
-fn terms(name: &str) -> IssuerTerms {
+pub(crate) fn terms(name: &str) -> IssuerTerms {
     IssuerTerms::parse(name.into(), URL.into(), "conclave".into()).unwrap()
 }
 
