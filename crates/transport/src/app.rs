@@ -21,7 +21,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tower::ServiceExt;
 
-use crate::connection::RemoteAddress;
+use crate::connection::{QuotaGroup, RemoteAddress};
 
 /// The application behind a listener.
 pub trait App: Send + Sync + 'static {
@@ -62,6 +62,12 @@ pub trait App: Send + Sync + 'static {
     /// towards the quotas of the peer's name. If the refusal ends, the peer is asked to reconnect.
     fn is_refused(&self, _peer: &Identity) -> bool {
         false
+    }
+
+    /// The group of the client with this quota name. Called at the start of a connection, and then
+    /// once a second.
+    fn quota_group(&self, _name: &str) -> Option<QuotaGroup> {
+        None
     }
 
     /// Reports a handshake that has failed because a certificate of a trusted CA has expired. The

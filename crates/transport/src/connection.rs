@@ -86,9 +86,35 @@ impl AnonymousConnection {
     }
 }
 
+/// The clients that share limits, so that an account gains nothing from having many principals.
+/// In a domain with a single account, no client has a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum QuotaGroup {
+    /// The clients of the first account.
+    FirstAccount,
+    /// The clients of the further account with this number.
+    Account(u64),
+    /// The refused credentials of a further account, which must not spend the account's limits.
+    Refused(u64),
+}
+
+impl QuotaGroup {
+    /// A group's limit is so many times a client's, so that one client cannot exhaust it.
+    pub const FACTOR: usize = 2;
+
+    /// Whether work beyond the group's limits is refused. The first account's work only waits,
+    /// because the creation of an account must not make existing applications fail.
+    pub fn is_capped(self) -> bool {
+        self != Self::FirstAccount
+    }
+}
+
+/// The start of a [`refused_quota_name`].
+pub const REFUSED_PREFIX: &str = "refused/";
+
 /// The name whose quotas a refused credential uses, in place of those of `name`'s rightful owner.
 pub fn refused_quota_name(name: &str) -> String {
-    format!("refused/{name}")
+    format!("{REFUSED_PREFIX}{name}")
 }
 
 pub(crate) fn quota_name(peer: &Identity, is_refused: bool) -> Cow<'_, str> {

@@ -286,6 +286,11 @@ impl<A: App> ConnectionTask<A> {
                 ended => ended,
             });
             let current_share = share.borrow().clone();
+            if let Some(share) = &current_share {
+                let group = permit.name().and_then(|name| app.quota_group(name));
+                share.join(group);
+                permit.join(group);
+            }
             let event = tokio::select! {
                 biased;
                 ended = FairShare::run(current_share.as_deref(), serving) => break ended,

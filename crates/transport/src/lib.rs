@@ -33,7 +33,9 @@ mod write_coalescer;
 
 pub use app::App;
 pub use certificates::{ActiveTls, Certificates, NodeTlsError, TlsLoadError};
-pub use connection::{AnonymousConnection, Connection, RemoteAddress, refused_quota_name};
+pub use connection::{
+    AnonymousConnection, Connection, QuotaGroup, REFUSED_PREFIX, RemoteAddress, refused_quota_name,
+};
 pub use counters::ListenerCounters;
 pub use descriptors::reserve_descriptors;
 pub use dial::peer::{

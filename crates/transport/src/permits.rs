@@ -10,7 +10,8 @@
 //! `accept` after the TLS handshake, and `mark_proven` if the peer sends a valid *proof*: evidence
 //! that the peer is an unsealed node, which a stolen TLS key cannot give. A third quota limits the
 //! connections per name. There, a new connection evicts the oldest unproven connection. Clients
-//! without a certificate share the empty name, until they authenticate in another way.
+//! without a certificate share the empty name, until they authenticate in another way. A fourth
+//! quota limits the connections of all further accounts together.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -19,6 +20,8 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+use crate::connection::QuotaGroup;
 
 /// Concurrent handshakes in total.
 const HANDSHAKES_MAX: usize = 1_024;
@@ -35,7 +38,8 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// The limit for one client name. One client and all strangers together leave room for others.
+    /// The limit for one client name, and for all further accounts. One client and all strangers
+    /// together leave room for others.
     pub(crate) fn per_client(self) -> usize {
         self.connections / 4 * 3
     }
@@ -69,6 +73,7 @@ struct NameCount {
     proven: usize,
     /// The other connections, oldest first. Cancelling a token evicts the connection.
     unproven: BTreeMap<u64, CancellationToken>,
+    group: Option<QuotaGroup>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,6 +88,7 @@ pub(crate) struct ConnectionPermit {
     source: IpAddr,
     /// The name in the certificate. `None` during the handshake.
     name: Option<String>,
+    group: Option<QuotaGroup>,
     number: u64,
     /// Cancelled when a newer connection of the same name takes over.
     evicted: CancellationToken,
@@ -109,7 +115,14 @@ impl Permits {
         counts.by_source.entry(source).or_default().handshaking += 1;
         counts.last_number += 1;
         let (number, evicted) = (counts.last_number, CancellationToken::new());
-        Some(ConnectionPermit { permits: Arc::clone(self), source, name: None, number, evicted })
+        Some(ConnectionPermit {
+            permits: Arc::clone(self),
+            source,
+            name: None,
+            group: None,
+            number,
+            evicted,
+        })
     }
 
     /// The number of authenticated connections.
@@ -158,6 +171,25 @@ impl ConnectionPermit {
         }
     }
 
+    /// The client's name. `None` until the client has authenticated.
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.name.as_deref().filter(|name| !name.is_empty())
+    }
+
+    /// Counts the connections of this name towards `group`, which may evict one connection.
+    pub(crate) fn join(&mut self, group: Option<QuotaGroup>) {
+        if std::mem::replace(&mut self.group, group) == group {
+            return;
+        }
+        let mut counts = self.permits.counts();
+        if let Some(of_name) = self.name.as_ref().and_then(|name| counts.by_name.get_mut(name)) {
+            of_name.group = group;
+        }
+        if group.is_some_and(QuotaGroup::is_capped) {
+            counts.limit_further_accounts(self.permits.quota.per_client());
+        }
+    }
+
     /// Protects the connection from eviction.
     pub(crate) fn mark_proven(&self) {
         let mut counts = self.permits.counts();
@@ -185,6 +217,29 @@ impl Counts {
         }
         of_name.unproven.insert(permit.number, permit.evicted.clone());
         true
+    }
+
+    /// If the further accounts have more than `max` connections, evicts the oldest connection of
+    /// the largest account's largest client.
+    fn limit_further_accounts(&mut self, max: usize) {
+        if self.all.accepted <= max {
+            return;
+        }
+        let mut sizes: BTreeMap<QuotaGroup, usize> = BTreeMap::new();
+        for of_name in self.by_name.values() {
+            if let Some(group) = of_name.group.filter(|group| group.is_capped()) {
+                *sizes.entry(group).or_default() += of_name.unproven.len();
+            }
+        }
+        if sizes.values().sum::<usize>() <= max {
+            return;
+        }
+        let largest = sizes.into_iter().max_by_key(|(_, size)| *size).map(|(group, _)| group);
+        let names = self.by_name.values_mut().filter(|of_name| of_name.group == largest);
+        let greediest = names.max_by_key(|of_name| of_name.unproven.len());
+        if let Some((_, oldest)) = greediest.and_then(|of_name| of_name.unproven.pop_first()) {
+            oldest.cancel();
+        }
     }
 
     fn total_and_source(&mut self, source: IpAddr) -> [&mut Count; 2] {
@@ -313,6 +368,31 @@ mod tests {
         assert!(stays(&&late), "the real node gets another connection");
         assert!(enter("10.0.0.1".to_owned(), "n2").is_some());
         drop((real, crowd, late));
+        assert!(permits.counts().by_name.is_empty());
+    }
+
+    #[test]
+    fn an_account_with_many_clients_evicts_only_its_own_connections() {
+        let quota = Quota { connections: 16, per_source: 16 };
+        let permits = Permits::new(quota);
+        let enter = |name: &str, group| {
+            let mut permit = permits.try_acquire(ip("10.0.0.1")).expect("room for a newcomer");
+            assert!(permit.accept(name, quota.per_client()));
+            permit.join(Some(group));
+            permit
+        };
+        let mut polite = vec![enter("search.app", QuotaGroup::Account(2))];
+        let mut crowd = Vec::new();
+        for number in 0..100 {
+            crowd.push(enter(&format!("payments.{number}"), QuotaGroup::Account(1)));
+            crowd.retain(|permit| !permit.evicted.is_cancelled());
+        }
+        polite.push(enter("search.app", QuotaGroup::Account(2)));
+        polite.push(enter("operator", QuotaGroup::FirstAccount));
+        crowd.retain(|permit| !permit.evicted.is_cancelled());
+        assert!(polite.iter().all(|permit| !permit.evicted.is_cancelled()));
+        assert_eq!(crowd.len(), quota.per_client() - 2);
+        drop((polite, crowd));
         assert!(permits.counts().by_name.is_empty());
     }
 }
