@@ -24,8 +24,10 @@
 //! - [`aliases`]: the keys that each alias has named.
 //! - [`residency`]: where keys could have been, according to the entries.
 //! - [`subject`]: the callers with a token or with temporary credentials.
+//! - [`accounts`]: the accounts in an entry, and what a further account may read.
 //! - [`index`]: the conditions of a search, and the index that finds the matching entries.
 
+pub mod accounts;
 pub mod action;
 pub mod aliases;
 pub mod annotation;

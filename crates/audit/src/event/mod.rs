@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 pub use self::shape::Shape;
 use self::shorten::{Limits, compact_policies};
 use crate::Hash;
+use crate::accounts::{caller_account, key_account};
 use crate::action::AuditAction;
 use crate::annotation::is_annotation;
 use crate::export::DecryptedEntry;
@@ -39,7 +40,7 @@ pub const EVENT_BYTES_LIMITS: RangeInclusive<u64> = 8_000..=1 << 20;
 pub struct EventSource {
     /// The name of the log: `conclave/<cluster>/<domain>`.
     pub origin: String,
-    /// The account number in the domain's ARNs.
+    /// The number of the domain's first account.
     pub account: String,
     /// The choice of the receiver.
     pub shape: Shape,
@@ -76,7 +77,7 @@ struct Event<'a> {
     event_type: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     management_event: Option<bool>,
-    recipient_account_id: &'a str,
+    recipient_account_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     service_event_details: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -145,17 +146,23 @@ impl EventSource {
         let event = self.default_event(decrypted, entry, previous_hash);
         match self.shape {
             Shape::Conclave => event,
-            Shape::CloudTrail => self.respell(event, entry, decrypted.data.time_ms),
+            Shape::CloudTrail => self.respell(event, entry, decrypted),
         }
     }
 
     /// Turns an event of the default shape into the shape of CloudTrail.
-    fn respell<'a>(&self, mut event: Event<'a>, entry: &'a Entry, time_ms: u64) -> Event<'a> {
+    fn respell<'a>(
+        &self,
+        mut event: Event<'a>,
+        entry: &'a Entry,
+        decrypted: &DecryptedEntry,
+    ) -> Event<'a> {
+        let time_ms = decrypted.data.time_ms;
         event.additional_event_data["action"] = json!(entry.action);
         event.additional_event_data["timeMs"] = json!(time_ms);
         if let Value::Object(identity) = &mut event.user_identity {
             identity.retain(|_, value| *value != "");
-            identity.insert("accountId".to_owned(), json!(self.account));
+            identity.insert("accountId".to_owned(), json!(self.caller_account(&decrypted.entry)));
         }
         Event {
             event_time: cloudtrail::event_time(time_ms),
@@ -163,7 +170,7 @@ impl EventSource {
             user_agent: Some(cloudtrail::user_agent(entry)),
             error_message: event.error_code.map(|_| cloudtrail::error_message(entry)),
             request_parameters: cloudtrail::request_parameters(entry),
-            response_elements: cloudtrail::response_elements(entry, &self.account),
+            response_elements: cloudtrail::response_elements(entry, &event.recipient_account_id),
             read_only: Some(cloudtrail::is_read_only(entry)),
             // CloudTrail has no data events for AWS KMS.
             management_event: Some(true),
@@ -179,7 +186,8 @@ impl EventSource {
         entry: &'a Entry,
         previous_hash: &Hash,
     ) -> Event<'a> {
-        let DecryptedEntry { index, data, hash, .. } = decrypted;
+        // The accounts come from the whole entry, because `entry` may be shortened.
+        let DecryptedEntry { index, data, hash, entry: whole, .. } = decrypted;
         let domain = self.origin.rsplit('/').next().unwrap_or_default();
         let is_by_node = cloudtrail::is_by_node(entry);
         let source = entry.source_address.parse::<SocketAddr>();
@@ -199,7 +207,7 @@ impl EventSource {
             event_version: "1.08",
             user_identity: match is_by_node {
                 true => json!({ "type": "AWSService", "invokedBy": entry.principal }),
-                false => self.user_identity(entry),
+                false => user_identity(entry, self.caller_account(whole)),
             },
             event_source: if entry.action == AuditAction::AssumeRoleWithWebIdentity.name() {
                 "sts.amazonaws.com"
@@ -218,40 +226,58 @@ impl EventSource {
             request_id: &entry.request_id,
             event_id: guid(hash),
             read_only: None,
-            resources: entry.resources.iter().map(|name| self.resource(name)).collect(),
+            resources: entry.resources.iter().map(|name| self.resource(whole, name)).collect(),
             event_type: if is_by_node { "AwsServiceEvent" } else { "AwsApiCall" },
             management_event: None,
-            recipient_account_id: &self.account,
+            recipient_account_id: self.recipient_account(whole).to_owned(),
             service_event_details: None,
             event_category: None,
         }
     }
 
-    fn user_identity(&self, entry: &Entry) -> Value {
-        if let Some(subject) = web_identity::user_identity(entry, &self.account) {
-            return subject;
-        }
-        json!({
-            "type": "IAMUser",
-            "principalId": entry.principal,
-            "arn": format!("arn:aws:iam::{}:user/{}", self.account, entry.principal),
-            "accountId": self.account,
-            "accessKeyId": entry.access_key_id,
-            "userName": entry.principal,
-            "certificateSerial": entry.certificate_serial,
-            "roles": entry.roles,
-            "temporaryRoles": to_map(&entry.temporary_roles),
-        })
+    fn caller_account<'a>(&'a self, entry: &'a Entry) -> &'a str {
+        caller_account(entry).unwrap_or(&self.account)
     }
 
-    fn resource(&self, name: &str) -> Value {
+    /// The account of the first key or alias, or else the caller's.
+    fn recipient_account<'a>(&'a self, entry: &'a Entry) -> &'a str {
+        let first = entry.resources.iter().find(|name| key_account(name).is_some());
+        self.resource_account(entry, first.map_or("", String::as_str))
+    }
+
+    /// The first account can name any number in a request that fails, also in a domain without
+    /// further accounts. Such an event stays with the first account.
+    fn resource_account<'a>(&'a self, entry: &'a Entry, name: &'a str) -> &'a str {
+        let is_credible = caller_account(entry).is_some() || entry.outcome() == Outcome::Success;
+        let named = key_account(name).filter(|it| is_credible && it.len() == self.account.len());
+        named.unwrap_or_else(|| self.caller_account(entry))
+    }
+
+    fn resource(&self, entry: &Entry, name: &str) -> Value {
         let kind = match name.split(':').nth(5).and_then(|resource| resource.split('/').next()) {
             Some("key") => "AWS::KMS::Key",
             Some("alias") => "AWS::KMS::Alias",
             _ => "Conclave::Resource",
         };
-        json!({ "accountId": self.account, "type": kind, "ARN": name })
+        json!({ "accountId": self.resource_account(entry, name), "type": kind, "ARN": name })
     }
+}
+
+fn user_identity(entry: &Entry, account: &str) -> Value {
+    if let Some(subject) = web_identity::user_identity(entry, account) {
+        return subject;
+    }
+    json!({
+        "type": "IAMUser",
+        "principalId": entry.principal,
+        "arn": format!("arn:aws:iam::{account}:user/{}", entry.principal),
+        "accountId": account,
+        "accessKeyId": entry.access_key_id,
+        "userName": entry.principal,
+        "certificateSerial": entry.certificate_serial,
+        "roles": entry.roles,
+        "temporaryRoles": to_map(&entry.temporary_roles),
+    })
 }
 
 fn to_line(event: &Event<'_>) -> String {

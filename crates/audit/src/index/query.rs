@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use conclave_proto::audit::{Entry, Outcome};
 
 use super::terms::Term;
+use crate::accounts::{caller_account, concerns};
 use crate::action::{ActionName, AuditAction};
 
 /// The limit for `more_resources` in a request: above the number of a key's aliases.
@@ -12,6 +13,7 @@ pub const MORE_RESOURCES_MAX: usize = 64;
 
 /// The action that asks for a temporary role.
 const REQUEST_ROLE: &str = AuditAction::RequestRole.name();
+const RECOVER_DOMAIN: &str = AuditAction::RecoverDomain.name();
 
 /// The conditions of a search. An entry must meet all conditions; the default matches every entry.
 #[derive(Clone, Debug)]
@@ -30,6 +32,8 @@ pub struct Query {
     pub outcome: Option<Outcome>,
     /// Only requests for a temporary role, and entries of callers with a temporary role.
     pub emergency: bool,
+    /// Only the entries that concern the further account with these 12 digits.
+    pub further_account: Option<String>,
 }
 
 /// A name under which the log may have a resource.
@@ -37,8 +41,15 @@ pub struct Query {
 pub enum ResourceName {
     /// The whole name.
     Exact(String),
-    /// The end of an ARN after a colon, such as `key/ID` or `alias/NAME`.
+    /// The end of an ARN after a colon, such as `key/ID` or `ACCOUNT:alias/NAME`.
     ArnEnd(String),
+    /// A whole name that each account can have, such as `role/NAME`.
+    OfCallers {
+        /// The name in the entry.
+        name: String,
+        /// The account of the entry's caller. `None`: the first account.
+        further_account: Option<String>,
+    },
 }
 
 impl Default for Query {
@@ -51,6 +62,7 @@ impl Default for Query {
             resources: Vec::new(),
             outcome: None,
             emergency: false,
+            further_account: None,
         }
     }
 }
@@ -69,6 +81,7 @@ impl Query {
             && (self.resources.is_empty() || self.resources.iter().any(|it| it.is_in(entry)))
             && self.outcome.is_none_or(|outcome| outcome == entry.outcome())
             && (!self.emergency || is_emergency)
+            && self.further_account.as_ref().is_none_or(|account| concerns(entry, account))
     }
 
     /// A matching entry has at least one term of each clause. The most selective clause is first.
@@ -85,6 +98,10 @@ impl Query {
         }
         if let Some(name) = self.caller.as_ref().filter(|name| !name.is_empty()) {
             clauses.push(vec![Term::Caller(name.as_bytes())]);
+        }
+        if let Some(account) = self.further_account.as_ref().filter(|id| !id.is_empty()) {
+            let recovery = Term::Action(RECOVER_DOMAIN.as_bytes());
+            clauses.push(vec![Term::Account(account.as_bytes()), recovery]);
         }
         if self.emergency {
             clauses.push(vec![Term::TemporaryRole, Term::Action(REQUEST_ROLE.as_bytes())]);
@@ -109,12 +126,15 @@ impl ResourceName {
             Self::ArnEnd(end) => {
                 found.strip_suffix(end.as_str()).is_some_and(|start| start.ends_with(':'))
             }
+            Self::OfCallers { name, further_account } => {
+                found == name && caller_account(entry) == further_account.as_deref()
+            }
         })
     }
 
     fn text(&self) -> &str {
         match self {
-            Self::Exact(text) | Self::ArnEnd(text) => text,
+            Self::Exact(text) | Self::ArnEnd(text) | Self::OfCallers { name: text, .. } => text,
         }
     }
 }

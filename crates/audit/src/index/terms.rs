@@ -5,7 +5,9 @@ use std::hash::Hasher;
 use conclave_crypto::Key;
 use siphasher::sip::SipHasher13;
 
+use crate::accounts::key_account_bytes;
 use crate::packed::{is_packed, unpack};
+use crate::parameters::{ACCOUNT, CALLER_ACCOUNT};
 use crate::wire::{Value, for_each_field};
 
 /// The first 32 bits of a term's SipHash. A collision only adds a block to a search: one block in
@@ -19,11 +21,14 @@ mod field {
     pub(super) const PRINCIPAL: u32 = 4;
     pub(super) const ACTION: u32 = 9;
     pub(super) const RESOURCES: u32 = 10;
+    pub(super) const PARAMETERS: u32 = 11;
     pub(super) const OUTCOME: u32 = 13;
     pub(super) const ACCESS_KEY_ID: u32 = 16;
     pub(super) const CHECKS: u32 = 18;
     pub(super) const TEMPORARY_ROLES: u32 = 20;
     pub(super) const CHECK_RESOURCE: u32 = 2;
+    pub(super) const PAIR_NAME: u32 = 1;
+    pub(super) const PAIR_VALUE: u32 = 2;
 }
 
 /// A value that a search can ask for.
@@ -40,6 +45,9 @@ pub(super) enum Term<'a> {
     Resource(&'a [u8]),
     Outcome(u64),
     TemporaryRole,
+    /// The account of a key, of an alias or of a further account's caller, or a changed account.
+    /// The runs of older versions lack the term, so never ask for the first account.
+    Account(&'a [u8]),
 }
 
 /// Hashes terms under the domain's term key.
@@ -72,6 +80,10 @@ impl TermHasher<'_> {
                 5
             }
             Term::TemporaryRole => 6,
+            Term::Account(id) => {
+                hasher.write(id);
+                7
+            }
         };
         hasher.write(&[kind]);
         (hasher.finish() >> 32) as TermHash
@@ -110,15 +122,37 @@ fn visit_entry(entry: &[u8], visit: &mut impl FnMut(Term<'_>)) -> Option<()> {
                 visit(Term::Caller(name));
             }
             (field::ACTION, Value::Bytes(name)) => visit(Term::Action(name)),
-            (field::RESOURCES, Value::Bytes(name)) => visit(Term::Resource(name)),
+            (field::RESOURCES, Value::Bytes(name)) => visit_resource(name, visit),
+            (field::PARAMETERS, Value::Bytes(pair)) => visit_parameter(pair, visit)?,
             (field::OUTCOME, Value::Number(outcome)) => visit(Term::Outcome(outcome)),
             (field::TEMPORARY_ROLES, _) => visit(Term::TemporaryRole),
             (field::CHECKS, Value::Bytes(check)) => for_each_field(check, |number, value| {
                 if let (field::CHECK_RESOURCE, Value::Bytes(name)) = (number, value) {
-                    visit(Term::Resource(name));
+                    visit_resource(name, visit);
                 }
                 Some(())
             })?,
+            _ => {}
+        }
+        Some(())
+    })
+}
+
+fn visit_resource(name: &[u8], visit: &mut impl FnMut(Term<'_>)) {
+    visit(Term::Resource(name));
+    if let Some(account) = key_account_bytes(name) {
+        visit(Term::Account(account));
+    }
+}
+
+fn visit_parameter(pair: &[u8], visit: &mut impl FnMut(Term<'_>)) -> Option<()> {
+    let mut names_account = false;
+    for_each_field(pair, |number, value| {
+        match (number, value) {
+            (field::PAIR_NAME, Value::Bytes(name)) => {
+                names_account = name == CALLER_ACCOUNT.as_bytes() || name == ACCOUNT.as_bytes();
+            }
+            (field::PAIR_VALUE, Value::Bytes(id)) if names_account => visit(Term::Account(id)),
             _ => {}
         }
         Some(())

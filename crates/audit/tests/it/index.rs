@@ -7,6 +7,7 @@ use conclave_audit::action::ActionName;
 use conclave_audit::index::{
     Host, Index, IndexError, Indexer, MemoryHost, Query, ResourceName, Span,
 };
+use conclave_audit::parameters::{ACCOUNT, CALLER_ACCOUNT};
 use conclave_crypto::{Entropy, SeededEntropy};
 use conclave_proto::audit::{AccessCheck, Entry, Outcome, Pair};
 
@@ -190,6 +191,10 @@ impl Dice {
             2 => entry.checks.push(AccessCheck::default()),
             3 => entry.temporary_roles.push(Pair::default()),
             4 => entry.request_id.clear(),
+            5 => {
+                let name = self.pick(&[CALLER_ACCOUNT, ACCOUNT]).into();
+                entry.parameters.push(Pair { name, value: self.skewed().to_string() });
+            }
             _ => {}
         }
         entry
@@ -198,7 +203,7 @@ impl Dice {
     fn query(&mut self, count: u64) -> Query {
         let mut query = Query::default();
         for _ in 0..=self.below(2) {
-            match self.below(10) {
+            match self.below(11) {
                 0 => {
                     let since_ms = self.below(count + 1);
                     query.period_ms = since_ms..=since_ms + self.skewed() * self.skewed();
@@ -210,6 +215,7 @@ impl Dice {
                 6 => query.resources.push(ResourceName::ArnEnd(format!("key/{}", self.skewed()))),
                 7 => query.outcome = Some(self.pick(&OUTCOMES)),
                 8 => query.emergency = true,
+                9 => query.further_account = Some(self.skewed().to_string()),
                 _ => match self.below(3) {
                     0 => query.request_id = Some(String::new()),
                     1 => query.caller = Some(String::new()),
