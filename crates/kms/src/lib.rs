@@ -113,6 +113,13 @@ pub mod certificates {
     };
 }
 
+/// The further accounts, for the parts of a node outside a decision.
+pub mod accounts {
+    pub use crate::engine::reads::account_lookups::{
+        count_accounts, find_caller_account, read_account_numbers,
+    };
+}
+
 pub use engine::authorize::find_policy_changes;
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;

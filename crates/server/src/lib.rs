@@ -30,9 +30,10 @@
 //! | `hosted` | the state of the domain: replica, seal and keyring |
 //! | [`recovery`] | offline recovery from a single disk |
 //! | `logging`, `process_limits` | the log; the limits and signals of the process |
-//! | `peer`, `data_dir`, `config`, `memory`, `issuer_table` | the foundations |
+//! | `peer`, `data_dir`, `config`, `memory`, `issuer_table`, `account_table` | the foundations |
 //! | `tasks`, `findings` | starting background loops; the problems that a node reports |
 
+mod account_table;
 mod admin;
 mod audit;
 mod audit_history;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use conclave_proto::peer::{FollowerProgress, NodeStatusRequest, NodeStatusResponse};
-use conclave_proto::record::{Member, PublicKeys};
+use conclave_proto::record::{Account, Member, PublicKeys};
 use conclave_proto::v1::{NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 use conclave_replica::Readiness;
@@ -280,6 +280,43 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     }
     response.restart_readiness = hosted.restart_readiness(&node.config, &response.nodes);
     response
+}
+
+/// The part of the status that a further account's clients need, to find a node that serves and to
+/// verify its answers. The rest describes the domain's custody, or the use by all accounts.
+pub(crate) fn reduce_status(status: StatusResponse, account: &Account) -> StatusResponse {
+    let reduce = |node: NodeStatus| NodeStatus {
+        id: node.id,
+        raft_id: node.raft_id,
+        state: node.state,
+        api: node.api,
+        region: node.region,
+        zone: node.zone,
+        role: node.role,
+        version: node.version,
+        feature_level: node.feature_level,
+        term: node.term,
+        has_quorum: node.has_quorum,
+        drained: node.drained,
+        clock_ms: node.clock_ms,
+        ..NodeStatus::default()
+    };
+    StatusResponse {
+        cluster: status.cluster,
+        domain: status.domain,
+        domain_id: status.domain_id,
+        leader: status.leader,
+        answered_by: status.answered_by,
+        nodes: status.nodes.into_iter().map(reduce).collect(),
+        initialized: status.initialized,
+        feature_level: status.feature_level,
+        audit_verifier_key: status.audit_verifier_key,
+        clients_held_since_ms: status.clients_held_since_ms,
+        recovery_point: status.recovery_point,
+        caller_account: account.id.clone(),
+        caller_account_name: account.name.clone(),
+        ..StatusResponse::default()
+    }
 }
 
 /// The names of members by their Raft ids.

@@ -171,6 +171,11 @@ impl Request {
         fields
     }
 
+    /// The account that a login names. The account may not exist.
+    pub fn chosen_account(&self) -> Option<AccountId> {
+        self.operation().chosen_account()
+    }
+
     pub(crate) fn operation(&self) -> &dyn Operation {
         match &self.kind {
             RequestKind::Read(operation)

@@ -22,6 +22,8 @@ pub enum Scope {
 impl Scope {
     /// The reason why a further account is denied an action of the scope `Domain`.
     pub const DOMAIN_ONLY: &str = "only the first account administers the domain";
+    /// The same in `decided_by` of an audit entry.
+    pub const DOMAIN_REASON: &str = "scope:domain";
 
     /// The scope of an action as policies name it.
     pub fn of_policy_action(name: &str) -> Option<Self> {

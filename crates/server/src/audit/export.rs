@@ -11,7 +11,7 @@ use conclave_store::Kind;
 use tokio::sync::mpsc;
 
 use crate::audit::read::{audit_hash_at, audit_read_failed, export_entry};
-use crate::audit::reader::{AuditRead, DISK_READS, PAGE_ENTRIES};
+use crate::audit::reader::{AuditRead, PAGE_ENTRIES};
 use crate::execute::decide::would_succeed;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
@@ -78,7 +78,7 @@ async fn export_header(
     let first = if first == 0 { start.size } else { first };
     let frontier = start.frontier().iter().filter(|_| first == start.size);
     let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
-    let _turn = DISK_READS.take_turn(&read.caller.principal).await?;
+    let _turn = read.take_disk_turn().await?;
     Ok(ExportHeader {
         origin: origin.as_str().to_owned(),
         domain_id: hosted.domain_id().0.to_vec(),

@@ -58,6 +58,7 @@ impl Filter {
             resources: resources(request).filter_map(|it| given(it)).flat_map(spellings).collect(),
             outcome,
             emergency: request.emergency,
+            further_account: None,
         };
         Ok(Self {
             first: request.first,
@@ -69,7 +70,30 @@ impl Filter {
         })
     }
 
-    /// Refuses the ARN of a user or a role outside `account`, the domain's account.
+    /// Adapts the filter to a domain with several accounts. `further_account` is the reader's,
+    /// unless it is the first. An alias or a role without an ARN then means the reader's account.
+    pub(crate) fn read_in(&mut self, first_account: &str, further_account: Option<&str>) {
+        let own = further_account.unwrap_or(first_account);
+        let mut names = Vec::new();
+        for text in resources(&self.request).filter_map(|it| given(it)) {
+            let account = split_iam_arn(text).map_or(own, |(account, _)| account);
+            names.extend(spellings(text).into_iter().map(|name| match name {
+                ResourceName::ArnEnd(end) if end.starts_with("alias/") => {
+                    ResourceName::ArnEnd(format!("{own}:{end}"))
+                }
+                ResourceName::Exact(name) if name.starts_with("role/") => {
+                    let further_account = (account != first_account).then(|| account.to_owned());
+                    ResourceName::OfCallers { name, further_account }
+                }
+                name => name,
+            }));
+        }
+        let query = Arc::make_mut(&mut self.query);
+        query.resources = names;
+        query.further_account = further_account.map(str::to_owned);
+    }
+
+    /// Refuses the ARN of a user or a role outside `account`, the domain's only account.
     pub(crate) fn check_account(&self, account: &str) -> Result<(), RequestError> {
         let texts = [&self.request.principal].into_iter().chain(resources(&self.request));
         match texts.filter_map(|it| split_iam_arn(it.trim())).find(|it| it.0 != account) {
@@ -267,5 +291,33 @@ mod tests {
                 .matches(0, &Entry { action: action.into(), temporary_roles, ..Entry::default() })
         });
         assert_eq!(found, [false, true, true]);
+    }
+
+    #[test]
+    fn equal_aliases_and_roles_of_two_accounts_stay_apart() {
+        const TEAM: &str = "444455556666";
+        let entries = [None, Some(TEAM)].map(|further| {
+            let alias = format!("arn:aws:kms:eu:{}:alias/app", further.unwrap_or(ACCOUNT));
+            let pair = |id: &str| Pair { name: "CallerAccount".into(), value: id.into() };
+            let parameters = Vec::from_iter(further.map(pair));
+            Entry { resources: vec![alias, "role/app".into()], parameters, ..Entry::default() }
+        });
+        for (reader, resource, expected) in [
+            (None, "alias/app", [true, false]),
+            (None, "role/app", [true, false]),
+            (None, "arn:aws:kms:eu:444455556666:alias/app", [false, true]),
+            (None, "arn:aws:iam::444455556666:role/app", [false, true]),
+            (None, "", [true, true]),
+            (Some(TEAM), "alias/app", [false, true]),
+            (Some(TEAM), "role/app", [false, true]),
+            (Some(TEAM), "arn:aws:iam::111122223333:role/app", [false, false]),
+            (Some(TEAM), "", [false, true]),
+        ] {
+            let request = ListAuditRequest { resource: resource.into(), ..Default::default() };
+            let mut filter = Filter::parse(&request).unwrap();
+            filter.read_in(ACCOUNT, reader);
+            let found = entries.each_ref().map(|entry| filter.query.matches(0, entry));
+            assert_eq!(found, expected, "{reader:?} {resource}");
+        }
     }
 }

@@ -1,12 +1,13 @@
 //! Listings: the decrypted entries that match a filter.
 //!
 //! The index names the blocks that may contain a match. Every entry of a listing comes from the
-//! verified log.
+//! verified log. A further account gets its [`AccountView`] of each entry.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
+use conclave_audit::accounts::AccountView;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::v1::{ListAuditProgress, ListAuditResponse};
 use tokio::sync::mpsc;
@@ -14,6 +15,7 @@ use tokio::sync::mpsc;
 use crate::audit::filter::Filter;
 use crate::audit::read::decrypt_entry;
 use crate::audit::reader::AuditRead;
+use crate::execute::accounts::{find_further_account, has_further_accounts};
 
 /// The time between two progress reports. A report also keeps the client's timeout from ending a
 /// long search without results.
@@ -23,11 +25,22 @@ type Sender = mpsc::Sender<Result<ListAuditResponse, RequestError>>;
 
 pub(crate) async fn stream_list(
     read: &AuditRead,
-    filter: &Filter,
+    mut filter: Filter,
     send: &Sender,
 ) -> Result<(), RequestError> {
     let hosted = &read.hosted;
-    filter.check_account(&hosted.info().map(|info| info.account.clone()).unwrap_or_default())?;
+    let first_account = hosted.info().map(|info| info.account.clone()).unwrap_or_default();
+    // The records are at least as new as those that have authorized the listing.
+    let view = find_further_account(hosted, &read.caller)?.map(|account| AccountView {
+        account: account.id.clone(),
+        first_account: first_account.clone(),
+        since_ms: account.created_ms,
+    });
+    match has_further_accounts(hosted) {
+        true => filter.read_in(&first_account, view.as_ref().map(|view| view.account.as_str())),
+        false => filter.check_account(&first_account)?,
+    }
+    let filter = &filter;
     let size = hosted.replica.view().state().head().size;
     let first = filter.first.max(hosted.audit_start()?.head.size).min(size);
     let (mut rest, mut left) = (first..size, filter.limit);
@@ -43,7 +56,9 @@ pub(crate) async fn stream_list(
                 entries.reverse();
             }
             for chain_entry in &entries {
-                let Some(found) = select(read, filter, chain_entry)? else { continue };
+                let Some(found) = select(read, filter, view.as_ref(), chain_entry)? else {
+                    continue;
+                };
                 send_response(send, found).await?;
                 left -= 1;
                 if left == 0 {
@@ -52,8 +67,12 @@ pub(crate) async fn stream_list(
             }
             if reported.elapsed() >= REPORT_INTERVAL {
                 reported = Instant::now();
-                let remaining =
-                    if filter.newest_first { range.start - first } else { size - range.end };
+                let remaining = match (&view, filter.newest_first) {
+                    // The place of a block would show where another account has a filter's term.
+                    (Some(_), _) => size - first,
+                    (None, true) => range.start - first,
+                    (None, false) => size - range.end,
+                };
                 report_progress(filter, remaining, send).await?;
             }
         }
@@ -65,6 +84,7 @@ pub(crate) async fn stream_list(
 fn select(
     read: &AuditRead,
     filter: &Filter,
+    view: Option<&AccountView>,
     chain_entry: &ChainEntry,
 ) -> Result<Option<ListAuditResponse>, RequestError> {
     let ChainEntry { index, time_ms, log_index, position, .. } = *chain_entry;
@@ -73,6 +93,11 @@ fn select(
         return Ok(None);
     }
     let entry = decrypt_entry(&read.hosted, chain_entry)?.entry;
+    let shown = match view {
+        Some(view) => view.show(entry),
+        None => Some(entry),
+    };
+    let Some(entry) = shown else { return Ok(None) };
     Ok(filter.query.matches(time_ms, &entry).then_some(ListAuditResponse {
         index,
         time_ms,

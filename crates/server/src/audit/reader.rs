@@ -33,9 +33,13 @@ pub(crate) struct AuditRead {
 }
 
 impl AuditRead {
+    pub(crate) async fn take_disk_turn(&self) -> Result<Turn, RequestError> {
+        DISK_READS.take_turn(self.hosted.accounts.holder_of(&self.caller)).await
+    }
+
     /// Reads the entries `first..end`, in turn with the principal's other reads.
     pub(crate) async fn page(&self, first: u64, end: u64) -> Result<Vec<ChainEntry>, RequestError> {
-        let _turn = DISK_READS.take_turn(&self.caller.principal).await?;
+        let _turn = self.take_disk_turn().await?;
         read_chain_entries(&self.hosted, first, end).await
     }
 
@@ -46,7 +50,7 @@ impl AuditRead {
         rest: Range<u64>,
         newest_first: bool,
     ) -> Result<Candidates, RequestError> {
-        let turn = DISK_READS.take_turn(&self.caller.principal).await?;
+        let turn = self.take_disk_turn().await?;
         let (hosted, query) = (Arc::clone(&self.hosted), Arc::clone(query));
         let look_up = move || {
             // Hold the turn until the lookup ends, even if the caller has given up.

@@ -135,7 +135,8 @@ fn note_refusal(
     caller.certificate = Some(certificate);
     // The handshake ends before the signature, so a copy of an expired certificate is enough.
     let is_key_proved = !matches!(reason, CertificateRefusal::Expired { .. });
-    let call = RefusedCall { caller, reason: reason.into(), listener, is_key_proved };
+    let group = node.quota_holder(&caller.principal).group;
+    let call = RefusedCall { caller, reason: reason.into(), listener, is_key_proved, group };
     node.certificate_log.refusals.fetch_add(1, Ordering::Relaxed);
     node.refusal_log.count(call, Instant::now());
 }

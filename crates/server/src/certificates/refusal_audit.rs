@@ -57,7 +57,7 @@ fn was_behind(node: &Node, RefusedCall { caller, reason, .. }: &RefusedCall) -> 
 }
 
 fn event(hosted: &HostedDomain, refusals: &Refusals) -> SystemEvent {
-    let RefusedCall { caller, reason, listener, is_key_proved } = &refusals.last;
+    let RefusedCall { caller, reason, listener, is_key_proved, .. } = &refusals.last;
     let mut parameters =
         vec![("count", refusals.count.to_string()), ("listener", (*listener).to_owned())];
     if !is_key_proved {

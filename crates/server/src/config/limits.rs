@@ -1,5 +1,6 @@
-//! `[limits]`: quotas for each host, for each principal and for the domain.
+//! `[limits]`: quotas for each host, for each principal, for each account and for the domain.
 
+use conclave_transport::QuotaGroup;
 use serde::Deserialize;
 
 use crate::config::error::{ConfigError, check_range};
@@ -12,6 +13,7 @@ pub(super) struct RawLimits {
     connections_per_address: Option<u64>,
     requests_per_second: Option<u64>,
     burst: Option<u64>,
+    account_requests_per_second: Option<u64>,
     keys: Option<u64>,
 }
 
@@ -26,6 +28,8 @@ pub struct Limits {
     pub requests_per_second: u32,
     /// The size of each principal's token bucket.
     pub burst: u32,
+    /// The sustained request rate of all principals of a further account at this node.
+    pub account_requests_per_second: u32,
     /// The quota of keys in the domain, enforced when this node creates a key.
     pub keys: u32,
 }
@@ -48,6 +52,13 @@ impl Limits {
             1_000_000,
         )?;
         let burst = check_range("limits.burst", raw.burst, per_second.max(100), 1, 1_000_000)?;
+        let of_account = check_range(
+            "limits.account_requests_per_second",
+            raw.account_requests_per_second,
+            per_second * QuotaGroup::FACTOR as u64,
+            1,
+            2_000_000,
+        )?;
         let keys = check_range("limits.keys", raw.keys, 1_000_000, 1, 10_000_000)?;
         if per_address > connections {
             return Err(ConfigError::Value {
@@ -62,6 +73,7 @@ impl Limits {
             connections_per_address: per_address.try_into().expect(bounded),
             requests_per_second: per_second.try_into().expect(bounded),
             burst: burst.try_into().expect(bounded),
+            account_requests_per_second: of_account.try_into().expect(bounded),
             keys: keys.try_into().expect(bounded),
         })
     }

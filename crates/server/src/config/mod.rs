@@ -36,7 +36,8 @@ use self::backup::RawBackup;
 use self::balancer::{BalancerSettings, RawDrain};
 use self::drill::{DrillSettings, RawDrill};
 use self::error::check_range;
-use self::limits::{Limits, RawLimits};
+pub(crate) use self::limits::Limits;
+use self::limits::RawLimits;
 use self::listeners::{ListenerAddresses, RawListener, RawSigv4, XksSettings, parse_listener};
 use self::log::{LogSettings, RawLog};
 use self::memory::RawMemory;
@@ -458,6 +459,7 @@ mod tests {
             ("connections = 64, connections_per_address = 65", "connections_per_address"),
             ("requests_per_second = 0", "requests_per_second"),
             ("burst = 1_000_001", "burst"),
+            ("account_requests_per_second = 0", "account_requests_per_second"),
             ("brust = 1", "brust"),
         ] {
             let error = with(limits).unwrap_err().to_string();

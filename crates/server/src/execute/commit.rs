@@ -26,6 +26,7 @@ use conclave_replica::{MembershipError, ProposeError, QuotaGuard, TxnOutcome};
 use conclave_seal::keyring::unknown_fields::keep_unknown_fields;
 use conclave_store::{LogIndex, Revision, TxnBody, member_change};
 
+use crate::account_table::QuotaHolder;
 use crate::execute::compute_pool::{computations_len, compute_in_pool};
 use crate::execute::principal_queues::{PrincipalQueues, Turn};
 use crate::hosted::HostedDomain;
@@ -60,7 +61,7 @@ pub(crate) fn queue_lengths(hosted: &HostedDomain) -> [(&'static str, usize); 4]
 /// The principal behind a decision, for fair queueing.
 #[derive(Clone, Copy)]
 pub(crate) struct Sender<'a> {
-    pub(crate) principal: &'a str,
+    pub(crate) holder: QuotaHolder<'a>,
     /// Whether the decision can take many times longer than an Encrypt.
     pub(crate) is_costly: bool,
 }
@@ -70,7 +71,7 @@ impl Sender<'_> {
     /// the yield, each request of a flood would find the turn free, and the whole flood would run
     /// before the requests of other principals.
     async fn take_costly_turn(self) -> Result<Turn, RequestError> {
-        let turn = COSTLY_DECISIONS.take_turn(self.principal).await?;
+        let turn = COSTLY_DECISIONS.take_turn(self.holder).await?;
         tokio::task::yield_now().await;
         Ok(turn)
     }
@@ -82,8 +83,8 @@ pub(crate) enum NextStep<T> {
     Commit(TxnBody, T),
     /// Like `Commit`, in the Raft membership entry that makes these Raft ids the voters.
     ChangeVoters(Vec<u64>, TxnBody, T),
-    /// A long computation for this principal. Decide again after the computation.
-    Compute(String, Computation),
+    /// A long computation for the sender. Decide again after the computation.
+    Compute(Computation),
 }
 
 /// A committed decision.
@@ -107,7 +108,7 @@ pub(crate) async fn commit_decision<T>(
     mut decide: impl FnMut(u64) -> Result<NextStep<T>, RequestError>,
 ) -> Result<Committed<T>, RequestError> {
     let place: Option<QuotaGuard> = match sender {
-        Some(sender) => Some(Arc::new(COMMITS.take_turn(sender.principal).await?)),
+        Some(sender) => Some(Arc::new(COMMITS.take_turn(sender.holder).await?)),
         None => None,
     };
     for _ in 0..ATTEMPTS_MAX {
@@ -131,8 +132,9 @@ pub(crate) async fn commit_decision<T>(
                 }
                 continue;
             }
-            NextStep::Compute(principal, computation) => {
-                compute_in_pool(&principal, computation).await?;
+            NextStep::Compute(computation) => {
+                let holder = sender.map_or(QuotaHolder::alone(&hosted.name), |it| it.holder);
+                compute_in_pool(holder, computation).await?;
                 continue;
             }
         };

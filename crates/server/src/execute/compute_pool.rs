@@ -11,6 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 use tracing::warn;
 
+use crate::account_table::QuotaHolder;
 use crate::execute::principal_queues::PrincipalQueues;
 
 /// The threads and the queue for a kind of computation.
@@ -24,11 +25,12 @@ struct ComputePool {
     threads: Option<Runtime>,
 }
 
-/// Generating a key pair may take seconds. A principal gets one of two threads, so the other thread
-/// stays free for others. The priority is low but not the lowest: on a busy machine, the lowest
-/// priority gets 1 % of a processor, and requests time out.
+/// Generating a key pair may take seconds. A principal or an account gets one of two threads, so
+/// the other thread stays free for others. The priority is low but not the lowest: on a busy
+/// machine, the lowest priority gets 1 % of a processor, and requests time out.
 static KEY_GENERATION: LazyLock<ComputePool> = LazyLock::new(|| {
-    ComputePool::new("key-maker", 2, PrincipalQueues::new("RSA keys to generate", 1, 16), 10)
+    let queues = PrincipalQueues::new("RSA keys to generate", 1, 16).with_scarce_turns();
+    ComputePool::new("key-maker", 2, queues, 10)
 });
 /// Using a key takes milliseconds, so the pool has a thread for each processor. The priority is
 /// normal: at a lower priority, results on a busy machine reach the Raft log unbatched, which slows
@@ -41,22 +43,22 @@ static KEY_USE: LazyLock<ComputePool> = LazyLock::new(|| {
 
 /// Runs the slow preparation of a request, such as generating a key pair.
 pub(crate) async fn prepare_in_pool(
-    principal: &str,
+    holder: QuotaHolder<'_>,
     request: Request,
 ) -> Result<Request, RequestError> {
     let prepare = move || {
         request.prepare(&mut SystemEntropy);
         request
     };
-    KEY_GENERATION.run(principal, prepare).await
+    KEY_GENERATION.run(holder, prepare).await
 }
 
 /// Runs a computation on behalf of a decision.
 pub(crate) async fn compute_in_pool(
-    principal: &str,
+    holder: QuotaHolder<'_>,
     computation: Computation,
 ) -> Result<(), RequestError> {
-    KEY_USE.run(principal, move || computation.run()).await
+    KEY_USE.run(holder, move || computation.run()).await
 }
 
 /// The number of running and waiting computations in both pools.
@@ -84,11 +86,11 @@ impl ComputePool {
 
     async fn run<T: Send + 'static>(
         &'static self,
-        principal: &str,
+        holder: QuotaHolder<'_>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         let closed = |_| unavailable("this node is stopping; retry on another node");
-        let turn = self.queues.take_turn(principal).await?;
+        let turn = self.queues.take_turn(holder).await?;
         let permit = self.permits.acquire().await.map_err(closed)?;
         let work = move || {
             // Hold the turn and the permit until the work ends, even if the caller has given up.

@@ -75,9 +75,18 @@ pub(crate) fn scheduled_request(
 /// caller nor the time.
 pub(crate) fn look_up<T>(
     hosted: &HostedDomain,
+    lookup: impl FnMut(&mut RequestContext<'_>) -> Result<T, DecideError>,
+) -> Result<T, RequestError> {
+    look_up_as(hosted, &Caller::node(&hosted.name), lookup)
+}
+
+/// Like [`look_up`], for a lookup about `caller`.
+pub(super) fn look_up_as<T>(
+    hosted: &HostedDomain,
+    caller: &Caller,
     mut lookup: impl FnMut(&mut RequestContext<'_>) -> Result<T, DecideError>,
 ) -> Result<T, RequestError> {
-    let found = with_context(hosted, &Caller::node(&hosted.name), 0, |_, ctx| lookup(ctx));
+    let found = with_context(hosted, caller, 0, |_, ctx| lookup(ctx));
     found.ok_or_else(|| unavailable("this node is sealed"))?.map_err(decision_failed)
 }
 

@@ -3,6 +3,7 @@
 //! `request` handles client requests, and `system_events` handles the node's own actions. Both end
 //! in `commit`, which decides again if a record has changed between the decision and the commit.
 
+pub(crate) mod accounts;
 pub(crate) mod commit;
 mod compute_pool;
 pub(crate) mod decide;

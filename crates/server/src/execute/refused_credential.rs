@@ -35,7 +35,8 @@ pub(super) async fn refuse_repetition(
     else {
         return Ok(());
     };
-    let call = RefusedCall::by(caller.clone(), reason.clone());
+    let call =
+        RefusedCall::by(caller.clone(), reason.clone(), hosted.accounts.holder_of(caller).group);
     if node.refusal_log.count_unless_first(call, Instant::now()) {
         return Ok(());
     }

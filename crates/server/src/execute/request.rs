@@ -92,7 +92,7 @@ async fn admit_and_commit(
     // A new key pair depends on no record, so generate the pair once, before the first decision.
     // The work is expensive, so skip it for a caller whom the decision is going to deny.
     let request = if request.is_slow() && is_authorized(&hosted, caller, &request) {
-        prepare_in_pool(&caller.principal, request).await?
+        prepare_in_pool(hosted.accounts.holder_of(caller), request).await?
     } else {
         request
     };
@@ -205,7 +205,12 @@ async fn decide_and_commit(
     if hosted.replica.now_ms().is_none() {
         return Err(unavailable("cluster time is not known yet; retry"));
     }
-    let sender = Sender { principal: &caller.principal, is_costly: request.is_costly() };
+    let mut holder = hosted.accounts.holder_of(caller);
+    // A subject that logs in has no session yet, and so no account but the chosen one.
+    if let Some(chosen) = request.chosen_account() {
+        holder.group = hosted.accounts.group_of_number(chosen.number()).or(holder.group);
+    }
+    let sender = Sender { holder, is_costly: request.is_costly() };
     let mut proposed = 0_u64;
     let mut question = None;
     let mut is_credential_refused = false;
@@ -224,9 +229,7 @@ async fn decide_and_commit(
             }
             // Slow work with a stored key, such as an RSA signature, runs on another thread. The
             // work leaves its result in `request`, where the next decision finds the result.
-            Decision::Compute(computation) => {
-                return Ok(NextStep::Compute(caller.principal.clone(), computation));
-            }
+            Decision::Compute(computation) => return Ok(NextStep::Compute(computation)),
         };
         proposed += 1;
         let voters = voters.filter(|_| reply.is_ok());

@@ -13,15 +13,16 @@ use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_audit::entry::truncate_strings;
-use conclave_audit::parameters::SHARES;
+use conclave_audit::parameters::{CALLER_ACCOUNT, SHARES};
 use conclave_crypto::SystemEntropy;
-use conclave_kms::Caller;
+use conclave_kms::{Caller, Scope};
 use conclave_proto::audit::{EncryptedEntry, Entry, Outcome, Pair};
 use conclave_seal::Keyring;
 use conclave_store::{Kind, RecordId, Revision, TxnBody, Write};
 use tracing::warn;
 
-use crate::execute::commit::{COMMIT_TIMEOUT, NextStep, commit_decision};
+use crate::execute::accounts::find_further_account;
+use crate::execute::commit::{COMMIT_TIMEOUT, NextStep, Sender, commit_decision};
 use crate::hosted::records::Guards;
 use crate::hosted::{DEFERRED_EVENTS_MAX, HostedDomain};
 
@@ -60,10 +61,25 @@ impl SystemEvent {
     /// # Errors
     /// If this node is sealed.
     fn encrypt(&self, hosted: &HostedDomain, now_ms: u64) -> Result<EncryptedEntry, RequestError> {
-        hosted.with_keyring(|keyring| match keyring {
-            Some(keyring) => Ok(self.encrypt_with(keyring, hosted, now_ms)),
-            None => Err(unavailable("this node is sealed")),
-        })
+        encrypt_entry(hosted, &self.entry_with_account(hosted, now_ms)?)
+    }
+
+    /// Like [`Self::entry`], with the account of a further account's caller.
+    fn entry_with_account(
+        &self,
+        hosted: &HostedDomain,
+        now_ms: u64,
+    ) -> Result<Entry, RequestError> {
+        let mut entry = self.entry(&hosted.name, &hosted.region, now_ms);
+        if let Some(caller) = &self.caller
+            && let Some(account) = find_further_account(hosted, caller)?
+            && let Err(at) =
+                entry.parameters.binary_search_by(|it| it.name.as_str().cmp(CALLER_ACCOUNT))
+        {
+            let pair = Pair { name: CALLER_ACCOUNT.to_owned(), value: account.id.clone() };
+            entry.parameters.insert(at, pair);
+        }
+        Ok(entry)
     }
 
     fn encrypt_with(
@@ -97,6 +113,37 @@ impl SystemEvent {
         truncate_strings(&mut entry);
         entry
     }
+}
+
+fn encrypt_entry(hosted: &HostedDomain, entry: &Entry) -> Result<EncryptedEntry, RequestError> {
+    hosted.with_keyring(|keyring| match keyring {
+        Some(keyring) => Ok(keyring.encrypt_entry(entry, &mut SystemEntropy)),
+        None => Err(unavailable("this node is sealed")),
+    })
+}
+
+/// Audits the denial of a domain's route to a further account, in turn with the caller's requests.
+/// A caller never changes its account, so the entry needs no guard.
+pub(crate) async fn record_denial(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    action: &'static str,
+    error: &RequestError,
+) -> Result<(), RequestError> {
+    let event = SystemEvent {
+        refused: error.audit_reason(),
+        ..SystemEvent::by(caller, action, Vec::new())
+    };
+    let txn = |now_ms| {
+        let entry = Entry {
+            outcome: Outcome::Denied.into(),
+            decided_by: vec![Scope::DOMAIN_REASON.to_owned()],
+            ..event.entry_with_account(hosted, now_ms)?
+        };
+        Ok(NextStep::Commit(TxnBody::new(now_ms, encrypt_entry(hosted, &entry)?), ()))
+    };
+    let sender = Sender { holder: hosted.accounts.holder_of(caller), is_costly: false };
+    commit_decision(hosted, Some(sender), Instant::now() + COMMIT_TIMEOUT, txn).await.map(drop)
 }
 
 /// Commits an audit entry together with `writes`.

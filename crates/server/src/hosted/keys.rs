@@ -232,6 +232,7 @@ impl HostedDomain {
         *self.keyring.write() = None;
         self.opened.send_replace(false);
         self.cache.clear();
+        self.accounts.clear();
         self.credentials.wipe_and_disconnect();
     }
 

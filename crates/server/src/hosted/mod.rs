@@ -41,6 +41,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use self::auto_seal::AutoSeals;
 use self::progress::{ReencryptionProgress, ShippingFailures};
 use self::status_texts::SealedReason;
+use crate::account_table::AccountTable;
 use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
 use crate::issuer_table::IssuerTable;
@@ -68,6 +69,7 @@ pub(crate) struct HostedDomain {
     pub(crate) cache: Cache,
     pub(crate) issuers: IssuerTable,
     pub(crate) journal: JournalProgress,
+    pub(crate) accounts: AccountTable,
     pub(crate) shipping_failures: ShippingFailures,
     /// The search index of the audit log. Holds only ciphertext and times.
     pub(crate) audit_index: Index,
@@ -122,6 +124,7 @@ impl HostedDomain {
             cache: Cache::default(),
             issuers: IssuerTable::default(),
             journal: JournalProgress::default(),
+            accounts: AccountTable::default(),
             shipping_failures: ShippingFailures::default(),
             audit_index: Index::default(),
             scanned_entries: AtomicU64::new(0),

@@ -8,11 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use conclave_kms::{Caller, Refusal};
+use conclave_transport::QuotaGroup;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 
 /// The refused credentials of one [`REFUSAL_INTERVAL`]. Further refusals are only counted.
 const REFUSED_MAX: usize = 64;
+/// The same for each further account, which must not hide the refusals of others.
+const REFUSED_OF_ACCOUNT_MAX: usize = 16;
 /// The least time between two summaries for the same credential.
 pub(crate) const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -25,6 +28,7 @@ pub(crate) struct RefusedCall {
     pub(crate) listener: &'static str,
     /// Whether the caller has proved to have the credential's secret.
     pub(crate) is_key_proved: bool,
+    pub(crate) group: Option<QuotaGroup>,
 }
 
 /// The refusals of one credential since its last audit entry.
@@ -54,9 +58,9 @@ enum Credential {
 
 impl RefusedCall {
     /// The call of a client whose certificate or signature is genuine.
-    pub(crate) fn by(caller: Caller, reason: Refusal) -> Self {
+    pub(crate) fn by(caller: Caller, reason: Refusal, group: Option<QuotaGroup>) -> Self {
         let listener = if caller.certificate.is_some() { "api" } else { "sigv4" };
-        Self { caller, reason, listener, is_key_proved: true }
+        Self { caller, reason, listener, is_key_proved: true, group }
     }
 }
 
@@ -102,7 +106,7 @@ impl RefusalLog {
         if let Some(known) = refused.get_mut(&credential) {
             known.last = call;
             change(known);
-        } else if refused.len() < REFUSED_MAX {
+        } else if has_room(&refused, &call) {
             let RefusedCall { caller, reason, listener, .. } = &call;
             let Caller { principal, certificate_serial, source_address, .. } = caller;
             warn!(principal, certificate_serial, listener, remote = source_address, %reason, "refused a credential");
@@ -116,6 +120,12 @@ impl RefusalLog {
     fn refused(&self) -> MutexGuard<'_, HashMap<Credential, Refusals>> {
         self.refused.lock()
     }
+}
+
+fn has_room(refused: &HashMap<Credential, Refusals>, call: &RefusedCall) -> bool {
+    let account = |call: &RefusedCall| call.group.filter(|group| group.is_capped());
+    let listed = refused.values().filter(|known| account(&known.last) == account(call)).count();
+    listed < if account(call).is_some() { REFUSED_OF_ACCOUNT_MAX } else { REFUSED_MAX }
 }
 
 impl Credential {
@@ -135,7 +145,7 @@ mod tests {
     use super::*;
 
     fn call(name: &str) -> RefusedCall {
-        RefusedCall::by(Caller::node(name), CertificateRefusal::TokenUsed.into())
+        RefusedCall::by(Caller::node(name), CertificateRefusal::TokenUsed.into(), None)
     }
 
     /// The counts in the summaries that are due.
@@ -178,5 +188,16 @@ mod tests {
             |number: &usize| log.count_unless_first(call(&number.to_string()), Instant::now());
         assert_eq!((0..REFUSED_MAX + 10).filter(is_first).count(), REFUSED_MAX);
         assert_eq!(log.unlisted.load(Ordering::Relaxed), 10);
+    }
+
+    #[test]
+    fn a_further_account_cannot_fill_the_table() {
+        let log = RefusalLog::default();
+        let is_first = |name: &str, group| {
+            log.count_unless_first(RefusedCall { group: Some(group), ..call(name) }, Instant::now())
+        };
+        let listed = (0..100).filter(|it| is_first(&it.to_string(), QuotaGroup::Account(1)));
+        assert_eq!(listed.count(), REFUSED_OF_ACCOUNT_MAX);
+        assert!(is_first("a", QuotaGroup::Account(2)) && is_first("b", QuotaGroup::FirstAccount));
     }
 }

@@ -28,6 +28,7 @@ use tracing::{error, warn};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::data_dir::error::DataDirError;
+use crate::execute::accounts::refresh_account_table;
 use crate::execute::system_events::{SystemEvent, commit_event};
 use crate::findings::FindingKind;
 use crate::hosted::HostedDomain;
@@ -63,6 +64,7 @@ pub(super) async fn reconcile_keyring(
         let mut failure = None;
         if hosted.is_open() {
             failure = refresh_keyring(&hosted);
+            failure = failure.or_else(|| Some(refresh_account_table(&hosted).err()?.message));
             // A separate task: an attacker who blocks the commit must not stop the node from
             // following the records.
             if adding_key.as_ref().is_none_or(JoinHandle::is_finished) {

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use conclave_audit::action::AuditAction;
+use conclave_audit::parameters::CALLER_ACCOUNT;
 use conclave_kms::Caller;
+use conclave_transport::QuotaGroup;
 use tracing::warn;
 
 use crate::execute::system_events::{SystemEvent, record_event};
@@ -55,11 +57,21 @@ async fn audit_principal(
 ) {
     // Without a domain there is no audit log. The counts stay.
     let Some(hosted) = node.hosted().filter(|hosted| hosted.is_initialized()) else { return };
+    let mut parameters = vec![("count", count.to_string()), ("of", limit.to_owned())];
+    let mut name = principal.clone();
+    if let Some(QuotaGroup::Account(number) | QuotaGroup::Refused(number)) =
+        hosted.accounts.holder(&principal).group
+    {
+        let account = format!("{number:012}");
+        // The quota name of a session has the account, and an entry's principal has not.
+        name = name.replacen(&format!("{account}/"), "", 1);
+        parameters.push((CALLER_ACCOUNT, account));
+    }
     let event = SystemEvent {
-        caller: Some(Caller { principal: principal.clone(), ..Caller::node(&hosted.name) }),
+        caller: Some(Caller { principal: name, ..Caller::node(&hosted.name) }),
         action: AuditAction::Throttle.name(),
         resources: vec![hosted.name.clone()],
-        parameters: vec![("count", count.to_string()), ("of", limit.to_owned())],
+        parameters,
         refused: format!("ThrottlingException: {count} rejected since the last such entry"),
     };
     match record_event(&hosted, &event).await {

@@ -13,6 +13,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::{Extension, Router};
 use conclave_api::aws::{AgentApi, aws_router};
+use conclave_api::caller::{CallMeta, caller_of};
 use conclave_api::error::{ErrorKind, RequestError};
 use conclave_api::grpc::KmsService;
 use conclave_api::grpc::metadata::connection_of;
@@ -28,7 +29,7 @@ use conclave_proto::v1::cluster_server::ClusterServer;
 use conclave_proto::v1::drills_server::DrillsServer;
 use conclave_proto::v1::standby_server::StandbyServer;
 use conclave_proto::v1::{aws_server, kms_server};
-use conclave_transport::{App, Connection, RemoteAddress};
+use conclave_transport::{App, Connection, QuotaGroup, RemoteAddress};
 use futures::FutureExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
@@ -52,6 +53,7 @@ use crate::rpc::cluster::ClusterApi;
 use crate::rpc::drill::DrillsApi;
 use crate::rpc::key_service::NodeService;
 use crate::rpc::links::{LinksApi, link_interceptor};
+use crate::rpc::route_scope::check_scope;
 use crate::rpc::standby::StandbyApi;
 use crate::rpc::standby::recovery_time::{compare_recovery_times, serve_unless_old};
 
@@ -81,7 +83,7 @@ impl ApiApp {
     /// Serves the gRPC service for keys, with the same queue and limits as the router's services.
     /// The router's layers would clone and box their services for each request.
     async fn call_key_service(&self, connection: Connection, request: HttpRequest) -> HttpResponse {
-        let _turn = match take_turn(&connection).await {
+        let _turn = match take_turn(&self.node, &connection).await {
             Ok(turn) => turn,
             Err(refusal) => return refusal.into_response(),
         };
@@ -125,6 +127,10 @@ impl App for ApiApp {
 
     fn is_refused(&self, peer: &Identity) -> bool {
         self.node.credentials.statuses.is_revoked(peer) || is_refused_client(&self.node, peer)
+    }
+
+    fn quota_group(&self, name: &str) -> Option<QuotaGroup> {
+        self.node.quota_holder(name).group
     }
 
     fn on_expired_certificate(&self, peer: Identity, remote: RemoteAddress) {
@@ -242,14 +248,14 @@ fn is_grpc(request: &HttpRequest) -> bool {
 }
 
 /// Waits for the principal's turn. A key operation checks the certificate in its decision, and all
-/// other routes pass the gate.
+/// other routes pass the gate and the check of their scope.
 async fn admit_request(
     State(node): State<Arc<Node>>,
     Extension(connection): Extension<Connection>,
     request: HttpRequest,
     next: Next,
 ) -> HttpResponse {
-    let _turn = match take_turn(&connection).await {
+    let _turn = match take_turn(&node, &connection).await {
         Ok(turn) => turn,
         Err(refusal) => return refusal.into_response(),
     };
@@ -260,8 +266,9 @@ async fn admit_request(
     Box::pin(pass_gate(node, connection, request, next)).await
 }
 
-async fn take_turn(connection: &Connection) -> Result<Turn, (StatusCode, String)> {
-    let turn = OPEN_REQUESTS.take_turn(&connection.quota_name()).await;
+async fn take_turn(node: &Node, connection: &Connection) -> Result<Turn, (StatusCode, String)> {
+    let name = connection.quota_name();
+    let turn = OPEN_REQUESTS.take_turn(node.quota_holder(&name)).await;
     turn.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.message))
 }
 
@@ -272,7 +279,14 @@ async fn pass_gate(
     next: Next,
 ) -> HttpResponse {
     let is_link = request.uri().path().split('/').nth(1) == Some(links_server::SERVICE_NAME);
-    match admit_call(&node, &connection, is_link).await {
+    let (mut head, body) = request.into_parts();
+    let mut admitted = admit_call(&node, &connection, is_link).await;
+    if admitted.is_ok() && connection.identity.kind() == IdentityKind::Client {
+        let identify = |meta: &CallMeta| caller_of(&connection, meta);
+        admitted = check_scope(&node, &mut head, &connection.quota_name(), identify).await;
+    }
+    let request = HttpRequest::from_parts(head, body);
+    match admitted {
         Ok(()) => guard_stream(node, connection, next.run(request).await),
         Err(error) if is_grpc(&request) => Status::from(error).into_http(),
         Err(error) => {

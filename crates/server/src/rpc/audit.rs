@@ -29,6 +29,7 @@ use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
 use super::procedure_call::{Gate, ProcedureCall, Quorum};
+use super::route_scope::FurtherAccount;
 use crate::audit::archive::archive_audit;
 use crate::audit::cursors::target_settings;
 use crate::audit::export::stream_export;
@@ -95,7 +96,7 @@ impl AuditApi {
         hosted.require_history_from(needed)?;
         let _request_guard = self.0.gate.enter()?;
         let reading = KmsRequest::from(ReadAudit { export, parameters });
-        let turn = STREAMS.take_turn(&caller.principal).await?;
+        let turn = STREAMS.take_turn(hosted.accounts.holder_of(&caller)).await?;
         let outcome =
             commit_request(&hosted, &self.0.request_counters, &caller, meta.age, &reading, None)
                 .await?;
@@ -121,7 +122,7 @@ impl Audit for AuditApi {
     ) -> Result<Response<Self::ListStream>, Status> {
         let filter = Filter::parse(request.get_ref())?;
         let read = self.authorize_read(&request, false, 0, filter.parameters()).await?;
-        Ok(read.respond(|read, send| async move { stream_list(&read, &filter, &send).await }))
+        Ok(read.respond(|read, send| async move { stream_list(&read, filter, &send).await }))
     }
 
     async fn export(
@@ -160,11 +161,12 @@ impl Audit for AuditApi {
             Some(call) => call.quota_name(),
             None => connection_of(&request)?.identity.name().to_owned(),
         };
+        let is_of_first_account = request.extensions().get::<FurtherAccount>().is_none();
         let request = request.get_ref();
         let head = hosted.replica.view().state().head().clone();
         let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
         let (size, hash) = if request.at_size && request.size < head.size {
-            let _turn = DISK_READS.take_turn(&reader).await?;
+            let _turn = DISK_READS.take_turn(hosted.accounts.holder(&reader)).await?;
             (request.size, audit_hash_at(&hosted, request.size).await?)
         } else if request.at_size && request.size > head.size {
             return Err(
@@ -174,7 +176,10 @@ impl Audit for AuditApi {
             (head.size, head.hash.to_vec())
         };
         let config = &self.0.config.audit;
-        let mut shipped = hosted.shipping_cursors(config.target_names())?;
+        let mut shipped = match is_of_first_account {
+            true => hosted.shipping_cursors(config.target_names())?,
+            false => Vec::new(),
+        };
         for cursor in &mut shipped {
             cursor.settings = Some(target_settings(config, &cursor.target));
         }

@@ -51,7 +51,7 @@ impl BackupApi {
         let hosted = self.0.require_quorum()?;
         hosted.require_complete_history()?;
         let _request_guard = self.0.gate.enter()?;
-        let turn = STREAMS.take_turn(&caller.principal).await?;
+        let turn = STREAMS.take_turn(hosted.accounts.holder_of(&caller)).await?;
         let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::CreateBackup);
         // The result of a backup follows with the call `Record`.
         let revision = procedure.commit_result(Guards::new(), Vec::new(), parameters, &[]).await?;

@@ -34,6 +34,7 @@ use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use super::procedure_call::{Gate, ProcedureCall, Quorum, run_to_completion};
+use super::route_scope::FurtherAccount;
 use crate::admin::change_seal::approve_seal;
 use crate::admin::client_hold::admit_clients;
 use crate::admin::drain_command::set_drained;
@@ -42,6 +43,7 @@ use crate::admin::give_role::give_role;
 use crate::admin::policy_changes::list_policy_changes;
 use crate::admin::prove_share::prove_share;
 use crate::admin::root_key::{exclude_node, rotate_root};
+use crate::execute::accounts::count_further_accounts;
 use crate::execute::rate_limit::check_rate;
 use crate::execute::request::execute_request;
 use crate::membership::add::add_nodes;
@@ -52,7 +54,7 @@ use crate::membership::recover::recover_with_shares;
 use crate::membership::remove::remove_node;
 use crate::membership::set_region::set_region;
 use crate::node::Node;
-use crate::status::cluster_status;
+use crate::status::{cluster_status, reduce_status};
 use crate::unseal::operator::{SubmittedShares, seal_node, unseal_node};
 
 pub(crate) struct ClusterApi(pub(crate) Arc<Node>);
@@ -255,7 +257,15 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        Ok(Response::new(cluster_status(&self.0, request.get_ref().local_only).await))
+        let mut status = cluster_status(&self.0, request.get_ref().local_only).await;
+        match request.extensions().get::<FurtherAccount>() {
+            Some(FurtherAccount(account)) => status = reduce_status(status, account),
+            None => {
+                let count = self.0.hosted().map(|hosted| count_further_accounts(&hosted));
+                status.further_accounts = count.unwrap_or_default();
+            }
+        }
+        Ok(Response::new(status))
     }
 
     async fn add_nodes(

@@ -33,7 +33,7 @@ static BATCH_KIB: PrincipalQueues = PrincipalQueues::new("KiB of batches", 65_53
 static BATCH_ITEMS: PrincipalQueues = PrincipalQueues::new("places for batch items", 1_024, 15_360);
 
 pub(crate) struct NodeService {
-    node: Arc<Node>,
+    pub(super) node: Arc<Node>,
 }
 
 impl NodeService {
@@ -44,7 +44,9 @@ impl NodeService {
     /// Refuses a session that has ended, and counts the refusal for the audit log.
     pub(super) async fn require_live(&self, call: &SessionCall) -> Result<(), RequestError> {
         let Some(reason) = call.find_end(self).await? else { return Ok(()) };
-        let refused = RefusedCall::by(call.caller(&CallMeta::unknown()), reason.clone());
+        let caller = call.caller(&CallMeta::unknown());
+        let group = self.node.require_hosted()?.accounts.holder_of(&caller).group;
+        let refused = RefusedCall::by(caller, reason.clone(), group);
         self.node.refusal_log.count(refused, Instant::now());
         Err(reason.into())
     }
@@ -88,11 +90,11 @@ impl KeyService for NodeService {
         principal: &str,
         bytes: usize,
     ) -> Result<Turn, RequestError> {
-        BATCH_KIB.take_turns(principal, bytes.div_ceil(1_024)).await
+        BATCH_KIB.take_turns(self.node.quota_holder(principal), bytes.div_ceil(1_024)).await
     }
 
     async fn take_batch_turn(&self, principal: &str, items: usize) -> Result<Turn, RequestError> {
-        BATCH_ITEMS.take_turns(principal, items).await
+        BATCH_ITEMS.take_turns(self.node.quota_holder(principal), items).await
     }
 
     fn find_access_key(&self, id: AccessKeyId) -> Result<Option<(String, Secret)>, RequestError> {

@@ -8,6 +8,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::{Extension, Router};
 use conclave_api::aws::sigv4_router;
+use conclave_api::caller::CallMeta;
 use conclave_api::error::RequestError;
 use conclave_api::grpc::{KmsService, SessionCall, StsApi};
 use conclave_aws::REQUEST_BYTES_MAX;
@@ -29,6 +30,7 @@ use crate::rpc::audit::AuditApi;
 use crate::rpc::cluster::ClusterApi;
 use crate::rpc::drill::DrillsApi;
 use crate::rpc::key_service::NodeService;
+use crate::rpc::route_scope::check_scope;
 use crate::rpc::standby::recovery_time::compare_recovery_times;
 
 /// A token, and room for the other parameters.
@@ -70,7 +72,8 @@ async fn admit_session(
     let (mut head, body) = request.into_parts();
     let answered = async {
         let call = SessionCall::admit(&*service, connection, &head.headers).await?;
-        let _turn = OPEN_REQUESTS.take_turn(&call.quota_name()).await?;
+        let quota_name = call.quota_name();
+        let _turn = OPEN_REQUESTS.take_turn(service.node.quota_holder(&quota_name)).await?;
         let method = head.uri.path().strip_prefix("/conclave.v1.").unwrap_or("this call");
         match method.split_once('/') {
             // The decision checks the session.
@@ -86,6 +89,11 @@ async fn admit_session(
                 let refusal = IdentityRefusal::NeedsPrincipal { action: method.to_owned() };
                 return Err(RequestError::from(Refusal::from(refusal)));
             }
+        }
+        if !method.starts_with("Kms/") {
+            let identify = |meta: &CallMeta| call.caller(meta);
+            // Boxed to keep the future of each key operation small.
+            Box::pin(check_scope(&service.node, &mut head, &quota_name, identify)).await?;
         }
         head.extensions.insert(call);
         Ok(next.run(Request::from_parts(head, body)).await)

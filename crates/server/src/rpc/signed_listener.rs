@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::response::Response as HttpResponse;
 use conclave_pki::ServerCertificate;
-use conclave_transport::App;
+use conclave_transport::{App, QuotaGroup};
 use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
 
@@ -29,6 +29,10 @@ impl App for SignedApp {
 
     fn own_tls(&self) -> Option<Arc<ServerConfig>> {
         self.certificate.as_ref().map(|active| Arc::clone(&active.borrow().config))
+    }
+
+    fn quota_group(&self, name: &str) -> Option<QuotaGroup> {
+        self.node.quota_holder(name).group
     }
 
     fn closes_after(&self, _: &str, response: &HttpResponse) -> bool {

@@ -46,7 +46,7 @@ pub(crate) fn deny_outside_first_account(
     if txn.account().is_first() {
         return Ok(());
     }
-    txn.entry.decided_by = vec!["scope:domain".to_owned()];
+    txn.entry.decided_by = vec![Scope::DOMAIN_REASON.to_owned()];
     Err(Refusal::Denied {
         principal: txn.caller.principal.clone(),
         action: action.policy_name(),

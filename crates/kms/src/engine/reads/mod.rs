@@ -18,6 +18,7 @@
 //! The *keyring* holds the *domain keys*, which encrypt the records and are numbered by *epoch*.
 
 mod access;
+pub(crate) mod account_lookups;
 mod accounts;
 mod aliases;
 mod certificates;
