@@ -1,11 +1,13 @@
-//! One principal floods a node with costly requests on 64 connections. Other principals must still
-//! get their answers, for cheap requests and for the same kind of request.
+//! One principal floods a node with costly requests on 64 connections, or one account through 100
+//! principals. Others must still get their answers, for cheap requests and for the same kind of
+//! request. `CONCLAVE_FLOODS=Batches,RsaKeys` runs only these floods.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use conclave_proto::v1::backup_client::BackupClient;
 use conclave_proto::v1::{self, audit_client::AuditClient, kms_client::KmsClient};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
@@ -17,10 +19,12 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::harness::tls::{self, Ca, Certificate, HTTP_2, channel};
+use super::team::{Team, dial};
+use crate::harness::tls::{self, Ca, Certificate, HTTP_2};
 use crate::harness::{Cluster, LONG, is_soak_run};
 
 const CONNECTIONS: usize = 64;
+const PRINCIPALS: usize = 100;
 /// The concurrent requests on each connection.
 const STREAMS: usize = 4;
 const FLOOD: Duration = Duration::from_secs(3);
@@ -28,7 +32,8 @@ const FLOOD: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug)]
 enum Flood {
     CancelledAuditListings,
-    UnreadExports,
+    /// Exports, or listings in an account that may not export.
+    UnreadAuditStreams,
     UnreadPolicies,
     /// Requests that are costly to parse, and then refused.
     EmptyTags,
@@ -39,6 +44,8 @@ enum Flood {
     RsaSignatures,
     Encrypts,
     Batches,
+    /// A route of the domain, which a further account may not call.
+    DeniedBackups,
 }
 
 #[derive(Clone)]
@@ -47,18 +54,75 @@ struct Keys {
     rsa: String,
 }
 
+/// Who floods, and who must not notice.
+struct Scene {
+    /// A certificate for each connection of the flood.
+    flooders: Vec<Certificate>,
+    flooded_keys: Keys,
+    is_by_account: bool,
+    /// May list the keys that the flood creates.
+    key_counter: Channel,
+    user: Channel,
+    auditor: Channel,
+    administrator: Channel,
+    keys: Keys,
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_costly_requests_delays_only_its_sender() {
     let cluster = Cluster::start(1);
-    let ca = Ca::of(&cluster.pki());
-    let dial = |name| channel(&cluster.nodes[0].api, &Certificate::load(&cluster.pki(), name), &ca);
-    let keys = fill(dial("key-administrator")).await;
-    let (user, auditor) = (dial("key-user"), dial("auditor"));
+    let load = |name| Certificate::load(&cluster.pki(), name);
+    let [user, auditor, administrator] =
+        ["key-user", "auditor", "key-administrator"].map(|name| dial(&cluster, &load(name)));
+    let keys = fill(administrator.clone(), "000000000000").await;
+    let scene = Scene {
+        flooders: vec![load("dev"); CONNECTIONS],
+        flooded_keys: keys.clone(),
+        is_by_account: false,
+        key_counter: user.clone(),
+        user,
+        auditor,
+        administrator,
+        keys,
+    };
+    flood_in_every_way(&cluster, scene).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flood_through_a_hundred_principals_delays_only_their_account() {
+    let cluster = Cluster::start(1);
+    let loud = Team::create(&cluster, "loud", "111111111111").await;
+    let calm = Team::create(&cluster, "calm", "222222222222").await;
+    let mut flooders = Vec::new();
+    for number in 0..PRINCIPALS {
+        let roles = ["key-administrator", "key-user", "auditor"];
+        flooders.push(loud.add(&format!("app{number}"), &roles).await);
+    }
+    let key_counter = dial(&cluster, &loud.add("counter", &["key-administrator"]).await);
+    let administrator = dial(&cluster, &calm.add("kim", &["key-administrator"]).await);
+    let scene = Scene {
+        flooders,
+        flooded_keys: fill(key_counter.clone(), loud.id).await,
+        is_by_account: true,
+        key_counter,
+        user: dial(&cluster, &calm.add("app", &["key-user"]).await),
+        auditor: dial(&cluster, &calm.add("lee", &["auditor"]).await),
+        keys: fill(administrator.clone(), calm.id).await,
+        administrator,
+    };
+    flood_in_every_way(&cluster, scene).await;
+}
+
+async fn flood_in_every_way(cluster: &Cluster, scene: Scene) {
+    let Scene { flooders, flooded_keys, is_by_account, key_counter, user, auditor, keys, .. } =
+        &scene;
+    // An account has the limits of two principals.
+    let factor = if *is_by_account { 2 } else { 1 };
     // The promise is one second. The debug build is ten times slower, and shares its machine.
     let limit = Duration::from_secs(if is_soak_run() { 1 } else { 10 });
     let mut channels = Vec::new();
-    for _ in 0..CONNECTIONS {
-        channels.push(dial("dev"));
+    for certificate in flooders {
+        channels.push(dial(cluster, certificate));
         count_keys(&channels[channels.len() - 1]).await;
     }
 
@@ -66,10 +130,11 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
     let tags = vec![v1::Tag::default(); 30_000];
     let empty_tags = v1::CreateKeyRequest { tags, ..Default::default() }.encode_to_vec();
 
+    let chosen = std::env::var("CONCLAVE_FLOODS").ok();
     use Flood::*;
     for flood in [
         CancelledAuditListings,
-        UnreadExports,
+        UnreadAuditStreams,
         UnreadPolicies,
         EmptyTags,
         PriorityFrames,
@@ -77,33 +142,50 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
         RsaSignatures,
         Encrypts,
         Batches,
+        DeniedBackups,
         RsaKeys,
     ] {
+        let is_chosen = chosen.as_ref().is_none_or(|names| names.contains(&format!("{flood:?}")));
+        if !is_chosen || matches!(flood, DeniedBackups) && !is_by_account {
+            continue;
+        }
         let memory_before = resident_mib(cluster.pid("n1"));
         let (mut senders, served) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
-        let streams = if matches!(flood, Encrypts) { 8 * STREAMS } else { STREAMS };
-        for channel in &channels {
+        let streams = match flood {
+            Encrypts => 8 * STREAMS,
+            // In a debug build, refusing the surplus takes all of the account's time.
+            Batches if *is_by_account && !is_soak_run() => 1,
+            _ => STREAMS,
+        };
+        for (channel, certificate) in channels.iter().zip(flooders) {
             let served = served.clone();
             match flood {
-                UnreadExports => {
-                    let stream = connect(&cluster, &ca).await;
-                    senders.spawn(call_without_reading(stream, "Audit/Export", Vec::new(), served));
+                UnreadAuditStreams => {
+                    let stream = connect(cluster, certificate).await;
+                    let method = if *is_by_account { "Audit/List" } else { "Audit/Export" };
+                    senders.spawn(call_without_reading(stream, method, Vec::new(), served));
                 }
                 UnreadPolicies => {
-                    let stream = connect(&cluster, &ca).await;
                     let request = v1::GetKeyPolicyRequest {
-                        key_id: keys.symmetric.clone(),
+                        key_id: flooded_keys.symmetric.clone(),
                         ..Default::default()
                     };
-                    senders.spawn(call_without_reading(
-                        stream,
-                        "Kms/GetKeyPolicy",
-                        request.encode_to_vec(),
-                        served,
-                    ));
+                    let address = cluster.nodes[0].api.clone();
+                    let own = certificate.clone();
+                    let ca = Ca::of(&cluster.pki());
+                    // The node closes a connection that has read nothing for 30 s.
+                    senders.spawn(async move {
+                        loop {
+                            let stream = tls::connect(&address, Some(&own), &ca, HTTP_2).await;
+                            let method = "Kms/GetKeyPolicy";
+                            let request = request.encode_to_vec();
+                            call_without_reading(stream.unwrap(), method, request, served.clone())
+                                .await;
+                        }
+                    });
                 }
                 EmptyTags => {
-                    let stream = connect(&cluster, &ca).await;
+                    let stream = connect(cluster, certificate).await;
                     senders.spawn(call_without_reading(
                         stream,
                         "Kms/CreateKey",
@@ -112,18 +194,23 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
                     ));
                 }
                 PriorityFrames => {
-                    senders.spawn(send_priorities(connect(&cluster, &ca).await, served));
+                    senders.spawn(send_priorities(connect(cluster, certificate).await, served));
                 }
                 _ => {
                     for _ in 0..streams {
-                        senders.spawn(repeat(flood, channel.clone(), keys.clone(), served.clone()));
+                        senders.spawn(repeat(
+                            flood,
+                            channel.clone(),
+                            flooded_keys.clone(),
+                            served.clone(),
+                        ));
                     }
                 }
             }
         }
         // The flood must be real work, and not only refusals.
         let (began, mut slowest) = (Instant::now(), Duration::ZERO);
-        let served_min = if matches!(flood, UnreadPolicies) { 8_000 } else { 1 };
+        let served_min = if matches!(flood, UnreadPolicies) { factor * 8_000 } else { 1 };
         // A slow machine takes minutes for these requests, so only a standstill is a failure.
         let mut last_count = 0;
         let mut last_progress = began;
@@ -136,7 +223,7 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
             assert!(last_progress.elapsed() < LONG, "{flood:?}: no success after {count} requests");
             for call in 0..4 {
                 let sent = Instant::now();
-                ordinary_call(call, &user, &auditor, &keys).await.unwrap();
+                ordinary_call(call, user, auditor, keys).await.unwrap();
                 slowest = slowest.max(sent.elapsed());
             }
         }
@@ -145,16 +232,16 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
         println!("{flood:?}: {served} served, slowest other answer {slowest:?}, {growth} MiB more");
         assert!(slowest < limit, "{flood:?}: {slowest:?}");
         match flood {
-            UnreadExports => assert!(served <= 16, "{served} open exports"),
-            // The responses add up to 230 MiB.
-            UnreadPolicies => assert!(growth < 150, "{growth} MiB"),
+            UnreadAuditStreams => assert!(served <= factor * 16, "{served} open streams"),
+            // The responses add up to 230 MiB for each factor.
+            UnreadPolicies => assert!(growth < factor as u64 * 150, "{growth} MiB"),
             RsaKeys => {
                 // Key generation takes a random time, so only the order counts: the newcomer must
                 // not wait behind the 17 queued keys of the flood.
-                let mut administrator = KmsClient::new(dial("key-administrator"));
-                let before = count_keys(&user).await;
+                let mut administrator = KmsClient::new(scene.administrator.clone());
+                let before = count_keys(key_counter).await;
                 administrator.create_key(rsa_key("RSA_2048")).await.unwrap();
-                let overtaken = count_keys(&user).await - before;
+                let overtaken = count_keys(key_counter).await - before;
                 assert!(overtaken < 8, "{overtaken} keys came first");
             }
             _ => {}
@@ -164,7 +251,7 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
 }
 
 /// Creates the keys, a large key policy, and 1,000 grants with their audit entries.
-async fn fill(channel: Channel) -> Keys {
+async fn fill(channel: Channel, account: &str) -> Keys {
     let kms = KmsClient::new(channel);
     let create = |request| async {
         kms.clone().create_key(request).await.unwrap().into_inner().key_metadata.unwrap().arn
@@ -175,7 +262,7 @@ async fn fill(channel: Channel) -> Keys {
     let policy = serde_json::json!({ "Version": "2012-10-17", "Statement": [{
         "Sid": "a".repeat(30_000),
         "Effect": "Allow",
-        "Principal": { "AWS": "arn:aws:iam::000000000000:root" },
+        "Principal": { "AWS": format!("arn:aws:iam::{account}:root") },
         "Action": "kms:*",
         "Resource": "*",
     }]});
@@ -197,7 +284,8 @@ async fn fill(channel: Channel) -> Keys {
 }
 
 async fn repeat(flood: Flood, channel: Channel, keys: Keys, served: Arc<AtomicUsize>) {
-    let (mut kms, mut audit) = (KmsClient::new(channel.clone()), AuditClient::new(channel));
+    let (mut kms, mut audit) = (KmsClient::new(channel.clone()), AuditClient::new(channel.clone()));
+    let mut backup = BackupClient::new(channel);
     let nothing = v1::ListAuditRequest { action: "none".to_owned(), ..Default::default() };
     loop {
         // After a refusal, the flood goes on at once.
@@ -208,15 +296,18 @@ async fn repeat(flood: Flood, channel: Channel, keys: Keys, served: Arc<AtomicUs
             Flood::Encrypts => kms.encrypt(encryption(&keys)).await.is_ok(),
             Flood::Batches => kms.batch(full_batch(&keys)).await.is_ok(),
             Flood::RsaKeys => kms.create_key(rsa_key("RSA_4096")).await.is_ok(),
+            Flood::DeniedBackups => {
+                let called = backup.record(v1::RecordBackupRequest::default()).await;
+                called.is_err_and(|status| status.code() == Code::PermissionDenied)
+            }
             _ => unreachable!("{flood:?} has its own function"),
         };
         served.fetch_add(is_served.into(), Ordering::Relaxed);
     }
 }
 
-async fn connect(cluster: &Cluster, ca: &Ca) -> TlsStream<TcpStream> {
-    let own = Certificate::load(&cluster.pki(), "dev");
-    tls::connect(&cluster.nodes[0].api, Some(&own), ca, HTTP_2).await.unwrap()
+async fn connect(cluster: &Cluster, own: &Certificate) -> TlsStream<TcpStream> {
+    tls::connect(&cluster.nodes[0].api, Some(own), &Ca::of(&cluster.pki()), HTTP_2).await.unwrap()
 }
 
 async fn send_priorities(mut stream: TlsStream<TcpStream>, served: Arc<AtomicUsize>) {
@@ -244,9 +335,9 @@ async fn call_without_reading(
         loop {
             let head = http::Request::post(format!("https://node/conclave.v1.{method}"))
                 .header("content-type", "application/grpc");
-            send = send.ready().await.unwrap();
-            let (response, mut body) = send.send_request(head.body(()).unwrap(), false).unwrap();
-            body.send_data(message.clone(), true).unwrap();
+            send = send.ready().await?;
+            let (response, mut body) = send.send_request(head.body(()).unwrap(), false)?;
+            body.send_data(message.clone(), true)?;
             // The node resets a stream when it drops the response.
             let response = response.await;
             let code = response.as_ref().ok().and_then(|it| Status::from_header_map(it.headers()));
@@ -258,7 +349,7 @@ async fn call_without_reading(
     };
     tokio::select! {
         _ = connection => {}
-        () = requesting => {}
+        Err::<(), h2::Error>(_) = requesting => {}
     }
 }
 

@@ -1,5 +1,6 @@
 //! The listeners of a node: authentication, certificate reloads and denial of service.
 
+mod accounts;
 mod authentication;
 mod fairness;
 mod flawed_chain;
@@ -7,4 +8,5 @@ mod load_balancer;
 mod rapid_reset;
 mod rotation;
 mod slow_connections;
+mod team;
 mod throttling;
