@@ -1,12 +1,12 @@
 //! What the auditors of a further account see of an entry.
 
-use conclave_proto::audit::{AccessCheck, ConditionValue, Entry, Outcome, Pair};
+use conclave_proto::audit::{AccessCheck, ApprovalSignature, ConditionValue, Entry, Outcome, Pair};
 
 use super::explanation::{has_parts, keep_part};
 use super::{caller_account, changes_account, concerns, is_recovery, key_account, key_accounts};
 use crate::annotation::USER_AGENT;
 use crate::entry::VALUES_OMITTED;
-use crate::parameters::{CALLER_ACCOUNT, PROXY_ADDRESS, Step};
+use crate::parameters::{CALLER_ACCOUNT, PROXY_ADDRESS, Step, TOKEN_APPROVERS};
 use crate::subject::SESSION_NAME;
 
 /// Stands in `decided_by` for the statements of another account.
@@ -24,6 +24,8 @@ const NOT_SHARED: &str = "The key does not exist, or is not shared with the call
 pub struct AccountView {
     /// The 12 digits of the reader's account.
     pub account: String,
+    /// The name with which the names of its principals begin.
+    pub name: String,
     /// The 12 digits of the first account.
     pub first_account: String,
     /// The creation of the account, in milliseconds since the Unix epoch. An older entry can name
@@ -36,7 +38,7 @@ impl AccountView {
     /// filter would reveal the hidden parts.
     pub fn show(&self, entry: Entry) -> Option<Entry> {
         if caller_account(&entry) == Some(self.account.as_str()) {
-            return Some(self.hide_other_keys(entry));
+            return Some(self.hide_approvers(self.hide_other_keys(entry)));
         }
         let is_visible = entry.time_ms >= self.since_ms && concerns(&entry, &self.account);
         is_visible.then(|| self.hide_caller(&entry))
@@ -62,6 +64,25 @@ impl AccountView {
         entry
     }
 
+    /// Keeps the number of the first account's approvers, but not their names.
+    fn hide_approvers(&self, mut entry: Entry) -> Entry {
+        let is_own = |name: &str| name.split_once('.').is_some_and(|(start, _)| start == self.name);
+        let anonymous = anonymous_name(&self.first_account);
+        for signature in entry.approval.iter_mut().flat_map(|approval| &mut approval.signatures) {
+            if !is_own(&signature.approver) {
+                *signature =
+                    ApprovalSignature { approver: anonymous.clone(), ..Default::default() };
+            }
+        }
+        if let Some(pair) = entry.parameters.iter_mut().find(|pair| pair.name == TOKEN_APPROVERS) {
+            let names = pair.value.split_terminator(',');
+            let names: Vec<_> =
+                names.map(|name| if is_own(name) { name } else { anonymous.as_str() }).collect();
+            pair.value = names.join(",");
+        }
+        entry
+    }
+
     /// Builds the entry of a node or of another account's caller from the fields that may be seen,
     /// so that a new field stays hidden.
     fn hide_caller(&self, entry: &Entry) -> Entry {
@@ -81,7 +102,7 @@ impl AccountView {
         let resources = entry.resources.iter().filter(|it| changes_account || is_own(it));
         let mut shown = Entry {
             time_ms: entry.time_ms,
-            principal: format!("account/{caller_account}"),
+            principal: anonymous_name(caller_account),
             node: entry.node.clone(),
             region: entry.region.clone(),
             action: entry.action.clone(),
@@ -128,6 +149,11 @@ impl AccountView {
             },
         }
     }
+}
+
+/// Stands for any principal of `account`. No principal can have this name.
+fn anonymous_name(account: &str) -> String {
+    format!("account/{account}")
 }
 
 /// The condition keys of a check would show what the other side's policies ask for.

@@ -1,12 +1,14 @@
 //! What each account sees of the one log: listings, their cost, and events.
 
 use conclave_audit::accounts::{AccountView, OTHER_ACCOUNT, caller_account, explanation_part};
-use conclave_audit::check_entry;
 use conclave_audit::event::{EventSource, Shape};
 use conclave_audit::export::DecryptedEntry;
 use conclave_audit::index::{Host, Index, Indexer, MemoryHost, Query};
 use conclave_audit::parameters::{ACCOUNT, CALLER_ACCOUNT};
-use conclave_proto::audit::{AccessCheck, Approval, ConditionValue, Entry, Outcome};
+use conclave_audit::{check_entry, encode_entry};
+use conclave_proto::audit::{
+    AccessCheck, Approval, ApprovalSignature, ConditionValue, Entry, Outcome,
+};
 use serde_json::Value;
 
 use crate::common::{exported, head, origin, pair};
@@ -19,8 +21,12 @@ const OWNER: &str = "222222222222";
 const CREATED_MS: u64 = 1_000;
 
 fn show(account: &str, entry: &Entry) -> Option<Entry> {
-    let view =
-        AccountView { account: account.into(), first_account: FIRST.into(), since_ms: CREATED_MS };
+    let view = AccountView {
+        account: account.into(),
+        name: "team".into(),
+        first_account: FIRST.into(),
+        since_ms: CREATED_MS,
+    };
     view.show(entry.clone()).inspect(|shown| check_entry(shown).unwrap())
 }
 
@@ -33,7 +39,7 @@ fn shared_use() -> Entry {
     let values = ["aws:PrincipalTag/CALLER", "aws:ResourceTag/OWNER"];
     Entry {
         time_ms: CREATED_MS,
-        request_id: "request".into(),
+        request_id: "request-1".into(),
         principal: "kim".into(),
         certificate_serial: "CALLER".into(),
         access_key_id: "CALLER".into(),
@@ -70,7 +76,8 @@ fn denial(explanation: String) -> Entry {
 
 #[track_caller]
 fn assert_hidden(entry: &Entry, marker: &str) {
-    assert!(!format!("{entry:?}").contains(marker), "{marker} in {entry:#?}");
+    let text = String::from_utf8_lossy(&encode_entry(entry)).into_owned();
+    assert!(text.contains(&entry.action) && !text.contains(marker), "{marker} in {text:?}");
 }
 
 #[test]
@@ -117,10 +124,29 @@ fn the_owner_of_an_unshared_key_learns_only_the_account_of_the_caller() {
         let shown = show(OWNER, &entry).unwrap();
         assert_eq!(shown.principal, format!("account/{account}"));
         assert_eq!((caller_account(&shown), shown.checks[0].allowed), (Some(account), false));
-        for marker in ["kim", "CALLER", "invoice", "\"request\""] {
+        for marker in ["kim", "CALLER", "invoice", "request-1"] {
             assert_hidden(&shown, marker);
         }
     }
+}
+
+#[test]
+fn only_the_own_approvers_are_named() {
+    let signed = |name: &str| ApprovalSignature {
+        approver: name.into(),
+        certificate: name.into(),
+        signature: Vec::new(),
+    };
+    let mut entry = shared_use();
+    entry.approval = Some(Approval {
+        statement: Vec::new(),
+        signatures: vec![signed("team.ben"), signed("al")],
+    });
+    entry.parameters.push(pair("TokenApprovers", "team.ben,al"));
+    let shown = show(CALLER, &entry).unwrap();
+    let anonymous = ApprovalSignature { certificate: Vec::new(), ..signed("account/000000000000") };
+    assert_eq!(shown.approval.unwrap().signatures, [signed("team.ben"), anonymous]);
+    assert_eq!(shown.parameters[2].value, "team.ben,account/000000000000");
 }
 
 #[test]

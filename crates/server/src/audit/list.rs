@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, unavailable};
 use conclave_audit::accounts::AccountView;
+use conclave_audit::action::AuditAction;
+use conclave_audit::packed::{is_packed, unpack};
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::v1::{ListAuditProgress, ListAuditResponse};
 use tokio::sync::mpsc;
@@ -33,6 +35,7 @@ pub(crate) async fn stream_list(
     // The records are at least as new as those that have authorized the listing.
     let view = find_further_account(hosted, &read.caller)?.map(|account| AccountView {
         account: account.id.clone(),
+        name: account.name.clone(),
         first_account: first_account.clone(),
         since_ms: account.created_ms,
     });
@@ -92,6 +95,9 @@ fn select(
     if !filter.query.period_ms.contains(&time_ms) {
         return Ok(None);
     }
+    if view.is_some_and(|view| !may_concern(read, chain_entry, &view.account)) {
+        return Ok(None);
+    }
     let entry = decrypt_entry(&read.hosted, chain_entry)?.entry;
     let shown = match view {
         Some(view) => view.show(entry),
@@ -106,6 +112,23 @@ fn select(
         entry: Some(entry),
         progress: None,
     }))
+}
+
+/// False if the encoded entry names neither `account` nor a recovery, as every entry of an
+/// [`AccountView`] does. Most entries in a small account's blocks belong to others, and verifying
+/// and decoding them would take most of a search's time.
+fn may_concern(read: &AuditRead, chain_entry: &ChainEntry, account: &str) -> bool {
+    let decrypt = |it| read.hosted.with_keyring(|keyring| keyring?.decrypt_opening(it));
+    // The full decryption reports an unreadable entry.
+    let Some(opening) = chain_entry.entry.as_ref().and_then(decrypt) else { return true };
+    let unpacked = match is_packed(opening.expose()).then(|| unpack(opening.expose())) {
+        Some(None) => return true,
+        unpacked => unpacked.flatten(),
+    };
+    let encoded = unpacked.as_deref().unwrap_or(opening.expose());
+    [account, AuditAction::RecoverDomain.name()].into_iter().map(str::as_bytes).any(|text| {
+        encoded.windows(text.len()).any(|window| window[0] == text[0] && window == text)
+    })
 }
 
 async fn report_progress(

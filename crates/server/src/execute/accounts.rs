@@ -8,10 +8,19 @@ use conclave_kms::accounts::{count_accounts, find_caller_account, read_account_n
 use conclave_proto::record::Account;
 use conclave_store::{Kind, RecordId, View};
 
+use crate::account_table::QuotaHolder;
 use crate::execute::decide::{look_up, look_up_as};
 use crate::hosted::HostedDomain;
+use crate::node::Node;
 
 const INDEX: RecordId = RecordId::singleton(Kind::AccountIndex);
+
+impl Node {
+    /// Whose queues and rate limit a client with this quota name uses.
+    pub(crate) fn quota_holder<'a>(&self, name: &'a str) -> QuotaHolder<'a> {
+        self.hosted().map_or(QuotaHolder::alone(name), |hosted| hosted.accounts.holder(name))
+    }
+}
 
 /// The caller's account, unless it is the first. A caller never changes its account, so the answer
 /// is final once this node has the account's record.

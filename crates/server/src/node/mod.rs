@@ -60,7 +60,6 @@ use self::membership_state::MembershipState;
 use self::refusal_log::RefusalLog;
 use self::start_error::StartError;
 use self::throttle::Throttles;
-use crate::account_table::QuotaHolder;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::data_dir::domain::DomainDir;
@@ -229,11 +228,6 @@ impl Node {
     /// The domain this node hosts, if any.
     pub(crate) fn hosted(&self) -> Option<Arc<HostedDomain>> {
         self.hosted.read().clone()
-    }
-
-    /// Whose queues and rate limit a client with this quota name uses.
-    pub(crate) fn quota_holder<'a>(&self, name: &'a str) -> QuotaHolder<'a> {
-        self.hosted.read().as_ref().map_or(QuotaHolder::alone(name), |it| it.accounts.holder(name))
     }
 
     /// The hosted domain, or an error with the next step for the operator.

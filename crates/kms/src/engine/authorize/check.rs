@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use conclave_audit::accounts::explanation_part;
 use conclave_input::time::DAY_MS;
 use conclave_policy::{
-    AccessRequest, ConditionKey, Context, DenyMeaning, IdentityPolicy, Outcome, Policies, Policy,
-    Verdict, time_zone_data_version,
+    AccessRequest, ConditionKey, Context, DenyMeaning, Explanation, IdentityPolicy, Layer, Outcome,
+    Policies, Policy, Verdict, time_zone_data_version,
 };
 use conclave_proto::audit::{AccessCheck, ConditionValue};
 
@@ -195,7 +196,11 @@ impl Check {
             // A remedy would widen a policy, and the request would still fail.
             true => explain_missing(&self.resource),
             false => {
-                policies.explain(&request, &evaluation.context).with_grant(has_grant).to_string()
+                let whole = policies.explain(&request, &evaluation.context).with_grant(has_grant);
+                match self.other_account {
+                    Some(_) => explain_each_side(&whole, &request),
+                    None => whole.to_string(),
+                }
             }
         };
         // Only a caller who could otherwise delete the key may learn that the key is in use.
@@ -386,6 +391,24 @@ pub(super) fn evaluate_all(
         check.evaluate(txn, subject, policies, approvals)
     };
     checks.iter().map(evaluate).collect()
+}
+
+/// A part for each account with an obstacle, so that its auditors can get that part alone. Values
+/// that satisfy both sides belong to neither.
+fn explain_each_side(whole: &Explanation, request: &AccessRequest<'_>) -> String {
+    let mut parts = Vec::new();
+    for (layer, account) in
+        [(Layer::KeyPolicy, request.resource_account), (Layer::Identity, request.account)]
+    {
+        let obstacles: Vec<_> =
+            whole.obstacles.iter().filter(|it| it.layer == layer).cloned().collect();
+        if !obstacles.is_empty() {
+            let text =
+                Explanation { obstacles, request_change: None, crosses_accounts: true }.to_string();
+            parts.push(explanation_part(account, &text));
+        }
+    }
+    parts.join("\n")
 }
 
 fn explain_missing(arn: &str) -> String {

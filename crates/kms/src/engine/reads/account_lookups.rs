@@ -37,13 +37,13 @@ pub fn read_account_numbers(
     Ok(numbers.collect())
 }
 
-/// The number of further accounts, without the removed ones, which have no quota.
+/// The number of further accounts, without the removed ones.
 ///
 /// # Errors
 /// [`DecideError`] if the record cannot be read.
 pub fn count_accounts(ctx: &mut RequestContext<'_>) -> Result<u32, DecideError> {
-    let index = reads(ctx).unguarded_accounts()?;
-    Ok(index.entries().map(|entry| u32::from(entry.keys_max > 0)).sum())
+    let count = reads(ctx).unguarded_accounts()?.live_ids().count();
+    Ok(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
 fn reads<'a>(ctx: &RequestContext<'a>) -> Reads<'a> {
