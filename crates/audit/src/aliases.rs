@@ -4,18 +4,33 @@ use std::collections::BTreeMap;
 
 use conclave_proto::audit::{Entry, Outcome};
 
+use crate::accounts::caller_account;
 use crate::action::AuditAction;
 use crate::parameters::{ALIAS, ALIAS_NAME, TARGET_KEY_ID, parameter};
 
 /// A fold over entries in the order of the log. Aliases begin with `alias/`, and keys are ids.
 ///
 /// The entry that moves or deletes an alias names the old key, so the fold may begin anywhere.
+/// Each account has its own aliases. An `account` is the id of a further account, or `None` for the
+/// first account.
 #[derive(Debug, Default)]
 pub struct AliasHistory {
     /// The key of each alias.
-    present: BTreeMap<String, String>,
+    present: BTreeMap<Alias, String>,
     /// By key and alias: the time by which the key had lost the alias.
-    former: BTreeMap<String, BTreeMap<String, u64>>,
+    former: BTreeMap<String, BTreeMap<Alias, u64>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Alias {
+    account: Option<String>,
+    name: String,
+}
+
+impl Alias {
+    fn new(account: Option<&str>, name: &str) -> Self {
+        Self { account: account.map(str::to_owned), name: name.to_owned() }
+    }
 }
 
 /// A key that has lost an alias.
@@ -31,9 +46,11 @@ impl AliasHistory {
     /// Takes any entry. Returns `None` if an entry about an alias lacks a parameter.
     pub fn add(&mut self, entry: &Entry) -> Option<()> {
         let mut keys = entry.resources.iter().filter_map(|arn| key_id(arn));
+        // Only the callers of an account can change its aliases.
+        let alias = |name| parameter(entry, name).map(|it| Alias::new(caller_account(entry), it));
         match AuditAction::of(entry).filter(|_| entry.outcome() == Outcome::Success) {
             Some(AuditAction::CreateKey) => {
-                if let Some(alias) = parameter(entry, ALIAS) {
+                if let Some(alias) = alias(ALIAS) {
                     self.set(alias, Some(keys.next()?), entry);
                 }
             }
@@ -47,12 +64,12 @@ impl AliasHistory {
                 AuditAction::CreateAlias | AuditAction::UpdateAlias | AuditAction::MigrateAlias,
             ) => {
                 let target = key_id(parameter(entry, TARGET_KEY_ID)?)?;
-                self.set(parameter(entry, ALIAS_NAME)?, Some(target), entry);
+                self.set(alias(ALIAS_NAME)?, Some(target), entry);
             }
-            Some(AuditAction::DeleteAlias) => self.set(parameter(entry, ALIAS_NAME)?, None, entry),
+            Some(AuditAction::DeleteAlias) => self.set(alias(ALIAS_NAME)?, None, entry),
             Some(AuditAction::DestroyKey) => {
-                for alias in self.aliases_of(keys.next()?) {
-                    self.set(&alias, None, entry);
+                for alias in self.find_aliases(keys.next()?) {
+                    self.set(alias, None, entry);
                 }
             }
             _ => {}
@@ -61,46 +78,57 @@ impl AliasHistory {
     }
 
     /// The key that has `alias` after the last entry.
-    pub fn key_of(&self, alias: &str) -> Option<&str> {
-        self.present.get(alias).map(String::as_str)
+    pub fn key_of(&self, account: Option<&str>, alias: &str) -> Option<&str> {
+        self.present.get(&Alias::new(account, alias)).map(String::as_str)
     }
 
     /// The aliases of a key after the last entry.
     pub fn aliases_of(&self, key_id: &str) -> Vec<String> {
-        let aliases = self.present.iter().filter(|(_, target)| *target == key_id);
-        aliases.map(|(alias, _)| alias.clone()).collect()
+        self.find_aliases(key_id).into_iter().map(|alias| alias.name).collect()
     }
 
     /// The other keys that have had `alias`, oldest first.
-    pub fn former_keys_of(&self, alias: &str) -> Vec<FormerKey<'_>> {
+    pub fn former_keys_of(&self, account: Option<&str>, alias: &str) -> Vec<FormerKey<'_>> {
+        let alias = Alias::new(account, alias);
         let mut keys = Vec::new();
         for (key_id, aliases) in &self.former {
-            keys.extend(aliases.get(alias).map(|&until_ms| FormerKey { until_ms, key_id }));
+            keys.extend(aliases.get(&alias).map(|&until_ms| FormerKey { until_ms, key_id }));
         }
         keys.sort_unstable();
         keys
     }
 
+    /// The other keys that have had one of the present aliases of a key.
+    pub fn predecessors_of(&self, key_id: &str) -> Vec<FormerKey<'_>> {
+        let aliases = self.find_aliases(key_id).into_iter();
+        aliases.flat_map(|it| self.former_keys_of(it.account.as_deref(), &it.name)).collect()
+    }
+
     /// The aliases that a key has lost.
     pub fn former_aliases_of(&self, key_id: &str) -> Vec<&str> {
         let aliases = self.former.get(key_id).into_iter().flat_map(BTreeMap::keys);
-        aliases.map(String::as_str).collect()
+        aliases.map(|alias| alias.name.as_str()).collect()
+    }
+
+    fn find_aliases(&self, key_id: &str) -> Vec<Alias> {
+        let aliases = self.present.iter().filter(|(_, target)| *target == key_id);
+        aliases.map(|(alias, _)| alias.clone()).collect()
     }
 
     /// Gives `alias` to `target`. The alias's last key, and every other key of `entry`, loses it.
-    fn set(&mut self, alias: &str, target: Option<&str>, entry: &Entry) {
-        let last = self.present.remove(alias);
+    fn set(&mut self, alias: Alias, target: Option<&str>, entry: &Entry) {
+        let last = self.present.remove(&alias);
         for key in entry.resources.iter().filter_map(|arn| key_id(arn)).chain(last.as_deref()) {
             if Some(key) != target {
                 let aliases = self.former.entry(key.to_owned()).or_default();
-                aliases.insert(alias.to_owned(), entry.time_ms);
+                aliases.insert(alias.clone(), entry.time_ms);
             }
         }
         if let Some(target) = target {
-            self.present.insert(alias.to_owned(), target.to_owned());
             if let Some(aliases) = self.former.get_mut(target) {
-                aliases.remove(alias);
+                aliases.remove(&alias);
             }
+            self.present.insert(alias, target.to_owned());
         }
     }
 }

@@ -7,6 +7,7 @@ use conclave_proto::audit::Entry;
 
 use super::fields::{Moment, items};
 use super::links::Replication;
+use crate::accounts::caller_account;
 use crate::action::AuditAction;
 use crate::aliases::AliasHistory;
 use crate::parameters::parameter;
@@ -67,8 +68,10 @@ pub(super) struct Keys {
     /// The end of the source of the last recovery.
     pub(super) recovered_from: Option<Moment>,
     rules: Vec<Rule>,
-    /// The ARN of a key without `:key/ID`.
+    /// The ARN of a key of the first account, without `:key/ID`.
     arn_prefix: Option<String>,
+    /// The ids of the further accounts, by the same part of their ARNs.
+    further_accounts: BTreeMap<String, String>,
     /// The approved regions of each link.
     links: BTreeMap<String, BTreeSet<String>>,
 }
@@ -86,9 +89,11 @@ fn key_arn(entry: &Entry) -> Option<(&str, &str)> {
 impl Keys {
     pub(super) fn create(&mut self, entry: &Entry, at: Moment) -> Option<()> {
         let (prefix, id) = key_arn(entry)?;
-        self.arn_prefix.get_or_insert_with(|| prefix.to_owned());
+        if caller_account(entry).is_none() && !self.further_accounts.contains_key(prefix) {
+            self.arn_prefix.get_or_insert_with(|| prefix.to_owned());
+        }
         self.by_id.entry(id.to_owned()).or_default().created.get_or_insert(at);
-        self.aliases.add(entry)?;
+        self.change_alias(entry)?;
         self.change_tags(entry, at)
     }
 
@@ -98,6 +103,14 @@ impl Keys {
         let key = self.by_id.entry(key_id(entry)?.to_owned()).or_default();
         key.created = key.created.or(self.recovered_from);
         self.create(entry, at)
+    }
+
+    /// Takes an entry that can give an alias to a key, or take it away.
+    pub(super) fn change_alias(&mut self, entry: &Entry) -> Option<()> {
+        if let Some((account, (prefix, _))) = caller_account(entry).zip(key_arn(entry)) {
+            self.further_accounts.insert(prefix.to_owned(), account.to_owned());
+        }
+        self.aliases.add(entry)
     }
 
     /// Takes a `CreateKey`, a `TagResource` or an `UntagResource`.
@@ -180,7 +193,8 @@ impl Keys {
 
     /// The name of this domain, from the ARNs.
     pub(super) fn domain_name(&self) -> &str {
-        self.arn_prefix.as_deref().and_then(|it| it.split(':').nth(3)).unwrap_or_default()
+        let prefix = self.arn_prefix.as_ref().or(self.further_accounts.keys().next());
+        prefix.and_then(|it| it.split(':').nth(3)).unwrap_or_default()
     }
 
     /// Takes a `PutResidencyRules`, which lists all rules after the change.
@@ -197,11 +211,14 @@ impl Keys {
         Some(())
     }
 
-    /// The id of the key `name`: an id, an alias with `alias/`, or the ARN of either.
+    /// The id of the key `name`: an id, an alias with `alias/`, or the ARN of either. A bare alias
+    /// belongs to the first account.
     pub(super) fn resolve(&self, name: &str) -> Result<String, UnknownKey> {
         let mut resource = name;
+        let mut account = None;
         if let Some((prefix, rest)) = name.rsplit_once(':') {
-            if self.arn_prefix.as_ref().is_some_and(|own| own != prefix) {
+            account = self.further_accounts.get(prefix).map(String::as_str);
+            if account.is_none() && self.arn_prefix.as_ref().is_some_and(|own| own != prefix) {
                 return Err(UnknownKey::OtherDomain(name.to_owned()));
             }
             resource = rest.strip_prefix("key/").unwrap_or(rest);
@@ -209,7 +226,7 @@ impl Keys {
         if !resource.starts_with("alias/") {
             return Ok(resource.to_ascii_lowercase());
         }
-        let key_id = self.aliases.key_of(resource).map(str::to_owned);
+        let key_id = self.aliases.key_of(account, resource).map(str::to_owned);
         key_id.ok_or_else(|| UnknownKey::Alias(resource.to_owned()))
     }
 }

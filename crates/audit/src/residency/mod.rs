@@ -238,7 +238,7 @@ impl DomainHistory {
             (Some(A::TagResource | A::UntagResource), _) => self.keys.change_tags(entry, at)?,
             (Some(A::DestroyKey), _) => self.keys.destroy(entry, at)?,
             (Some(A::CreateAlias | A::UpdateAlias | A::DeleteAlias | A::MigrateAlias), _) => {
-                self.keys.aliases.add(entry)?;
+                self.keys.change_alias(entry)?;
             }
             (Some(A::PutResidencyRules), _) => self.keys.put_rules(entry, at)?,
             (Some(A::AddLink), _) => self.keys.add_link(entry)?,
@@ -296,7 +296,7 @@ impl DomainHistory {
     fn describe_key(&self, key_id: &str) -> KeyFacts {
         let key = self.keys.by_id.get(key_id);
         let aliases = self.keys.aliases.aliases_of(key_id);
-        let former = aliases.iter().flat_map(|alias| self.keys.aliases.former_keys_of(alias));
+        let former = self.keys.aliases.predecessors_of(key_id).into_iter();
         KeyFacts {
             key_id: key_id.to_owned(),
             former_keys: former.map(|it| it.key_id.to_owned()).collect(),
