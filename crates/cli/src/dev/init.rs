@@ -8,6 +8,7 @@
 //! 4. Wait until a leader exists and every node is *open* (has the root key and serves).
 //! 5. Create a principal for each role, and a principal with all roles.
 //! 6. Turn off the deletion protection.
+//! 7. Create the further accounts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -109,6 +110,9 @@ pub(super) async fn initialize_cluster(
     let settings =
         defaults.settings.map(|it| v1::AccessSettings { deletion_protection_days: 0, ..it });
     operator.put_access_settings(v1::PutAccessSettingsRequest { settings }).await?;
+    for account in &topology.further_accounts {
+        account.create(&operator, |name| client(layout, name)).await?;
+    }
     shares.truncate(OPERATOR_THRESHOLD as usize);
     Ok(Operators { client: operator, domain_id: prepared.domain_id, shares })
 }

@@ -20,6 +20,7 @@ use super::softhsm::SoftHsm;
 use super::topology::Site;
 use crate::app::ClientOptions;
 use crate::error::CliError;
+use crate::files::export_line;
 use crate::tls_files::load_tls;
 
 /// The cluster's name in its certificates.
@@ -136,6 +137,18 @@ impl Layout {
             identity: std::sync::OnceLock::new(),
             _ports: ports,
         })
+    }
+
+    /// Issues a further certificate, and writes `pki/NAME.env`, which makes a shell use it.
+    pub(super) fn add_client(&self, name: &str) -> Result<(), CliError> {
+        let issued = self.issuer.issue_client(&name.parse()?, DAYS, self.created)?;
+        let staged = self.staged_tls_files(name);
+        write_public(&staged.cert, issued.certificate_pem.as_bytes())?;
+        write_private(&staged.key, issued.key_pem.expose().as_bytes())?;
+        let TlsFiles { cert, key, .. } = tls_files(&self.dir, name);
+        let script = export_line("CONCLAVE_CLIENT_CERT", &cert.display().to_string())
+            + &export_line("CONCLAVE_CLIENT_KEY", &key.display().to_string());
+        Ok(write_public(&staged.cert.with_extension(ENV_FILE), script.as_bytes())?)
     }
 
     /// Gives every node the TLS files for its link to the domain `name`, from that domain's CA.

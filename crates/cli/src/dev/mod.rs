@@ -6,6 +6,7 @@
 //! serves, the command renames the client files into place, opens the agent's port, and prints
 //! `ready`.
 
+mod accounts;
 mod agent;
 mod console;
 mod exec;
@@ -20,6 +21,7 @@ mod shell;
 mod softhsm;
 mod topology;
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -36,6 +38,7 @@ use self::topology::{Topology, TopologyArgs};
 use crate::agent::Domains;
 use crate::app::StopSignals;
 use crate::error::CliError;
+use crate::output::stderr;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevArgs {
@@ -98,13 +101,17 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     let softhsm = (args.seal == DevSeal::Pkcs11).then(SoftHsm::find).transpose()?;
     let directory = Directory::create(args.dir.as_deref())?;
     let mut layouts = Vec::new();
-    for Topology { domain, sites, .. } in &topologies {
+    for Topology { domain, sites, further_accounts, .. } in &topologies {
         let dir = match topologies.len() {
             1 => directory.path.clone(),
             _ => directory.path.join(domain),
         };
         let layout =
             Layout::create(dir, sites, args.snapshot_entries, softhsm.as_ref(), args.sigv4)?;
+        for account in further_accounts {
+            account.principals().iter().try_for_each(|name| layout.add_client(name))?;
+            let _ = writeln!(stderr(), "conclave dev: {}", account.describe());
+        }
         if let Some(sections) = &sections {
             layout.extend_configurations(sections)?;
         }
@@ -208,7 +215,6 @@ fn domains(clusters: &[Cluster]) -> Vec<(&Topology, &Layout)> {
 
 #[expect(clippy::print_stdout, reason = "scripts wait for this exact line")]
 fn print_ready() -> Result<(), CliError> {
-    use std::io::Write;
     println!("ready");
     std::io::stdout().flush().map_err(CliError::Stdout)
 }

@@ -9,6 +9,7 @@ use conclave_proto::record::{self, Member};
 use conclave_seal::init::{DomainInitError, is_region_name};
 use conclave_seal::membership::{Placement, PlacementError, SurvivalGoal};
 
+use super::accounts::DevAccount;
 use crate::error::CliError;
 
 const NODES_DEFAULT: usize = 3;
@@ -25,6 +26,10 @@ pub(super) struct TopologyArgs {
     /// The account in ARNs: 12 digits.
     #[arg(long, value_name = "DIGITS", default_value = "000000000000", value_parser = parse_account)]
     account: AccountId,
+    /// Further accounts, such as payments,shop. Each has the people NAME.ada and NAME.ben, and the
+    /// key user NAME.app. Act as one of them with `. DIR/pki/NAME.ada.env`.
+    #[arg(long, value_delimiter = ',', value_name = "NAME,...", conflicts_with = "domains")]
+    accounts: Vec<String>,
     /// Start 2 or 3 linked domains, such as eu,us, with profiles and an agent. Each domain has its
     /// own CA and its own folder, and allows only the region with the domain's name.
     #[arg(long, value_delimiter = ',', value_name = "NAME,...", conflicts_with_all = ["regions", "home"])]
@@ -59,6 +64,7 @@ pub(super) struct Site {
 pub(super) struct Topology {
     pub(super) domain: String,
     pub(super) account: AccountId,
+    pub(super) further_accounts: Vec<DevAccount>,
     pub(super) sites: Vec<Site>,
     pub(super) placement: Option<Placement>,
 }
@@ -94,6 +100,7 @@ impl Topology {
         Ok(Self {
             domain: domain.to_string(),
             account: args.account,
+            further_accounts: DevAccount::parse_all(&args.accounts, args.account.as_str())?,
             placement: placement.transpose()?,
             sites,
         })
