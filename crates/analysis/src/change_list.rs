@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_audit::accounts::caller_account;
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::is_annotation;
 use conclave_audit::parameters::{MATERIAL_STORED, Step, parameter};
 use conclave_pki::{PrincipalName, lineage::parse_serial};
+use conclave_policy::AccountId;
 use conclave_proto::audit::{Entry, Outcome};
 use serde_json::{Value, json};
 
@@ -159,7 +161,16 @@ fn revoke_command(entry: &Entry) -> Option<String> {
     let mut owners = entry.resources.iter().filter_map(|resource| resource.split_once('/'));
     let (flag, name) = owners.find(|(kind, _)| ["principal", "node"].contains(kind))?;
     let name: PrincipalName = name.parse().ok()?;
-    Some(format!("conclave certificate revoke {serial} --{flag} {name} --unseen"))
+    let command = format!("conclave certificate revoke {serial} --{flag} {name} --unseen");
+    Some(in_account(command, caller_account(entry)))
+}
+
+/// Adds a comment to a command that only the operators of a further account can run.
+pub(crate) fn in_account(command: String, account: Option<&str>) -> String {
+    match account.and_then(AccountId::parse) {
+        Some(id) => format!("{command}  # as an operator of the account {}", id.as_str()),
+        None => command,
+    }
 }
 
 /// Most greetings and most steps of a synchronization change neither a link nor a copy.

@@ -4,6 +4,7 @@
 //! can move, as in each rotation of a transit key for signatures. So an alias stands for every key
 //! that it has named.
 
+use conclave_audit::accounts::caller_account;
 use conclave_audit::action::AuditAction;
 use conclave_audit::aliases::AliasHistory;
 use conclave_kms::AliasName;
@@ -46,7 +47,7 @@ impl KeyScope {
     }
 
     /// Adds the other keys of `alias`, a name or an ARN. `entries` are the results of
-    /// [`Self::searches`], in the order of the log.
+    /// [`Self::searches`], in the order of the log, and all of the alias's account.
     pub fn add_former_keys(&mut self, alias: &str, entries: &[Entry]) {
         let mut resources = entries.iter().flat_map(|entry| &entry.resources);
         let Some((prefix, _)) = resources.find_map(|arn| arn.split_once(":key/")) else { return };
@@ -55,14 +56,16 @@ impl KeyScope {
         if alias != name && alias != arn {
             return; // The alias of another domain.
         }
+        // The entries of a further account's own callers have its id.
+        let account = entries.iter().filter_map(caller_account).find(|id| prefix.ends_with(id));
         let mut history = AliasHistory::default();
         for entry in entries {
             history.add(entry);
         }
         let mut tenures = Vec::from_iter(self.keys.first().map(|it| format!("{} now", key_id(it))));
         // The searches find no destruction, so the last key of the log may have lost the alias.
-        let last = history.key_of(name).map(|id| (id, "earlier".to_owned()));
-        let former = history.former_keys_of(name).into_iter().rev();
+        let last = history.key_of(account, name).map(|id| (id, "earlier".to_owned()));
+        let former = history.former_keys_of(account, name).into_iter().rev();
         let former = former.map(|it| (it.key_id, format!("before {}", utc(it.until_ms))));
         let known = tenures.len();
         for (id, time) in last.into_iter().chain(former) {

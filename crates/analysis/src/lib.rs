@@ -3,6 +3,7 @@
 //! The crate is pure: `conclave-inspect` makes the calls, and the caller passes the time.
 
 pub mod access;
+pub mod account;
 pub mod audit;
 pub mod change_list;
 mod copies;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_audit::accounts::caller_account;
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::{REPLACES, ROLES, parameter};
 use conclave_kms::access::BuiltInRole;
@@ -14,6 +15,7 @@ use conclave_proto::audit::{Entry, Outcome};
 use conclave_proto::v1::CertificateInfo;
 use serde_json::{Value, json};
 
+use crate::change_list::in_account;
 use crate::text::utc;
 
 /// Why a client cannot recover by itself.
@@ -57,6 +59,8 @@ pub struct LockedOutClients {
     new_roles: BTreeMap<String, Vec<PrincipalName>>,
     /// The clients that were operators at a renewal.
     operators: BTreeSet<String>,
+    /// The ids of the further accounts, by the names of their clients.
+    accounts: BTreeMap<String, String>,
     /// The serials of the issuances after the backup.
     lost_serials: BTreeSet<String>,
     /// The first expiry among the newest certificates of the other clients.
@@ -98,6 +102,7 @@ impl LockedOutClients {
         };
         let name = entry.resources.iter().find_map(|it| it.strip_prefix("principal/"));
         let Some(name) = name.filter(|_| entry.outcome() == Outcome::Success) else { return };
+        self.accounts.extend(caller_account(entry).map(|id| (name.to_owned(), id.to_owned())));
         if entry.roles.iter().any(|role| role == BuiltInRole::Operator.name()) {
             self.operators.insert(name.to_owned());
         }
@@ -129,19 +134,24 @@ impl LockedOutClients {
     fn command(&self, name: &str) -> String {
         if let Some(roles) = self.new_roles.get(name) {
             let flags = roles.iter().map(|role| format!(" --role {role}"));
-            format!("conclave certificate token {name}{}", flags.collect::<Vec<_>>().concat())
+            let flags = flags.collect::<Vec<_>>().concat();
+            self.in_account_of(name, format!("conclave certificate token {name}{flags}"))
         } else if self.operators.contains(name) {
             format!("conclave pki issue client {name}")
         } else {
-            format!("conclave certificate token {name} --replace")
+            self.in_account_of(name, format!("conclave certificate token {name} --replace"))
         }
+    }
+
+    fn in_account_of(&self, name: &str, command: String) -> String {
+        in_account(command, self.accounts.get(name).map(String::as_str))
     }
 
     /// A new token needs a second person, who may be held. One operator can revoke at once.
     fn revocations(&self, name: &str, cause: Lockout) -> Vec<String> {
         let serials = self.valid_serials.get(name).filter(|_| cause == Lockout::Replaced);
         let revoke = |serial| format!("conclave certificate revoke {serial} --principal {name}");
-        serials.into_iter().flatten().map(revoke).collect()
+        serials.into_iter().flatten().map(|it| self.in_account_of(name, revoke(it))).collect()
     }
 
     /// Empty if the restore affects no client.

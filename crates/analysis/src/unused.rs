@@ -69,6 +69,7 @@ pub fn find_unused(
     usage: &Usage,
     since_ms: u64,
 ) -> Vec<UnusedItem> {
+    let account = model.account.further_id();
     let mut items = Vec::new();
     let mut add = |kind, name: &str, holder: &str, detail: String| {
         items.push(UnusedItem { kind, name: name.to_owned(), holder: holder.to_owned(), detail });
@@ -86,14 +87,11 @@ pub fn find_unused(
     }
     for (arn, key) in &model.keys {
         for grant in key.grants.iter().filter(|grant| grant.creation_date_ms < since_ms) {
-            if usage.users_of(&format!("grant:{}", grant.grant_id), since_ms).is_empty() {
+            if usage.users_of(account, &format!("grant:{}", grant.grant_id), since_ms).is_empty() {
                 let detail = format!("{} on {}", grant.operations.join(", "), key_id(arn));
-                add(
-                    "grant",
-                    &grant.grant_id,
-                    grant.grantee_principal.rsplit(':').next().unwrap_or_default(),
-                    detail,
-                );
+                let grantee = grant.grantee_principal.as_str();
+                let name = grantee.rsplit(':').next().filter(|_| model.owns(grantee));
+                add("grant", &grant.grant_id, name.unwrap_or(grantee), detail);
             }
         }
     }
@@ -113,7 +111,7 @@ pub fn find_unused(
         }
     }
     for (role, trusts) in &model.trusts {
-        let users = usage.users_of(&format!("trust:{role}"), since_ms);
+        let users = usage.users_of(account, &format!("trust:{role}"), since_ms);
         for pattern in trusts.iter().map(|trust| subject_name(&trust.issuer, &trust.subject)) {
             if !users.iter().any(|name| is_trusted(&pattern, name)) {
                 add("trust", role, &pattern, "no session has made a request".to_owned());
@@ -141,24 +139,28 @@ fn find_needed_roles<'a>(
     usage: &'a Usage,
     since_ms: u64,
 ) -> BTreeSet<(String, &'a str)> {
+    let account = model.account.further_id();
     let mut needed = BTreeSet::new();
     let mut add = |role: &str, users: Vec<&'a str>| {
         needed.extend(users.into_iter().map(|user| (role.to_owned(), user)))
     };
     for role in model.principals.values().flat_map(|it| &it.roles).collect::<BTreeSet<_>>() {
-        add(role, usage.users_of(&format!("role:{role}"), since_ms));
+        add(role, usage.users_of(account, &format!("role:{role}"), since_ms));
     }
     for (arn, key) in &model.keys {
         for named in key.policy.principals() {
-            if let Principal::Role { name, .. } = named {
+            if let Principal::Role { name, account: id } = named
+                && id.as_str() == model.domain.account
+            {
                 add(name, usage.callers_of(arn, since_ms));
             }
         }
         for grant in &key.grants {
             if let Some((_, role)) =
                 without_role_path(&grant.grantee_principal).split_once(":role/")
+                && model.owns(&grant.grantee_principal)
             {
-                add(role, usage.users_of(&format!("grant:{}", grant.grant_id), since_ms));
+                add(role, usage.users_of(account, &format!("grant:{}", grant.grant_id), since_ms));
             }
         }
     }

@@ -151,6 +151,11 @@ pub(crate) enum Command {
     DataKey(commands::crypto::data_key::DataKeyArgs),
     /// Generate random bytes.
     Random(commands::crypto::random::RandomArgs),
+    /// Give teams their own principals, roles and keys.
+    #[command(subcommand)]
+    Account(commands::identity::account::AccountCommand),
+    /// Show your principal, your account and your roles.
+    Whoami,
     /// Manage principals and their roles.
     #[command(subcommand)]
     Principal(commands::principal::PrincipalCommand),

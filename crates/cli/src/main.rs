@@ -118,6 +118,8 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::ReEncrypt(args) => commands::crypto::re_encrypt::run(app, args).await,
         Command::DataKey(args) => commands::crypto::data_key::run(app, args).await,
         Command::Random(args) => commands::crypto::random::run(app, args).await,
+        Command::Account(command) => commands::identity::account::run(app, command).await,
+        Command::Whoami => commands::identity::account::whoami(app).await,
         Command::Principal(command) => commands::principal::run(app, command).await,
         Command::Role(command) => access::role::run(app, command).await,
         Command::Issuer(command) => commands::identity::issuer::run(app, command).await,

@@ -49,6 +49,10 @@ export type Problem = {
 
 export interface Health {
   domain: string;
+  /** Null if the domain has a single account. */
+  account: string | null;
+  /** Such an account sees no links, drills, backups and receipts. */
+  is_further_account: boolean;
   leader: string;
   no_quorum: string | null;
   is_unproven: boolean;

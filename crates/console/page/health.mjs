@@ -29,6 +29,22 @@ export function watchHealth(domain, signal, listener) {
   if (!running) void pollDomain(domain);
 }
 
+/**
+ * Whether the person's account is a further one, which has nothing that concerns the whole domain.
+ * Without a status, the answer is no, so each call reports its own failure.
+ * @param {{ domain: string, signal: AbortSignal }} visit
+ * @returns {Promise<boolean>}
+ */
+export function isFurtherAccount({ domain, signal }) {
+  const answered = new AbortController();
+  return new Promise((resolve) =>
+    watchHealth(domain, AbortSignal.any([signal, answered.signal]), (seen) => {
+      resolve(!(seen instanceof Error) && seen.is_further_account);
+      answered.abort();
+    }),
+  );
+}
+
 /** @param {string} domain */
 async function pollDomain(domain) {
   const poll = polls.get(domain);

@@ -61,7 +61,11 @@ function showConsole(session) {
     ),
     h("div.content", {}, topBar(session, domain, state), banner, main),
   );
-  watchHealth(domain, signedIn.signal, (seen) => showHealth(seen, state, banner));
+  watchHealth(domain, signedIn.signal, (seen) => {
+    showHealth(seen, state, banner);
+    if (!(seen instanceof Error) && seen.is_further_account)
+      links.find((it) => it.matches('[href="#/drills"]'))?.remove();
+  });
 
   let current = new AbortController();
   const showRoute = () => {
@@ -146,6 +150,7 @@ function showHealth(seen, state, banner) {
     h("span.muted", {}, "Domain"),
     h("strong", {}, seen.domain),
     seen.no_quorum ? badge("no quorum", "bad") : badge(seen.is_unproven ? "unproven" : "serving"),
+    seen.account && [h("span.muted", {}, "Account"), h("strong", {}, seen.account)],
   );
   update(
     banner,

@@ -84,6 +84,7 @@ macro_rules! paged_requests {
 }
 
 paged_requests! {
+    ListAccountsRequest, list_accounts, AccountInfo, |it| it.accounts, 0;
     ListAliasesRequest, list_aliases, AliasListEntry, |it| it.aliases, it.read_index;
     // The items are whole pages, because a page has either requests or uses of names.
     ListApprovalsRequest, list_approvals, ListApprovalsResponse, |it| vec![it], 0;

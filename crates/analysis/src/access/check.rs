@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use conclave_kms::DomainInfo;
-use conclave_policy::{Environment, Policy, PolicyKind};
+use conclave_policy::{AccountId, Environment, Policy, PolicyKind};
 use conclave_proto::Feature;
 use serde::Serialize;
 use serde_json::Value;
@@ -13,6 +13,7 @@ use super::{
     model::{Kinds, Model},
     plan::Plan,
 };
+use crate::account::CallerAccount;
 
 const LOCKOUT: &str = "Nobody could replace this policy, so a node refuses it without \
     --bypass-lockout-check. Allow kms:PutKeyPolicy to the key's administrators.";
@@ -29,10 +30,12 @@ pub struct CheckedPolicy {
 }
 
 /// Without a `kind`, takes a policy for a key policy if a statement names principals.
+/// `other_accounts` are the ids that the policy may name besides its own. `None` allows any.
 pub fn check_policy(
     text: &str,
     kind: Option<PolicyKind>,
     environment: &Environment,
+    other_accounts: Option<&[String]>,
 ) -> CheckedPolicy {
     let json: Value = serde_json::from_str(text).unwrap_or_default();
     let statements = match &json["Statement"] {
@@ -47,10 +50,13 @@ pub fn check_policy(
         error: None,
         warnings: Vec::new(),
     };
-    // A domain has one account, so a node refuses a policy with two.
+    // A node refuses a policy with an account that does not exist.
     let parsed = Policy::parse(text, kind).and_then(|policy| {
-        let account = environment.account.clone().or_else(|| first_account(&policy));
-        policy.check_account(&account.unwrap_or_default()).map(|()| policy)
+        let own = environment.account.clone().or_else(|| first_account(&policy));
+        let exists = |id: AccountId| {
+            other_accounts.is_none_or(|others| own.iter().chain(others).any(|it| it == id.as_str()))
+        };
+        policy.check_accounts(exists).map(|()| policy)
     });
     match parsed {
         Err(error) => checked.error = Some(error.to_string()),
@@ -70,6 +76,7 @@ pub fn check_policy(
 pub fn try_plan(
     mut manifest: Manifest,
     mut account: Option<String>,
+    place: CallerAccount,
     now_ms: u64,
 ) -> Result<(), InvalidPlan> {
     for (alias, key) in &mut manifest.keys {
@@ -88,6 +95,7 @@ pub fn try_plan(
             name: "local".to_owned(),
             account: account.unwrap_or_else(|| "0".repeat(12)),
         },
+        account: place,
         feature_level: Feature::AwsDenies.level(),
         now_ms,
         caller: String::new(),

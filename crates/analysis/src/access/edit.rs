@@ -12,7 +12,7 @@ impl Model {
     /// Replaces the policy of a loaded key.
     pub fn with_key_policy(&self, arn: &str, text: &str) -> Result<Self, InvalidPlan> {
         let policy = Policy::parse(text, PolicyKind::Key)
-            .and_then(|policy| policy.check_account(&self.domain.account).map(|()| policy))
+            .and_then(|policy| self.check_accounts(&policy).map(|()| policy))
             .map_err(|error| InvalidPlan(error.to_string()))?;
         let mut model = self.clone();
         let key = model

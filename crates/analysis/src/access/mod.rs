@@ -4,6 +4,7 @@
 //! model after the steps. `replay` decides past requests with both models. `rights` lists who can use
 //! a key, and `history` the past policies.
 
+mod across;
 mod check;
 mod edit;
 mod history;
@@ -13,6 +14,7 @@ mod plan;
 mod reach;
 mod replay;
 mod rights;
+mod stand_in;
 mod step;
 mod transit_notes;
 mod wording;

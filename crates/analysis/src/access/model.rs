@@ -16,18 +16,23 @@ use conclave_kms::{
     identity::is_own_grant,
 };
 use conclave_policy::{
-    AccessRequest, ActionScope, ConditionKey, Context, Environment, Grant, Outcome, Policies,
-    Policy, without_role_path,
+    AccessRequest, ActionScope, ConditionKey, Context, Environment, Grant, IdentityPolicy, Outcome,
+    Policies, Policy, without_role_path,
 };
 use conclave_proto::{
     audit::Entry,
     v1::{GrantListEntry, KeyMetadata, PrincipalInfo, RoleInfo, TrustInfo},
 };
 
-/// The settings, roles and principals of a domain, and the keys that a command needs.
+use super::stand_in::allow_key;
+use crate::account::{CallerAccount, account_in};
+
+/// The settings of a domain, the roles and principals of one account, and the keys that a command needs.
 #[derive(Clone)]
 pub struct Model {
+    /// With the id of the caller's account.
     pub domain: DomainInfo,
+    pub account: CallerAccount,
     pub feature_level: u32,
     /// The time of imagined requests.
     pub now_ms: u64,
@@ -106,7 +111,7 @@ impl Key {
     ) -> KeyFacts<'a> {
         let metadata = &self.metadata;
         KeyFacts {
-            account: &metadata.aws_account_id,
+            account: account_in(&metadata.arn).unwrap_or_default(),
             spec: &metadata.key_spec,
             usage: &metadata.key_usage,
             origin: &metadata.origin,
@@ -194,10 +199,10 @@ impl Model {
         let mut environment = Environment {
             meaning: deny_meaning(self.feature_level),
             account: Some(self.domain.account.clone()),
-            is_single_account: true,
             region: Some(self.domain.name.clone()),
             users: self.known.principals.then(|| self.principals.keys().cloned().collect()),
             roles: self.known.roles.then(|| self.roles.keys().cloned().chain(built_in).collect()),
+            is_single_account: self.account == CallerAccount::Only,
             has_sessions: !self.trusts.is_empty(),
             ..any_environment(self.now_ms)
         };
@@ -242,11 +247,32 @@ impl Model {
 
     fn decide(&self, check: &Check<'_>, explains: bool) -> Decision {
         let Check { entry, action, resource, .. } = *check;
-        // A session ends with its role.
-        let role = session_role(entry).filter(|role| self.role(role).is_some());
-        let subject = role.map(|role| PrincipalInfo {
+        let key = self.keys.get(resource).filter(|_| action != "kms:CreateKey");
+        let outsider = self.foreign_caller(entry).map(|account| DomainInfo {
+            name: self.domain.name.clone(),
+            account: account.to_owned(),
+        });
+        let domain = outsider.as_ref().unwrap_or(&self.domain);
+        let other_owner = account_in(resource).filter(|_| !self.owns(resource));
+        if outsider.is_some() && (key.is_none() || other_owner.is_some()) {
+            // Neither side of this check belongs to the model.
+            return Decision { allowed: true, ..Decision::default() };
+        }
+        let resource_account = other_owner.unwrap_or(&self.domain.account);
+        if let Some(explanation) = self.denial_by_scope(action, domain.account != resource_account)
+        {
+            return Decision { explanation, ..Decision::default() };
+        }
+        let unstored_roles = match &outsider {
+            Some(_) => Some(entry.roles.clone()),
+            // A session ends with its role.
+            None => session_role(entry)
+                .filter(|it| self.role(it).is_some())
+                .map(|it| vec![it.to_owned()]),
+        };
+        let subject = unstored_roles.map(|roles| PrincipalInfo {
             name: entry.principal.clone(),
-            roles: vec![role.to_owned()],
+            roles,
             ..Default::default()
         });
         let Some(principal) = subject.as_ref().or(self.principals.get(&entry.principal)) else {
@@ -258,15 +284,25 @@ impl Model {
         };
         let mut roles = principal.roles.clone();
         roles.extend(entry.temporary_roles.iter().map(|role| role.name.clone()));
-        roles.retain(|name| self.role(name).is_some());
-        let held = roles.iter().filter_map(|name| self.role(name));
-        let mut identity: Vec<_> = held.flat_map(|role| role.identity_policies()).collect();
-        identity.push(self.settings.identity_policy());
+        let assumed = outsider.as_ref().and_then(|_| allow_key(resource));
+        let mut identity = Vec::new();
+        if let Some(policy) = &assumed {
+            identity.push(IdentityPolicy {
+                role: "other-account",
+                name: "assumed",
+                policy,
+                is_built_in: true,
+            });
+        } else {
+            roles.retain(|name| self.role(name).is_some());
+            let held = roles.iter().filter_map(|name| self.role(name));
+            identity.extend(held.flat_map(|role| role.identity_policies()));
+            identity.push(self.settings.identity_policy());
+        }
 
-        let key = self.keys.get(resource).filter(|_| action != "kms:CreateKey");
         let tags = key.map(Key::tags).unwrap_or_default();
         let facts = Facts {
-            domain: &self.domain,
+            domain,
             entry,
             member_region: check.member_region,
             action,
@@ -276,14 +312,13 @@ impl Model {
             approvals: check.approvals,
             mfa_age_seconds: check.mfa_age_seconds,
         };
-        let account = &self.domain.account;
         let request = AccessRequest {
-            account,
+            account: &domain.account,
             principal: &principal.name,
             roles: &roles,
             action,
             resource,
-            resource_account: account,
+            resource_account,
         };
         let key_policy = key.map(|key| &*key.policy);
         let meaning = deny_meaning(self.feature_level);
@@ -321,7 +356,10 @@ fn covers(grant: &GrantListEntry, request: &AccessRequest<'_>, facts: &Facts<'_>
     let caller = facts.domain.principal_arn(request.principal);
     let is_caller = |arn: &String| {
         let arn = without_role_path(arn);
-        arn == caller || request.roles.iter().any(|role| facts.domain.role_arn(role) == arn)
+        let is_account = arn.ends_with(":root") && account_in(&arn) == Some(request.account);
+        is_account && request.account != request.resource_account
+            || arn == caller
+            || request.roles.iter().any(|role| facts.domain.role_arn(role) == arn)
     };
     if request.action == "kms:RetireGrant" && grant.retiring_principal.iter().any(is_caller) {
         return true;

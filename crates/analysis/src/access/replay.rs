@@ -74,6 +74,8 @@ pub struct Replay {
     seen_keys: BTreeSet<String>,
     examples: BTreeMap<Group, Example>,
     repeats: RepeatDetector,
+    /// The number of the requests whose caller or key is in another account.
+    across_accounts: u64,
     report: ReplayReport,
 }
 
@@ -90,6 +92,7 @@ impl Replay {
             seen_keys,
             examples: BTreeMap::new(),
             repeats: RepeatDetector::default(),
+            across_accounts: 0,
             report: ReplayReport::default(),
         }
     }
@@ -122,7 +125,8 @@ impl Replay {
         }
         for key in self.reach.keys.iter().filter_map(|arn| self.current.keys.get(arn)) {
             for alias in &key.metadata.aliases {
-                let mut former = history.former_keys_of(alias).into_iter();
+                let mut former =
+                    history.former_keys_of(self.current.account.further_id(), alias).into_iter();
                 if let Some(last) = former.rfind(|it| it.key_id != key_id(&key.metadata.arn)) {
                     self.report.warnings.push(format!(
                         "{alias} named another key before {}; the requests of that time were not replayed with its present key",
@@ -140,12 +144,24 @@ impl Replay {
 
     /// Whether the two configurations can decide `entry` differently.
     pub fn includes(&self, entry: &Entry) -> bool {
-        !entry.checks.is_empty() && self.reach.includes(entry)
+        !entry.checks.is_empty()
+            && self.reach.includes(entry)
+            && self.current.is_concerned_by(entry)
     }
 
-    /// The ARNs of the keys that first appear in `entry`, for [`Self::add_key`].
+    /// The ARNs of the keys that first appear in `entry`, for [`Self::add_key`]. Nobody can read
+    /// the policy of another account's key, so such a key gets a stand-in instead.
     pub fn take_new_keys(&mut self, entry: &Entry) -> Vec<String> {
-        key_arns(entry).filter(|arn| self.seen_keys.insert((*arn).clone())).cloned().collect()
+        let mut own = Vec::new();
+        for arn in key_arns(entry).filter(|arn| self.seen_keys.insert((*arn).clone())) {
+            if self.current.owns(arn) {
+                own.push(arn.clone());
+            } else {
+                self.current.add_foreign_key(arn);
+                self.planned.add_foreign_key(arn);
+            }
+        }
+        own
     }
 
     /// Adds a key that the change leaves alone, or `None` if the caller may not read the key.
@@ -165,9 +181,18 @@ impl Replay {
     }
 
     /// Decides a request whose keys are known.
-    pub fn decide(&mut self, index: u64, entry: Entry) {
+    pub fn decide(&mut self, index: u64, mut entry: Entry) {
         let is_repeat = self.repeats.is_repeat(&entry);
         self.report.replayed += u64::from(!is_repeat);
+        let outsider = self.current.foreign_caller(&entry);
+        let crosses = outsider.is_some() || key_arns(&entry).any(|arn| !self.current.owns(arn));
+        self.across_accounts += u64::from(crosses && !is_repeat);
+        // The key's account does not learn the roles of a caller from outside.
+        if let Some(account) = outsider.filter(|_| entry.roles.is_empty()) {
+            let keys = key_arns(&entry).filter_map(|arn| self.current.keys.get(arn));
+            let roles = keys.flat_map(|key| key.roles_allowed_in(account)).collect();
+            entry.roles = roles;
+        }
         let first_denial = |model: &Model| {
             entry.checks.iter().position(|past| !with_check(&entry, past, |it| model.allows(it)))
         };
@@ -193,8 +218,13 @@ impl Replay {
 
     /// Explains only one request of each group, because an explanation costs many evaluations.
     pub fn finish(self) -> ReplayReport {
-        let Self { planned, examples, repeats, mut report, .. } = self;
+        let Self { planned, examples, repeats, across_accounts, mut report, .. } = self;
         report.warnings.extend(repeats.note());
+        report.warnings.extend((across_accounts > 0).then(|| {
+            format!(
+                "{across_accounts} of the requests crossed accounts, and were replayed only against this account's policies, without the other side's tags and key properties"
+            )
+        }));
         for (flip, Example { entry, check, .. }) in
             report.flips.values_mut().zip(examples.into_values())
         {

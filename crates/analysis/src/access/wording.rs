@@ -1,5 +1,6 @@
 //! Decisions and settings, as text and as JSON.
 
+use conclave_audit::accounts::caller_account;
 use conclave_proto::audit::{AccessCheck, ConditionValue, Entry};
 use conclave_proto::v1::{AccessSettings, Schedule};
 use serde_json::{Value, json};
@@ -12,8 +13,9 @@ pub fn decision_text(entry: &Entry) -> String {
     // The message of a denial by policies only refers to this command.
     let is_explained = entry.checks.iter().any(|check| !check.explanation.is_empty());
     let reason = if is_explained { "" } else { &entry.reason };
+    let account = caller_account(entry).map(|id| format!(" of the account {id}"));
     let head = lines([
-        ("principal", entry.principal.clone()),
+        ("principal", format!("{}{}", entry.principal, account.unwrap_or_default())),
         ("roles", or_dash(&entry.roles.join(", "))),
         (
             "request",
@@ -32,7 +34,7 @@ pub fn decision_text(entry: &Entry) -> String {
 
 /// Like [`decision_text`], for scripts.
 pub fn decision_json(entry: &Entry) -> Value {
-    json!({
+    let mut json = json!({
         "principal": entry.principal,
         "roles": entry.roles,
         "action": entry.action,
@@ -42,7 +44,11 @@ pub fn decision_json(entry: &Entry) -> Value {
         "reason": entry.reason,
         "checks": entry.checks.iter().map(check_json).collect::<Value>(),
         "decided_by": entry.decided_by,
-    })
+    });
+    if let Some(id) = caller_account(entry) {
+        json["caller_account"] = json!(id);
+    }
+    json
 }
 
 /// A simulated or recorded check, with the condition values and the explanation.
@@ -81,10 +87,17 @@ pub fn decided_by_text(statements: &[String]) -> String {
 
 /// A line for each setting and schedule.
 pub fn settings_text(settings: &AccessSettings) -> String {
+    let approvers = match settings.approvers.join(", ") {
+        // A further account does not learn the names.
+        names if names.is_empty() && settings.approval_threshold > 0 => {
+            "of the first account".to_owned()
+        }
+        names => or_dash(&names),
+    };
     let mut text = lines([
         ("mode", settings.mode.clone()),
         ("deletion protection", format!("{} days", settings.deletion_protection_days)),
-        ("approvers", or_dash(&settings.approvers.join(", "))),
+        ("approvers", approvers),
         ("approval threshold", settings.approval_threshold.to_string()),
         ("approval lifetime", duration(settings.approval_lifetime_seconds)),
     ]);

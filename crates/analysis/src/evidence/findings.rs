@@ -37,7 +37,7 @@ impl Evidence<'_> {
                 format!("{} of {} on {}", it.kind.name(), it.principal, it.day),
             );
         }
-        if backups.is_empty() {
+        if backups.is_empty() && !self.model.account.is_further() {
             attention.add(Concern::NoBackup, String::new());
         }
         for [time, ..] in failed_backups {

@@ -12,7 +12,7 @@ use conclave_proto::audit::{Entry, Outcome};
 use super::attention::Attention;
 use super::changes::Changes;
 use super::outside::Exposures;
-use crate::access::PolicyHistory;
+use crate::access::{Model, PolicyHistory};
 use crate::audit::outcome;
 use crate::drill::format_ms;
 use crate::text::utc;
@@ -49,9 +49,30 @@ impl LogEvidence {
 
     /// Takes the next entry, and ignores a repeated entry.
     pub fn add(&mut self, index: u64, entry: &Entry) {
-        if !self.coverage.add(index, entry) {
-            return;
+        if self.coverage.add(index, entry) {
+            self.fold(index, entry);
         }
+    }
+
+    /// Like [`Self::add`], but only counts an entry that is about other accounts than the model's.
+    pub fn add_for(&mut self, model: &Model, index: u64, entry: &Entry) {
+        if self.coverage.add(index, entry) && model.is_concerned_by(entry) {
+            self.fold(index, entry);
+        }
+    }
+
+    /// Takes the next entry of a further account's listing, which skips the entries of the others.
+    pub fn add_listed(&mut self, index: u64, entry: &Entry) {
+        self.fold(index, entry);
+    }
+
+    /// Ends a listing, with the start and the gaps of the whole log.
+    pub fn end_listing(&mut self, coverage: Coverage) {
+        self.usage.cover_from(baseline_start_ms(self.since_ms).max(coverage.start_ms()));
+        self.coverage = coverage;
+    }
+
+    fn fold(&mut self, index: u64, entry: &Entry) {
         self.policies.add(entry);
         self.aliases.add(entry);
         self.exposures.add(index, entry);

@@ -31,8 +31,8 @@ pub struct Evidence<'a> {
     pub status: &'a StatusResponse,
     /// The fold over the entries that `verified` covers.
     pub log: &'a LogEvidence,
-    /// The result of the log's verification.
-    pub verified: &'a conclave_audit::Report,
+    /// The result of the log's verification. `None` for a further account, which gets no export.
+    pub verified: Option<&'a conclave_audit::Report>,
     /// The worst verdict of the residency reports.
     pub residency: Verdict,
 }
@@ -43,15 +43,31 @@ impl Evidence<'_> {
         [self.log.coverage.notes(self.log.since_ms), self.inventory.notes()].concat()
     }
 
-    /// The size and the root hash of the log, for `--expect`.
-    pub fn expectation(&self) -> String {
-        format!("{}:{}", self.verified.checkpoint.size, hex::encode(self.verified.checkpoint.root))
+    /// The parts of the domain that are outside the report. Empty with a single account.
+    pub fn not_read(&self) -> Vec<String> {
+        let account = &self.model.account;
+        let others = account.others().map(|others| {
+            format!("Not read: the keys, rights and requests of {others}, except their requests for this account's keys.")
+        });
+        let domain = account.is_further().then(|| {
+            "Only the first account's report verifies the audit log, and covers nodes, residency, drills and backups.".to_owned()
+        });
+        others.into_iter().chain(domain).collect()
+    }
+
+    /// The size and the root hash of a verified log, for `--expect`.
+    pub fn expectation(&self) -> Option<String> {
+        self.verified.map(expectation)
+    }
+
+    fn end_ms(&self) -> u64 {
+        self.verified.map_or(self.model.now_ms, |it| it.checkpoint.time_ms)
     }
 
     /// The domain, the period and the author.
     pub fn scope(&self) -> Table {
         let Self { status, log, .. } = self;
-        facts([
+        let mut table = facts([
             (
                 "Domain",
                 format!(
@@ -61,28 +77,26 @@ impl Evidence<'_> {
                     hex::encode(&status.domain_id)
                 ),
             ),
-            (
-                "Period",
-                format!(
-                    "{} to {}",
-                    utc(log.since_ms.max(1)),
-                    utc(self.verified.checkpoint.time_ms)
-                ),
-            ),
+            ("Period", format!("{} to {}", utc(log.since_ms.max(1)), utc(self.end_ms()))),
             ("The log begins", utc(log.coverage.start_ms())),
             (
                 "Made by",
                 format!("{}, with Conclave {}", self.model.caller, env!("CARGO_PKG_VERSION")),
             ),
-        ])
-        .with_notes(&self.gaps())
-        .with_notes(self.restart_readiness().filter(|it| it.starts_with(WARNING)).as_slice())
+        ]);
+        if let Some(label) = self.model.account.label() {
+            table.rows.insert(1, vec!["Account".to_owned(), label]);
+        }
+        table
+            .with_notes(&self.gaps())
+            .with_notes(&self.not_read())
+            .with_notes(self.restart_readiness().filter(|it| it.starts_with(WARNING)).as_slice())
     }
 
     /// All chapters but residency.
     pub fn chapters(&self) -> Vec<Chapter> {
-        vec![
-            self.checkpoint(),
+        let mut chapters = Vec::from_iter(self.verified.map(|it| self.checkpoint(it)));
+        chapters.extend([
             self.keys(),
             self.custody(),
             self.rights(),
@@ -91,18 +105,20 @@ impl Evidence<'_> {
             self.unused(),
             self.policies(),
             self.dual_control(),
-            self.drills(),
-            self.backups(),
-        ]
+        ]);
+        if !self.model.account.is_further() {
+            chapters.extend([self.drills(), self.backups()]);
+        }
+        chapters
     }
 
-    fn checkpoint(&self) -> Chapter {
-        let point = &self.verified.checkpoint;
+    fn checkpoint(&self, verified: &conclave_audit::Report) -> Chapter {
+        let point = &verified.checkpoint;
         let table = facts([
-            ("Checkpoint", self.expectation()),
+            ("Checkpoint", expectation(verified)),
             ("Signed at", utc(point.time_ms)),
-            ("Audit key", self.verified.signed_by.to_string()),
-            ("Earlier checkpoints confirmed", self.verified.expectations_met.to_string()),
+            ("Audit key", verified.signed_by.to_string()),
+            ("Earlier checkpoints confirmed", verified.expectations_met.to_string()),
         ]);
         let table = table.with_notes(&self.log.coverage.notes(0)).with_notes(&[
             "The hash chain, the signature of the checkpoint and the signatures of approvers are verified. Past events in this report come from these entries. The present keys, rights and settings come from the API.",
@@ -238,6 +254,13 @@ impl Evidence<'_> {
 
     fn custody(&self) -> Chapter {
         let outside = self.log.exposures.to_table(self.inventory, |arn| self.name(arn));
+        if self.model.account.is_further() {
+            let summary = format!("imports: {}", outside.rows.len());
+            let note = "Backups and the disks of nodes also have these keys; the first account's report covers them.";
+            let notes = [vec![note.to_owned()], self.log.coverage.notes(0)].concat();
+            let tables = vec![Table { notes, ..outside }];
+            return Chapter { title: title::CUSTODY, summary, command: "audit list", tables };
+        }
         let changes = self.change_table(
             "Nodes, shares, regions, links and recoveries",
             &self.log.changes.custody,
@@ -304,6 +327,9 @@ impl Evidence<'_> {
         let (status, settings) = (self.status, self.model.settings.info());
         let shares = format!("{} of {}", status.operator_threshold, status.operator_shares);
         let approvers = match settings.approvers.as_slice() {
+            [] if settings.approval_threshold > 0 && self.model.account.is_further() => {
+                format!("{} of the first account", settings.approval_threshold)
+            }
             [] => "none".to_owned(),
             names => format!("{} of {}", settings.approval_threshold, names.join(", ")),
         };
@@ -315,12 +341,15 @@ impl Evidence<'_> {
                 ms => format!("{}: {}", it.share, utc(ms)),
             }
         });
-        let summary = format!("operator shares: {shares}, approvers: {approvers}");
-        let settings = facts([
-            ("Operator shares needed", shares),
+        let mut summary = format!("approvers: {approvers}");
+        let of_shares = facts([
+            ("Operator shares needed", shares.clone()),
             ("Last proof of each share", proofs.collect::<Vec<_>>().join(", ")),
             ("Node shares needed", status.share_threshold.to_string()),
             ("Seals of the nodes", seals.join(", ")),
+        ])
+        .with_notes(&["The log cannot show that different people hold the shares."]);
+        let mut settings = facts([
             ("Approvers", approvers),
             (
                 "Deletion protection",
@@ -329,8 +358,12 @@ impl Evidence<'_> {
                     days => format!("{days} days after the last use"),
                 },
             ),
-        ])
-        .with_notes(&["The log cannot show that different people hold the shares."]);
+        ]);
+        // The status of a further account has nothing about shares.
+        if !self.model.account.is_further() {
+            summary = format!("operator shares: {shares}, {summary}");
+            settings = Table { rows: [of_shares.rows, settings.rows].concat(), ..of_shares };
+        }
         let columns = ["TIME", "PRINCIPAL", "REQUEST", "WITH", "OUTCOME", "ENTRY"];
         let events = Table::new(
             "Requests with approvals or shares",
@@ -370,9 +403,8 @@ impl Evidence<'_> {
     fn backups(&self) -> Chapter {
         let LogEvidence { backups, failed_backups, since_ms, coverage, .. } = self.log;
         let rows = backups.iter().map(|(location, times)| {
-            let (start, end) =
-                (coverage.start_ms().max(*since_ms), self.verified.checkpoint.time_ms);
-            let marks = [&[start], times.as_slice(), &[end]].concat();
+            let start = coverage.start_ms().max(*since_ms);
+            let marks = [&[start], times.as_slice(), &[self.end_ms()]].concat();
             let longest_ms =
                 marks.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or(0);
             let newest = times.last().copied().map(utc).unwrap_or_default();
@@ -415,8 +447,11 @@ impl Evidence<'_> {
     }
 
     /// The first alias of a key, or else its id, with the aliases that the key has lost. Another
-    /// resource keeps its name.
+    /// resource, and a key of another account, keeps its name.
     fn name(&self, arn: &str) -> String {
+        if !self.model.owns(arn) {
+            return arn.to_owned();
+        }
         let alias = self.model.keys.get(arn).and_then(|key| key.metadata.aliases.first());
         let name = alias.map_or(key_id(arn), String::as_str);
         match self.log.aliases.former_aliases_of(key_id(arn)).as_slice() {
@@ -424,6 +459,10 @@ impl Evidence<'_> {
             former => format!("{name} (formerly {})", former.join(", ")),
         }
     }
+}
+
+fn expectation(verified: &conclave_audit::Report) -> String {
+    format!("{}:{}", verified.checkpoint.size, hex::encode(verified.checkpoint.root))
 }
 
 fn facts<const N: usize>(pairs: [(&str, String); N]) -> Table {

@@ -20,6 +20,7 @@ use super::placement::check_placement;
 use super::problem::Problem;
 use super::recovery_key::check_recovery_key;
 use super::status::{EMPTY_NODE_ADVICE, has_quorum};
+use crate::account::CallerAccount;
 use crate::text::{utc, utc_secs};
 
 /// The notice of an expiry for a node of an older version, which names no date for the renewal.
@@ -39,6 +40,8 @@ pub struct Observation {
     pub client_expiry: Option<Expiry>,
 }
 
+const QUORUM: &str = "quorum";
+const CERTIFICATES: &str = "certificates";
 const PLACEMENT: &str = "placement";
 const SHARES: &str = "shares";
 const BACKUP: &str = "backup";
@@ -46,17 +49,19 @@ const RESTART_READINESS: &str = "restart readiness";
 /// The checks that judge the group by the records of the answering node.
 const CHECKS_OF_RECORDS: [&str; 5] =
     [PLACEMENT, SHARES, BACKUP, findings::JOURNAL, RESTART_READINESS];
+/// The status of a further account has the facts for these checks only.
+const CHECKS_OF_ACCOUNTS: [&str; 2] = [QUORUM, CERTIFICATES];
 
 type Check = fn(&Observation, &mut Vec<Problem>);
 
 /// The name and the function of each check. The nodes' findings belong to these names too.
 const CHECKS: [(&str, Check); 14] = [
-    ("quorum", check_quorum),
+    (QUORUM, check_quorum),
     ("nodes", |seen, problems| check_nodes(&seen.status, problems)),
     (PLACEMENT, |seen, problems| problems.extend(check_placement(&seen.status))),
     ("replicas", check_replicas),
     ("versions", check_versions),
-    ("certificates", check_certificates),
+    (CERTIFICATES, check_certificates),
     ("disks", check_disks),
     ("clocks", check_clocks),
     (SHARES, check_shares),
@@ -78,6 +83,10 @@ pub fn run_checks(seen: &Observation) -> Vec<(&'static str, Vec<Problem>)> {
         problems.extend(findings::problems_of(name, &seen.status));
         (name, problems)
     };
+    if CallerAccount::of(&seen.status).is_further() {
+        let known = CHECKS.into_iter().filter(|(name, _)| CHECKS_OF_ACCOUNTS.contains(name));
+        return known.map(run).collect();
+    }
     // The status does not tell whether links or rules exist, so only a problem shows these checks.
     let optional = [findings::LINKS, findings::KEYS].map(|name| run((name, |_, _| {})));
     let optional = optional.into_iter().filter(|(_, found)| !found.is_empty());

@@ -22,6 +22,6 @@ pub use code::Code;
 pub use problem::{Problem, Severity};
 pub use report::Report;
 pub use status::{
-    EMPTY_NODE_ADVICE, expiry, fence, has_quorum, is_current, node_json, placement_json,
-    status_json,
+    EMPTY_NODE_ADVICE, account_status_json, expiry, fence, has_quorum, is_current, node_json,
+    placement_json, status_json,
 };

@@ -63,6 +63,31 @@ pub fn status_json(status: &StatusResponse) -> Value {
     })
 }
 
+/// The fields of [`status_json`] that a further account gets. The others would be false zeros.
+pub fn account_status_json(status: &StatusResponse) -> Value {
+    let select = |json: Value, names: &[&str]| -> Value {
+        names.iter().map(|name| (*name, json[name].clone())).collect()
+    };
+    let of_node =
+        ["id", "state", "role", "region", "zone", "api", "version", "drained", "has_quorum"];
+    let mut json = select(
+        status_json(status),
+        &[
+            "cluster",
+            "domain",
+            "domain_id",
+            "leader",
+            "has_quorum",
+            "answered_by",
+            "initialized",
+            "feature_level",
+            "clients_held_since",
+        ],
+    );
+    json["nodes"] = status.nodes.iter().map(|node| select(node_json(node), &of_node)).collect();
+    json
+}
+
 /// A node for scripts.
 pub fn node_json(node: &NodeStatus) -> Value {
     json!({

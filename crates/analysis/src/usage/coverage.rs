@@ -16,6 +16,16 @@ pub struct Coverage {
 }
 
 impl Coverage {
+    /// The start of the log for a further account, which lists only its own entries. The nodes keep
+    /// the entries from `first_kept` on, and `oldest` is the account's oldest among them.
+    pub fn of_account(first_kept: u64, oldest: &Entry) -> Self {
+        let mut coverage = Self { start_ms: Some(oldest.time_ms), ..Self::default() };
+        if AuditAction::of(oldest) != Some(AuditAction::CreateAccount) {
+            coverage.add(first_kept, oldest);
+        }
+        coverage
+    }
+
     /// Takes the next entry of a pass over the log. Returns `false` for an entry that came before,
     /// because exports may overlap.
     pub fn add(&mut self, index: u64, entry: &Entry) -> bool {

@@ -1,9 +1,11 @@
 //! Sums audit entries by key, principal, day, action and outcome.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use conclave_audit::accounts::caller_account;
 use conclave_audit::action::Class;
 use conclave_audit::subject::session_role;
 use conclave_input::time::DAY_MS;
@@ -123,7 +125,8 @@ impl Usage {
             let trust = session_role(entry).map(|role| format!("trust:{role}"));
             let deciders = entry.decided_by.iter().filter(|it| !it.starts_with("key-policy#"));
             for right in deciders.chain(&trust) {
-                let right = self.intern(right.split_once('/').map_or(right, |(role, _)| role));
+                let right = right.split_once('/').map_or(right.as_str(), |(role, _)| role);
+                let right = self.intern(&qualified(caller_account(entry), right));
                 let last_ms = self.rights.entry((right, principal.clone())).or_default();
                 *last_ms = entry.time_ms.max(*last_ms);
             }
@@ -179,8 +182,10 @@ impl Usage {
         allowed.map(|(group, _)| &*group.principal).collect()
     }
 
-    /// The principals who have exercised `role:NAME`, `grant:ID` or `trust:ROLE`.
-    pub(crate) fn users_of(&self, right: &str, since_ms: u64) -> Vec<&str> {
+    /// The principals who have exercised `role:NAME`, `grant:ID` or `trust:ROLE`. `account` is the id
+    /// of the role's account, unless that is the first account.
+    pub(crate) fn users_of(&self, account: Option<&str>, right: &str, since_ms: u64) -> Vec<&str> {
+        let right = &*qualified(account, right);
         let later = self.rights.range((Arc::from(right), Arc::default())..);
         let own = later.take_while(|((name, _), _)| **name == *right);
         own.filter(|(_, ms)| **ms >= since_ms).map(|((_, principal), _)| &**principal).collect()
@@ -226,6 +231,14 @@ impl UsageRow {
 impl Group {
     pub(super) fn is_use(&self) -> bool {
         self.outcome == "success" && Class::of(&self.action).is_key_use()
+    }
+}
+
+/// Accounts can have roles of the same name. The id of a grant is unique in the domain.
+fn qualified<'a>(account: Option<&str>, right: &'a str) -> Cow<'a, str> {
+    match account.filter(|_| !right.starts_with("grant:")) {
+        Some(account) => format!("{account}:{right}").into(),
+        None => right.into(),
     }
 }
 

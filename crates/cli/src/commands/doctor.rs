@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use conclave_analysis::account::CallerAccount;
 use conclave_analysis::health::{
     Baseline, Code, Observation, Problem, Report, Severity, find_outdated_reporter,
     restart_readiness, run_checks,
@@ -59,6 +60,14 @@ pub(crate) async fn run(app: &App, args: &DoctorArgs) -> Result<(), CliError> {
     let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_expiry };
 
     let mut report = Report { checks: run_checks(&seen), ..Report::default() };
+    if args.before.is_some() || baseline.is_some() {
+        status::require_first_account(&seen.status)?;
+    }
+    if CallerAccount::of(&seen.status).is_further() {
+        let gap = "the nodes, shares and backups, which only the first account can see";
+        report.checks.push(("cluster", Vec::new()));
+        report.not_checked.insert("cluster", gap.to_owned());
+    }
     if let Some(path) = &args.before {
         write_baseline(&Baseline::new(&seen.status, &report.problems()), path)?;
     }
@@ -90,14 +99,17 @@ fn finish(
     let counts = format!("failures: {failures}, warnings: {}", problems.len() - failures);
     let readiness = seen.and_then(|seen| seen.status.restart_readiness.as_ref());
     let current = seen.filter(|seen| find_outdated_reporter(&seen.status).is_none());
-    let json = json!({
+    let account = seen.map(|seen| CallerAccount::of(&seen.status)).unwrap_or_default();
+    let mut json = json!({
         "ok": is_ok,
         "problems": problems,
         "changes": report.changes,
         "not_checked": report.not_checked,
         "restart_readiness": readiness.map(restart_readiness::to_json),
     });
+    account.add_to(&mut json);
     app.show(&json, |out| {
+        write!(out, "{}", account.heading())?;
         write_checks(report, out)?;
         writeln!(out)?;
         for change in &report.changes {

@@ -62,6 +62,7 @@ pub(crate) async fn run(app: &App, command: DomainCommand) -> Result<(), CliErro
 async fn fetch_status(app: &App, client: &Client) -> Result<StatusResponse, CliError> {
     let request = StatusRequest { local_only: false };
     let status = app.wait("waiting for the cluster", client.status(request)).await?.value;
+    super::status::require_first_account(&status)?;
     if !status.initialized {
         return Err(CliError::Server(format!("this node is empty: {EMPTY_NODE_ADVICE}")));
     }

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use conclave_analysis::access::Model;
 use conclave_analysis::evidence::{
-    Evidence, Finding, LogEvidence, describe_cuts, is_report, render,
+    Chapter, Evidence, Finding, LogEvidence, describe_cuts, is_report, render,
 };
 use conclave_analysis::residency::{Page, Part};
 use conclave_audit::{
@@ -12,6 +13,9 @@ use conclave_audit::{
     export::Line,
     residency::{Verdict, report_domains},
 };
+use conclave_client::Client;
+use conclave_inspect::access::name_further_accounts;
+use conclave_inspect::audit::read_listed_evidence;
 use serde_json::{Value, json};
 
 use super::answers::keys::{read_keys, read_model};
@@ -43,18 +47,22 @@ pub(crate) struct ReportArgs {
     expect: Vec<DomainExpectation>,
 }
 
-/// Writes no file unless the log passes its verification.
+/// For the first account, writes no file unless the log passes its verification.
 pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
     let mut log = LogEvidence::new(args.since.checked_ms("--since")?);
     check_output_path("--out", &args.out, &args.history)?;
     require_replaceable(&args.out)?;
-    let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
-    let mut file = AtomicFile::create(&args.out, SECRET)?;
+    let file = AtomicFile::create(&args.out, SECRET)?;
     let client = app.client_without_request_id()?;
     let mut model = read_model(app, &client).await?;
+    if model.account.is_further() {
+        return report_further_account(app, args, &client, model, log, file).await;
+    }
+    let mut readers = LogReaders::new(app.audit_key()?, &args.linked_audit_keys, &args.expect)?;
+    name_further_accounts(&client, &mut model).await?;
     let mut visit = |line: &Line| {
         if let Line::Entry(exported) = line {
-            log.add(exported.index, &exported.entry);
+            log.add_for(&model, exported.index, &exported.entry);
         }
     };
     readers.read_files(&args.history, &mut visit)?;
@@ -69,7 +77,7 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
         inventory: &inventory,
         status: &status,
         log: &log,
-        verified: &verified[0],
+        verified: Some(&verified[0]),
         residency: residency.iter().map(|(_, it)| it.verdict).fold(Verdict::Ok, Verdict::max),
     };
     let parts = residency.iter().map(|(at, report)| Part {
@@ -79,22 +87,67 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
     });
     let mut chapters = evidence.chapters();
     chapters.push(Page::new(&parts.collect::<Vec<_>>()).into_chapter());
+    publish(app, &evidence, chapters, file, &args.out)
+}
+
+/// A further account gets no export, so its report rests on the listing of its own entries.
+async fn report_further_account(
+    app: &App,
+    args: &ReportArgs,
+    client: &Client,
+    mut model: Model,
+    mut log: LogEvidence,
+    file: AtomicFile,
+) -> Result<(), CliError> {
+    if !args.history.is_empty() || !args.expect.is_empty() {
+        return Err(CliError::Usage(
+            "only the first account can verify the audit log; leave out --history and --expect"
+                .to_owned(),
+        ));
+    }
+    app.wait("reading the audit log", read_listed_evidence(client, &mut log)).await?;
+    let (inventory, status) = read_keys(app, client, Some(&mut model)).await?;
+    let evidence = Evidence {
+        model: &model,
+        inventory: &inventory,
+        status: &status,
+        log: &log,
+        verified: None,
+        residency: Verdict::Ok,
+    };
+    publish(app, &evidence, evidence.chapters(), file, &args.out)
+}
+
+/// Writes the file, and prints its summary.
+fn publish(
+    app: &App,
+    evidence: &Evidence<'_>,
+    chapters: Vec<Chapter>,
+    mut file: AtomicFile,
+    path: &Path,
+) -> Result<(), CliError> {
     let findings = evidence.findings(&chapters);
     let attention = Finding::to_table(&findings);
-    file.write(render(&status.domain, &attention, &evidence.scope(), &chapters).as_bytes())?;
+    file.write(
+        render(&evidence.status.domain, &attention, &evidence.scope(), &chapters).as_bytes(),
+    )?;
     file.commit()?;
 
-    let path = args.out.display().to_string();
+    let path = path.display().to_string();
     let gaps = [describe_cuts(&chapters), evidence.gaps()].concat();
-    let json = json!({
+    let is_complete = gaps.is_empty();
+    let notes = [gaps, evidence.not_read()].concat();
+    let mut json = json!({
         "file": path,
         "expect": evidence.expectation(),
         "attention": findings,
         "summary": chapters.iter().map(|it| (it.title, it.summary.as_str())).collect::<Value>(),
-        "complete": gaps.is_empty(),
-        "notes": gaps,
+        "complete": is_complete,
+        "notes": notes,
     });
+    evidence.model.account.add_to(&mut json);
     app.show(&json, |out| {
+        write!(out, "{}", evidence.model.account.heading())?;
         if !findings.is_empty() {
             let rows = findings
                 .iter()
@@ -103,8 +156,12 @@ pub(crate) async fn run(app: &App, args: &ReportArgs) -> Result<(), CliError> {
         }
         let rows = chapters.into_iter().map(|it| [it.title.to_owned(), it.summary]);
         writeln!(out, "{}\n", table(["CHAPTER", "SUMMARY"], rows).trim_fmt())?;
-        write!(out, "{}", lines([("report", path), ("checkpoint", evidence.expectation())]))?;
-        gaps.iter().try_for_each(|gap| writeln!(out, "note: {}", printable(gap)))
+        let place = match evidence.expectation() {
+            Some(checkpoint) => lines([("report", path), ("checkpoint", checkpoint)]),
+            None => lines([("report", path)]),
+        };
+        write!(out, "{place}")?;
+        notes.iter().try_for_each(|note| writeln!(out, "note: {}", printable(note)))
     })
 }
 

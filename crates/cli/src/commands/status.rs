@@ -10,13 +10,15 @@
 
 use std::collections::BTreeMap;
 
+use conclave_analysis::account::CallerAccount;
 pub(crate) use conclave_analysis::health::{EMPTY_NODE_ADVICE, node_json};
 use conclave_analysis::health::{
-    advise_sealed, cause_of, expiry, explain_no_quorum, fence, find_outdated_reporter, has_quorum,
-    is_current, recovery_key, restart_readiness, status_json,
+    account_status_json, advise_sealed, cause_of, expiry, explain_no_quorum, fence,
+    find_outdated_reporter, has_quorum, is_current, recovery_key, restart_readiness, status_json,
 };
 use conclave_client::{Client, Endpoint};
 use conclave_inspect::health::{fetch_status, query_open_nodes};
+use conclave_kms::Scope;
 use conclave_pki::NodeName;
 use conclave_proto::NodeState;
 use conclave_proto::v1::{
@@ -88,7 +90,9 @@ pub(super) async fn fetch(
 
 /// Fetches the members from an open node, and warns if the list may be stale.
 pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus>, CliError> {
-    Ok(current_status(app, client).await?.nodes)
+    let status = current_status(app, client).await?;
+    require_first_account(&status)?;
+    Ok(status.nodes)
 }
 
 /// The status according to an open node, with a warning if that node has no quorum.
@@ -108,6 +112,10 @@ pub(crate) async fn current_status(app: &App, client: &Client) -> Result<StatusR
 }
 
 fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliError> {
+    let account = CallerAccount::of(status);
+    if account.is_further() {
+        return show_to_account(app, status, is_proven, &account);
+    }
     let mut json = status_json(status);
     json["proven"] = json!(is_proven);
     app.show(&json, |out| {
@@ -160,6 +168,53 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
         let sealed = status.nodes.iter().filter(|_| status.initialized).filter_map(hint);
         sealed.into_iter().try_for_each(|hint| writeln!(out, "{hint}"))
     })
+}
+
+/// A node tells a further account only the facts that a client needs.
+fn show_to_account(
+    app: &App,
+    status: &StatusResponse,
+    is_proven: bool,
+    account: &CallerAccount,
+) -> Result<(), CliError> {
+    let mut json = account_status_json(status);
+    json["proven"] = json!(is_proven);
+    account.add_to(&mut json);
+    let text = lines([
+        ("account", account.label().unwrap_or_default()),
+        ("cluster", or_dash(&status.cluster)),
+        ("domain", or_dash(&status.domain)),
+        ("domain id", hex::encode(&status.domain_id)),
+        ("leader", or_dash(&status.leader)),
+        ("answered by", or_dash(&status.answered_by)),
+        ("version of the nodes", or_dash(&versions(&status.nodes))),
+    ]);
+    let rows = status.nodes.iter().map(|it| {
+        [it.id.clone(), it.role.clone(), state(it), or_dash(&it.region), or_dash(&it.api)]
+    });
+    app.show(&json, |out| {
+        writeln!(out, "{text}")?;
+        if let Some(since_ms) = status.clients_held_since_ms {
+            let since = utc(since_ms);
+            writeln!(out, "Clients are held since {since}; ask the domain's operators.\n")?;
+        }
+        writeln!(out, "{}", table(["NODE", "ROLE", "STATE", "REGION", "API"], rows))
+    })
+}
+
+/// The caller's account, without an audited call.
+pub(crate) async fn caller_account(app: &App) -> Result<CallerAccount, CliError> {
+    let client = app.client_without_request_id()?.only_open();
+    let status = client.status(StatusRequest { local_only: true });
+    Ok(CallerAccount::of(&app.wait("waiting for the cluster", status).await?.value))
+}
+
+/// Stops a command that needs the parts of the status that only the first account gets.
+pub(crate) fn require_first_account(status: &StatusResponse) -> Result<(), CliError> {
+    match CallerAccount::of(status).is_further() {
+        true => Err(CliError::NotDone(format!("{}; see `conclave status`", Scope::DOMAIN_ONLY))),
+        false => Ok(()),
+    }
 }
 
 /// The next step during a client hold.

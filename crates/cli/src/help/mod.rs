@@ -36,6 +36,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Commands for access",
         &[
+            "whoami",
+            "account",
             "principal",
             "role",
             "policy",

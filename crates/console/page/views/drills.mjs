@@ -1,6 +1,6 @@
 // Starts and follows a drill, and shows the history of drills and backups.
 
-import { nextPoll } from "../health.mjs";
+import { isFurtherAccount, nextPoll } from "../health.mjs";
 import { call } from "../server.mjs";
 import { barChart } from "../ui/chart.mjs";
 import { openDialog } from "../ui/dialog.mjs";
@@ -38,12 +38,24 @@ const SAMPLES_MAX = 150;
 
 /** @param {Visit} visit */
 export function drillsView(visit) {
+  const content = h("div.stack", { "aria-busy": "true" });
+  void isFurtherAccount(visit).then((isFurther) => {
+    replace(content, isFurther ? notes("Only the first account runs drills and backups.") : drillCards(visit));
+    content.ariaBusy = null;
+  });
+  return [
+    heading("Drills and backups", "Rehearse the loss of nodes on the live cluster, and see what clients notice."),
+    content,
+  ];
+}
+
+/** @param {Visit} visit */
+function drillCards(visit) {
   const [current, history] = [h("div"), h("div")];
   const showHistory = () => replace(history, panel(visit, drillHistory));
   showHistory();
   follow(visit, current, showHistory).catch((error) => replace(current, errorNotice(error)));
   return [
-    heading("Drills and backups", "Rehearse the loss of nodes on the live cluster, and see what clients notice."),
     domainMap(visit, visit.domain),
     current,
     card("Start a drill", [

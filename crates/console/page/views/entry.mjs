@@ -1,5 +1,6 @@
 // One audit entry, with the explanation of its decision and its receipt.
 
+import { isFurtherAccount } from "../health.mjs";
 import { call } from "../server.mjs";
 import { download, h } from "../ui/dom.mjs";
 import { number, shortResource, utc } from "../ui/format.mjs";
@@ -16,11 +17,12 @@ export function entryView(visit) {
     heading(`Audit entry ${index}`, null),
     panel(visit, async (options) => {
       const entry = await call("audit/entry", { index }, options);
+      const receipt = !(await isFurtherAccount(visit)) && receiptCard(visit, index);
       return h(
         "div.columns",
         {},
         card("Request", request(entry)),
-        h("div.stack", {}, card("Decision", decision(entry), badge(entry.outcome)), receiptCard(visit, index)),
+        h("div.stack", {}, card("Decision", decision(entry), badge(entry.outcome)), receipt),
       );
     }),
   ];

@@ -1,5 +1,6 @@
 // The list of keys, the search, and the creation of a key.
 
+import { isFurtherAccount } from "../health.mjs";
 import { call } from "../server.mjs";
 import { openDialog } from "../ui/dialog.mjs";
 import { h } from "../ui/dom.mjs";
@@ -66,13 +67,15 @@ export function keysView(visit) {
     heading(
       "Keys",
       "Find a key to see its use, its policy and who can use it.",
-      button("Create key", createKey, "primary"),
+      button("Create key", () => createKey(visit), "primary"),
     ),
     h("section.card", {}, filters, list),
   ];
 }
 
-function createKey() {
+/** @param {import("../ui/visit.mjs").Visit} visit */
+async function createKey(visit) {
+  const mayReplicate = !(await isFurtherAccount(visit));
   const usages = select(
     "usage",
     USAGES.map(({ usage, label }) => [usage, label]),
@@ -87,13 +90,14 @@ function createKey() {
       field("Description", input("description")),
       field("Purpose", usages),
       field("Type", specs),
-      field(
-        "Replicas",
-        select("replicas", [
-          ["", "Never leaves this domain"],
-          ["allowed", "May have replicas in linked domains"],
-        ]),
-      ),
+      mayReplicate &&
+        field(
+          "Replicas",
+          select("replicas", [
+            ["", "Never leaves this domain"],
+            ["allowed", "May have replicas in linked domains"],
+          ]),
+        ),
     ],
     async submit({ replicas, ...values }) {
       const key = await call("keys/create", { ...values, multi_region: replicas === "allowed" });

@@ -47,7 +47,7 @@ export function domainMap({ signal }, domain) {
 
   watchHealth(domain, signal, (seen) => {
     health = seen instanceof Error ? null : seen;
-    if (health && !health.no_quorum && !hasListed) void loadLinks();
+    if (health && !health.no_quorum && !health.is_further_account && !hasListed) void loadLinks();
     regions.ariaBusy = null;
     update(head, h("h2", {}, `Domain ${health?.domain ?? domain}`), domainBadges(health));
     update(

@@ -10,6 +10,8 @@ import { domainMap } from "./map.mjs";
 
 /** @import { Health, Problem } from "../calls.d.ts" */
 
+const SERVES = "The cluster serves. Only the first account sees the checks of the nodes.";
+
 /** @param {import("../ui/visit.mjs").Visit} visit */
 export function overviewView(visit) {
   const [tiles, findings, policies] = [h("div.tiles"), h("div"), h("div")];
@@ -19,7 +21,7 @@ export function overviewView(visit) {
       findings,
       seen instanceof Error
         ? h("p.empty", {}, "Nothing is checked without a status.")
-        : problemList(seen.problems, "All checks of the nodes pass."),
+        : problemList(seen.problems, seen.is_further_account ? SERVES : "All checks of the nodes pass."),
     );
   });
   const review = loadButton(visit, "Check the policies too", policies, async (options) => {
@@ -36,12 +38,22 @@ export function overviewView(visit) {
 }
 
 /** @param {Health} health */
-function summary({ nodes, leader, no_quorum, spare_voters, placement, backup_ms, journal, problems }) {
+function summary({
+  nodes,
+  leader,
+  no_quorum,
+  spare_voters,
+  placement,
+  backup_ms,
+  journal,
+  problems,
+  is_further_account,
+}) {
   const open = nodes.filter((node) => node.state === "open");
   const leading = open.find((node) => node.name === leader && !no_quorum);
   const spare = spare_voters ? `${count(spare_voters, "voter")} may stop` : "No further voter may stop";
   const goal = placement?.goal_met ? "Met while all nodes run" : `Not met: ${placement?.summary}`;
-  return [
+  const nodeTiles = [
     tile("Leader", leading?.name ?? "None", leading ? `In ${leading.region}` : "Requests wait or fail", !leading),
     tile(
       "Open nodes",
@@ -49,6 +61,10 @@ function summary({ nodes, leader, no_quorum, spare_voters, placement, backup_ms,
       spare_voters === null ? "" : spare,
       open.length < nodes.length,
     ),
+  ];
+  if (is_further_account) return nodeTiles;
+  return [
+    ...nodeTiles,
     placement?.survive
       ? tile("Survival goal", placement.survive, goal, !placement.goal_met)
       : tile("Survival goal", "None", "The domain has set no goal", false),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conclave_analysis::account::CallerAccount;
 use conclave_analysis::health::{
     Observation, explain_no_quorum, has_quorum, is_current, journal, placement_json, run_checks,
 };
@@ -45,8 +46,11 @@ pub(super) async fn health(call: Call) -> CallResult {
     let status = &seen.status;
     // An impostor must not pass an outage off as a drill.
     let targets = status.drill.iter().filter(|_| !is_unproven).flat_map(|drill| &drill.targets);
+    let account = CallerAccount::of(status);
     Ok(json!({
         "domain": status.domain,
+        "account": account.label(),
+        "is_further_account": account.is_further(),
         "leader": status.leader,
         "no_quorum": (!has_quorum(status)).then(|| explain_no_quorum(status)),
         "is_unproven": is_unproven,

@@ -86,7 +86,7 @@ pub(super) async fn show(call: Call, target: PolicyTarget) -> CallResult {
 
 /// Runs while the person types, and so makes no call to the cluster.
 pub(super) fn check(Draft { target, text }: &Draft) -> CallResult {
-    Ok(json!(check_policy(text, Some(target.kind()), &any_environment(now_ms()))))
+    Ok(json!(check_policy(text, Some(target.kind()), &any_environment(now_ms()), None)))
 }
 
 /// The difference from the stored policy, and the warnings that need the domain's names.
@@ -94,7 +94,8 @@ pub(super) async fn compare(call: Call, Draft { target, text }: Draft) -> CallRe
     let model = target.load_model(call.client(), Kinds::default()).await?;
     let mut environment = model.environment();
     environment.key_arn = model.keys.keys().next().cloned();
-    let checked = check_policy(&text, Some(target.kind()), &environment);
+    let other_accounts = environment.is_single_account.then_some(&[][..]);
+    let checked = check_policy(&text, Some(target.kind()), &environment, other_accounts);
     if let Some(error) = checked.error {
         return Err(CallError::invalid(error));
     }

@@ -8,6 +8,7 @@ use std::{
 use conclave_analysis::access::{
     DeclaredRule, Key, Kinds, Manifest, Model, OpenToken, StoredRules,
 };
+use conclave_analysis::account::CallerAccount;
 use conclave_client::Client;
 use conclave_input::time::now_ms;
 use conclave_kms::{
@@ -32,11 +33,13 @@ pub async fn load(
     manifest: &Manifest,
 ) -> Result<Model, InspectError> {
     let identity = client.get_caller_identity(v1::GetCallerIdentityRequest {}).await?.value;
+    let account = CallerAccount::of_identity(&identity);
     let caller = identity.principal.ok_or(InspectError::Protocol("the principal is missing"))?;
     let status = client.only_open().status(v1::StatusRequest { local_only: true }).await?.value;
     let node = status.nodes.into_iter().find(|node| node.id == status.answered_by);
     let mut model = Model {
         domain: DomainInfo { name: status.domain, account: identity.account },
+        account,
         feature_level: status.feature_level,
         now_ms: now_ms(),
         caller: caller.name.clone(),
@@ -106,6 +109,18 @@ pub async fn load_rights(client: &Client) -> Result<Model, InspectError> {
         true => read(&model, false, "ListCertificates", call).await?,
     };
     Ok(model)
+}
+
+/// Adds the names of the further accounts, if there are any and the caller's roles allow.
+pub async fn name_further_accounts(client: &Client, model: &mut Model) -> Result<(), InspectError> {
+    let CallerAccount::First { further, .. } = model.account else { return Ok(()) };
+    let call = all_pages(client, v1::ListAccountsRequest::default());
+    if let Some(listed) = read(model, false, "ListAccounts", call).await? {
+        let mut names: Vec<_> = listed.items.into_iter().map(|it| it.name).collect();
+        names.sort_unstable();
+        model.account = CallerAccount::First { further, names };
+    }
+    Ok(())
 }
 
 /// Reads the residency rules if the folder has rules, or has keys and the caller's roles allow.

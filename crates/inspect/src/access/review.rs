@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use conclave_analysis::access::{Kinds, Manifest, Model};
+use conclave_analysis::account::CallerAccount;
 use conclave_client::Client;
 use conclave_input::time::now_ms;
 use conclave_kms::{access::deny_meaning, any_environment};
@@ -13,7 +14,7 @@ use conclave_policy::{ConditionKey, Environment, Policy, PolicyKind, Warning};
 use conclave_proto::v1::{GetKeyPolicyRequest, ListKeysRequest, StatusRequest};
 use futures::{StreamExt, stream};
 
-use super::load::load;
+use super::load::{load, name_further_accounts};
 use crate::{
     calls::{ACCESS_DENIED, NOT_FOUND, except, retry_throttled},
     error::InspectError,
@@ -29,6 +30,8 @@ pub struct Review {
     pub policies: Vec<ReviewedPolicy>,
     /// The policies that were not read, each time with the reason.
     pub gaps: Vec<String>,
+    /// The review covers no other account.
+    pub account: CallerAccount,
 }
 
 /// A policy with warnings.
@@ -41,8 +44,9 @@ pub struct ReviewedPolicy {
 
 /// Reviews the policies of all roles, and of the keys. `has_limit` ends the review after a page of keys.
 pub async fn review(client: &Client, has_limit: bool) -> Result<Review, InspectError> {
-    let mut review = Review::default();
-    let model = load(client, Kinds::default(), &Manifest::default()).await?;
+    let mut model = load(client, Kinds::default(), &Manifest::default()).await?;
+    name_further_accounts(client, &mut model).await?;
+    let mut review = Review { account: model.account.clone(), ..Review::default() };
     let environment = model.environment();
     if !model.known.roles {
         review.gaps.push("the policies of roles, which need conclave:ListRoles".to_owned());

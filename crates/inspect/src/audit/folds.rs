@@ -3,12 +3,19 @@
 use std::collections::BTreeMap;
 
 use conclave_analysis::access::{KEY_POLICY_NAME, PolicyHistory};
+use conclave_analysis::account::CallerAccount;
+use conclave_analysis::evidence::LogEvidence;
 use conclave_analysis::key_scope::KeyScope;
 use conclave_analysis::text::utc;
 use conclave_analysis::usage::{Coverage, Usage};
+use conclave_audit::accounts::caller_account;
 use conclave_audit::action::AuditAction;
 use conclave_client::Client;
-use conclave_proto::v1::{GetKeyPolicyRequest, ListAuditRequest};
+use conclave_proto::audit::Entry;
+use conclave_proto::v1::{
+    AuditHeadRequest, GetCallerIdentityRequest, GetKeyPolicyRequest, ListAuditRequest,
+    StatusRequest,
+};
 
 use super::search::{Search, SearchProgress, collect};
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, except, retry_throttled};
@@ -17,12 +24,19 @@ use crate::error::InspectError;
 /// The start and the gaps of the log. Read the coverage after the entries, so that it includes a
 /// concurrent archiving.
 pub async fn read_coverage(client: &Client) -> Result<Coverage, InspectError> {
-    let mut coverage = Coverage::default();
     // `MigrateDomain` is the second entry.
-    for (index, entry) in
-        collect(client, ListAuditRequest { limit: 2, ..Default::default() }).await?
-    {
-        coverage.add(index, &entry);
+    let oldest = collect(client, ListAuditRequest { limit: 2, ..Default::default() }).await?;
+    let mut coverage = Coverage::default();
+    match oldest.first_key_value() {
+        Some((1.., entry)) if is_further_account(client).await? => {
+            let first_kept = client.head(AuditHeadRequest::default()).await?.value.first;
+            coverage = Coverage::of_account(first_kept, entry);
+        }
+        _ => {
+            for (index, entry) in &oldest {
+                coverage.add(*index, entry);
+            }
+        }
     }
     add_recoveries(client, &mut coverage).await?;
     Ok(coverage)
@@ -59,6 +73,11 @@ pub async fn warn_of_lost_entries(
     Ok(migration.into_iter().chain(recoveries.gaps(*since_ms).map(str::to_owned)).collect())
 }
 
+async fn is_further_account(client: &Client) -> Result<bool, InspectError> {
+    let status = client.only_open().status(StatusRequest { local_only: true }).await?.value;
+    Ok(CallerAccount::of(&status).is_further())
+}
+
 async fn add_recoveries(client: &Client, coverage: &mut Coverage) -> Result<(), InspectError> {
     let action = AuditAction::RecoverDomain.name().to_owned();
     let entries = collect(client, ListAuditRequest { action, ..Default::default() }).await?;
@@ -87,6 +106,22 @@ pub async fn read_usage(
     Ok((usage, coverage))
 }
 
+/// Folds all entries that a further account may list.
+pub async fn read_listed_evidence(
+    client: &Client,
+    log: &mut LogEvidence,
+) -> Result<(), InspectError> {
+    let start = || Search::start(client, ListAuditRequest::default());
+    let mut search = retry_throttled(client, start).await?;
+    while let Some(item) = search.next().await? {
+        if let Some(entry) = &item.entry {
+            log.add_listed(item.index, entry);
+        }
+    }
+    log.end_listing(read_coverage(client).await?);
+    Ok(())
+}
+
 /// The policies of the keys of `scope`, which may be destroyed.
 pub async fn policy_history(
     client: &Client,
@@ -102,14 +137,14 @@ pub async fn policy_history(
     }
     let mut request = ListAuditRequest::default();
     scope.limit(&mut request);
-    let mut history = read_history(client, request, PolicyHistory::KEY_ACTIONS).await?;
+    let mut history = fold(&read_changes(client, request, PolicyHistory::KEY_ACTIONS).await?);
     for (key, policy) in present {
         history.add_present(key, KEY_POLICY_NAME, &policy);
     }
     Ok(history)
 }
 
-/// The policies of a role, which has the `present` policies.
+/// The policies of a role in the caller's account, which has the `present` policies.
 pub async fn role_history(
     client: &Client,
     role: &str,
@@ -117,7 +152,13 @@ pub async fn role_history(
 ) -> Result<PolicyHistory, InspectError> {
     let resource = format!("role/{role}");
     let request = ListAuditRequest { resource: resource.clone(), ..Default::default() };
-    let mut history = read_history(client, request, PolicyHistory::ROLE_ACTIONS).await?;
+    let mut changes = read_changes(client, request, PolicyHistory::ROLE_ACTIONS).await?;
+    // The first account's auditors also find the roles of that name in the other accounts.
+    if changes.iter().any(|entry| caller_account(entry).is_some()) {
+        let caller = client.get_caller_identity(GetCallerIdentityRequest {}).await?.value;
+        changes.retain(|entry| caller_account(entry).is_none_or(|id| id == caller.account));
+    }
+    let mut history = fold(&changes);
     for (name, text) in present {
         history.add_present(&resource, name, text);
     }
@@ -125,11 +166,11 @@ pub async fn role_history(
 }
 
 /// A search for each action skips the uses of a busy key.
-async fn read_history(
+async fn read_changes(
     client: &Client,
     resources: ListAuditRequest,
     actions: &[AuditAction],
-) -> Result<PolicyHistory, InspectError> {
+) -> Result<Vec<Entry>, InspectError> {
     let mut entries = BTreeMap::new();
     for action in actions {
         let request = ListAuditRequest {
@@ -139,7 +180,11 @@ async fn read_history(
         };
         entries.extend(collect(client, request).await?);
     }
+    Ok(entries.into_values().collect())
+}
+
+fn fold(changes: &[Entry]) -> PolicyHistory {
     let mut history = PolicyHistory::default();
-    entries.values().for_each(|entry| history.add(entry));
-    Ok(history)
+    changes.iter().for_each(|entry| history.add(entry));
+    history
 }

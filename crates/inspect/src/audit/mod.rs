@@ -7,7 +7,8 @@ mod search;
 mod stream;
 
 pub use folds::{
-    coverage, policy_history, read_coverage, read_usage, role_history, warn_of_lost_entries,
+    coverage, policy_history, read_coverage, read_listed_evidence, read_usage, role_history,
+    warn_of_lost_entries,
 };
 pub use receipt::ReceiptBuilder;
 pub use scope::read_key_scope;

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use conclave_analysis::account::account_in;
 use conclave_analysis::key_scope::KeyScope;
+use conclave_audit::accounts::caller_account;
 use conclave_client::Client;
 use conclave_proto::Exception;
-use conclave_proto::v1::{GetKeyTombstoneRequest, ListAliasesRequest};
+use conclave_proto::audit::Entry;
+use conclave_proto::v1::{GetCallerIdentityRequest, GetKeyTombstoneRequest, ListAliasesRequest};
 
 use super::search::collect;
 use crate::calls::{ACCESS_DENIED, NOT_FOUND, describe_key, except, is_alias, retry_throttled};
@@ -23,9 +26,29 @@ pub async fn read_key_scope(client: &Client, name: &str) -> Result<KeyScope, Ins
         for request in KeyScope::searches(name) {
             entries.extend(collect(client, request).await?);
         }
-        scope.add_former_keys(name, &Vec::from_iter(entries.into_values()));
+        let mut entries = Vec::from_iter(entries.into_values());
+        keep_account_of(client, name, &mut entries).await?;
+        scope.add_former_keys(name, &entries);
     }
     not_found.filter(|_| scope.keys.is_empty()).map_or(Ok(scope), Err)
+}
+
+/// Drops the entries about equal aliases in other accounts. A bare `alias` is in the caller's account.
+async fn keep_account_of(
+    client: &Client,
+    alias: &str,
+    entries: &mut Vec<Entry>,
+) -> Result<(), InspectError> {
+    if entries.iter().all(|entry| caller_account(entry).is_none()) && account_in(alias).is_none() {
+        return Ok(());
+    }
+    let account = match account_in(alias) {
+        Some(account) => account.to_owned(),
+        None => client.get_caller_identity(GetCallerIdentityRequest {}).await?.value.account,
+    };
+    let is_in_account = |arn: &String| account_in(arn).is_none_or(|it| it == account);
+    entries.retain(|entry| entry.resources.iter().all(is_in_account));
+    Ok(())
 }
 
 /// The ARN of a key, and the ARNs of its present aliases.

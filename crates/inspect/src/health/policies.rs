@@ -19,15 +19,16 @@ const NEXT_STEP: &str = "follow the advice for each statement; `conclave policy 
 pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
     let failed = |reason: String| Review { gaps: vec![reason], ..Review::default() };
     let limit = TIME_MAX.max(client.timeout() / 3 * 2);
-    let Review { policies, mut gaps } = match tokio::time::timeout(limit, review(client, true))
-        .await
-    {
-        Ok(Ok(review)) => review,
-        Ok(Err(error)) => failed(format!("all policies, because a read ended in {}", error.name())),
-        Err(_) => {
-            failed("all policies, because reading takes too long; raise --timeout".to_owned())
-        }
-    };
+    let Review { policies, mut gaps, account } =
+        match tokio::time::timeout(limit, review(client, true)).await {
+            Ok(Ok(review)) => review,
+            Ok(Err(error)) => {
+                failed(format!("all policies, because a read ended in {}", error.name()))
+            }
+            Err(_) => {
+                failed("all policies, because reading takes too long; raise --timeout".to_owned())
+            }
+        };
     let mut problems = Vec::new();
     for policy in policies {
         for warning in policy.warnings.iter().filter(|warning| warning.is_defect) {
@@ -36,14 +37,20 @@ pub async fn check_policies(client: &Client) -> (Vec<Problem>, Option<String>) {
             problems.push(Problem::warning(Code::PolicyIneffective, &subject, message, NEXT_STEP));
         }
     }
-    match client.get_issuing_ca(GetIssuingCaRequest {}).await {
-        Ok(reply) => problems.extend(check_enrolment_rule(&reply.value)),
-        Err(error) => {
-            gaps.push(format!("the issuing CA, because a read ended in {}", error.name()))
+    if !account.is_further() {
+        match client.get_issuing_ca(GetIssuingCaRequest {}).await {
+            Ok(reply) => problems.extend(check_enrolment_rule(&reply.value)),
+            Err(error) => {
+                gaps.push(format!("the issuing CA, because a read ended in {}", error.name()))
+            }
         }
     }
-    let gap = format!("{}. An auditor can run `conclave policy check --stored`", gaps.join("; "));
-    (problems, (!gaps.is_empty()).then_some(gap))
+    let own = format!("{}. An auditor can run `conclave policy check --stored`", gaps.join("; "));
+    let others = account
+        .others()
+        .map(|it| format!("the policies of {it}, which only their own auditors can read"));
+    let parts: Vec<_> = others.into_iter().chain((!gaps.is_empty()).then_some(own)).collect();
+    (problems, (!parts.is_empty()).then(|| parts.join("; ")))
 }
 
 fn check_enrolment_rule(ca: &GetIssuingCaResponse) -> Option<Problem> {

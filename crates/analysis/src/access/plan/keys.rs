@@ -118,7 +118,7 @@ impl Plan {
         let domain = &self.model.domain;
         let policy_text = table.policy_text.clone().unwrap_or_else(|| default_key_policy(domain));
         let policy = Policy::parse(&policy_text, PolicyKind::Key)
-            .and_then(|policy| policy.check_account(&domain.account).map(|()| Arc::new(policy)))
+            .and_then(|policy| self.model.check_accounts(&policy).map(|()| Arc::new(policy)))
             .map_err(|error| error.to_string())?;
         let metadata = v1::KeyMetadata {
             arn: domain.key_arn(made_up_id(table.multi_region)),

@@ -45,6 +45,9 @@ pub struct Plan {
 impl Plan {
     /// Fails if no caller could apply the folder.
     pub fn new(current: &Model, manifest: &Manifest, prune: bool) -> Result<Self, InvalidPlan> {
+        if current.account.is_further() {
+            refuse_domain_tables(manifest)?;
+        }
         let mut plan = Self {
             steps: Vec::new(),
             model: current.clone(),
@@ -351,6 +354,24 @@ impl Plan {
                 "settings: the plan would lock you out, with too few approvers besides you. Add approvers, or lower the threshold.".to_owned(),
             );
         }
+    }
+}
+
+/// Refuses the tables that a further account cannot have.
+fn refuse_domain_tables(manifest: &Manifest) -> Result<(), InvalidPlan> {
+    let reason = || "only the first account administers the domain; remove the table".to_owned();
+    if manifest.settings.is_some() {
+        return Err(invalid("[settings]", reason()));
+    }
+    if manifest.residency.is_some() {
+        return Err(invalid("[residency]", reason()));
+    }
+    match manifest.keys.iter().find(|(_, table)| table.multi_region) {
+        Some((alias, _)) => Err(invalid(
+            &format!("key {alias}"),
+            "only the first account has multi-region keys".to_owned(),
+        )),
+        None => Ok(()),
     }
 }
 

@@ -91,8 +91,13 @@ impl Split<'_> {
 impl Clause {
     /// Whether the fixed part holds.
     pub(super) fn can_apply(&self, probe: &Probe<'_>) -> bool {
+        self.can_apply_with(probe, &ALLOW_ALL)
+    }
+
+    /// Like [`Self::can_apply`], with `identity` beside the statement of a key policy.
+    pub(super) fn can_apply_with(&self, probe: &Probe<'_>, identity: &Policy) -> bool {
         let outcome = match self.fixed.kind {
-            PolicyKind::Key => probe.evaluate(Some(&self.fixed), Some(&ALLOW_ALL)),
+            PolicyKind::Key => probe.evaluate(Some(&self.fixed), Some(identity)),
             PolicyKind::Identity => probe.evaluate(None, Some(&self.fixed)),
         };
         !matches!(outcome, Outcome::ImplicitDeny(_))
@@ -121,6 +126,11 @@ impl Probe<'_> {
         let context = self.facts.context(&policies.condition_keys(&self.request));
         policies.evaluate(&self.request, &context, None).outcome
     }
+}
+
+pub(super) fn describes_principal(key: &ConditionKey) -> bool {
+    use ConditionKey as K;
+    matches!(key, K::PrincipalArn | K::PrincipalType | K::PrincipalTag(_) | K::Username)
 }
 
 /// The access settings have such a condition while they require no approvals.

@@ -3,10 +3,11 @@
 //! A *route* is one sufficient reason: a statement of each layer, or a grant. A request is allowed
 //! exactly if all conditions of one of its principal's routes hold. Whether any request can meet the
 //! conditions is left to the reader, so the answer never leaves out a principal. `one_call` adds
-//! the routes that principals can open for themselves.
+//! the routes that principals can open for themselves, and `foreign` those of other accounts.
 
 mod access_change;
 mod clause;
+mod foreign;
 mod one_call;
 mod question;
 
@@ -17,6 +18,7 @@ use conclave_policy::Principal;
 use conclave_proto::v1::{KeyMetadata, PrincipalInfo};
 use serde::Serialize;
 
+use self::foreign::{foreign_routes, named_accounts};
 use self::one_call::find_one_call_away;
 pub use self::one_call::{OwnCall, ReachableRight};
 pub(crate) use self::question::is_trusted;
@@ -51,7 +53,8 @@ pub struct Rights {
 /// A route of a principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Right {
-    /// A name, or `oidc/ISSUER/SUBJECT` for a trust, possibly with a final `*`.
+    /// A name, `account/ID` for another account, or `oidc/ISSUER/SUBJECT` for a trust, possibly with
+    /// a final `*`.
     pub principal: String,
     /// As in policies, without `kms:`.
     pub actions: Vec<&'static str>,
@@ -69,9 +72,19 @@ pub struct Right {
 pub fn who_can(model: &Model, key: &Key) -> Rights {
     let uses = uses_of(&key.metadata);
     let candidates = candidates(model);
+    let accounts = named_accounts(model, key);
     let mut found: BTreeMap<_, Vec<&'static str>> = BTreeMap::new();
     for operation in uses.iter().copied().chain(DELEGATIONS) {
-        let question = Scene::of_key(model, key).ask(&format!("kms:{operation}"));
+        let action = format!("kms:{operation}");
+        for account in &accounts {
+            for route in foreign_routes(model, key, *account, &action) {
+                found
+                    .entry((format!("account/{account}"), route, None))
+                    .or_default()
+                    .push(operation);
+            }
+        }
+        let question = Scene::of_key(model, key).ask(&action);
         for Candidate { principal, entrance } in &candidates {
             let mut ends: Vec<u64> =
                 principal.temporary_roles.iter().map(|it| it.until_ms).collect();
@@ -83,13 +96,13 @@ pub fn who_can(model: &Model, key: &Key) -> Rights {
                 let end = later
                     .iter()
                     .find(|(_, left)| left.iter().all(|it| it.through != route.through));
-                let group = (&principal.name, entrance.and(&route), end.map(|(ms, _)| *ms));
+                let group = (principal.name.clone(), entrance.and(&route), end.map(|(ms, _)| *ms));
                 found.entry(group).or_default().push(operation);
             }
         }
     }
     let rights = found.into_iter().map(|((principal, route, until_ms), actions)| Right {
-        principal: principal.clone(),
+        principal,
         actions,
         access: if route.conditions.is_empty() { "always" } else { "conditional" },
         through: route.through,
@@ -222,7 +235,15 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
         "Grants or the key policy name principals that do not exist. Whoever gets such a name gets its rights: {}.",
         future.join(", ")
     );
+    let account = model.account.label().map(|label| {
+        format!("The answer is for {label}. Another account appears as a whole, because its principals and roles were not read.")
+    });
     let notes = [
+        (account.is_some(), account.as_deref().unwrap_or_default()),
+        (
+            model.account.is_further(),
+            "The first account's operators can change the mode, and can add an operator to this account, who needs a certificate from the CA.",
+        ),
         (!future.is_empty(), future_note.as_str()),
         (
             model.known != Kinds::ALL,
@@ -257,12 +278,15 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
     notes.chain(transit_notes(model.feature_level, &key.metadata.aliases)).collect()
 }
 
-/// The principals that the key names, and that the domain does not have.
+/// The principals that the key names, and that its account does not have.
 fn future_names<'a>(model: &Model, key: &'a Key) -> Vec<&'a str> {
-    let grantees = key.grants.iter().filter_map(|it| it.grantee_principal.split_once(":user/"));
+    let own = key.grants.iter().map(|it| &it.grantee_principal).filter(|arn| model.owns(arn));
+    let grantees = own.filter_map(|arn| arn.split_once(":user/"));
     let mut names: Vec<_> = grantees.map(|(_, name)| name).collect();
     for principal in key.policy.principals() {
-        if let Principal::User(user) = principal {
+        if let Principal::User(user) = principal
+            && user.account().as_str() == model.domain.account
+        {
             names.push(user.name());
         }
     }

@@ -15,6 +15,7 @@ use conclave_proto::v1::PrincipalInfo;
 use serde::Serialize;
 
 use super::access_change::{AccessChange, classify};
+use super::clause::describes_principal;
 use super::question::{Candidate, Question, Route, Scene, Target};
 use crate::access::model::{Key, Model};
 
@@ -236,11 +237,13 @@ impl<'a> Search<'a> {
 
     fn try_requesting_roles(&mut self, action: Action) {
         let settings = self.model.settings.info();
+        // A further account learns only the threshold, and none of its principals is an approver.
+        let are_hidden = self.model.account.is_further() && settings.approval_threshold > 0;
         let has_approvers = |principal: &PrincipalInfo| {
             let others = settings.approvers.iter().filter(|name| **name != principal.name);
-            others.count() >= settings.approval_threshold.max(1) as usize
+            are_hidden || others.count() >= settings.approval_threshold.max(1) as usize
         };
-        if settings.approvers.is_empty() {
+        if settings.approvers.is_empty() && !are_hidden {
             return;
         }
         for role in self.find_useful_roles() {
@@ -402,6 +405,9 @@ fn find_callers<'a>(
     action: Action,
 ) -> Vec<Caller<'a>> {
     let name = action.policy_name();
+    if scene.model.denial_by_scope(&name, false).is_some() {
+        return Vec::new();
+    }
     let question = scene.ask(&name);
     let mut callers = Vec::new();
     for Candidate { principal, entrance } in candidates {
@@ -418,9 +424,4 @@ fn find_callers<'a>(
 
 fn is_resource_tag(key: &ConditionKey) -> bool {
     matches!(key, ConditionKey::ResourceTag(_))
-}
-
-fn describes_principal(key: &ConditionKey) -> bool {
-    use ConditionKey as K;
-    matches!(key, K::PrincipalArn | K::PrincipalType | K::PrincipalTag(_) | K::Username)
 }

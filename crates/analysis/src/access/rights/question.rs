@@ -100,7 +100,7 @@ impl Route {
         Self { through: Vec::new(), conditions: vec![text.to_owned()] }
     }
 
-    fn of(allow: &Clause) -> Self {
+    pub(super) fn of(allow: &Clause) -> Self {
         let conditions = allow.open.iter().map(|condition| format!("if {condition}")).collect();
         Self { through: vec![allow.name.clone()], conditions }
     }
@@ -169,17 +169,9 @@ impl Question<'_> {
         let (key_allows, key_denies): (Vec<_>, Vec<_>) =
             self.of_key.iter().filter(applies).partition(is_allow);
 
-        let mut exceptions = Route::default();
-        for deny in key_denies.iter().chain(&role_denies) {
-            if deny.open.is_empty() {
-                return BTreeSet::new();
-            }
-            exceptions.conditions.push(format!(
-                "unless {} ({})",
-                deny.open.join(" and "),
-                deny.name
-            ));
-        }
+        let Some(exceptions) = deny_exceptions(key_denies.into_iter().chain(role_denies)) else {
+            return BTreeSet::new();
+        };
         let mut routes = Vec::new();
         for allow in key_allows {
             match allow.suffices(&probe) {
@@ -217,41 +209,57 @@ impl Question<'_> {
     }
 
     fn route_of_grant(&self, grant: &GrantListEntry, entry: &Entry) -> Option<Route> {
-        let operation = self.action.strip_prefix("kms:")?;
         let domain = &self.scene.model.domain;
         let grantee = without_role_path(&grant.grantee_principal);
         let is_grantee = grantee == domain.principal_arn(&entry.principal)
             || entry.roles.iter().any(|role| grantee == domain.role_arn(role));
-        if !is_grantee
-            || !grant.operations.iter().any(|listed| listed == operation)
-            || is_own_grant(&grant.issuer, domain, entry)
-        {
+        if !is_grantee || is_own_grant(&grant.issuer, domain, entry) {
             return None;
         }
-        let mut conditions = Vec::new();
-        if operation == "CreateGrant" {
-            conditions
-                .push(format!("if the new grant allows at most {}", grant.operations.join(", ")));
-        }
-        let takes_context = ConditionKey::EncryptionContextKeys.applies_to(&self.action);
-        if let Some(constraints) = grant.constraints.as_ref().filter(|_| takes_context) {
-            for (verb, pairs) in [
-                ("equals", &constraints.encryption_context_equals),
-                ("includes", &constraints.encryption_context_subset),
-            ] {
-                conditions.extend(
-                    (!pairs.is_empty()).then(|| format!("if the context {verb} {pairs:?}")),
-                );
-            }
-        }
+        let mut route = grant_route(grant, &self.action)?;
         // The issuer may be one of the subjects that a trust with a wildcard covers.
         let session =
             grant.issuer.split_once(":assumed-role/").and_then(|(_, it)| it.split_once('/'));
         if let Some((_, issuer)) = session.filter(|(_, name)| is_trusted(&entry.principal, name)) {
-            conditions.push(format!("unless the caller is {issuer} (the grant's issuer)"));
+            route.conditions.push(format!("unless the caller is {issuer} (the grant's issuer)"));
         }
-        Some(Route { through: vec![format!("grant:{}", grant.grant_id)], conditions })
+        Some(route)
     }
+}
+
+/// The conditions under which none of the `denies` applies. `None` if one always applies.
+pub(super) fn deny_exceptions<'a>(denies: impl IntoIterator<Item = &'a Clause>) -> Option<Route> {
+    let mut exceptions = Route::default();
+    for deny in denies {
+        if deny.open.is_empty() {
+            return None;
+        }
+        exceptions.conditions.push(format!("unless {} ({})", deny.open.join(" and "), deny.name));
+    }
+    Some(exceptions)
+}
+
+/// The route of a grantee. `None` if the grant lacks the action.
+pub(super) fn grant_route(grant: &GrantListEntry, action: &str) -> Option<Route> {
+    let operation = action.strip_prefix("kms:")?;
+    if !grant.operations.iter().any(|listed| listed == operation) {
+        return None;
+    }
+    let mut conditions = Vec::new();
+    if operation == "CreateGrant" {
+        conditions.push(format!("if the new grant allows at most {}", grant.operations.join(", ")));
+    }
+    let takes_context = ConditionKey::EncryptionContextKeys.applies_to(action);
+    if let Some(constraints) = grant.constraints.as_ref().filter(|_| takes_context) {
+        for (verb, pairs) in [
+            ("equals", &constraints.encryption_context_equals),
+            ("includes", &constraints.encryption_context_subset),
+        ] {
+            conditions
+                .extend((!pairs.is_empty()).then(|| format!("if the context {verb} {pairs:?}")));
+        }
+    }
+    Some(Route { through: vec![format!("grant:{}", grant.grant_id)], conditions })
 }
 
 fn roles_at(principal: &PrincipalInfo, time_ms: u64) -> impl Iterator<Item = &String> {

@@ -80,7 +80,8 @@ pub(crate) async fn run(app: &App, args: &ApplyArgs) -> Result<(), CliError> {
         let text =
             warnings_text(&plan.drift) + &warnings_text(&warnings) + &violations_text(&violations);
         let json = to_json(&plan, &violations, None, false);
-        return app.show(&json, |out| writeln!(out, "{text}no changes"));
+        let heading = current.account.heading();
+        return app.show(&json, |out| writeln!(out, "{heading}{text}no changes"));
     }
     let report = app.wait("replaying", try_replay(&client, current, &plan)).await?;
     let refusal = refusal(&plan, report.as_ref(), args);
@@ -236,7 +237,7 @@ fn to_text(
     violations: &[ResidencyViolation],
     report: Option<&ReplayReport>,
 ) -> String {
-    let mut text = String::new();
+    let mut text = plan.model.account.heading();
     for (operation, Step { subject, diff, .. }) in &plan.steps {
         text += &format!("{subject}: {operation}\n{}\n", indented(diff));
     }
@@ -263,12 +264,14 @@ fn to_json(
     let violations = violations
         .iter()
         .map(|it| json!({ "key_id": it.key_id, "rules": it.rules, "copies": it.copies }));
-    json!({
+    let mut json = json!({
         "changes": changes.collect::<Value>(),
         "obstacles": plan.obstacles,
         "warnings": plan.warnings,
         "violations": violations.collect::<Value>(),
         "replay": report.map(ReplayReport::to_json),
         "applied": is_applied,
-    })
+    });
+    plan.model.account.add_to(&mut json);
+    json
 }

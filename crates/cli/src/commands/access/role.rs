@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     app::App,
-    commands::identity::{trust, widening::ChangeArgs},
+    commands::identity::{
+        trust,
+        widening::{ChangeArgs, in_own_account},
+    },
     error::CliError,
     files::printed::read_policy,
     output::{escaped, indented, lines, or_dash, table, with_meta},
@@ -166,7 +169,8 @@ async fn approve(
     }
     policies.retain(|name, _| !request.detach.contains(name));
     policies.extend(request.attach.clone());
-    let approvals = args.collect_or_save(app, &IdentityChange::UpdateRole { role, policies })?;
+    let change = in_own_account(app, IdentityChange::UpdateRole { role, policies }).await?;
+    let approvals = args.collect_or_save(app, &change)?;
     Ok(approvals.map(|approvals| UpdateRoleRequest { approvals, ..request }))
 }
 

@@ -24,7 +24,7 @@ use super::manifest::read_manifest;
 use crate::{
     app::App,
     error::CliError,
-    key_arg::{OptionalKeyArg, is_alias},
+    key_arg::{OptionalKeyArg, describe_key, is_alias},
     time::{FutureTime, parse_seconds},
     values::Pair,
 };
@@ -78,6 +78,15 @@ pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> 
     let key = args.key.clone().name();
     let resource = match key.as_ref().or(args.resource.as_ref().filter(|arn| arn.contains(":key/")))
     {
+        Some(name) if !model.owns(name) => {
+            let arn =
+                if is_alias(name) { describe_key(&client, name).await?.arn } else { name.clone() };
+            app.print_warning(
+                "warning: the key belongs to another account, so the answer assumes that its policy allows the request",
+            );
+            model.add_foreign_key(&arn);
+            arn
+        }
         Some(name) => find_key(&client, &mut model, name).await?,
         None if args.action != "kms:CreateKey"
             && ConditionKey::KeySpec.applies_to(args.action)

@@ -29,9 +29,17 @@ pub(crate) async fn who_can(app: &App, args: WhoCanArgs) -> Result<(), CliError>
     args.format.check(app)?;
     let client = app.client_without_request_id()?;
     let model = read_model(app, &client).await?;
-    let key = app.wait("reading the key", load_key(&client, &args.key.name())).await?;
+    let name = args.key.name();
+    if !model.owns(&name) {
+        return Err(CliError::NotDone(format!(
+            "{name} belongs to another account, so only that account's auditors can tell who can use it"
+        )));
+    }
+    let key = app.wait("reading the key", load_key(&client, &name)).await?;
     let rights = access::who_can(&model, &key);
-    args.format.show(app, json!(rights), &rights.to_table())
+    let mut json = json!(rights);
+    model.account.add_to(&mut json);
+    args.format.show(app, json, &rights.to_table())
 }
 
 pub(crate) async fn inventory(app: &App, format: &CsvArg) -> Result<(), CliError> {

@@ -1,10 +1,12 @@
 //! The part of a command's output that tells what has outlived its author, or waits to be used.
 
+use conclave_analysis::account::CallerAccount;
 use conclave_analysis::enrolments::{Enrolment, Enrolments, OpenToken};
 use conclave_inspect::enrolments;
 use serde_json::Value;
 
 use crate::app::App;
+use crate::commands::status::caller_account;
 use crate::output::printable;
 
 /// A list beside the result of a command that has succeeded. If the list cannot be read, the note
@@ -40,7 +42,7 @@ impl Note {
 
     /// The principals whose credentials their creator may hold, unknown to anybody else.
     pub(crate) async fn enrolled_by_one_person(app: &App) -> Self {
-        Self::fetch(app, "the principals that one person has enrolled", |found| {
+        let mut note = Self::fetch(app, "the principals that one person has enrolled", |found| {
             let heading = "One person has enrolled these principals, and may hold their credentials. \
                            Unless you know who holds one, run `conclave principal remove NAME`:";
             let mut note = Self::of_principals(heading, found.by_one_person());
@@ -52,7 +54,14 @@ impl Note {
             }
             note
         })
-        .await
+        .await;
+        if let Ok(account @ CallerAccount::First { .. }) = caller_account(app).await {
+            note.text += &format!(
+                "Not listed: the enrolments in {}, whose operators see them in `conclave certificate ca status`.\n",
+                printable(&account.others().unwrap_or_default())
+            );
+        }
+        note
     }
 
     /// The open tokens, or only those for one name.

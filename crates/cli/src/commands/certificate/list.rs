@@ -5,10 +5,10 @@ use std::time::SystemTime;
 
 use clap::Args;
 use conclave_analysis::enrolments::{Enrolment, OpenToken};
-use conclave_inspect::enrolments;
+use conclave_inspect::{all_pages, enrolments};
 use conclave_pki::{NodeName, PrincipalName};
 use conclave_proto::CertificateState;
-use conclave_proto::v1::CertificateInfo;
+use conclave_proto::v1::{CertificateInfo, ListCertificatesRequest};
 use serde_json::{Value, json};
 
 use super::enrolments::Note;
@@ -36,10 +36,19 @@ pub(crate) struct ListArgs {
     /// Also list expired and replaced certificates, and used tokens.
     #[arg(long)]
     all: bool,
+    /// List the certificates of all accounts, for example before a change of the CA.
+    #[arg(long)]
+    all_accounts: bool,
 }
 
 pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
-    let mut certificates = fetch_inventory(app).await?;
+    let client = app.client_without_request_id()?;
+    let request = ListCertificatesRequest {
+        limit: Some(1000),
+        all_accounts: args.all_accounts,
+        ..Default::default()
+    };
+    let mut certificates = app.wait("listing", all_pages(&client, request)).await?.items;
     mark_replaced(&mut certificates);
     certificates.retain(|it| args.selects_owner(it));
     let (total, now_ms) = (certificates.len(), now_ms());

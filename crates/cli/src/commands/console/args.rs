@@ -42,6 +42,7 @@ pub(super) struct TeamArgs {
     #[arg(long = "oidc-scope", value_name = "SCOPE", requires = "oidc_issuer")]
     pub(super) oidc_scopes: Vec<String>,
     /// A role to offer at the sign-in; repeat for several. The role must trust the person.
+    /// A role of a further account needs its ARN.
     #[arg(long = "role", value_name = "ROLE", requires = "oidc_issuer")]
     pub(super) roles: Vec<String>,
     /// The address that people open. Register URL/callback at the provider.

@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct LoginArgs {
-    /// The name or the ARN of the role.
+    /// The name or the ARN of the role. A role of a further account needs its ARN.
     #[arg(long)]
     role: String,
     /// The file with the token; by default standard input.

@@ -1,5 +1,6 @@
-//! The commands of workload identity: issuers, the trusts of roles, and `login`.
+//! The commands about who a caller is: accounts, issuers, the trusts of roles, and `login`.
 
+pub(crate) mod account;
 pub(crate) mod issuer;
 mod key_source;
 pub(crate) mod login;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{
     issuer,
-    widening::{ChangeArgs, require_feature},
+    widening::{ChangeArgs, in_own_account, require_feature},
 };
 use crate::{
     app::App,
@@ -68,7 +68,7 @@ pub(crate) async fn add(app: &App, role: &RoleInfo, args: TrustArgs) -> Result<(
     for warning in &warnings {
         app.print_warning(&format!("warning: {warning}"));
     }
-    let change = IdentityChange::add_trust(terms, &trust, role);
+    let change = in_own_account(app, IdentityChange::add_trust(terms, &trust, role)).await?;
     let Some(approvals) = args.change.collect_or_save(app, &change)? else { return Ok(()) };
     let request =
         AddTrustRequest { role: role.name.clone(), trust: Some(trust.clone()), approvals };

@@ -9,7 +9,8 @@ use conclave_proto::{Feature, v1::StatusRequest};
 use serde_json::json;
 
 use crate::{
-    app::App, commands::operator::approvals::ApprovalArgs, error::CliError, files, output::indented,
+    app::App, commands::operator::approvals::ApprovalArgs, commands::status::caller_account,
+    error::CliError, files, output::indented,
 };
 
 #[derive(Debug, Args)]
@@ -56,6 +57,17 @@ impl ChangeArgs {
         })?;
         Ok(None)
     }
+}
+
+/// Binds a change of a role to the caller's account, because accounts can have equal role names.
+pub(crate) async fn in_own_account(
+    app: &App,
+    change: IdentityChange,
+) -> Result<IdentityChange, CliError> {
+    Ok(match caller_account(app).await?.further_id() {
+        Some(id) => change.in_account(id),
+        None => change,
+    })
 }
 
 /// Asks for the level before the operators approve. An older node would misread the request, and

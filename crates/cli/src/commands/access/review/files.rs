@@ -4,16 +4,18 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conclave_analysis::access::{CheckedPolicy, Manifest, check_policy, kind_label, try_plan};
+use conclave_analysis::account::CallerAccount;
 use conclave_input::InputError;
 use conclave_inspect::access::{ReviewedPolicy, review};
 use conclave_kms::any_environment;
-use conclave_policy::{AccountId, ConditionKey, Environment, PolicyKind, is_role_name};
+use conclave_policy::{ConditionKey, Environment, PolicyKind, is_role_name};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
     app::App,
     commands::access::manifest::{policy_name, read_manifest},
+    commands::identity::account::parse_account_id,
     error::CliError,
     files::{directory::find_files, printed::read_policy},
     output::{escaped, indented},
@@ -25,9 +27,10 @@ pub(crate) struct CheckArgs {
     /// A policy in JSON, or a folder with policies and the TOML files of `conclave apply`.
     #[arg(value_name = "FILE|DIR", required_unless_present = "stored")]
     paths: Vec<PathBuf>,
-    /// The account of the domain, to find principals and ARNs of other accounts.
-    #[arg(long, value_name = "ID", value_parser = parse_account)]
-    account: Option<String>,
+    /// The id of your account, to find principals and ARNs of other accounts. Repeat it for each
+    /// account with which the policies share keys.
+    #[arg(long, value_name = "ID", value_parser = parse_account_id)]
+    account: Vec<String>,
     /// Check the policies in the cluster instead. Exits with 1 if you may not read all policies.
     #[arg(long, conflicts_with_all = ["paths", "account"])]
     stored: bool,
@@ -46,12 +49,17 @@ pub(crate) async fn run(app: &App, args: &CheckArgs) -> Result<(), CliError> {
     if args.stored {
         return check_stored(app).await;
     }
-    let environment = Environment { account: args.account.clone(), ..any_environment(now_ms()) };
+    let others = args.account.get(1..).unwrap_or_default();
+    let environment = Environment {
+        account: args.account.first().cloned(),
+        is_single_account: others.is_empty(),
+        ..any_environment(now_ms())
+    };
     let mut files = Vec::new();
     for path in &args.paths {
         match path.is_dir() {
-            true => files.extend(check_folder(path, environment.clone())?),
-            false => files.push(check_file(path, &environment)?),
+            true => files.extend(check_folder(path, environment.clone(), others)?),
+            false => files.push(check_file(path, &environment, others)?),
         }
     }
     app.show(&json!({ "files": files }), |out| write!(out, "{}", to_text(&files)))?;
@@ -71,8 +79,12 @@ async fn check_stored(app: &App) -> Result<(), CliError> {
         warnings: warnings.iter().map(ToString::to_string).collect(),
     };
     let files: Vec<_> = review.policies.into_iter().map(checked).collect();
-    app.show(&json!({ "files": files, "not_checked": review.gaps }), |out| {
-        writeln!(out, "{}stored policies with warnings: {}", to_text(&files), files.len())
+    let mut json = json!({ "files": files, "not_checked": review.gaps });
+    review.account.add_to(&mut json);
+    app.show(&json, |out| {
+        write!(out, "{}", review.account.heading())?;
+        writeln!(out, "{}stored policies with warnings: {}", to_text(&files), files.len())?;
+        review.account.others().map_or(Ok(()), |it| writeln!(out, "not read: the policies of {it}"))
     })?;
     match review.gaps.is_empty() {
         true => Ok(()),
@@ -92,7 +104,11 @@ fn to_text(files: &[CheckedFile]) -> String {
     text
 }
 
-fn check_folder(dir: &Path, mut environment: Environment) -> Result<Vec<CheckedFile>, CliError> {
+fn check_folder(
+    dir: &Path,
+    mut environment: Environment,
+    other_accounts: &[String],
+) -> Result<Vec<CheckedFile>, CliError> {
     let policies = find_files(dir, "json")?;
     let is_manifest = policies.is_empty() || !find_files(dir, "toml")?.is_empty();
     let manifest = is_manifest.then(|| read_manifest(dir));
@@ -102,11 +118,15 @@ fn check_folder(dir: &Path, mut environment: Environment) -> Result<Vec<CheckedF
     }
     let mut files = Vec::new();
     for file in &policies {
-        files.push(check_file(file, &environment)?);
+        files.push(check_file(file, &environment, other_accounts)?);
     }
     if let Some(manifest) = manifest {
+        let place = match other_accounts.len() as u32 {
+            0 => CallerAccount::Only,
+            further => CallerAccount::First { further, names: Vec::new() },
+        };
         let error = manifest
-            .and_then(|manifest| Ok(try_plan(manifest, environment.account, now_ms())?))
+            .and_then(|manifest| Ok(try_plan(manifest, environment.account, place, now_ms())?))
             .err();
         let (path, error) = (dir.display().to_string(), error.map(|error| error.to_string()));
         files.push(CheckedFile { path, kind: "folder", error, warnings: Vec::new() });
@@ -114,7 +134,11 @@ fn check_folder(dir: &Path, mut environment: Environment) -> Result<Vec<CheckedF
     Ok(files)
 }
 
-fn check_file(path: &Path, environment: &Environment) -> Result<CheckedFile, CliError> {
+fn check_file(
+    path: &Path,
+    environment: &Environment,
+    other_accounts: &[String],
+) -> Result<CheckedFile, CliError> {
     let text = match read_policy(Some(path)) {
         Err(error @ InputError::TooLarge { .. }) => {
             let (path, error) = (path.display().to_string(), Some(error.to_string()));
@@ -122,7 +146,7 @@ fn check_file(path: &Path, environment: &Environment) -> Result<CheckedFile, Cli
         }
         read => read?,
     };
-    let mut checked = check_policy(&text, None, environment);
+    let mut checked = check_policy(&text, None, environment, Some(other_accounts));
     if checked.error.is_none()
         && checked.kind == kind_label(PolicyKind::Identity)
         && !is_role_name(&policy_name(path))
@@ -135,8 +159,4 @@ fn check_file(path: &Path, environment: &Environment) -> Result<CheckedFile, Cli
     }
     let CheckedPolicy { kind, error, warnings } = checked;
     Ok(CheckedFile { path: path.display().to_string(), kind, error, warnings })
-}
-
-fn parse_account(text: &str) -> Result<String, &'static str> {
-    AccountId::parse(text).map(|_| text.to_owned()).ok_or("an account has 12 digits")
 }
