@@ -53,6 +53,26 @@ async fn many_probes_share_one_check_but_a_disable_stops_the_next_use() {
 }
 
 #[tokio::test]
+async fn a_further_account_uses_its_own_key_and_no_other() {
+    let (first, foreign, _) = start(HOUR);
+    let operators = vec!["pay.ada".to_owned(), "pay.ben".to_owned()];
+    let account = v1::CreateAccountRequest { name: "pay".into(), operators, ..Default::default() };
+    first.domain.call::<v1::CreateAccountResponse>("operator", account).unwrap();
+    let roles = vec!["key-administrator".to_owned(), "key-user".to_owned()];
+    let user = v1::CreatePrincipalRequest { name: "pay.k8s".into(), roles, ..Default::default() };
+    first.domain.call::<v1::CreatePrincipalResponse>("pay.ada", user).unwrap();
+    let created: v1::CreateKeyResponse =
+        first.domain.call("pay.k8s", v1::CreateKeyRequest::default()).unwrap();
+    let own = created.key_metadata.unwrap();
+
+    let cluster = TestCluster::new(first.domain.clone(), "pay.k8s");
+    let provider = |key: &str| Provider::new(cluster.clone(), key.parse().unwrap(), HOUR);
+    let stored = encrypt(&provider(&own.key_id)).await;
+    assert_eq!(decrypt(&provider(&own.arn), stored).await.unwrap(), SEED);
+    assert_ne!(status(&provider(&first.describe(&foreign).arn)).await.healthz, "ok");
+}
+
+#[tokio::test]
 async fn the_cached_key_id_never_lags_behind_an_encryption() {
     let (cluster, key, provider) = start(HOUR);
     let old = encrypt(&provider).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use conclave_analysis::access::{Key, Kinds, Model};
+use conclave_analysis::account::CallerAccount;
 use conclave_analysis::usage::Usage;
 use conclave_api::{KeyService, error::RequestError};
 use conclave_crypto::{Entropy, SeededEntropy, ed25519::SigningKey};
@@ -186,18 +187,27 @@ pub(crate) fn finish_key(
 }
 
 pub(crate) fn read_model(domain: &TestDomain) -> Model {
+    read_model_as(domain, "auditor", CallerAccount::Only)
+}
+
+/// The model that `auditor`, a principal of `account`, reads.
+pub(crate) fn read_model_as(domain: &TestDomain, auditor: &str, account: CallerAccount) -> Model {
     let settings: v1::GetAccessSettingsResponse =
-        domain.call("auditor", v1::GetAccessSettingsRequest {}).unwrap();
+        domain.call(auditor, v1::GetAccessSettingsRequest {}).unwrap();
     let listed: v1::ListPrincipalsResponse =
-        domain.call("auditor", v1::ListPrincipalsRequest::default()).unwrap();
-    let roles = list_roles(domain);
+        domain.call(auditor, v1::ListPrincipalsRequest::default()).unwrap();
+    let roles = list_roles(domain, auditor);
     let trusted = roles.iter().filter(|role| !role.trusts.is_empty());
     let stored = roles.iter().filter(|role| !role.built_in);
     Model {
-        domain: DomainInfo { name: NAME.into(), account: ACCOUNT.into() },
+        domain: DomainInfo {
+            name: NAME.into(),
+            account: account.further_id().unwrap_or(ACCOUNT).into(),
+        },
+        account,
         feature_level: u32::MAX,
         now_ms: domain.now_ms().unwrap(),
-        caller: "auditor".into(),
+        caller: auditor.into(),
         node_region: NAME.into(),
         known: Kinds::ALL,
         settings: Arc::new(Settings::parse(settings.settings.unwrap()).unwrap()),
@@ -211,8 +221,8 @@ pub(crate) fn read_model(domain: &TestDomain) -> Model {
     }
 }
 
-fn list_roles(domain: &TestDomain) -> Vec<v1::RoleInfo> {
-    domain.call::<v1::ListRolesResponse>("auditor", v1::ListRolesRequest::default()).unwrap().roles
+fn list_roles(domain: &TestDomain, auditor: &str) -> Vec<v1::RoleInfo> {
+    domain.call::<v1::ListRolesResponse>(auditor, v1::ListRolesRequest::default()).unwrap().roles
 }
 
 /// Lets `role` trust `pattern` of the issuer `ci`, and returns a session of the subject `job:1`.
@@ -250,7 +260,7 @@ pub(crate) fn log_in(domain: &TestDomain, role: &str, pattern: &str) -> Caller {
         duration_seconds_max: 3_600,
         has_claim_paths: false,
     };
-    let info = list_roles(domain).into_iter().find(|it| it.name == role).unwrap();
+    let info = list_roles(domain, "auditor").into_iter().find(|it| it.name == role).unwrap();
     let approvals = domain.approve(&IdentityChange::add_trust(issuer, &trust, &info).to_action());
     must(
         domain,

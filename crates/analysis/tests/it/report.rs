@@ -44,7 +44,7 @@ impl<'a> Inputs<'a> {
 
     pub(crate) fn evidence(&self) -> Evidence<'_> {
         let Self { model, inventory, status, log, verified } = self;
-        Evidence { model, inventory, status, log, verified, residency: Verdict::Ok }
+        Evidence { model, inventory, status, log, verified: Some(verified), residency: Verdict::Ok }
     }
 
     /// The rows of a table, with ` | ` between the cells.
