@@ -124,6 +124,7 @@ exports | # | # => server/src new("open audit listings or exports", #, #)
 from disk | # | # => server/src new("reads of the audit log", #, #)
 running backups | # | # => server/src new("running backups", #, #)
 deciding | # => transport/src CLIENT_SHARE
+but # of the time => transport/src GROUP_SHARE
 credentials share # | => transport/src STRANGERS_SHARE
 unread responses | # => transport/src UNREAD_BYTES_MAX
 connections | # of => transport/src/permits.rs self.connections # }
