@@ -25,13 +25,20 @@ pub enum JournalRefusal {
          links to its other copies again, or rotate the key"
     )]
     OnlyRestored { arn: String },
+    #[error(
+        "the key belongs to the account {id}, which the backup has removed or has no free name for; \
+         restore an older backup to get the key"
+    )]
+    AccountUnusable { id: String },
 }
 
 impl JournalRefusal {
     pub(super) fn exception(&self) -> Exception {
         match self {
             Self::UnknownMode { .. } => Exception::Validation,
-            Self::Unsaved { .. } | Self::OnlyRestored { .. } => Exception::InvalidState,
+            Self::Unsaved { .. } | Self::OnlyRestored { .. } | Self::AccountUnusable { .. } => {
+                Exception::InvalidState
+            }
             Self::RotationUnsaved { .. } => Exception::Conflict,
         }
     }

@@ -77,7 +77,8 @@ impl MergedKey {
     fn is_same_kind(&self, saved: &StoredKey) -> bool {
         let own = &self.stored;
         let is_transit_import = own.backing_keys.is_empty() && saved.transit.is_some();
-        own.spec == saved.spec
+        own.account == saved.account
+            && own.spec == saved.spec
             && own.usage == saved.usage
             && (is_transit_import || own.external == saved.external && own.transit == saved.transit)
     }

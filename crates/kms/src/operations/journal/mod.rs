@@ -4,6 +4,7 @@
 
 mod merge;
 mod release_keys;
+mod restore_account;
 mod restore_key;
 mod save_keys;
 mod saved_key;

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use conclave_audit::annotation::policy_digest;
 use conclave_audit::parameters::{CREATED, VERSIONS_RESTORED};
 use conclave_seal::Keyring;
-use conclave_store::View;
+use conclave_store::{Kind, View};
 
 use super::merge::MergedKey;
+use super::restore_account::restore_account;
 use super::saved_key::SavedKey;
 use crate::engine::cache::Cache;
 use crate::engine::reads::{ALIASES_MAX, Reads, key_policy_record_id, key_record_id};
@@ -20,9 +21,9 @@ use crate::engine::response::{RestoreEffect, RestoredKey};
 use crate::model::key_ref::AliasName;
 use crate::model::material::Material;
 use crate::model::records::{AliasRecord, KeyPolicyRecord, Rotation, StoredKey, new_version};
+use crate::model::refusal::journal::JournalRefusal;
 use crate::model::residency::Regions;
 use crate::model::spec::VERSIONS_MAX;
-use crate::operations::policies::annotate_default_policy;
 use crate::operations::prelude::*;
 use crate::operations::replication::{check_changeable, save_key, save_new_key};
 
@@ -60,7 +61,7 @@ impl RestoreKey {
     }
 
     /// What the request would do to the records of a backup, apart from the aliases. Reads keys,
-    /// tombstones, the residency rules and public records. `regions` replaces the allowed regions.
+    /// tombstones, accounts, the residency rules and public records. `regions` replaces the allowed regions.
     ///
     /// # Errors
     /// [`DecideError`] if a record cannot be read. The inner error says why the key is skipped.
@@ -91,6 +92,12 @@ impl RestoreKey {
         if own.is_none() {
             if reads.tombstone(saved.id)?.is_some() {
                 return Ok(Ok(PlannedRestore { own, merged: None, result }));
+            }
+            // To revive the account would revive its trusts too.
+            if let Some(id) = saved.account.further()
+                && reads.account(id)?.is_some_and(|account| account.removed)
+            {
+                return Ok(Err(JournalRefusal::AccountUnusable { id: id.to_string() }.into()));
             }
             let pins = saved.copies.as_ref().map(|it| it.pins.clone()).unwrap_or_default();
             let rules = reads.residency()?;
@@ -130,6 +137,7 @@ impl RestoreKey {
         stored: &mut StoredKey,
     ) -> Result<Vec<String>, Abort> {
         let SavedKey { key, policy, aliases, .. } = &self.newest;
+        restore_account(txn, &self.newest)?;
         txn.add_parameter(CREATED, "true".to_owned());
         txn.add_parameter("KeySpec", key.spec.name().to_owned());
         txn.add_parameter("KeyUsage", key.usage.name().to_owned());
@@ -144,7 +152,10 @@ impl RestoreKey {
                 txn.add_parameter("PolicySha256", policy_digest(text));
                 txn.annotations.add_policy(text);
             }
-            None => annotate_default_policy(txn),
+            None => {
+                let policy = txn.cache.default_key_policy(&txn.domain_of(key.account));
+                txn.annotations.add_default_policy(&policy.text);
+            }
         }
         let mut taken = Vec::new();
         for (position, alias) in aliases.iter().enumerate() {
@@ -172,11 +183,11 @@ impl RestoreKey {
                 Err(_) => return Ok(false),
             },
         };
-        if txn.reads.alias(&name)?.is_some() {
+        if txn.reads.alias_in(alias.account, &name)?.is_some() {
             return Ok(false);
         }
-        txn.add_resource(txn.domain.alias_arn(&name));
-        let record = txn.reads.alias_record_id(&name);
+        txn.add_resource(txn.domain_of(alias.account).alias_arn(&name));
+        let record = txn.reads.name_id_in(alias.account, Kind::Alias, name.as_str());
         txn.put_child(key_record_id(alias.key), record, &alias.encode());
         Ok(true)
     }
@@ -205,7 +216,8 @@ impl Operation for RestoreKey {
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
-        audit.add_key_id(self.newest.id());
+        let key = &self.newest.key;
+        audit.add_resource(key.account.domain(audit.domain).key_arn(key.id));
     }
 }
 
@@ -213,7 +225,7 @@ impl ReadOperation for RestoreKey {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         txn.entry.decided_by = vec!["recovery".to_owned()];
         txn.require(Feature::KeyJournal)?;
-        txn.add_key_resource(self.newest.id());
+        txn.add_resource(txn.key_arn(&self.newest.key));
         let regions = txn.reads.allowed_regions()?;
         let PlannedRestore { own, merged, mut result } = self.plan(&mut txn.reads, &regions)??;
         txn.add_parameter(VERSIONS_RESTORED, result.versions.to_string());

@@ -158,8 +158,9 @@ fn read_entry(view: &dyn View, key: KeyId) -> Result<Option<JournalEntry>, Decid
         return Ok(None);
     }
     let aliases = view.children(&ChildSet::new(record, Kind::Alias), None, ALIASES_MAX as usize);
+    let account = view.parent(&record).filter(|parent| parent.kind() == Kind::Account);
     let mut records = Vec::new();
-    for id in [record, key_policy_record_id(key)].into_iter().chain(aliases) {
+    for id in [record, key_policy_record_id(key)].into_iter().chain(aliases).chain(account) {
         if let Some(blob) = view.blob(&id)? {
             records.push(JournalRecord { id: id.to_bytes().to_vec(), blob: blob.to_vec() });
         }

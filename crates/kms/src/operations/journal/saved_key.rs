@@ -1,9 +1,10 @@
 //! A key as an entry of a journal object has it.
 
 use conclave_crypto::{Entropy, Secret};
-use conclave_proto::record::{JournalEntry, JournalRecord};
+use conclave_proto::record::{self, JournalEntry, JournalRecord};
 use conclave_seal::Keyring;
 use conclave_store::{Kind, RecordId, RecordIdError};
+use prost::Message;
 
 use crate::model::key_ref::KeyId;
 use crate::model::records::{AliasRecord, KeyPolicyRecord, KeyRecord, RecordError};
@@ -15,6 +16,8 @@ pub struct SavedKey {
     /// `None` for the default policy.
     pub(crate) policy: Option<KeyPolicyRecord>,
     pub(crate) aliases: Vec<AliasRecord>,
+    /// `None` for a key of the first account.
+    pub(crate) account: Option<record::Account>,
     plaintexts: Vec<(RecordId, Secret)>,
 }
 
@@ -54,7 +57,8 @@ impl SavedKey {
         let key = KeyRecord::decode(plaintext)
             .and_then(|key| if key.id == id { Ok(key) } else { Err(RecordError::Misplaced) })
             .map_err(|source| EntryError::Record { record: *record, source })?;
-        let mut saved = Self { key, policy: None, aliases: Vec::new(), plaintexts: Vec::new() };
+        let mut saved =
+            Self { key, policy: None, aliases: Vec::new(), account: None, plaintexts: Vec::new() };
         for (record, plaintext) in &plaintexts[1..] {
             let added = saved.add_record(*record, plaintext);
             added.map_err(|source| EntryError::Record { record: *record, source })?;
@@ -83,10 +87,16 @@ impl SavedKey {
             }
             Kind::Alias => {
                 let alias = AliasRecord::decode(plaintext)?;
-                if alias.key != self.key.id || self.aliases.iter().any(|it| it.name == alias.name) {
+                if alias.key != self.key.id
+                    || alias.account != self.key.account
+                    || self.aliases.iter().any(|it| it.name == alias.name)
+                {
                     return Err(RecordError::Misplaced);
                 }
                 self.aliases.push(alias);
+            }
+            Kind::Account if record == self.key.account.parent() => {
+                self.account = Some(record::Account::decode(plaintext.expose())?);
             }
             _ => return Err(RecordError::Misplaced),
         }

@@ -1,5 +1,6 @@
 //! The key journal, with a list of entries in place of the repository.
 
+mod accounts;
 mod formats;
 mod histories;
 mod markers;

@@ -1,0 +1,83 @@
+//! A restored key stays in its account.
+
+use super::*;
+use crate::common::{created, encrypt};
+
+const PAY: &str = "222222222222";
+
+fn with_accounts() -> Service {
+    let mut service = Service::with_journal("follow");
+    service.store.write(vec![feature_level::raise_to(Feature::Accounts.level())]);
+    service
+}
+
+/// Creates the account `pay`, in which `pay.kim` manages and uses keys.
+fn create_account(service: &mut Service, id: &str) {
+    let operators = vec!["pay.a".to_owned(), "pay.b".to_owned()];
+    let request =
+        v1::CreateAccountRequest { name: "pay".into(), id: id.into(), operators, keys_max: None };
+    service.must("olga", request);
+    add_user(service, "pay.a", "pay.kim");
+}
+
+fn add_user(service: &mut Service, operator: &str, name: &str) {
+    let roles = vec!["key-administrator".to_owned(), "key-user".to_owned()];
+    service
+        .must(operator, v1::CreatePrincipalRequest { name: name.into(), roles, tags: [].into() });
+}
+
+fn create_key(service: &mut Service) -> v1::KeyMetadata {
+    let request = v1::CreateKeyRequest { alias: "alias/app".into(), ..Default::default() };
+    created(service.call("pay.kim", request))
+}
+
+#[test]
+fn a_missing_account_comes_back_empty_and_under_a_free_name() {
+    for (name, is_name_taken) in [("pay", false), ("restored-222222222222", true)] {
+        let mut service = with_accounts();
+        let first = service.key("alias/app");
+        service.save_keys();
+        let start = service.store.clone();
+        if is_name_taken {
+            create_account(&mut service, "333333333333");
+        }
+        let backup = std::mem::replace(&mut service.store, start);
+
+        create_account(&mut service, PAY);
+        let key = create_key(&mut service);
+        let encrypted = service.call("pay.kim", encrypt(&key.arn, b"x")).reply.unwrap();
+        let ciphertext = v1::EncryptResponse::try_from(encrypted).unwrap().ciphertext_blob;
+        let entries = service.save_keys();
+        assert_eq!(service.restore_key(&backup, &entries), "Created +1 disabled");
+
+        assert_eq!(service.id_of("alias/app"), first);
+        for outsider in ["ada", "pay.kim"] {
+            assert!(service.call(outsider, enable(&key.arn)).reply.is_err(), "{outsider}");
+        }
+        let operator = format!("{name}.new");
+        let user = format!("{name}.kim");
+        let repair =
+            v1::AddAccountOperatorRequest { name: name.into(), operator: operator.clone() };
+        service.must("olga", repair);
+        add_user(&mut service, &operator, &user);
+        service.must(&user, enable(&key.arn));
+        service.must(&user, decrypt(&ciphertext));
+        service.must(&user, encrypt("alias/app", b"x"));
+    }
+}
+
+#[test]
+fn the_key_of_a_removed_account_is_skipped() {
+    let mut service = with_accounts();
+    create_account(&mut service, PAY);
+    let start = service.store.clone();
+    for name in ["pay.kim", "pay.b", "pay.a"] {
+        service.must("pay.a", v1::DeletePrincipalRequest { name: name.into() });
+    }
+    service.must("olga", v1::RemoveAccountRequest { name: "pay".into() });
+    let backup = std::mem::replace(&mut service.store, start);
+    create_key(&mut service);
+    let entries = service.save_keys();
+    let [result] = service.restore_keys(&backup, &entries).try_into().unwrap();
+    assert!(result.unwrap_err().message().contains(PAY));
+}
