@@ -15,6 +15,7 @@ mod import;
 mod import_helpers;
 mod imported_life;
 mod integrations;
+mod isolation;
 mod journal;
 mod keys;
 mod kinds;
