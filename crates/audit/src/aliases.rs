@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_proto::audit::{Entry, Outcome};
 
-use crate::accounts::caller_account;
+use crate::accounts::alias_account;
 use crate::action::AuditAction;
 use crate::parameters::{ALIAS, ALIAS_NAME, TARGET_KEY_ID, parameter};
 
@@ -46,8 +46,8 @@ impl AliasHistory {
     /// Takes any entry. Returns `None` if an entry about an alias lacks a parameter.
     pub fn add(&mut self, entry: &Entry) -> Option<()> {
         let mut keys = entry.resources.iter().filter_map(|arn| key_id(arn));
-        // Only the callers of an account can change its aliases.
-        let alias = |name| parameter(entry, name).map(|it| Alias::new(caller_account(entry), it));
+        let account = alias_account(entry);
+        let alias = |name| parameter(entry, name).map(|it| Alias::new(account, it));
         match AuditAction::of(entry).filter(|_| entry.outcome() == Outcome::Success) {
             Some(AuditAction::CreateKey) => {
                 if let Some(alias) = alias(ALIAS) {
@@ -57,7 +57,7 @@ impl AliasHistory {
             Some(AuditAction::RestoreKey) => {
                 let key = keys.next()?;
                 for (_, name) in entry.resources.iter().filter_map(|it| it.split_once(":alias/")) {
-                    self.set(&format!("alias/{name}"), Some(key), entry);
+                    self.set(Alias::new(account, &format!("alias/{name}")), Some(key), entry);
                 }
             }
             Some(

@@ -22,6 +22,14 @@ pub fn caller_account(entry: &Entry) -> Option<&str> {
     parameter(entry, CALLER_ACCOUNT)
 }
 
+/// The further account whose aliases an entry changes. Only its own callers and a restore can.
+pub(crate) fn alias_account(entry: &Entry) -> Option<&str> {
+    match AuditAction::of(entry) {
+        Some(AuditAction::RestoreKey) => parameter(entry, ACCOUNT),
+        _ => caller_account(entry),
+    }
+}
+
 /// The account in the ARN of a key or an alias. `None` for another resource.
 pub fn key_account(resource: &str) -> Option<&str> {
     str::from_utf8(key_account_bytes(resource.as_bytes())?).ok()

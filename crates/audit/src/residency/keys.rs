@@ -7,7 +7,7 @@ use conclave_proto::audit::Entry;
 
 use super::fields::{Moment, items};
 use super::links::Replication;
-use crate::accounts::caller_account;
+use crate::accounts::alias_account;
 use crate::action::AuditAction;
 use crate::aliases::AliasHistory;
 use crate::parameters::parameter;
@@ -89,7 +89,7 @@ fn key_arn(entry: &Entry) -> Option<(&str, &str)> {
 impl Keys {
     pub(super) fn create(&mut self, entry: &Entry, at: Moment) -> Option<()> {
         let (prefix, id) = key_arn(entry)?;
-        if caller_account(entry).is_none() && !self.further_accounts.contains_key(prefix) {
+        if alias_account(entry).is_none() && !self.further_accounts.contains_key(prefix) {
             self.arn_prefix.get_or_insert_with(|| prefix.to_owned());
         }
         self.by_id.entry(id.to_owned()).or_default().created.get_or_insert(at);
@@ -107,7 +107,7 @@ impl Keys {
 
     /// Takes an entry that can give an alias to a key, or take it away.
     pub(super) fn change_alias(&mut self, entry: &Entry) -> Option<()> {
-        if let Some((account, (prefix, _))) = caller_account(entry).zip(key_arn(entry)) {
+        if let Some((account, (prefix, _))) = alias_account(entry).zip(key_arn(entry)) {
             self.further_accounts.insert(prefix.to_owned(), account.to_owned());
         }
         self.aliases.add(entry)

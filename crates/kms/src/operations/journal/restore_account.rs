@@ -2,6 +2,7 @@
 //!
 //! The journal has no principals, so the account comes back empty. AddAccountOperator repairs it.
 
+use conclave_audit::parameters::ACCOUNT;
 use conclave_proto::record;
 
 use super::saved_key::SavedKey;
@@ -14,6 +15,7 @@ use crate::operations::prelude::*;
 pub(super) fn restore_account(txn: &mut TxnBuilder<'_>, saved: &SavedKey) -> Result<(), Abort> {
     let Some(id) = saved.key.account.further() else { return Ok(()) };
     txn.require(Feature::Accounts)?;
+    txn.add_parameter(ACCOUNT, id.to_string());
     let accounts = txn.reads.accounts()?;
     if accounts.contains(id) {
         return Ok(());
