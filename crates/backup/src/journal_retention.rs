@@ -10,7 +10,7 @@ use conclave_seal::membership::LastRecovery;
 use crate::catalog::Catalog;
 use crate::create::CreatedBackup;
 use crate::error::BackupError;
-use crate::journal::{JournalFault, ObjectName};
+use crate::journal::{JournalCoverage, JournalFault};
 use crate::manifest::SignedManifest;
 use crate::repository::Repository;
 
@@ -67,10 +67,18 @@ impl JournalRetention {
         self.covered_index = self.covered_index.min(is_same_history.then_some(backup.log_index));
     }
 
-    /// Whether the path is that of an object that no staying backup needs.
-    pub(crate) fn releases(&self, path: &str) -> bool {
-        ObjectName::parse(path).is_some_and(|name| {
-            self.history.precedes(name.log_index) && Some(name.log_index) <= self.covered_index
-        })
+    /// The paths of the objects that no staying backup needs. Another cluster may use the same
+    /// location and the same log indexes, so only the signature shows that an object is ours.
+    ///
+    /// # Errors
+    /// If the listing fails.
+    pub(crate) async fn released_objects(
+        &self,
+        repository: &Repository,
+    ) -> Result<BTreeSet<String>, BackupError> {
+        let Some(last) = self.covered_index else { return Ok(BTreeSet::new()) };
+        let others = JournalCoverage::outside(LogRange { first: self.history.log_index, last });
+        let objects = repository.read_journal(self.domain, &others).await?.objects;
+        Ok(objects.iter().map(|object| object.name.to_string()).collect())
     }
 }

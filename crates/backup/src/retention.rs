@@ -97,10 +97,11 @@ impl Repository {
                 journal.keep_for(&signed, &catalog);
             }
         }
+        let covered = journal.released_objects(self).await?;
         let mut unneeded = Vec::new();
         for (object, changed) in objects {
             let is_orphan = changed < SystemTime::now() - ORPHAN_AGE && is_own_name(&object);
-            let is_released = released.contains(&object) || journal.releases(&object);
+            let is_released = released.contains(&object) || covered.contains(&object);
             if !needed.contains(&object) && (is_released || is_orphan) {
                 unneeded.push(object);
             }

@@ -30,6 +30,13 @@ impl JournalCoverage {
         coverage
     }
 
+    /// Covers everything but `range`, so that a reader takes only the objects in `range`.
+    pub fn outside(range: LogRange) -> Self {
+        let before = range.first.checked_sub(1).map(|last| LogRange { first: 0, last });
+        let after = range.last.checked_add(1).map(|first| LogRange { first, last: u64::MAX });
+        Self(before.into_iter().chain(after).collect())
+    }
+
     /// Whether the state has the keys of an object with this log index.
     pub fn covers(&self, log_index: u64) -> bool {
         self.0.iter().any(|range| (range.first..=range.last).contains(&log_index))

@@ -353,6 +353,9 @@ async fn an_object_goes_only_when_every_remaining_backup_covers_it() {
     assert_eq!(site.prune(&new).await, [15, 25]);
     site.delete_backup(&older);
     assert_eq!(site.prune(&new).await, [25]);
+    let of_other_cluster = Signer::first(9).object(&content(12, None));
+    site.put(of_other_cluster.name, &of_other_cluster.file);
+    assert_eq!(site.prune(&new).await, [12, 25]);
 }
 
 #[tokio::test]

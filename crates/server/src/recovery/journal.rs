@@ -138,10 +138,7 @@ async fn read_blocked_keys(
     }
     let confirmed = read_confirmed_object(records).ok().flatten();
     let first = confirmed.and_then(|it| ObjectName::parse(&it.name)).map_or(1, |it| it.log_index);
-    let others = JournalCoverage::from(vec![
-        LogRange { first: 0, last: first.saturating_sub(1) },
-        LogRange { first: contents.committed_index + 1, last: u64::MAX },
-    ]);
+    let others = JournalCoverage::outside(LogRange { first, last: contents.committed_index });
     let is_blocked = |entry: &JournalEntry| {
         let key = entry.records.first().and_then(|record| RecordId::parse(&record.id).ok());
         let marker =

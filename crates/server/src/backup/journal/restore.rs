@@ -20,6 +20,7 @@ use conclave_kms::journal::{RestoreEffect, RestoreKey, SavedKey};
 use conclave_kms::{Request, Response};
 use conclave_proto::record::{JournalEntry, JournalRestores, StagedKeys};
 use conclave_proto::seal::Recovered;
+use conclave_seal::keyring::rotation::{DOMAIN_KEYS_MAX, DomainKeyEpochs};
 use conclave_store::Write;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
@@ -103,7 +104,7 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     let JournalRestores { covered, pending_sha256 } = read_restores(&hosted.replica.view());
     let staged = read_saved_keys(hosted, &pending_sha256)?;
     // The lost nodes know the old domain key, so it must not encrypt the restored or new material.
-    rotate_domain_key_while(hosted, domain_key_due, Instant::now() + COMMIT_TIMEOUT).await?;
+    rotate_domain_key_while(hosted, can_rotate_due_key, Instant::now() + COMMIT_TIMEOUT).await?;
     let mut outcome = RestoreOutcome::default();
     let mut skipped = 0;
     // The newest keys come first, so that an alias that was moved goes to its last key.
@@ -159,6 +160,12 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     let revision = commit_event_without_retry(hosted, &event, &writes, Guards::new()).await?;
     info!(restored, skipped, "the keys of the journal are restored");
     wait_applied(hosted, revision.log_index.0, Instant::now() + COMMIT_TIMEOUT).await
+}
+
+/// With too many domain keys, the rotation waits for a retirement, which waits for the restore.
+fn can_rotate_due_key(hosted: &HostedDomain) -> bool {
+    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
+    domain_key_due(hosted) && epochs.is_some_and(|it| it.older.len() + 1 < DOMAIN_KEYS_MAX)
 }
 
 /// The offline step has encrypted the entries itself, so each must decrypt.
