@@ -7,7 +7,7 @@ mod process;
 use std::collections::BTreeMap;
 
 use conclave_policy::{Layer, Mode, Outcome};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::case::Case;
 use crate::generator::generate;
@@ -31,7 +31,11 @@ fn the_simulator_agrees_except_for_known_deviations() {
     let mut shared = 0;
     for start in (0..count).step_by(BATCH_CASES) {
         let seeds = start..count.min(start + BATCH_CASES);
-        let cases: Vec<_> = seeds.map(case_for).collect();
+        let mut cases: Vec<_> = seeds.map(case_for).collect();
+        // Where a wildcard may be the reason for an Allow, the simulator also judges the names alone.
+        let allowed = cases.iter().filter(|case| outcome_within_account(case) == Outcome::Allow);
+        let narrowed = allowed.filter_map(|case| Some(only_names(case)).filter(|it| it != case));
+        cases.extend(narrowed.collect::<Vec<_>>());
         for (case, result) in cases.iter().zip(simulator.run(&cases)) {
             let outcome = our_outcome(case);
             *outcomes.entry(format!("{} {outcome:?}", case.mode.name())).or_default() += 1;
@@ -73,33 +77,51 @@ fn the_simulator_agrees_except_for_known_deviations() {
 
 /// The simulator gets a caller from another account for the mode `strict`, and its result must follow
 /// from `strict` within an account. Across accounts, Conclave never allows more than that, and agrees
-/// if both sides name each other.
+/// exactly once the wildcards in each Allow are gone.
 fn our_outcome(case: &Case) -> Outcome {
-    let outcome = Case { resource_account: case.account, ..case.clone() }.verdict(None).outcome;
+    let outcome = outcome_within_account(case);
     let as_given = Case { mode: Mode::Aws, ..case.clone() }.verdict(None).outcome;
-    if case.account == case.resource_account || names_each_other(case) {
-        assert_eq!(as_given, outcome, "{case:?}");
-    } else if as_given != outcome {
-        assert!(matches!(as_given, Outcome::ImplicitDeny(_)), "{case:?}");
-        assert!(!matches!(outcome, Outcome::ExplicitDeny(_)), "{case:?}");
-    }
+    assert_eq!(as_given, outcome_within_account(&only_names(case)), "{case:?}");
+    assert!(as_given != Outcome::Allow || outcome == Outcome::Allow, "{case:?}");
     outcome
 }
 
-/// Whether no Allow relies on a wildcard, a negation or a variable for the other account.
-fn names_each_other(case: &Case) -> bool {
-    let resources = |statement: &Value| match &statement["Resource"] {
-        Value::Array(list) => list.iter().map(Value::to_string).collect(),
-        single => vec![single.to_string()],
-    };
-    let is_plain =
-        |it: &Value| !it["Resource"].is_null() && !it["Resource"].to_string().contains("${");
-    let is_allow = |it: &&Value| it["Effect"] == "Allow";
+fn outcome_within_account(case: &Case) -> Outcome {
+    Case { resource_account: case.account, ..case.clone() }.verdict(None).outcome
+}
+
+/// Across accounts, replaces each wildcard, negation and variable that an Allow uses for the other
+/// side with an ARN that matches nothing.
+fn only_names(case: &Case) -> Case {
+    let mut case = case.clone();
+    if case.account == case.resource_account {
+        return case;
+    }
     let account = format!(":{}:", case.resource_account);
-    let mut of_key = case.key_policy.iter().flatten().filter(is_allow);
-    let mut of_roles = case.identity.iter().flatten().filter(is_allow);
-    of_key.all(|it| is_plain(it) && !it["Principal"].to_string().contains("\"*\""))
-        && of_roles.all(|it| is_plain(it) && resources(it).iter().all(|arn| arn.contains(&account)))
+    let nobody = format!("arn:aws:iam::{}:user/nobody", case.account);
+    let nothing = format!("arn:aws:kms:eu-west-1{account}key/none");
+    for statement in case.statements_mut().filter(|it| it["Effect"] == "Allow") {
+        let is_of_key = statement.get("Principal").is_some();
+        if is_of_key {
+            let text = statement["Principal"].to_string().replace('*', &nobody);
+            let named: Value = serde_json::from_str(&text).unwrap();
+            statement["Principal"] = if named.is_string() { json!({"AWS": named}) } else { named };
+        }
+        if statement.as_object_mut().unwrap().remove("NotResource").is_some() {
+            statement["Resource"] = json!(nothing);
+        }
+        let resources = match &mut statement["Resource"] {
+            Value::Array(list) => list.as_mut_slice(),
+            single => std::slice::from_mut(single),
+        };
+        for resource in resources {
+            let text = resource.as_str().unwrap();
+            if text.contains("${") || !(is_of_key || text.contains(&account)) {
+                *resource = json!(nothing);
+            }
+        }
+    }
+    case
 }
 
 /// A generated case. Half of the foreign callers name the key's account in place of `*`.
