@@ -42,6 +42,8 @@ pub struct RestoredKey {
     /// Whether the key does not encrypt with its newest version, and could not rotate. That ends
     /// when an importer imports the material again, or when the key's links are back.
     pub is_rotation_undone: bool,
+    /// The id of the key's account, if the domain lacked it. It comes back without principals.
+    pub missing_account: Option<String>,
     /// The saved aliases that a new key did not get.
     pub taken_aliases: Vec<String>,
     /// Whether some saved material does not fit the key, and so exists only in the repository.
@@ -69,6 +71,7 @@ impl RestoredKey {
             versions: 0,
             is_disabled: false,
             is_rotation_undone: false,
+            missing_account: None,
             taken_aliases: Vec::new(),
             has_unfit_material: false,
         }

@@ -248,6 +248,7 @@ impl Preview<'_> {
                 RestoreEffect::Extended => false,
                 RestoreEffect::Unchanged | RestoreEffect::Destroyed => continue,
             };
+            summary.missing_accounts.extend(restored.missing_account);
             summary.keys.push(KeySummary {
                 key_id,
                 is_new,

@@ -27,6 +27,8 @@ pub struct JournalSummary {
     pub keys: Vec<KeySummary>,
     /// For each key id, the times of the creations, rotations and imports that are not undone.
     pub change_times_ms: BTreeMap<String, BTreeSet<u64>>,
+    /// The ids of the accounts that come back with their keys, but without principals.
+    pub missing_accounts: BTreeSet<String>,
     /// The keys that the recovery cannot add.
     pub skipped: Vec<SkippedKey>,
     /// The objects that cannot be used.

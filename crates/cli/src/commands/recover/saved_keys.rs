@@ -96,6 +96,10 @@ fn describe(journal: &JournalSummary) -> String {
         lines.push("Restored versions only decrypt, and these keys cannot rotate by themselves. Import their material again, or add their links:".into());
         add_list(&mut lines, undone);
     }
+    if !journal.missing_accounts.is_empty() {
+        lines.push("These accounts come back without principals. Run `conclave account add-operator` for each:".into());
+        add_list(&mut lines, journal.missing_accounts.iter().cloned().collect());
+    }
     if journal.ignored_objects > 0 {
         let ignored = count(journal.ignored_objects, "later object");
         lines.push(format!("--keys-until leaves out {ignored}."));
@@ -181,6 +185,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "new_versions": new_versions(journal),
         "last_saved": journal.last_ms.map(utc),
         "keys": Vec::from_iter(keys),
+        "missing_accounts": journal.missing_accounts,
         "skipped": Vec::from_iter(skipped),
         "problems": Vec::from_iter(problems),
         "listing_error": journal.listing_error,
@@ -210,6 +215,7 @@ mod tests {
         };
         let journal = JournalSummary {
             is_on: true,
+            missing_accounts: ["402817755310".to_owned()].into(),
             keys: vec![key(true, 3), key(false, 2), key(false, 4)],
             skipped: vec![SkippedKey { key_id: "b".to_owned(), reason: "kept out".to_owned() }],
             problems: vec![JournalFault::Altered("the name is invalid").of("keys/x.keys")],
@@ -219,6 +225,8 @@ mod tests {
             to_text(&journal),
             "\njournal:  1 new key and 6 new versions, the last from 2000-02-29T00:00:00Z\n\
              The new keys come back disabled. Check their policies, and enable them.\n\
+             These accounts come back without principals. Run `conclave account add-operator` for each:\n  \
+             402817755310\n\
              WARNING: The keys in these objects of the journal may be lost:\n  \
              keys/x.keys was altered: the name is invalid\n\
              WARNING: These keys are skipped, and stay in the journal:\n  b: kept out\n"

@@ -93,11 +93,16 @@ impl RestoreKey {
             if reads.tombstone(saved.id)?.is_some() {
                 return Ok(Ok(PlannedRestore { own, merged: None, result }));
             }
-            // To revive the account would revive its trusts too.
-            if let Some(id) = saved.account.further()
-                && reads.account(id)?.is_some_and(|account| account.removed)
-            {
-                return Ok(Err(JournalRefusal::AccountUnusable { id: id.to_string() }.into()));
+            if let Some(id) = saved.account.further() {
+                match reads.account(id)? {
+                    None => result.missing_account = Some(id.to_string()),
+                    // To revive the account would revive its trusts too.
+                    Some(account) if account.removed => {
+                        let id = id.to_string();
+                        return Ok(Err(JournalRefusal::AccountUnusable { id }.into()));
+                    }
+                    Some(_) => {}
+                }
             }
             let pins = saved.copies.as_ref().map(|it| it.pins.clone()).unwrap_or_default();
             let rules = reads.residency()?;

@@ -1,7 +1,7 @@
 //! A restored key stays in its account.
 
 use super::*;
-use crate::common::{created, encrypt};
+use crate::common::{create_alias, created, encrypt};
 
 const PAY: &str = "222222222222";
 
@@ -64,6 +64,34 @@ fn a_missing_account_comes_back_empty_and_under_a_free_name() {
         service.must(&user, decrypt(&ciphertext));
         service.must(&user, encrypt("alias/app", b"x"));
     }
+}
+
+#[test]
+fn a_backup_from_before_accounts_gets_the_key_once_the_recovery_has_raised_its_level() {
+    let mut service = Service::with_journal("require");
+    let mut backup = service.store.clone();
+    let raise = || vec![feature_level::raise_to(Feature::Accounts.level())];
+    service.store.write(raise());
+    create_account(&mut service, PAY);
+    let key = create_key(&mut service);
+    // The txn has room for the account and for all aliases.
+    for number in 1..conclave_kms::ALIASES_MAX {
+        service.must("pay.kim", create_alias(&format!("alias/{number}"), &key.key_id));
+    }
+    let rotation = v1::EnableKeyRotationRequest { key_id: key.key_id, ..Default::default() };
+    service.must("pay.kim", rotation);
+    let entries = service.save_keys();
+
+    service.store = backup.clone();
+    let request = service.restore_requests(&entries).remove(0);
+    let preview = request.preview(&backup, &service.keyring, None).unwrap().unwrap();
+    assert_eq!(preview.missing_account.as_deref(), Some(PAY));
+    backup.write(raise());
+    let restored = service.restore_keys(&backup, &entries).remove(0).unwrap();
+    assert_eq!(restored, preview);
+    let listed: v1::ListKeysResponse =
+        service.call("ada", v1::ListKeysRequest::default()).response();
+    assert!(listed.keys.is_empty());
 }
 
 #[test]
