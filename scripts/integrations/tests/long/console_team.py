@@ -11,17 +11,20 @@ from integrations.tests.console import browser
 NEEDS = [*browser.PROGRAMS, "oidc-provider"]
 ISSUER = "https://127.0.0.1:9400"
 URL = "https://127.0.0.1:8443"
+SHOP_AUDITOR = "arn:aws:iam::111111111111:role/auditor"
+SHOP_OPERATOR = {"CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem", "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key"}
 CALL = "async ([name, body]) => (await import('/server.mjs')).call(name, body).catch((error) => error.message)"
 
 
 def main():
-    start_servers(Cluster("--nodes 1 --sigv4"))
+    start_servers(Cluster("--nodes 1 --sigv4 --accounts shop"))
     with browser.chromium() as open_tab:
         alice, bob, mallory = (open_tab(URL, ignore_https_errors=True) for _ in range(3))
         alice.photograph("sign-in")
         callback = sign_in(alice, "alice", "key-administrator")
         sign_in(bob, "bob", "auditor")
         check_rights(alice, bob)
+        check_further_account(open_tab(URL, ignore_https_errors=True))
 
         sign_in(mallory, "mallory", "auditor")
         mallory.see("The sign-in has failed")
@@ -67,6 +70,8 @@ def start_servers(cluster):
     run(f"conclave issuer add staff --url {ISSUER} --audience console --keys jwks.json {shares}")
     for subject, role in [("alice", "key-administrator"), ("bob", "auditor")]:
         run(f"conclave role trust {role} --issuer staff --subject {subject} {shares}")
+    run(f"conclave role trust auditor --issuer staff --subject bob {shares}", SHOP_OPERATOR)
+    run("conclave key create --alias orders", SHOP_OPERATOR)
     env = {
         "CONCLAVE_ENDPOINTS": os.environ["CONCLAVE_SIGV4_ENDPOINTS"],
         "CONCLAVE_CLIENT_CERT": None,
@@ -75,7 +80,7 @@ def start_servers(cluster):
     command = (
         f"conclave console --listen 127.0.0.1:8443 --public-url {URL} --tls-cert web.pem --tls-key web.key "
         f"--oidc-issuer {ISSUER} --oidc-client-id console --oidc-client-secret-file client-secret "
-        "--role key-administrator --role auditor"
+        f"--role key-administrator --role auditor --role {SHOP_AUDITOR}"
     )
     refused(command, "check the issuer, its CA", env)
     console = Server("console", f"{command} --oidc-ca web-ca.pem", env)
@@ -94,6 +99,26 @@ def sign_in(tab, name, role):
     return callback.value.url
 
 
+def check_further_account(bob):
+    """The same subject has a role of the same name in the first account."""
+    sign_in(bob, "bob", SHOP_AUDITOR)
+    bob.see("shop (111111111111)")
+    assert not bob.find("link", "Drills and backups").count()
+    bob.photograph("further-account")
+    index = audit("--action CreateKey --principal shop.ada")[0]["index"]
+    tabs = [f"access?tab={name}" for name in ("principals", "roles", "certificates", "denials")]
+    for address in ["overview", "keys", "keys/show?key=alias/orders", *tabs, "audit", "drills"]:
+        bob.visit(address)
+        assert "lack the right" not in bob.text() and not bob.page.get_by_role("alert").count(), address
+        assert "payments" not in bob.text() and "alice" not in bob.text(), address
+    bob.see("Only the first account runs drills")
+    bob.visit(f"audit/entry?index={index}")
+    assert "shop.ada" in bob.text() and "Receipt" not in bob.text()
+    assert not {"links", "backups", "drills/list"} & set(bob.calls), bob.calls
+    bob.page.close()
+    ok("a further account sees its name and its own data, and no page fails")
+
+
 def check_rights(alice, bob):
     for tab, outcome in [(bob, "You lack the right for this"), (alice, "The key is created.")]:
         tab.visit("keys")
@@ -101,7 +126,7 @@ def check_rights(alice, bob):
         tab.fill("Alias", "payments")
         tab.press("Create")
         tab.see(outcome)
-    entries = [(it["principal"], it["outcome"]) for it in audit("--action CreateKey")]
+    entries = [(it["principal"], it["outcome"]) for it in audit("--action CreateKey")[1:]]
     assert entries == [("oidc/staff/bob", "denied"), ("oidc/staff/alice", "success")], entries
     bob.find("link", "Explain this denial").click()
     bob.find("cell", "CreateKey").wait_for()
