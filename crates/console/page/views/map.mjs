@@ -129,8 +129,8 @@ function nodeBox(node, health) {
       isLeader ? h("span.leader", {}, "leader") : h("small", {}, node.role),
     ),
     badge(state),
-    h("small", {}, node.seal ? `${node.seal} seal` : "seal not known"),
-    h("small", {}, isOpen && !node.has_quorum ? "without quorum" : lag),
+    !health.is_further_account && h("small", {}, node.seal ? `${node.seal} seal` : "seal not known"),
+    h("small", {}, isOpen && !node.has_quorum ? "without quorum" : !health.is_further_account && lag),
   );
 }
 

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::status::current_status,
+    commands::status::{current_status, require_first_account},
     error::CliError,
     output::{lines, printable, with_meta},
     time::{now_ms, utc},
@@ -58,6 +58,7 @@ async fn set(app: &App, mode: &str) -> Result<(), CliError> {
 
 async fn show_status(app: &App) -> Result<(), CliError> {
     let status = current_status(app, &app.client()?).await?;
+    require_first_account(&status)?;
     let Some(state) = journal::of(&status) else {
         return Err(CliError::NotDone(format!(
             "{} is too old for the key journal; upgrade the nodes",

@@ -152,8 +152,14 @@ fn collect_errors(person: &Person<'_>, arn: &str, mark: &str) -> String {
     fs::copy(&ciphertext, ciphertext.with_file_name("foreign.enc")).unwrap();
     let denied = ["key describe", "key policy get", "grant list"]
         .map(|command| person.fail(&format!("{command} {arn}"), "AccessDeniedException"));
-    let of_domain = ["node drain n1", "node list", "account list", "audit export --out log"]
-        .map(|line| person.fail(line, "only the first account"));
+    let of_domain = [
+        "node drain n1",
+        "node list",
+        "backup journal status",
+        "account list",
+        "audit export --out log",
+    ]
+    .map(|line| person.fail(line, "only the first account"));
     denied.concat()
         + &of_domain.concat()
         + &person.fail("decrypt --in foreign.enc --out never", "AccessDeniedException")
