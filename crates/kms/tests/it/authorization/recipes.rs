@@ -39,6 +39,10 @@ fn recipes() -> Vec<(String, String)> {
     for path in pages.into_iter().flatten().map(|entry| entry.unwrap().path()) {
         let Ok(text) = fs::read_to_string(&path) else { continue };
         let page = path.file_stem().unwrap().to_str().unwrap();
+        // These policies need several accounts, so `sharing/rule.rs` tests them.
+        if page == "accounts" {
+            continue;
+        }
         for (start, _) in text.match_indices(r#"{"Version""#) {
             let policy =
                 serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>().next();

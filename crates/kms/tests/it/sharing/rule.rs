@@ -223,3 +223,27 @@ fn a_shared_transit_version_obeys_the_latest_version_in_its_own_account() {
     assert_eq!(refusal.name(), "DisabledException");
     assert!(!refusal.message().contains("secret"), "{refusal}");
 }
+
+#[test]
+fn the_policies_in_the_guide_share_only_encrypt() {
+    let guide = include_str!("../../../../../docs/guides/accounts.md");
+    let guide = guide.replace("402817755310", PAY).replace("111111111111", SHOP);
+    let guide = guide.replace("kms:local:", "kms:eu:");
+    let blocks = guide.split("```json").skip(1).filter_map(|rest| rest.split("```").next());
+    let [key_policy, role_policy] = blocks.collect::<Vec<_>>()[..] else { panic!("two policies") };
+
+    let mut service = teams();
+    let key = TeamKey::create(&mut service, "pay.ada");
+    let ciphertext = key.ciphertext(&mut service);
+    service
+        .must("pay.ada", v1::PutKeyPolicyRequest { policy: key_policy.into(), ..key.policy(&[]) });
+    let attach = [("p".to_owned(), role_policy.to_owned())].into();
+    let update = v1::UpdateRoleRequest { name: "app".into(), attach, ..Default::default() };
+    service.must("shop.olga", update);
+    assert_eq!(key.encrypt(&mut service, "shop.app"), "ok");
+    assert_eq!(key.encrypt(&mut service, "shop.uma"), DENIED);
+
+    let_app_use(&mut service, "shop.olga", &[&key.arn]);
+    assert_eq!(outcome(service.call("shop.app", decrypt(&ciphertext))), DENIED);
+    assert_eq!(outcome(service.call("pay.uma", decrypt(&ciphertext))), "ok");
+}
