@@ -125,6 +125,20 @@ fn a_recovery_is_a_gap_for_the_keys_that_the_lost_group_could_read() {
 }
 
 #[test]
+fn a_key_from_the_journal_was_with_the_lost_group_too() {
+    let history = fold(&format!(
+        "{INIT}\n n9@c Open\n n9@c RecoverDomain step=commit epoch=2 sourceAuditSize=2
+         n9@c RotateDomainKey
+         n9@c RestoreKey key/saved {ARN}:alias/saved Created=true VersionsRestored=1
+         n9@c RestoreKey key/destroyed VersionsRestored=0
+         n9@c RestoreKey step=end restoredKeys=1"
+    ));
+    let report = history.report_key("alias/saved").unwrap();
+    assert_eq!((holders(&report).as_str(), gaps(&report)), ("n1@a n2@b n9@c", vec![Recovery]));
+    assert!(history.report_key("destroyed").is_err());
+}
+
+#[test]
 fn a_lossless_promotion_is_no_gap_and_closes_no_earlier_gap() {
     let deal = "n2@b RecoverDomain step=deal lossless=true";
     let commit = "n2@b RecoverDomain step=commit epoch=2 sourceAuditSize=2 lossless=true";
