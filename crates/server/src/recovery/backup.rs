@@ -4,10 +4,12 @@ use conclave_backup::{DownloadedBackup, SignedManifest};
 use conclave_crypto::SystemEntropy;
 use conclave_kms::certificates::read_certificates;
 use conclave_kms::{Cache, Caller, DomainInfo, RequestContext};
+use conclave_proto::record::Domain;
 use conclave_proto::v1::CertificateInfo;
 use conclave_replica::recovery::{Source, read_keeping};
 use conclave_seal::{Keyring, OperatorKeyRecord};
 use conclave_store::{Kind, RecordId, View};
+use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::recovery::error::RecoverError;
@@ -53,6 +55,10 @@ pub async fn read_inventory(
             || matches!(kind, Kind::Role | Kind::AccessSettings | Kind::AccountIndex)
     };
     let contents = read_keeping(&source, is_kept).await?;
+    // The account is part of the id of each principal's record.
+    let blob = contents.keys.blob(&RecordId::singleton(Kind::Domain)).ok().flatten();
+    let domain = blob.and_then(|blob| Domain::decode(&*blob).ok());
+    let Domain { name, account, .. } = domain.ok_or(RecoverError::NotInitialized("a domain"))?;
     let mut ctx = RequestContext {
         view: &contents.keys,
         keyring,
@@ -62,7 +68,7 @@ pub async fn read_inventory(
         node: "",
         region: "",
         member_region: None,
-        domain: &DomainInfo { name: String::new(), account: String::new() },
+        domain: &DomainInfo { name, account },
         keys_max: 0,
         caller: &Caller::node(""),
     };

@@ -4,7 +4,12 @@ use std::fs;
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
-use serde_json::json;
+use conclave_backup::{Location, Repository};
+use conclave_proto::CertificateState;
+use conclave_server::recovery::{open_backup, read_inventory};
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+use zeroize::Zeroizing;
 
 use super::long_commands::{Process, ask_agent};
 use super::{assert_fails, command_as, enable_ca, path, serial_in, succeed};
@@ -24,7 +29,16 @@ fn clients_that_renewed_after_the_backup_recover_without_an_operator() {
     let serial = |cluster: &Cluster, dir: &str| serial_in(cluster, &format!("{dir}/key-user.pem"));
     // This client's previous pair is from the issuing CA too.
     json(&mut client(&cluster, "command", "certificate renew")).unwrap();
+    succeed(&cluster, "principal create gone --role key-user");
+    succeed(&cluster, "pki issue client gone --dir pki --days 7");
+    json(&mut command_as(&cluster, "pki/gone", "random --bytes 1")).unwrap();
+    succeed(&cluster, "principal remove gone");
     let made = succeed(&cluster, "backup create --to backups");
+    // A restore locks no removed principal out.
+    assert_eq!(
+        states_in_backup(&cluster, &made, "gone"),
+        [CertificateState::PrincipalRemoved.as_str()]
+    );
     for dir in dirs {
         json(&mut client(&cluster, dir, "certificate renew")).unwrap();
     }
@@ -84,4 +98,20 @@ fn clients_that_renewed_after_the_backup_recover_without_an_operator() {
     let mut attacker = client(&cluster, "leaked", "access-key list");
     attacker.env("CONCLAVE_CLIENT_CERT", previous).env("CONCLAVE_CLIENT_KEY", previous);
     assert_fails(attacker, 1, "is revoked");
+}
+
+/// The states of a client's certificates, as a restore reads them from the backup `made`.
+fn states_in_backup(cluster: &Cluster, made: &Value, name: &str) -> Vec<String> {
+    let location = Location::Folder(cluster.dir.path().join("backups"));
+    let repository = Repository::open(&location).unwrap();
+    let shares = [1, 2, 3]
+        .map(|number| Zeroizing::new(fs::read_to_string(cluster.share_file(number)).unwrap()));
+    let inventory = Runtime::new().unwrap().block_on(async {
+        let signed = repository.manifest(made["id"].as_str().unwrap()).await.unwrap();
+        let manifest = signed.unauthenticated();
+        let backup = repository.download(manifest).await.unwrap();
+        let keyring = open_backup(&signed, &backup, &shares).unwrap();
+        read_inventory(&backup, &keyring, manifest.checkpoint.time_ms).await.unwrap()
+    });
+    inventory.into_iter().filter(|it| it.name == name).map(|it| it.state).collect()
 }
