@@ -97,7 +97,7 @@ impl<'a> Copies<'a> {
         let (own, primary) = (self.own_domain(), self.primary());
         let mut notes = Vec::new();
         match self.key.key_state.as_str() {
-            "Creating" => notes.push(format!(
+            "Creating" if self.is_replica() => notes.push(format!(
                 "{own} has not confirmed the replica yet; see `conclave link status {own}` in {primary}"
             )),
             "Updating" => notes.push(format!(

@@ -6,6 +6,9 @@ use crate::model::material::MaterialId;
 use crate::model::replication::KeyCopy;
 use crate::operations::prelude::*;
 
+/// The state that responses show for a key that waits for the journal.
+pub(crate) const CREATING: &str = "Creating";
+
 /// The properties of a key that are fixed at creation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyProperties {
@@ -58,7 +61,7 @@ impl KeyRecord {
 
 /// Sets the state of a key that waits for the journal, or of a replica that does not exist yet.
 pub(crate) fn show_as_creating(metadata: &mut v1::KeyMetadata) {
-    "Creating".clone_into(&mut metadata.key_state);
+    CREATING.clone_into(&mut metadata.key_state);
     metadata.enabled = false;
 }
 

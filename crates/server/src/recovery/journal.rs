@@ -67,7 +67,7 @@ pub(super) async fn collect_saved_keys(
     let keyring = opened.keyring()?;
     let signer = keyring.identity_key().keys().domain();
     let coverage = JournalCoverage::read(&contents.keys, source.committed_index);
-    let mut summary = JournalSummary { is_on: source.terms.has_journal, ..Default::default() };
+    let mut summary = JournalSummary { mode: source.terms.journal_mode, ..Default::default() };
     let mut journal = repository.read_journal(signer, &coverage).await.unwrap_or_else(|error| {
         summary.listing_error = Some(error.to_string());
         Journal::default()

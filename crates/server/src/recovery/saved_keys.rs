@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_backup::JournalProblem;
+use conclave_kms::journal::JournalMode;
 use conclave_proto::record::StagedKeys;
 use conclave_replica::recovery::RecoveryError;
 
@@ -21,8 +22,8 @@ pub struct SavedKeys {
 /// The statement for the operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JournalSummary {
-    /// Whether the journal is on in the source. The recovered domain keeps that mode.
-    pub is_on: bool,
+    /// The mode in the source, which the recovered domain keeps.
+    pub mode: JournalMode,
     /// The keys that come back or gain versions, the newest last.
     pub keys: Vec<KeySummary>,
     /// For each key id, the times of the creations, rotations and imports that are not undone.

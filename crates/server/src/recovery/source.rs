@@ -94,8 +94,8 @@ pub struct DomainTerms {
     pub feature_level: u32,
     /// Whether the client hold of an earlier recovery has not ended.
     pub holds_clients: bool,
-    /// Whether the key journal is on.
-    pub has_journal: bool,
+    /// The mode of the key journal.
+    pub journal_mode: JournalMode,
 }
 
 impl DomainTerms {
@@ -105,8 +105,13 @@ impl DomainTerms {
             placement: Placement::read(records),
             feature_level: records.state().feature_level(),
             holds_clients: records.digest(&RecordId::singleton(Kind::ClientHold)).is_some(),
-            has_journal: read_settings(records).is_ok_and(|it| it.mode != JournalMode::Off),
+            journal_mode: read_settings(records).unwrap_or_default().mode,
         }
+    }
+
+    /// Whether the key journal is on.
+    pub fn has_journal(&self) -> bool {
+        self.journal_mode != JournalMode::Off
     }
 }
 

@@ -4,9 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_backup::{
-    BackupError, Catalog, Journal, Location, Manifest, Repository, VerifiedSegments,
+    BackupError, Catalog, Journal, JournalFault, JournalProblem, Location, Manifest, ObjectName,
+    Repository, VerifiedSegments,
 };
 use conclave_pki::domain::DomainId;
+use conclave_seal::membership::LastRecovery;
 use serde_json::{Value, json};
 
 use super::{
@@ -16,8 +18,14 @@ use super::{
 };
 use crate::{app::App, error::CliError, output::printable, time::utc};
 
-const JOURNAL_ADVICE: &str = "A restore goes on without these objects of the key journal. If the \
-cluster still runs, make a new backup, which has their keys.";
+const OWN_OBJECTS_ADVICE: &str = "A restore goes on without these objects of the key journal. If \
+the cluster that wrote them still runs, make a new backup, which has their keys; this failure ends \
+when the older backups are deleted. A restored cluster may lack the keys: back it up, and verify \
+again.";
+const OTHER_OBJECTS_ADVICE: &str = "These objects of the key journal are not of the backups' \
+history, so the cluster may lack their keys, and no new backup helps. To get the keys, put intact \
+copies back, and restore again. To give the keys up, move the objects out of keys/; for a missing \
+object, move the later objects of its history.";
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
@@ -54,11 +62,8 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
             Err(error) => return Err(error.into()),
         }
     }
-    let journal = app.wait("verifying", read_journal(app, &repository, &catalog, &valid)).await?;
-    if let Some(Journal { problems, .. }) = journal.as_ref().filter(|it| !it.problems.is_empty()) {
-        failures.extend(problems.iter().map(|problem| printable(&problem.to_string())));
-        failures.push(JOURNAL_ADVICE.to_owned());
-    }
+    let journal = verify_journal(app, &repository, &catalog, &valid, &mut failures);
+    let journal = app.wait("verifying", journal).await?;
     if !failures.is_empty() {
         failures.push(match valid.last() {
             Some(newest) => format!("The newest valid backup is {}.", newest.id),
@@ -116,12 +121,14 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
 }
 
 /// Reads the objects that a restore of any of the `valid` backups of the latest history would add.
-/// `None` without a valid backup, and if the store refuses the listing.
-async fn read_journal(
+/// `None` without a valid backup, and if the store refuses the listing. Adds the bad objects to
+/// `failures`.
+async fn verify_journal(
     app: &App,
     repository: &Repository,
     catalog: &Catalog,
     valid: &[Manifest],
+    failures: &mut Vec<String>,
 ) -> Result<Option<Journal>, BackupError> {
     let is_superseded = |id: &str| catalog.get(id).is_some_and(|it| it.superseded_by.is_some());
     let oldest = valid.iter().find(|backup| !is_superseded(&backup.id)).or(valid.first());
@@ -129,14 +136,31 @@ async fn read_journal(
     match repository.journal_names().await {
         Ok(names) if names.is_empty() => Ok(Some(Journal::default())),
         Ok(_) => {
-            let coverage = repository.download_snapshot(oldest).await?.journal_coverage();
-            repository.read_journal(oldest.domain, &coverage).await.map(Some)
+            let backup = repository.download_snapshot(oldest).await?;
+            let journal =
+                repository.read_journal(oldest.domain, &backup.journal_coverage()).await?;
+            failures.extend(describe_problems(&journal.problems, backup.last_recovery()));
+            Ok(Some(journal))
         }
         Err(error) => {
             app.print_warning(&format!("warning: the key journal was not checked: {error}"));
             Ok(None)
         }
     }
+}
+
+/// Names the bad objects with their remedy. A new backup replaces only objects of its `history`.
+fn describe_problems(problems: &[JournalProblem], history: LastRecovery) -> Vec<String> {
+    let (own, others): (Vec<_>, Vec<_>) = problems.iter().partition(|problem| {
+        !matches!(problem.fault, JournalFault::Foreign { .. })
+            && ObjectName::parse(&problem.object).is_some_and(|it| history.precedes(it.log_index))
+    });
+    let mut lines = Vec::new();
+    for (problems, advice) in [(own, OWN_OBJECTS_ADVICE), (others, OTHER_OBJECTS_ADVICE)] {
+        lines.extend(problems.iter().map(|problem| printable(&problem.to_string())));
+        lines.extend((!problems.is_empty()).then(|| advice.to_owned()));
+    }
+    lines
 }
 
 fn last_saved_ms(journal: &Journal) -> Option<u64> {

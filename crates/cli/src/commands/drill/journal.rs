@@ -2,6 +2,7 @@
 //! ciphertext under the newest key that it can have only from the journal.
 
 use conclave_client::{Client, ClientError};
+use conclave_kms::journal::JournalMode;
 use conclave_proto::Exception;
 use conclave_proto::v1::EnableKeyRequest;
 use conclave_server::recovery::JournalSummary;
@@ -22,7 +23,7 @@ pub(super) struct JournalProbe {
 /// Fails if a real restore would miss an object.
 pub(super) fn require_intact(summary: &JournalSummary) -> Result<(), CliError> {
     let mut problems: Vec<_> = summary.problems.iter().map(ToString::to_string).collect();
-    let unlisted = summary.listing_error.as_ref().filter(|_| summary.is_on);
+    let unlisted = summary.listing_error.as_ref().filter(|_| summary.mode != JournalMode::Off);
     problems.extend(unlisted.map(|error| format!("the key journal was not read: {error}")));
     match problems.is_empty() {
         true => Ok(()),

@@ -3,16 +3,16 @@
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use conclave_analysis::{Copies, is_multi_region};
+use conclave_analysis::{Copies, account::CallerAccount, health::journal, is_multi_region};
 use conclave_client::Client;
 use conclave_inspect::all_pages;
 use conclave_proto::v1::{
     DisableKeyRotationRequest, EnableKeyRotationRequest, GetKeyRotationStatusRequest, KeyMetadata,
-    ListKeyRotationsRequest, RotateKeyOnDemandRequest, RotationsListEntry,
+    ListKeyRotationsRequest, RotateKeyOnDemandRequest, RotationsListEntry, StatusRequest,
 };
 use serde_json::{Value, json};
 
-use super::show::{show_change, show_change_with};
+use super::show::{JOURNAL_HINT, show_change, show_change_with};
 use crate::time::{DAY, count_of};
 use crate::{
     app::App,
@@ -78,6 +78,14 @@ pub(super) async fn rotate(app: &App, client: &Client, key: KeyArg) -> Result<()
     let key_id = key.resolve(app, client).await?;
     let call = client.rotate_key_on_demand(RotateKeyOnDemandRequest { key_id });
     let mut reply = app.wait("rotating", call).await?.map(|response| response.key);
+    if let Some(change) = &reply.value
+        && app.wait("waiting for the cluster", awaits_journal(app, &change.arn)).await
+    {
+        let note = format!(
+            "the new version is not current until the key journal has saved it; {JOURNAL_HINT}"
+        );
+        return show_change_with(app, &reply, json!({ "pending_version": true }), Some(&note));
+    }
     let Some(change) = reply.value.as_mut().filter(|key| is_multi_region(&key.key_id)) else {
         return show_change(app, &reply);
     };
@@ -91,6 +99,24 @@ pub(super) async fn rotate(app: &App, client: &Client, key: KeyArg) -> Result<()
     let waiting = Copies::of(&key).filter(|copies| copies.has_pending_version());
     let note = waiting.map(|copies| copies.notes().join("; "));
     show_change_with(app, &reply, json!({ "pending_version": note.is_some() }), note.as_deref())
+}
+
+/// Whether a rotation of the key waits for the journal. A failed look counts as no.
+async fn awaits_journal(app: &App, arn: &str) -> bool {
+    let Ok(client) = app.client_without_request_id() else { return false };
+    let request = GetKeyRotationStatusRequest { key_id: arn.to_owned() };
+    // Only the second call has an audit entry.
+    may_journal_block(&client).await
+        && (client.get_key_rotation_status(request).await)
+            .is_ok_and(|reply| reply.value.on_demand_rotation_start_date_ms.is_some())
+}
+
+/// Whether some key may wait for the journal. The status of a further account does not tell.
+async fn may_journal_block(client: &Client) -> bool {
+    client.status(StatusRequest { local_only: true }).await.is_ok_and(|reply| {
+        CallerAccount::of(&reply.value).is_further()
+            || journal::of(&reply.value).is_some_and(|journal| journal.blocked_keys > 0)
+    })
 }
 
 async fn wait_for_copies(app: &App, arn: &str) -> Result<KeyMetadata, CliError> {
@@ -113,6 +139,14 @@ async fn status(app: &App, key_id: String) -> Result<(), CliError> {
     let response = &reply.value;
     let (days, next_ms) =
         (response.rotation_period_in_days, response.next_rotation_date_ms.unwrap_or_default());
+    let mut waiting = None;
+    if let Some(since) = response.on_demand_rotation_start_date_ms.map(utc) {
+        waiting =
+            Some(match is_multi_region(&response.key_id) && !may_journal_block(&client).await {
+                true => format!("for the other copies, since {since}"),
+                false => format!("for the key journal, since {since}; {JOURNAL_HINT}"),
+            });
+    }
     let json = json!({
         "arn": response.key_id,
         "enabled": response.key_rotation_enabled,
@@ -128,9 +162,7 @@ async fn status(app: &App, key_id: String) -> Result<(), CliError> {
             ("next", utc(next_ms)),
         ]);
         write!(out, "{text}")?;
-        response.on_demand_rotation_start_date_ms.map_or(Ok(()), |since_ms| {
-            writeln!(out, "{:<9} for the other copies, since {}", "waiting:", utc(since_ms))
-        })
+        waiting.as_ref().map_or(Ok(()), |waiting| writeln!(out, "{:<9} {waiting}", "waiting:"))
     })
 }
 

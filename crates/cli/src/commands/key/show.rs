@@ -16,6 +16,9 @@ use crate::{
 pub(super) const BACKUPS_NOTE: &str =
     "earlier backups and objects of the key journal keep the material until they are deleted";
 
+/// The next step for whatever waits for the key journal.
+pub(super) const JOURNAL_HINT: &str = "see `conclave backup journal status`";
+
 /// Calls DescribeKey, for [`show_metadata`].
 pub(super) async fn describe(
     client: &Client,
@@ -81,8 +84,16 @@ pub(super) fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Re
         for (name, value) in pins.map(|rules| ("pinned by", rules)).into_iter().chain(copies) {
             writeln!(out, "{:<17} {}", format!("{name}:"), printable(&value))?;
         }
-        Ok(())
+        // The notes of a replica explain its state.
+        let is_replica = Copies::of(key).is_some_and(Copies::is_replica);
+        let note = explain_state(&key.key_state).filter(|_| !is_replica);
+        note.map_or(Ok(()), |note| writeln!(out, "{:<17} {note}", "note:"))
     })
+}
+
+fn explain_state(state: &str) -> Option<String> {
+    (state == "Creating")
+        .then(|| format!("the key is unusable until the key journal has saved it; {JOURNAL_HINT}"))
 }
 
 /// Prints the *tombstone*, the record that remains of a destroyed key. Old logs and snapshots may
@@ -127,6 +138,8 @@ pub(super) fn show_change_with(
     note: Option<&str>,
 ) -> Result<(), CliError> {
     let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
+    let explanation = explain_state(&key.key_state);
+    let note = note.or(explanation.as_deref());
     json["key_id"] = json!(key.key_id);
     json["arn"] = json!(key.arn);
     json["state"] = json!(key.key_state);

@@ -280,7 +280,7 @@ fn to_text(summary: &SourceSummary) -> String {
     let lost_audit = describe_lost_audit(summary).map(|text| format!("- {text}"));
     let lost_audit = lost_audit.unwrap_or_default();
     let unless_saved =
-        if summary.terms.has_journal { ", unless the key journal adds these keys" } else { "" };
+        if summary.terms.has_journal() { ", unless the key journal adds these keys" } else { "" };
     format!(
         "{facts}\nWhat is lost, and what is uncertain:\n\
          - All changes committed after log entry {last_index} ({}) are lost, including created, \

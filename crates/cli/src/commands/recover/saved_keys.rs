@@ -3,6 +3,7 @@
 
 use clap::Args;
 use conclave_backup::{Location, Repository};
+use conclave_kms::journal::JournalMode;
 use conclave_server::recovery::{JournalOptions, JournalSummary, RecoveryOptions, SourceSummary};
 use serde_json::{Value, json};
 
@@ -72,9 +73,11 @@ pub(crate) fn describe_for_disk(
 ) -> String {
     match journal {
         Some(journal) => describe(journal),
-        None if source.terms.has_journal => "\nThe key journal is on. It may have newer keys, \
-            which come back only with --keys-from and the backup repository.\n"
-            .to_owned(),
+        None if source.terms.has_journal() => format!(
+            "\nThe key journal is on. It may have newer keys, which come back only with \
+             --keys-from and the backup repository.\n{}\n",
+            describe_mode(source.terms.journal_mode)
+        ),
         None => String::new(),
     }
 }
@@ -89,6 +92,9 @@ fn describe(journal: &JournalSummary) -> String {
     if journal.keys.iter().any(|key| key.is_disabled) {
         lines
             .push("The new keys come back disabled. Check their policies, and enable them.".into());
+    }
+    if journal.keys.iter().any(|key| !key.is_rotation_undone) {
+        lines.push("Each of these keys that is symmetric and has generated material also rotates, because restored versions only decrypt.".into());
     }
     let undone = journal.keys.iter().filter(|key| key.is_rotation_undone);
     let undone: Vec<_> = undone.map(|key| key.key_id.clone()).collect();
@@ -109,11 +115,7 @@ fn describe(journal: &JournalSummary) -> String {
             "These keys need feature level {level}. The domain gets that level, and older versions can never run again."
         ));
     }
-    if !journal.is_on && journal.last_ms.is_some() {
-        lines.push(
-            "The key journal will be off; turn it on with `conclave backup journal set`.".into(),
-        );
-    }
+    lines.push(describe_mode(journal.mode));
     if journal.was_interrupted {
         lines.push("WARNING: The key journal was off for a time, and lacks the keys of that time. Only a newer backup has them.".into());
     }
@@ -130,6 +132,13 @@ fn describe(journal: &JournalSummary) -> String {
         add_list(&mut lines, skipped.collect());
     }
     lines.iter().fold("\n".to_owned(), |text, line| text + &printable(line) + "\n")
+}
+
+fn describe_mode(mode: JournalMode) -> String {
+    format!(
+        "The journal's mode will be `{}`. If it was changed later, repeat `conclave backup journal set`.",
+        mode.name()
+    )
 }
 
 fn describe_gains(journal: &JournalSummary) -> String {
@@ -181,6 +190,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         |it| json!({ "object": it.object, "fault": it.fault.code(), "detail": it.to_string() }),
     );
     json!({
+        "mode": journal.mode.name(),
         "new_keys": new_keys(journal),
         "new_versions": new_versions(journal),
         "last_saved": journal.last_ms.map(utc),
@@ -214,7 +224,7 @@ mod tests {
             saved_ms: 951_782_400_000,
         };
         let journal = JournalSummary {
-            is_on: true,
+            mode: JournalMode::Follow,
             missing_accounts: ["402817755310".to_owned()].into(),
             keys: vec![key(true, 3), key(false, 2), key(false, 4)],
             skipped: vec![SkippedKey { key_id: "b".to_owned(), reason: "kept out".to_owned() }],
@@ -225,8 +235,10 @@ mod tests {
             to_text(&journal),
             "\njournal:  1 new key and 6 new versions, the last from 2000-02-29T00:00:00Z\n\
              The new keys come back disabled. Check their policies, and enable them.\n\
+             Each of these keys that is symmetric and has generated material also rotates, because restored versions only decrypt.\n\
              These accounts come back without principals. Run `conclave account add-operator` for each:\n  \
              402817755310\n\
+             The journal's mode will be `follow`. If it was changed later, repeat `conclave backup journal set`.\n\
              WARNING: The keys in these objects of the journal may be lost:\n  \
              keys/x.keys was altered: the name is invalid\n\
              WARNING: These keys are skipped, and stay in the journal:\n  b: kept out\n"

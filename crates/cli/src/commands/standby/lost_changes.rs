@@ -61,7 +61,7 @@ pub(super) async fn run(app: &App, args: &LostChangesArgs) -> Result<(), CliErro
             text if text.is_empty() => writeln!(out, "This disk has no lost change.")?,
             text => writeln!(out, "Only this disk has these changes:\n{text}{}", clients.to_text())?,
         }
-        if disk.summary().terms.has_journal {
+        if disk.summary().terms.has_journal() {
             writeln!(out, "The list includes the keys and versions that --keys-from has brought back; `conclave audit list --action RestoreKey` names those.")?;
         }
         writeln!(out, "Lost audit entries, with reads and uses of keys: {entries}")?;

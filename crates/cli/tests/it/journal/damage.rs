@@ -79,7 +79,9 @@ fn a_changed_a_foreign_and_a_missing_object_are_named_and_the_other_keys_return(
     };
     let output = site.cluster.command(&verify, &[]).output().unwrap();
     assert_eq!(output.status.code(), Some(5));
-    assert_named(&String::from_utf8(output.stderr).unwrap());
+    let failure = String::from_utf8(output.stderr).unwrap();
+    assert_named(&failure);
+    assert!(failure.contains("make a new backup"), "{failure}");
     let output = drill(&site);
     assert!(!output.status.success());
     assert_named(&String::from_utf8(output.stdout).unwrap());
@@ -90,4 +92,14 @@ fn a_changed_a_foreign_and_a_missing_object_are_named_and_the_other_keys_return(
     assert_named(&site.restore(&[]).to_string());
     site.assert_decrypts(&kept);
     assert_eq!(site.states(&[under_changed, under_missing].concat()), [Exception::NotFound.name()]);
+
+    // No backup of the restored cluster has the lost keys, and the advice ends the failure.
+    site.wait_until_saved();
+    let failure = json(&mut site.cluster.command(&verify, &[])).unwrap_err();
+    assert!(failure.contains(name_of(&changed)), "{failure}");
+    assert!(failure.contains("out of keys/") && !failure.contains("make a new"), "{failure}");
+    for object in [changed, foreign] {
+        fs::remove_file(object).unwrap();
+    }
+    site.call(&verify);
 }

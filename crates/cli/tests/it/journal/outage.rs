@@ -3,8 +3,21 @@
 use conclave_s3_mock::{Response, Store};
 
 use super::site::Site;
-use crate::harness::{LONG, json, run_with_input, wait_for};
+use crate::harness::{Cluster, LONG, json, run_with_input, wait_for};
 use crate::operations::monitoring::observer::{doctor, problems, scrape};
+
+#[test]
+fn nodes_without_a_repository_do_not_get_the_mode_require() {
+    let cluster = Cluster::start_with(1, &[]);
+    let call = |line: &str| json(&mut cluster.command(&format!("backup journal {line}"), &[]));
+    for mode in ["off", "follow"] {
+        call(&format!("set {mode}")).unwrap();
+        let refusal = call("set require").unwrap_err();
+        assert!(refusal.contains("has no section [backup]"), "{refusal}");
+        assert_eq!(call("status").unwrap()["mode"], mode);
+    }
+    assert!(call("status").unwrap()["problems"].to_string().contains("has no section [backup]"));
+}
 
 #[test]
 fn without_the_store_old_keys_work_new_ones_wait_and_doctor_names_the_cause() {
@@ -15,13 +28,22 @@ fn without_the_store_old_keys_work_new_ones_wait_and_doctor_names_the_cause() {
     let old_versions = site.assert_decrypts(&old);
 
     store.bucket().set_rule(|_| Some(Response::error(503, "ServiceUnavailable")));
-    // Both calls wait some seconds for the journal, and so run side by side.
-    let (during, created) = std::thread::scope(|scope| {
+    // The calls wait some seconds for the journal, and so run side by side.
+    let (during, created, rotated) = std::thread::scope(|scope| {
         let created = scope.spawn(|| site.call("key create --alias new"));
-        (site.rotate(&old), created.join().unwrap())
+        let rotated = scope.spawn(|| site.text(&format!("key rotate {}", old[0].key)));
+        site.rotate(&old[1..]);
+        let (created, rotated) = (created.join().unwrap(), rotated.join().unwrap());
+        (site.encrypt_again(&old), created, rotated)
     });
     assert_eq!(site.assert_decrypts(&during), old_versions);
     assert_eq!(created["state"], "Creating");
+    let enabled = site.text("key enable alias/new");
+    assert!(enabled.contains("Creating"), "{enabled}");
+    let rotation = site.text(&format!("key rotation status {}", old[0].key));
+    for text in [rotated, enabled, rotation, site.text("key describe alias/new")] {
+        assert!(text.contains("key journal") && text.contains("backup journal status"), "{text}");
+    }
     let encrypt = |site: &Site| {
         run_with_input(site.cluster.cli().args(["encrypt", "--key", "alias/new"]), b"new")
     };
@@ -57,7 +79,7 @@ fn without_the_store_old_keys_work_new_ones_wait_and_doctor_names_the_cause() {
     });
 
     site.destroy();
-    site.restore(&[]);
+    assert_eq!(site.restore(&[])["journal"]["mode"], "require");
     site.assert_decrypts(&[old.clone(), during, after].concat());
     site.call("key enable alias/new");
     assert_eq!(run_with_input(site.cluster.cli().arg("decrypt"), &new.stdout).stdout, b"new");

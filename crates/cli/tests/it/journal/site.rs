@@ -79,6 +79,12 @@ impl Site {
         json(&mut self.cluster.command(line, &[])).unwrap()
     }
 
+    /// Runs the command `line`, which must succeed, and returns its output for people.
+    #[track_caller]
+    pub fn text(&self, line: &str) -> String {
+        String::from_utf8(run(self.cluster.cli().args(line.split(' ')))).unwrap()
+    }
+
     /// The command `line`, with three operator shares.
     pub fn with_shares(&self, line: &str) -> Command {
         self.cluster.command(&format!("--timeout 120 {line}"), &[1, 2, 3])

@@ -63,6 +63,7 @@ fn is_waiting(txn: &mut TxnBuilder<'_>, response: &mut Response) -> Result<bool,
             key: Some(change), ..
         }) => {
             change.versions = key.versions();
+            key.state.name().clone_into(&mut change.key_state);
         }
         Response::CreateKey(v1::CreateKeyResponse { key_metadata: Some(metadata), .. }) => {
             key.state.name().clone_into(&mut metadata.key_state);

@@ -30,7 +30,6 @@ impl WriteOperation for DisableKey {
     }
 
     fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
-        let Some(key) = outcome.key else { return Response::Done };
-        Response::DisableKey(v1::DisableKeyResponse { key: Some(key_change(key, domain)) })
+        Response::DisableKey(v1::DisableKeyResponse { key: key_change(outcome, domain) })
     }
 }

@@ -30,7 +30,6 @@ impl WriteOperation for EnableKey {
     }
 
     fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
-        let Some(key) = outcome.key else { return Response::Done };
-        Response::EnableKey(v1::EnableKeyResponse { key: Some(key_change(key, domain)) })
+        Response::EnableKey(v1::EnableKeyResponse { key: key_change(outcome, domain) })
     }
 }

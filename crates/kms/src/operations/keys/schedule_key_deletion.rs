@@ -50,7 +50,7 @@ impl WriteOperation for ScheduleKeyDeletion {
             deletion_date_ms: key.state.deletion_ms(),
             key_state: key.state.name().to_owned(),
             pending_window_in_days: i32::try_from(self.days.get()).unwrap_or_default(),
-            key: Some(key_change(key, domain)),
+            key: key_change(outcome, domain),
         })
     }
 }

@@ -4,6 +4,7 @@ use crate::model::key_state::next_state;
 use crate::model::material::Material;
 use crate::model::records::{Rotation, StoredKey, new_version};
 use crate::model::spec::VERSIONS_MAX;
+use crate::operations::metadata::CREATING;
 use crate::operations::prelude::*;
 use crate::operations::replication::{
     check_changeable, check_not_updating, find_binding_rules, save_key,
@@ -42,18 +43,19 @@ pub(crate) fn apply_transition(
     }
     // A primary with replicas waits for their deletion.
     let (state, versions) = (stored.key_state().unwrap_or(state), stored.versions());
-    Ok(WriteOutcome::for_key(txn.now_ms, KeySummary { id: key.id, state, versions }))
+    let outcome = WriteOutcome::for_key(txn.now_ms, KeySummary { id: key.id, state, versions });
+    Ok(WriteOutcome { is_unsaved: key.is_creating() && state == KeyState::Enabled, ..outcome })
 }
 
 /// The state of a key after a transition, for the response.
-pub(crate) fn key_change(key: KeySummary, domain: &DomainInfo) -> v1::KeyChange {
-    v1::KeyChange {
+pub(crate) fn key_change(outcome: &WriteOutcome, domain: &DomainInfo) -> Option<v1::KeyChange> {
+    outcome.key.map(|key| v1::KeyChange {
         key_id: key.id.to_string(),
         arn: domain.key_arn(key.id),
-        key_state: key.state.name().to_owned(),
+        key_state: if outcome.is_unsaved { CREATING } else { key.state.name() }.to_owned(),
         deletion_date_ms: Some(key.state.deletion_ms()).filter(|deletion_ms| *deletion_ms != 0),
         versions: key.versions,
-    }
+    })
 }
 
 /// Adds a version with generated material, or with the pending imported material.

@@ -33,7 +33,7 @@ impl WriteOperation for RotateKeyOnDemand {
         let Some(key) = outcome.key else { return Response::Done };
         Response::RotateKeyOnDemand(v1::RotateKeyOnDemandResponse {
             key_id: domain.key_arn(key.id),
-            key: Some(key_change(key, domain)),
+            key: key_change(outcome, domain),
         })
     }
 }

@@ -40,8 +40,12 @@ fn a_new_key_is_creating_until_it_is_saved() {
     let public = v1::GetPublicKeyRequest { key_id, ..Default::default() };
     assert_unsaved(service.call("uma", public.clone()), "KMSInvalidStateException");
     // An administrator's changes neither wait, nor end the wait.
-    service.call("ada", disable(&key)).reply.unwrap();
-    service.call("ada", enable(&key)).reply.unwrap();
+    let disabled = service.call("ada", disable(&key)).reply.unwrap();
+    let disabled = v1::DisableKeyResponse::try_from(disabled).unwrap().key.unwrap();
+    assert_eq!(disabled.key_state, describe(&mut service, &key).key_state);
+    let enabled = service.call("ada", enable(&key)).reply.unwrap();
+    let enabled = v1::EnableKeyResponse::try_from(enabled).unwrap().key.unwrap();
+    assert_eq!(enabled.key_state, "Creating");
     assert_eq!(service.key_line(&key), "Creating v1");
 
     let mut retry = service.call_as(&caller("ada", "once"), &request).reply.unwrap();
