@@ -62,6 +62,12 @@ impl CallerAccount {
         self.further_id().is_some()
     }
 
+    /// The start that `principal` needs in this account, if it lacks that start.
+    pub fn missing_prefix(&self, principal: &str) -> Option<String> {
+        let Self::Further { name, .. } = self else { return None };
+        Some(format!("{name}.")).filter(|prefix| !principal.starts_with(prefix))
+    }
+
     /// The account for people. `None` with a single account.
     pub fn label(&self) -> Option<String> {
         match self {

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use conclave_audit::accounts::caller_account;
+use conclave_audit::subject::split_subject_name;
 use conclave_kms::Scope;
 use conclave_policy::{
-    Policy, PolicyError, PolicyKind, Principal, StatementEffect, without_role_path,
+    Environment, Policy, PolicyError, PolicyKind, Principal, StatementEffect, without_role_path,
 };
 use conclave_proto::{audit::Entry, v1::KeyMetadata};
 use serde_json::json;
@@ -76,6 +77,28 @@ impl Model {
             _ => policy.check_accounts(|_| true),
         }
     }
+}
+
+/// The warnings of a policy, and the doubts that only its author can settle: a team does not know
+/// which other account is the first.
+pub fn warnings_before_write(policy: &Policy, environment: &Environment) -> Vec<String> {
+    let mut warnings: Vec<_> =
+        policy.warnings(environment).iter().map(ToString::to_string).collect();
+    let own = environment.account.as_deref().filter(|_| !environment.is_single_account);
+    for principal in policy.principals() {
+        if let Principal::User(user) = principal
+            && own.is_some_and(|own| own != user.account().as_str())
+            && !user.name().contains('.')
+            && split_subject_name(user.name()).is_none()
+        {
+            warnings.push(format!(
+                "{user} matches nobody, unless {} is the first account. In a further account, a \
+                 name begins with the account's name and a dot",
+                user.account().as_str()
+            ));
+        }
+    }
+    warnings
 }
 
 impl Key {

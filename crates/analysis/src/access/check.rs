@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{
+    across::warnings_before_write,
     manifest::{InvalidPlan, Manifest},
     model::{Kinds, Model},
     plan::Plan,
@@ -61,7 +62,7 @@ pub fn check_policy(
     match parsed {
         Err(error) => checked.error = Some(error.to_string()),
         Ok(policy) => {
-            checked.warnings.extend(policy.warnings(environment).iter().map(ToString::to_string));
+            checked.warnings.extend(warnings_before_write(&policy, environment));
             checked.warnings.extend(
                 policy
                     .locks_everybody_out(environment.account.as_deref())

@@ -19,6 +19,7 @@ mod step;
 mod transit_notes;
 mod wording;
 
+pub use across::warnings_before_write;
 pub use check::{CheckedPolicy, check_policy, kind_label, try_plan};
 pub use history::{KEY_POLICY_NAME, PolicyHistory, PolicyVersion};
 pub use manifest::{DeclaredRule, InvalidPlan, KeyTable, Manifest, PrincipalTable, StoredRules};

@@ -1,22 +1,38 @@
 //! Decisions and settings, as text and as JSON.
 
-use conclave_audit::accounts::caller_account;
+use conclave_audit::accounts::{caller_account, key_account};
 use conclave_proto::audit::{AccessCheck, ConditionValue, Entry};
 use conclave_proto::v1::{AccessSettings, Schedule};
 use serde_json::{Value, json};
 
+use crate::account::CallerAccount;
 use crate::audit::outcome;
 use crate::text::{duration, escaped, indented, lines, or_dash, utc};
 
-/// Explains the decision about a past request.
-pub fn decision_text(entry: &Entry) -> String {
+/// Explains the decision about a past request to an auditor in the account `reader`.
+pub fn decision_text(entry: &Entry, reader: &CallerAccount) -> String {
+    let is_hidden = |account: Option<&str>| {
+        reader.further_id().zip(account).is_some_and(|(own, other)| own != other)
+    };
+    let hides_caller = is_hidden(caller_account(entry));
+    let roles = match hides_caller {
+        true => "not shown across accounts".to_owned(),
+        false => or_dash(&entry.roles.join(", ")),
+    };
+    let describe = |check: &AccessCheck| {
+        if !hides_caller && !is_hidden(key_account(&check.resource)) {
+            return check_text(check);
+        }
+        check_text(&AccessCheck { values: Vec::new(), ..check.clone() })
+            + &indented("Condition values are not shown across accounts.")
+    };
     // The message of a denial by policies only refers to this command.
     let is_explained = entry.checks.iter().any(|check| !check.explanation.is_empty());
     let reason = if is_explained { "" } else { &entry.reason };
     let account = caller_account(entry).map(|id| format!(" of the account {id}"));
     let head = lines([
         ("principal", format!("{}{}", entry.principal, account.unwrap_or_default())),
-        ("roles", or_dash(&entry.roles.join(", "))),
+        ("roles", roles),
         (
             "request",
             format!(
@@ -28,7 +44,7 @@ pub fn decision_text(entry: &Entry) -> String {
         ),
         ("outcome", format!("{} {reason}", outcome(entry)).trim_end().to_owned()),
     ]);
-    head + &entry.checks.iter().map(check_text).collect::<String>()
+    head + &entry.checks.iter().map(describe).collect::<String>()
         + &decided_by_text(&entry.decided_by)
 }
 

@@ -131,7 +131,7 @@ async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliE
     };
     let reply = app.wait("granting", client.create_grant(request)).await?;
     let CreateGrantResponse { grant_id: id, grant_token: token, unknown_names } = &reply.value;
-    warn_of_unknown_names(app, unknown_names);
+    warn_of_unknown_names(app, unknown_names).await;
     let json = json!({ "grant_id": id, "grant_token": token, "unknown_names": unknown_names });
     app.show(&with_meta(json, &reply), |out| {
         write!(out, "{}", lines([("grant id", id.clone()), ("token", token.clone())]))

@@ -1,6 +1,7 @@
 //! `conclave principal`: manages principals and their roles.
 
 use clap::Subcommand;
+use conclave_analysis::account::CallerAccount;
 use conclave_inspect::all_pages;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use crate::{
     app::App,
     commands::certificate::enrolments::Note,
+    commands::status::caller_account,
     error::CliError,
     output::{or_dash, pair_list, printable, table, with_meta},
     time::utc,
@@ -128,12 +130,19 @@ async fn list(app: &App) -> Result<(), CliError> {
 }
 
 /// Warns of names in a grant or a key policy that no principal or role has.
-pub(crate) fn warn_of_unknown_names(app: &App, names: &[String]) {
-    if !names.is_empty() {
-        app.print_warning(&printable(&format!(
-            "warning: these names do not exist yet, and whoever gets one also gets its rights here: {}",
-            names.join(", ")
-        )));
+pub(crate) async fn warn_of_unknown_names(app: &App, names: &[String]) {
+    if names.is_empty() {
+        return;
+    }
+    app.print_warning(&printable(&format!(
+        "warning: these names do not exist yet, and whoever gets one also gets its rights here: {}",
+        names.join(", ")
+    )));
+    if caller_account(app).await.is_ok_and(|account| account != CallerAccount::Only) {
+        app.print_warning(
+            "warning: these names count only in the key's own account. For another account, write \
+             arn:aws:iam::ID:user/NAME, arn:aws:iam::ID:role/NAME or arn:aws:iam::ID:root",
+        );
     }
 }
 
@@ -148,7 +157,12 @@ pub(crate) async fn all_principals(app: &App) -> Result<(Vec<PrincipalInfo>, u64
 async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {
     let request = DeletePrincipalRequest { name: name.to_string() };
     let reply = app.wait("removing the principal", app.client()?.delete_principal(request)).await?;
-    let enrolled = Note::enrolled_with_consent_of(app, name.as_ref()).await;
+    // Only the last principal of an account can remove itself, and it can read nothing afterwards.
+    let is_own = app.tls().is_ok_and(|tls| tls.identity().principal() == Some(name));
+    let enrolled = match is_own && !app.has_session() {
+        true => Note { json: json!([]), text: String::new() },
+        false => Note::enrolled_with_consent_of(app, name.as_ref()).await,
+    };
     let json = json!({ "name": name.as_ref(), "enrolled_principals": enrolled.json });
     app.show(&with_meta(json, &reply), |out| {
         writeln!(

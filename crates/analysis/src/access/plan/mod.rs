@@ -17,6 +17,7 @@ use conclave_kms::access::{Role, Settings};
 use conclave_proto::v1;
 
 use super::{
+    across::warnings_before_write,
     manifest::{InvalidPlan, Manifest, PrincipalTable},
     model::Model,
     step::{Call, Step},
@@ -186,6 +187,14 @@ impl Plan {
             ..Default::default()
         };
         let Some(old) = self.model.principals.get(name).cloned() else {
+            if let Some(prefix) = self.model.account.missing_prefix(name) {
+                return Err(invalid(
+                    &format!("principal {name}"),
+                    format!(
+                        "the names in your account begin with '{prefix}'; write [principals.\"{prefix}{name}\"]"
+                    ),
+                ));
+            }
             let call = Call::CreatePrincipal(v1::CreatePrincipalRequest {
                 name: name.to_owned(),
                 roles,
@@ -317,7 +326,7 @@ impl Plan {
         for alias in manifest.keys.keys() {
             let Some(key) = self.model.key(alias) else { continue };
             environment.key_arn = Some(key.metadata.arn.clone());
-            for warning in key.policy.warnings(&environment) {
+            for warning in warnings_before_write(&key.policy, &environment) {
                 self.warnings.push(format!("key {alias}: {warning}"));
             }
         }

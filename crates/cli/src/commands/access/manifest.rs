@@ -77,7 +77,8 @@ fn add_file(
     text: &str,
     policy_files: &mut PolicyFiles<'_>,
 ) -> Result<(), CliError> {
-    let file: TomlFile = parse_toml(text).map_err(|error| invalid(path, error))?;
+    let file: TomlFile = parse_toml(text)
+        .map_err(|error| invalid(path, error + &quoting_hint(text).unwrap_or_default()))?;
     let dir = path.parent().unwrap_or(path);
     let once = |is_new: bool, name: &str| match is_new {
         true => Ok(()),
@@ -127,6 +128,21 @@ fn add_file(
         }
     }
     Ok(())
+}
+
+/// TOML reads `[principals.pay.svc]` as the table `svc` of the principal `pay`.
+fn quoting_hint(text: &str) -> Option<String> {
+    let file: serde_json::Value = parse_toml(text).ok()?;
+    ["principals", "roles"].into_iter().find_map(|kind| {
+        file[kind].as_object()?.iter().find_map(|(name, table)| {
+            let mut fields = table.as_object()?.iter();
+            let (rest, _) = fields.find(|(field, value)| value.is_object() && *field != "tags")?;
+            Some(format!(
+                "; a name with a dot needs quotes: [{kind}.{:?}]",
+                format!("{name}.{rest}")
+            ))
+        })
+    })
 }
 
 impl SettingsTable {

@@ -2,6 +2,8 @@
 
 use clap::Subcommand;
 use conclave_analysis::access::{decision_json, decision_text};
+use conclave_analysis::account::CallerAccount;
+use conclave_audit::accounts::caller_account;
 use conclave_client::Client;
 use conclave_proto::{audit::Entry, v1::ListAuditRequest};
 use serde_json::{Value, json};
@@ -15,6 +17,7 @@ use crate::{
     app::App,
     commands::answers::history::{self, HistoryArgs},
     commands::audit::search::Search,
+    commands::status,
     error::CliError,
 };
 
@@ -52,13 +55,25 @@ pub(crate) async fn run(app: &App, command: PolicyCommand) -> Result<(), CliErro
 async fn explain(app: &App, request_id: &str) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
     let entries = app.wait("reading the log", find_entries(&client, request_id)).await?;
+    let reader = match entries.is_empty() || entries.iter().any(|it| caller_account(it).is_some()) {
+        true => status::caller_account(app).await.unwrap_or_default(),
+        false => CallerAccount::Only,
+    };
+    if entries.is_empty() && reader.is_further() {
+        return Err(CliError::NotDone(format!(
+            "your account's entries have no request {request_id}, or the entry is archived. Another \
+             account's request for your key shows its id only once both accounts have named each \
+             other; see `conclave audit list --outcome denied`"
+        )));
+    }
     if entries.is_empty() {
         return Err(CliError::NotDone(format!(
             "the audit log has no request {request_id}, or the entry is archived; see `conclave audit list --outcome denied`"
         )));
     }
     app.show(&json!({ "entries": entries.iter().map(decision_json).collect::<Value>() }), |out| {
-        write!(out, "{}", entries.iter().map(decision_text).collect::<Vec<_>>().join("\n"))
+        let texts: Vec<_> = entries.iter().map(|entry| decision_text(entry, &reader)).collect();
+        write!(out, "{}", texts.join("\n"))
     })
 }
 

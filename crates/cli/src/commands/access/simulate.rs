@@ -10,6 +10,7 @@ use clap::Args;
 use conclave_analysis::access::{
     Check, Kinds, Model, Plan, check_json, check_text, decided_by_text,
 };
+use conclave_analysis::account::CallerAccount;
 use conclave_client::Client;
 use conclave_input::time::DAY_MS;
 use conclave_inspect::access::{load, load_key};
@@ -75,6 +76,7 @@ pub(super) async fn run(app: &App, args: &SimulateArgs) -> Result<(), CliError> 
     let client = app.client_without_request_id()?;
     let current = app.wait("reading the cluster", load(&client, Kinds::ALL, &manifest)).await?;
     let mut model = Plan::new(&current, &manifest, false)?.model;
+    require_own_principal(&model, &args.principal)?;
     let key = args.key.clone().name();
     let resource = match key.as_ref().or(args.resource.as_ref().filter(|arn| arn.contains(":key/")))
     {
@@ -190,6 +192,18 @@ impl SimulateArgs {
         }
         entry
     }
+}
+
+/// Refuses a name that may be another account's, for which a denial could be the wrong answer.
+fn require_own_principal(model: &Model, name: &str) -> Result<(), CliError> {
+    if model.account == CallerAccount::Only || model.principals.contains_key(name) {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!(
+        "no principal of your account is named {name}; --principal takes a name, not an ARN. The \
+         requests of another account cannot be simulated, because its roles are unknown here. \
+         `conclave key who-can KEY` shows what your key allows that account"
+    )))
 }
 
 /// Returns the ARN of a key, and loads the key unless the model has the key.

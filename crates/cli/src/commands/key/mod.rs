@@ -188,7 +188,7 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
                 ..CreateKeyRequest::default()
             };
             let reply = app.wait("creating the key", client.create_key(request)).await?;
-            super::principal::warn_of_unknown_names(app, &reply.value.unknown_names);
+            super::principal::warn_of_unknown_names(app, &reply.value.unknown_names).await;
             show_metadata(app, &reply.map(|response| response.key_metadata))
         }
         KeyCommand::Inventory(format) => answers::keys::inventory(app, &format).await,

@@ -55,7 +55,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
             };
             let reply = app.wait("replacing", client.put_key_policy(request)).await?;
             let unknown_names = &reply.value.unknown_names;
-            crate::commands::principal::warn_of_unknown_names(app, unknown_names);
+            crate::commands::principal::warn_of_unknown_names(app, unknown_names).await;
             let json =
                 json!({ "key_id": key_id, "warnings": warnings, "unknown_names": unknown_names });
             app.show(&with_meta(json, &reply), |out| {

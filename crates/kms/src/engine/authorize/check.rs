@@ -28,6 +28,11 @@ const NOT_SHARED: &str = "The key does not exist, or its account does not share 
     for this action.\nThe key policy or a grant must name the caller, and a role of the caller must \
     name the key's account in Resource. No wildcard stands for an account.";
 
+/// Follows from the caller's own roles alone.
+const LACKS_ROLE: &str = "No role of the caller names the key's account in Resource, and no wildcard \
+    stands for an account.\nGive the caller a role that allows the action on the key's ARN. The key \
+    policy or a grant must also name the caller.";
+
 pub(super) struct Check {
     pub(super) action: String,
     /// An ARN or `*`.
@@ -44,6 +49,8 @@ pub(super) struct Check {
     /// The account of the resource, unless it is the subject's. Empty if the caller must not learn
     /// the account.
     pub(super) other_account: Option<String>,
+    /// Whether the request names `other_account`, and no role of the subject does.
+    pub(super) lacks_role_for_account: bool,
 }
 
 /// The verdict on a check, with the inputs.
@@ -128,6 +135,7 @@ impl Check {
             planned_alias: None,
             is_missing: false,
             other_account: None,
+            lacks_role_for_account: false,
         }
     }
 
@@ -192,6 +200,7 @@ impl Check {
         let is_explicit = matches!(evaluation.verdict.outcome, Outcome::ExplicitDeny(_));
         let has_grant = is_explicit && self.find_grant(txn, subject)?.is_some();
         let explanation = match self.is_missing {
+            true if self.lacks_role_for_account => LACKS_ROLE.to_owned(),
             true if self.other_account.is_some() => NOT_SHARED.to_owned(),
             // A remedy would widen a policy, and the request would still fail.
             true => explain_missing(&self.resource),

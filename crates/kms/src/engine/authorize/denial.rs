@@ -107,6 +107,9 @@ pub(super) fn denied(
              can give the role with `conclave access request --share-file`"
                 .to_owned()
         }
+        Outcome::ImplicitDeny(_) if check.lacks_role_for_account => {
+            explain("because no role of the caller names the key's account in Resource")
+        }
         Outcome::ImplicitDeny(_) if check.is_missing && check.other_account.is_some() => explain(
             "because the key does not exist, or its account does not share it for this action",
         ),

@@ -26,7 +26,7 @@ impl Check {
         let mut check = match txn.resolve_own_key(key_ref) {
             Ok(key) => Self::of_key(txn, subject, name, key)?,
             Err(Abort::Refused(_)) => {
-                let missing = Self::of_missing_key(txn, name, key_ref);
+                let mut missing = Self::of_missing_key(txn, name, key_ref);
                 match missing.find_shared_key(txn, subject, action, key_ref)? {
                     Some(shared) => shared,
                     None => return Ok(missing),
@@ -55,9 +55,10 @@ impl Check {
         check
     }
 
-    /// The check to use in place of this check of a missing key.
+    /// The check to use in place of this check of a missing key. Notes if the caller's own roles are
+    /// an obstacle, which is no secret.
     fn find_shared_key(
-        &self,
+        &mut self,
         txn: &mut TxnBuilder<'_>,
         subject: &Subject,
         action: Action,
@@ -72,6 +73,11 @@ impl Check {
             let request = AccessRequest { resource_account, ..self.request(own, subject) };
             identity.iter().any(|owner| owner.policy.names_other_side(&request))
         };
+        let named = self.other_account.as_deref().filter(|_| !key_ref.is_in_any_account);
+        if named.is_some_and(|account| !is_named_by_roles(account)) {
+            self.lacks_role_for_account = true;
+            return Ok(None);
+        }
         let Some(key) = txn.find_foreign_key(key_ref, is_named_by_roles)? else { return Ok(None) };
         let check = Self::of_key(txn, subject, self.action.clone(), key)?;
         let request = check.request(own, subject);

@@ -97,3 +97,22 @@ fn accounts_add_no_guard_to_the_use_of_an_own_key() {
     assert_eq!(guards(teams(), "ada", "uma"), alone);
     assert_eq!(guards(teams(), "pay.ada", "pay.uma"), alone);
 }
+
+#[test]
+fn a_denial_says_whether_the_callers_own_roles_name_the_account() {
+    let mut service = teams();
+    let key = TeamKey::create(&mut service, "pay.ada");
+    let mut deny = |resource: &str| {
+        let_app_use(&mut service, "shop.olga", &[resource]);
+        let caller = service.caller("shop.app");
+        let plan = service.decide(&caller, &encrypt(&key.arn, b"x").try_into().unwrap());
+        let entry = service.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
+        [plan.reply.unwrap_err().message(), entry.checks[0].explanation.clone()]
+    };
+    for text in deny("*") {
+        assert!(text.contains("role of the caller names the key's account"), "{text}");
+    }
+    for text in deny(&keys_of(PAY)) {
+        assert!(text.contains("its account does not share it"), "{text}");
+    }
+}

@@ -225,7 +225,7 @@ fn a_shared_transit_version_obeys_the_latest_version_in_its_own_account() {
 }
 
 #[test]
-fn the_policies_in_the_guide_share_only_encrypt() {
+fn the_policies_in_the_guide_share_only_encryption() {
     let guide = include_str!("../../../../../docs/guides/accounts.md");
     let guide = guide.replace("402817755310", PAY).replace("111111111111", SHOP);
     let guide = guide.replace("kms:local:", "kms:eu:");
@@ -242,6 +242,11 @@ fn the_policies_in_the_guide_share_only_encrypt() {
     service.must("shop.olga", update);
     assert_eq!(key.encrypt(&mut service, "shop.app"), "ok");
     assert_eq!(key.encrypt(&mut service, "shop.uma"), DENIED);
+    let (key_id, number_of_bytes) = (key.arn.clone(), Some(32));
+    service.must(
+        "shop.app",
+        v1::GenerateDataKeyRequest { key_id, number_of_bytes, ..Default::default() },
+    );
 
     let_app_use(&mut service, "shop.olga", &[&key.arn]);
     assert_eq!(outcome(service.call("shop.app", decrypt(&ciphertext))), DENIED);

@@ -5,6 +5,7 @@ pub(super) mod files;
 
 use std::collections::BTreeMap;
 
+use conclave_analysis::access::warnings_before_write;
 use conclave_inspect::access::read_environment;
 use conclave_kms::any_environment;
 use conclave_policy::{Policy, PolicyKind};
@@ -58,7 +59,9 @@ async fn warn(
         _ => None,
     };
     for (prefix, policy) in policies {
-        warnings.extend(policy.warnings(&environment).iter().map(|it| format!("{prefix}{it}")));
+        warnings.extend(
+            warnings_before_write(policy, &environment).iter().map(|it| format!("{prefix}{it}")),
+        );
     }
     for warning in &warnings {
         app.print_warning(&format!("warning: {}", escaped(warning)));

@@ -1,6 +1,7 @@
 //! Two teams in one cluster: from `account create` to a shared key, and what each team can learn
 //! about the other accounts.
 
+mod mistakes;
 mod services;
 
 use std::fs;
@@ -34,7 +35,10 @@ impl<'a> Person<'a> {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = self.cluster.command(line, &[]);
+        self.sign_in(self.cluster.command(line, &[]))
+    }
+
+    fn sign_in(&self, mut command: Command) -> Command {
         command.current_dir(self.cluster.dir.path());
         command.env("CONCLAVE_CLIENT_CERT", format!("{}.pem", self.files));
         command.env("CONCLAVE_CLIENT_KEY", format!("{}.key", self.files));
@@ -292,4 +296,9 @@ fn two_teams_share_a_key_and_learn_nothing_else_about_each_other() {
     admin.succeed("account update walnut --keys-max 2");
     user.fail("key create", "LimitExceededException");
     admin.fail("account remove walnut", "keys");
+
+    let service = Person { cluster: &cluster, files: "service/client".into() };
+    mistakes::check_explanations(&owner, &user, &service, &shared);
+    mistakes::check_names(&owner);
+    mistakes::check_last_removal(&admin);
 }
