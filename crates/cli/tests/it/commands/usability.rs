@@ -38,8 +38,9 @@ fn the_program_and_its_nodes_name_the_same_version_and_commit() {
     }
 }
 
+/// One test has all rules, because the walk starts a process for each command.
 #[test]
-fn global_options_are_shown_once() {
+fn every_help_text_names_options_keys_and_files_in_the_same_way() {
     for line in ["help options", "options"] {
         let help = stdout(conclave(), line);
         assert!(help.contains("--ca-cert") && help.contains("CONCLAVE_ENDPOINTS"), "{help}");
@@ -49,6 +50,10 @@ fn global_options_are_shown_once() {
     for (command, help) in texts {
         assert!(!help.contains("--ca-cert"), "{command}: {help}");
         assert!(help.contains("conclave help options"), "{command}: {help}");
+        let has_argument = |word| section(&help, "Arguments:").any(|name| name.contains(word));
+        assert_eq!(has_argument("KEY"), help.contains("--key <KEY>"), "{command}: {help}");
+        // `policy check` is a linter: it takes no other argument, and a shell glob must work.
+        assert!(!has_argument("FILE") || command == " policy check", "{command}");
     }
 }
 
@@ -81,10 +86,6 @@ fn the_reference_has_the_exit_codes_of_the_help() {
 
 #[test]
 fn every_command_names_a_key_in_the_same_ways() {
-    for (command, help) in help_texts("") {
-        let is_positional = section(&help, "Arguments:").any(|name| name.contains("KEY"));
-        assert_eq!(is_positional, help.contains("--key <KEY>"), "{command}: {help}");
-    }
     let cluster = Cluster::start(1);
     let call = |line: &str| call_json(cluster.cli(), line);
     let key = call("key create --alias demo");
@@ -110,10 +111,6 @@ fn every_command_names_a_key_in_the_same_ways() {
 
 #[test]
 fn files_are_named_with_options() {
-    // `policy check` is a linter: it takes no other argument, and a shell glob must work.
-    for (command, help) in help_texts("").into_iter().filter(|(name, _)| name != " policy check") {
-        assert!(!section(&help, "Arguments:").any(|name| name.contains("FILE")), "{command}");
-    }
     for command in ["encrypt", "key import", "key policy put", "pki inspect", "pki bundle"] {
         assert!(stdout(conclave(), &format!("{command} -h")).contains("--in <FILE>"), "{command}");
     }
