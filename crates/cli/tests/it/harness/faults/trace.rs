@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::super::{Cluster, LONG, wait_for};
 
@@ -80,6 +80,12 @@ impl Drop for SyscallFault {
         // SIGTERM lets strace detach. SIGKILL might kill the node too.
         let pid = self.strace.id().to_string();
         let _ = Command::new("kill").args(["-TERM", &pid]).status();
+        // strace hangs if it detaches from a node that is just dying.
+        let deadline = Instant::now() + Duration::from_secs(10);
+        while matches!(self.strace.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        let _ = self.strace.kill();
         let _ = self.strace.wait();
     }
 }
