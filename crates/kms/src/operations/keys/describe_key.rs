@@ -41,28 +41,38 @@ impl ReadOperation for DescribeKey {
             return Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata }));
         }
         let aliases = txn.reads.aliases_of(key.id)?;
-        let (rules, none) = (txn.reads.residency()?, BTreeSet::new());
-        let names = key.copies.as_ref().map_or(&none, |copies| &copies.pins);
-        let pins = rules.iter().filter(|rule| rule.binds(key.id, &key.tags, names));
-        let residency_rules = pins.map(|rule| rule.name.clone()).collect();
-        let mut metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
-        if metadata.aliases.iter().any(|alias| AliasName::service_in(alias).is_some()) {
-            "AWS".clone_into(&mut metadata.key_manager);
-        }
-        if let Some(copies) = &mut metadata.multi_region_configuration {
-            let faults = find_faults(txn, &KeyTags::of(key.id, key.to_stored()), &BTreeSet::new())?;
-            for (kind, domain) in faults {
-                match kind {
-                    FindingKind::PrimaryLost | FindingKind::ReplicaLost => {
-                        copies.lost_copies.push(domain);
-                    }
-                    FindingKind::CopyCutOff => copies.cut_off_copies.push(domain),
-                    FindingKind::RotationUndone => copies.rotation_undone = true,
-                    // The metadata shows a detached copy already.
-                    _ => {}
-                }
-            }
-        }
+        let metadata = describe_own_key(txn, &key, aliases)?;
         Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata: Some(metadata) }))
     }
+}
+
+/// The complete metadata of a key of the caller's account.
+pub(crate) fn describe_own_key(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRecord,
+    aliases: Vec<String>,
+) -> Result<v1::KeyMetadata, DecideError> {
+    let (rules, none) = (txn.reads.residency()?, BTreeSet::new());
+    let names = key.copies.as_ref().map_or(&none, |copies| &copies.pins);
+    let pins = rules.iter().filter(|rule| rule.binds(key.id, &key.tags, names));
+    let residency_rules = pins.map(|rule| rule.name.clone()).collect();
+    let mut metadata = v1::KeyMetadata { aliases, residency_rules, ..key.metadata(txn.domain) };
+    if metadata.aliases.iter().any(|alias| AliasName::service_in(alias).is_some()) {
+        "AWS".clone_into(&mut metadata.key_manager);
+    }
+    if let Some(copies) = &mut metadata.multi_region_configuration {
+        let faults = find_faults(txn, &KeyTags::of(key.id, key.to_stored()), &BTreeSet::new())?;
+        for (kind, domain) in faults {
+            match kind {
+                FindingKind::PrimaryLost | FindingKind::ReplicaLost => {
+                    copies.lost_copies.push(domain);
+                }
+                FindingKind::CopyCutOff => copies.cut_off_copies.push(domain),
+                FindingKind::RotationUndone => copies.rotation_undone = true,
+                // The metadata shows a detached copy already.
+                _ => {}
+            }
+        }
+    }
+    Ok(metadata)
 }
