@@ -77,6 +77,11 @@ impl<'a> Matcher<'a> {
         self.budget.is_exhausted()
     }
 
+    /// The work of the comparisons so far.
+    pub(crate) fn steps(&self) -> usize {
+        MATCH_STEPS_MAX - self.budget.remaining()
+    }
+
     /// Whether the comparisons so far have used only a small part of the budget.
     pub(crate) fn is_cheap(&self) -> bool {
         self.budget.remaining() > MATCH_STEPS_MAX / 16 * 15

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use super::matcher::Matcher;
 use super::readings::Readings;
-use crate::condition_key::ConditionKey;
+use crate::condition_key::{ActionScope, ConditionKey};
 use crate::context::{AccessRequest, Context, DenyMeaning};
 use crate::syntax::document::{Policy, Statement, StatementEffect};
 use crate::syntax::principal::Principal;
+
+/// The cost of comparing a request with one principal or action of a statement.
+const STEPS_PER_NAME: usize = 8;
 
 /// All policies that govern a request.
 #[derive(Debug, Clone, Copy)]
@@ -121,6 +124,18 @@ impl<'a> Policies<'a> {
         context: &Context,
         grant: Option<&str>,
     ) -> Verdict {
+        self.evaluate_counting(request, context, grant, &mut 0)
+    }
+
+    /// Like [`Self::evaluate`], and adds the work to `steps`, in the unit of
+    /// [`MATCH_STEPS_MAX`](crate::MATCH_STEPS_MAX).
+    pub fn evaluate_counting(
+        &self,
+        request: &AccessRequest<'_>,
+        context: &Context,
+        grant: Option<&str>,
+        steps: &mut usize,
+    ) -> Verdict {
         let action = request.action.to_ascii_lowercase();
         let (mut key, mut identity) = (Findings::default(), Findings::default());
         if let Some(policy) = self.key_policy {
@@ -129,6 +144,7 @@ impl<'a> Policies<'a> {
         for owner in self.identity {
             identity.add(Some(owner), owner.policy, self.meaning, request, &action, context);
         }
+        *steps += key.steps + identity.steps;
         let verdict = |outcome, statements: &[Option<Located<'_>>]| Verdict {
             outcome,
             decided_by: statements.iter().flatten().map(Located::name).collect(),
@@ -179,6 +195,8 @@ struct Findings<'a> {
     allow: Option<Located<'a>>,
     /// An Allow that names the caller, and not only the caller's account.
     direct_allow: Option<Located<'a>>,
+    /// The work that the layer has cost.
+    steps: usize,
 }
 
 impl<'a> Findings<'a> {
@@ -194,6 +212,8 @@ impl<'a> Findings<'a> {
         let matcher = Matcher::new(context);
         let mut readings = Readings::new(meaning, request, context);
         for (index, statement) in policy.statements.iter().enumerate() {
+            let principals = statement.principals.as_ref().map_or(0, |named| named.values.len());
+            self.steps += STEPS_PER_NAME * (principals + statement.actions.values.len());
             let applies = statement.matches_principal(request, meaning)
                 && statement.matches_action(lowercase_action)
                 && (matcher.applies(statement, request) || readings.find(statement).is_some());
@@ -203,17 +223,28 @@ impl<'a> Findings<'a> {
             let found = Located { owner, index, statement };
             if statement.effect == StatementEffect::Deny {
                 self.deny.get_or_insert(found);
-                return;
+                break;
             }
             self.allow.get_or_insert(found);
             if statement.names_caller(request) {
                 self.direct_allow.get_or_insert(found);
             }
         }
+        self.steps += matcher.steps() + readings.steps();
     }
 }
 
 impl Policy {
+    /// Whether the effect on `action` can differ between two keys of one account, for otherwise equal
+    /// requests. May be true although it cannot.
+    pub fn depends_on_key(&self, action: &str) -> bool {
+        let action = action.to_ascii_lowercase();
+        self.statements.iter().filter(|it| it.matches_action(&action)).any(|statement| {
+            statement.resources.values.iter().any(|resource| resource.as_str() != "*")
+                || statement.condition_keys().any(|it| it.definition().actions != ActionScope::All)
+        })
+    }
+
     /// Whether an Allow names the other side of a request across accounts, for whatever action and
     /// under whatever conditions: the caller in a key policy, or the resource's account in an
     /// identity policy.

@@ -57,6 +57,11 @@ impl<'a> Readings<'a> {
         Self { meaning, request, context, matcher: Matcher::new(context) }
     }
 
+    /// The work of the comparisons so far.
+    pub(crate) fn steps(&self) -> usize {
+        self.matcher.steps()
+    }
+
     /// The first further reading under which the resource and the conditions of a Deny match.
     pub(crate) fn find(&mut self, statement: &Statement) -> Option<Reading> {
         if statement.effect != StatementEffect::Deny {
