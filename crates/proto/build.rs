@@ -198,6 +198,7 @@ const SECRET_BEARING: &[&str] = &[
     ".conclave.v1.NewOperatorShares",
     ".conclave.v1.UnsealRequest",
     ".conclave.v1.Tag",
+    ".conclave.v1.TagFilter",
     ".conclave.v1.CreateKeyRequest",
     ".conclave.v1.KeyMetadata",
     ".conclave.v1.BatchRequest",

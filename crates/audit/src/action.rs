@@ -174,6 +174,7 @@ define_actions! {
     CreateKey: ChangesKey;
     DescribeKey: Reads;
     ListKeys: Reads;
+    SearchKeys: Reads;
     EnableKey: ChangesKey;
     DisableKey: ChangesKey;
     ScheduleKeyDeletion: ChangesKey;

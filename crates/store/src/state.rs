@@ -133,6 +133,11 @@ impl State {
         }
     }
 
+    /// Counts the writes of keys, aliases and key policies in this instance, as a hint for caches.
+    pub fn key_writes(&self) -> u64 {
+        self.records.key_writes()
+    }
+
     /// Applies the log entry at `log_index`. After an error, the state is unchanged and the node
     /// must stop.
     pub fn apply(

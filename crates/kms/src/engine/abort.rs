@@ -24,6 +24,8 @@ pub(crate) enum Abort {
     NeedsComputation(Computation),
     /// Another domain must answer first.
     NeedsAnswer(Box<LinkQuestion>),
+    /// The operation has used up its turn, and keeps its progress for the next decision.
+    NeedsTurn,
 }
 
 impl From<AccountRefusal> for Abort {

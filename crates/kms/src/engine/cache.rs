@@ -15,6 +15,7 @@ use conclave_store::{BlobDigest, Kind, RecordId};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prost::Message;
 
+use super::catalog::Catalog;
 use crate::model::access::{Role, Settings, default_key_policy};
 use crate::model::account::AccountIndex;
 use crate::model::certificate_family::CertificateFamily;
@@ -34,6 +35,8 @@ pub struct Cache {
     generations: Mutex<Generations>,
     /// By the id of the account.
     default_key_policies: RwLock<BTreeMap<String, Arc<KeyPolicyRecord>>>,
+    /// Has its own lock, which only searches and their refresh take.
+    pub(crate) catalog: RwLock<Catalog>,
 }
 
 /// An approximation of LRU at the cost of a lookup. A full young generation replaces the old
@@ -117,6 +120,7 @@ impl Cache {
     /// Removes all entries. Backing keys are wiped as soon as no running decision holds them.
     pub fn clear(&self) {
         *self.generations() = Generations::default();
+        *self.catalog.write() = Catalog::default();
     }
 
     pub(crate) fn get(&self, id: &RecordId, digest: &BlobDigest) -> Option<CachedRecord> {

@@ -38,6 +38,8 @@ pub enum Decision {
     Compute(Computation),
     /// Ask the other domain, store the answer, then decide the request again.
     AskLink(Box<LinkQuestion>),
+    /// Let other requests run, then decide the request again. It keeps its progress.
+    Continue,
 }
 
 /// Decides a request and runs slow computations on the current thread. For tests and benchmarks.
@@ -54,6 +56,7 @@ pub fn decide_blocking(
             Decision::Plan(plan) => return Ok(plan),
             Decision::Compute(computation) => computation.run(),
             Decision::AskLink(question) => question.answer(Err("no network".to_owned())),
+            Decision::Continue => {}
         }
     }
 }
@@ -72,6 +75,7 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
         Err(Abort::Failed(error)) => return Err(error),
         Err(Abort::NeedsComputation(computation)) => return Ok(Decision::Compute(computation)),
         Err(Abort::NeedsAnswer(question)) => return Ok(Decision::AskLink(question)),
+        Err(Abort::NeedsTurn) => return Ok(Decision::Continue),
     };
     let refuses_credential = match &reply {
         Ok(_) => false,

@@ -7,6 +7,7 @@ mod accounts;
 pub(crate) mod audit_fields;
 pub(crate) mod authorize;
 pub(crate) mod cache;
+pub(crate) mod catalog;
 pub(crate) mod computation;
 pub(crate) mod context;
 pub(crate) mod decide;

@@ -94,6 +94,7 @@ impl Action {
         let name = match self {
             Self::ReEncrypt => "ReEncryptFrom",
             Self::ImportTransitKey => "ImportKeyMaterial",
+            Self::SearchKeys => "ListKeys",
             _ => self.name(),
         };
         [self.row().prefix, ":", name].concat()

@@ -13,7 +13,7 @@ use crate::model::refusal::invalid::Invalid;
 
 /// The maximum length of a key reference. Conclave neither creates nor audits longer ARNs.
 const KEY_REF_BYTES_MAX: usize = 512;
-const ALIAS_PREFIX: &str = "alias/";
+pub(crate) const ALIAS_PREFIX: &str = "alias/";
 const ALIAS_RESERVED: &str = "alias/aws/";
 /// The maximum length of an alias after the prefix.
 const ALIAS_CHARS_MAX: usize = 250;

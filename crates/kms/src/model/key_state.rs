@@ -6,6 +6,22 @@ use super::period::Days;
 use crate::model::refusal::Refusal;
 use crate::model::refusal::link::LinkRefusal;
 
+/// The state in the metadata of a key that waits for the journal, or of a future replica.
+pub(crate) const CREATING: &str = "Creating";
+/// The state in the metadata of an enabled primary that is becoming a replica.
+pub(crate) const UPDATING: &str = "Updating";
+
+/// Every state that the metadata of a key can have, and so every state that a search can ask for.
+pub const SEARCHED_STATES: [&str; 7] = [
+    KeyState::Enabled.name(),
+    KeyState::Disabled.name(),
+    KeyState::PendingDeletion { deletion_ms: 0 }.name(),
+    KeyState::PendingImport.name(),
+    KeyState::PendingReplicaDeletion.name(),
+    CREATING,
+    UPDATING,
+];
+
 /// The state of a key. Only enabled keys can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyState {
@@ -27,7 +43,7 @@ pub enum KeyState {
 
 impl KeyState {
     /// The name in the AWS KMS API.
-    pub fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Enabled => "Enabled",
             Self::Disabled => "Disabled",
@@ -161,6 +177,7 @@ mod tests {
             Transition::ScheduleDeletion(seven),
             Transition::CancelDeletion,
         ];
+        assert!(states.iter().all(|state| SEARCHED_STATES.contains(&state.name())));
         let mut table = String::new();
         for state in states {
             let cell = |checked: Result<(), Refusal>| {

@@ -2,6 +2,7 @@
 
 use crate::ciphertext::transit::cipher_of;
 use crate::model::algorithm::{EncapsulationAlgorithm, KeyAgreementAlgorithm};
+use crate::model::key_state::{CREATING, UPDATING};
 use crate::model::material::MaterialId;
 use crate::model::replication::KeyCopy;
 use crate::operations::prelude::*;
@@ -49,7 +50,7 @@ impl KeyRecord {
         if let Some(copies) = &self.copies {
             metadata.multi_region_configuration = describe_copies(domain, self);
             if copies.is_handing_over && self.state == KeyState::Enabled {
-                (metadata.key_state, metadata.enabled) = ("Updating".to_owned(), false);
+                (metadata.key_state, metadata.enabled) = (UPDATING.to_owned(), false);
             }
             if self.state == KeyState::PendingReplicaDeletion {
                 metadata.pending_deletion_window_in_days = self.deletion_days.try_into().ok();

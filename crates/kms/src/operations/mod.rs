@@ -31,6 +31,7 @@ pub(crate) mod replication;
 mod residency;
 mod rotation;
 mod scheduled;
+pub(crate) mod search;
 mod services;
 pub(crate) mod signing;
 mod table;

@@ -4,8 +4,8 @@
 use super::access::{approvals, mfa, principals, roles, settings};
 use super::{
     accounts, admin, aliases, certificates, encryption, grants, identity, import, journal,
-    key_agreement, keys, links, policies, replication, residency, rotation, services, signing,
-    tags, unsupported,
+    key_agreement, keys, links, policies, replication, residency, rotation, search, services,
+    signing, tags, unsupported,
 };
 use crate::engine::request::Request;
 use crate::model::refusal::Refusal;

@@ -167,6 +167,8 @@ macro_rules! operation_table {
             kms DescribeKey: read(keys::DescribeKey::parse),
                 scope Shared, roles [KeyAdministrator, KeyImporter, KeyUser, Auditor];
             kms ListKeys: list(keys::ListKeys::parse), scope Account, roles [KeyAdministrator, KeyUser, Auditor];
+            /// Policies know this action as ListKeys, so it needs no feature level.
+            kms SearchKeys: list(search::SearchKeys::parse), scope Account, roles [KeyAdministrator, KeyUser, Auditor];
             kms EnableKey: write(keys::EnableKey::parse), scope Account, roles [KeyAdministrator];
             kms DisableKey: write(keys::DisableKey::parse), scope Account, roles [KeyAdministrator];
             kms ScheduleKeyDeletion: write(keys::ScheduleKeyDeletion::parse), scope Account, roles [KeyAdministrator];

@@ -36,5 +36,6 @@ pub use region::RegionName;
 pub use unsupported::KeyStoreName;
 
 pub use crate::model::grant::{GrantId, GrantOperation, GrantOperations};
+pub use crate::model::key_state::SEARCHED_STATES;
 pub use crate::model::period::{Days, RotationPeriod};
 pub use crate::model::principal::{PrincipalName, Roles};

@@ -54,6 +54,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         v1::CreateKeyRequest { alias: "alias/new".to_owned(), ..Default::default() },
         v1::DescribeKeyRequest { key_id: alias.clone(), ..Default::default() },
         v1::ListKeysRequest::default(),
+        v1::SearchKeysRequest::default(),
         v1::EnableKeyRotationRequest { key_id: key.clone(), rotation_period_in_days: None },
         v1::DisableKeyRotationRequest { key_id: key.clone() },
         v1::GetKeyRotationStatusRequest { key_id: key.clone() },

@@ -47,6 +47,8 @@ static COSTLY_DECISIONS: LazyLock<PrincipalQueues> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     PrincipalQueues::new("costly requests", processors.div_ceil(2), 1_024)
 });
+/// The decisions that take several turns, and keep their progress in memory meanwhile.
+static LONG_DECISIONS: PrincipalQueues = PrincipalQueues::new("searches of keys", 2, 32);
 
 /// The name and the length of each queue on the way into the Raft log.
 pub(crate) fn queue_lengths(hosted: &HostedDomain) -> [(&'static str, usize); 4] {
@@ -85,6 +87,8 @@ pub(crate) enum NextStep<T> {
     ChangeVoters(Vec<u64>, TxnBody, T),
     /// A long computation for the sender. Decide again after the computation.
     Compute(Computation),
+    /// The decision has used up a costly turn. Decide again in the sender's next turn.
+    Continue,
 }
 
 /// A committed decision.
@@ -111,7 +115,10 @@ pub(crate) async fn commit_decision<T>(
         Some(sender) => Some(Arc::new(COMMITS.take_turn(sender.holder).await?)),
         None => None,
     };
-    for _ in 0..ATTEMPTS_MAX {
+    let mut long_turn = None;
+    let mut attempts = 0;
+    while attempts < ATTEMPTS_MAX {
+        attempts += 1;
         let turn = match sender.filter(|sender| sender.is_costly) {
             Some(sender) => Some(sender.take_costly_turn().await?),
             None => None,
@@ -135,6 +142,20 @@ pub(crate) async fn commit_decision<T>(
             NextStep::Compute(computation) => {
                 let holder = sender.map_or(QuotaHolder::alone(&hosted.name), |it| it.holder);
                 compute_in_pool(holder, computation).await?;
+                continue;
+            }
+            NextStep::Continue => {
+                // The deadline limits the turns, which are no conflicts.
+                attempts -= 1;
+                if let Some(sender) = sender.filter(|_| long_turn.is_none()) {
+                    // Boxed to keep the future of each request small.
+                    long_turn = Some(Box::pin(LONG_DECISIONS.take_turn(sender.holder)).await?);
+                }
+                if Instant::now() >= deadline {
+                    return Err(unavailable(
+                        "this node has not examined all keys in time; retry, or list only the ids",
+                    ));
+                }
                 continue;
             }
         };

@@ -230,6 +230,7 @@ async fn decide_and_commit(
             // Slow work with a stored key, such as an RSA signature, runs on another thread. The
             // work leaves its result in `request`, where the next decision finds the result.
             Decision::Compute(computation) => return Ok(NextStep::Compute(computation)),
+            Decision::Continue => return Ok(NextStep::Continue),
         };
         proposed += 1;
         let voters = voters.filter(|_| reply.is_ok());

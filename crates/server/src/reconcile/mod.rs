@@ -4,6 +4,7 @@
 //! Such a loop is a *reconciler*.
 
 mod home_leader;
+mod key_catalog;
 mod keyring;
 mod leader_health;
 mod reencrypt;
@@ -17,6 +18,7 @@ pub(crate) mod throttle_audit;
 use std::sync::Arc;
 
 use self::home_leader::keep_leader_at_home;
+use self::key_catalog::keep_key_catalog;
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
 use self::reencrypt::run_reencryption;
 use self::renewal::start_renewal;
@@ -74,6 +76,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("links", (both(), tasks.clone()), serve_links);
     tasks.keep_running("issuers", (both(), tasks.clone()), serve_issuers);
     tasks.keep_running("survey of keys", both(), keep_surveying);
+    tasks.keep_running("key catalog", both(), keep_key_catalog);
     tasks.keep_running(
         "audit index",
         (node.findings.clone(), Arc::clone(hosted)),

@@ -22,6 +22,8 @@ pub(crate) struct Records {
     child_sets: ChildSets,
     uses: LastUses,
     tree: MerkleTree,
+    /// Not replicated; see [`State::key_writes`](crate::State::key_writes).
+    key_writes: u64,
 }
 
 impl Default for Records {
@@ -31,6 +33,7 @@ impl Default for Records {
             child_sets: ChildSets::default(),
             uses: LastUses::default(),
             tree: MerkleTree::new("conclave/store/bucket/v1", "conclave/store/state/v1"),
+            key_writes: 0,
         }
     }
 }
@@ -69,6 +72,7 @@ impl Records {
 
     /// Creates or updates a record. If `parent` is `None`, the record keeps its current parent.
     pub(crate) fn put(&mut self, id: RecordId, digest: BlobDigest, parent: Option<RecordId>) {
+        self.count_write(&id);
         self.digests.insert(id, digest);
         self.tree.mark_dirty(&id);
         if let Some(parent) = parent {
@@ -77,10 +81,20 @@ impl Records {
     }
 
     pub(crate) fn delete(&mut self, id: &RecordId) {
+        self.count_write(id);
         self.digests.remove(id);
         self.tree.mark_dirty(id);
         self.child_sets.remove(id);
         self.uses.remove(id);
+    }
+
+    pub(crate) fn key_writes(&self) -> u64 {
+        self.key_writes
+    }
+
+    fn count_write(&mut self, id: &RecordId) {
+        self.key_writes +=
+            u64::from(matches!(id.kind(), Kind::Key | Kind::Alias | Kind::KeyPolicy));
     }
 
     /// Sets the last use of a record. Ignored if the record does not exist.
@@ -140,6 +154,18 @@ fn leaves(digests: &BTreeMap<RecordId, BlobDigest>, ids: IdRange) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_use_of_a_key_is_no_write() {
+        let mut records = Records::default();
+        let key = RecordId::numbered(Kind::Key, 1);
+        records.put(key, BlobDigest([0; 32]), None);
+        records.put(RecordId::numbered(Kind::Principal, 1), BlobDigest([0; 32]), None);
+        records.record_use(key, LastUse { time: crate::TimeMs(1), operation: 1, audit_index: 1 });
+        assert_eq!(records.key_writes(), 1);
+        records.delete(&key);
+        assert_eq!(records.key_writes(), 2);
+    }
 
     #[test]
     fn listing_stays_within_its_kind_and_limit() {

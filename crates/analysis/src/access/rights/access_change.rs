@@ -177,6 +177,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::ListCertificates
         | A::ListServices
         | A::ListKeys
+        | A::SearchKeys
         | A::ListKeyRotations
         | A::ListKeyPolicies
         | A::ListGrants

@@ -118,6 +118,7 @@ Every #, a node writes => server/src SUMMARY_INTERVAL
 API listener | # | # => server/src new("open requests", #, #)
 quorum | # | # => server/src new("requests", #, #)
 half of the processors | # => server/src new("costly requests", processors.div_ceil(2), #)
+several decisions | # | # => server/src new("searches of keys", #, #)
 all processors | # => server/src new("RSA operations", processors, #)
 key generations | # | # => server/src new("RSA keys to generate", #, #)
 exports | # | # => server/src new("open audit listings or exports", #, #)

@@ -26,6 +26,7 @@ pub(crate) mod identity;
 pub(crate) mod journal;
 mod links;
 mod migrated_grants;
+mod outlines;
 mod owners;
 mod residency;
 mod services;

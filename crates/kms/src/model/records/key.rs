@@ -123,7 +123,7 @@ impl StoredKey {
         Self { key, copies: None, stored_due_ms: None, stored_versions, is_canary: false }
     }
 
-    pub(super) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
         let mut stored = Self::new(record::Key::decode(plaintext.expose())?);
         if let Some(copies) = stored.key.replication.take() {
             stored.copies = Some(Replication::parse(&copies).ok_or(RecordError::Copies)?);

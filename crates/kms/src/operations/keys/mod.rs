@@ -16,7 +16,7 @@ mod update_key_description;
 
 pub(crate) use cancel_key_deletion::CancelKeyDeletion;
 pub(crate) use create_key::CreateKey;
-pub(crate) use describe_key::DescribeKey;
+pub(crate) use describe_key::{DescribeKey, describe_own_key};
 pub(crate) use disable_key::DisableKey;
 pub(crate) use enable_key::EnableKey;
 pub(crate) use get_key_last_usage::GetKeyLastUsage;

@@ -1,19 +1,15 @@
 //! Authorization, and the guards that stop a stale decision from committing.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
+use crate::common::spy::Spy;
 use crate::common::{self, PRINCIPALS, Service, caller};
 use crate::every_request::every_request;
 use conclave_kms::{
     Action, AdminAction, AdminStep, DecideError, Refusal, Request, Response, decide_blocking,
 };
 use conclave_proto::{audit, v1};
-use conclave_store::{
-    BlobDigest, ChildSet, FailedGuard, GuardDigest, Kind, LastUse, LogIndex, MemoryStore, Outcome,
-    ReadError, RecordId, View, Write,
-};
+use conclave_store::{FailedGuard, Kind, Outcome, RecordId, View, Write};
 
 /// An independent copy of the role table: o operator, a key administrator, i key importer, u key
 /// user, x auditor.
@@ -78,6 +74,7 @@ const TABLE: &[(&str, &str)] = &[
     ("CreateKey", "a"),
     ("DescribeKey", "aiux"),
     ("ListKeys", "aux"),
+    ("SearchKeys", "aux"),
     ("EnableKey", "a"),
     ("DisableKey", "a"),
     ("RotateKeyOnDemand", "a"),
@@ -209,47 +206,6 @@ fn role_by_action() {
     }
 }
 
-/// A view that records all reads.
-struct Spy<'a> {
-    store: &'a MemoryStore,
-    read: RefCell<BTreeSet<RecordId>>,
-}
-
-impl View for Spy<'_> {
-    fn digest(&self, id: &RecordId) -> Option<BlobDigest> {
-        self.read.borrow_mut().insert(*id);
-        self.store.digest(id)
-    }
-    fn blob(&self, id: &RecordId) -> Result<Option<Arc<[u8]>>, ReadError> {
-        self.read.borrow_mut().insert(*id);
-        self.store.blob(id)
-    }
-    fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.store.list(kind, after, limit)
-    }
-    fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.store.children(set, after, limit)
-    }
-    fn parent(&self, id: &RecordId) -> Option<RecordId> {
-        self.store.parent(id)
-    }
-    fn count(&self, set: &ChildSet) -> u32 {
-        self.store.count(set)
-    }
-    fn set_digest(&self, set: &ChildSet) -> Option<GuardDigest> {
-        self.store.set_digest(set)
-    }
-    fn last_use(&self, id: &RecordId) -> Option<LastUse> {
-        self.store.last_use(id)
-    }
-    fn feature_level(&self) -> u32 {
-        self.store.feature_level()
-    }
-    fn applied(&self) -> LogIndex {
-        self.store.applied()
-    }
-}
-
 /// Changing any record read by a decision causes a conflict, also for absent records and denials.
 /// By design, only the contents of a page are unguarded.
 #[test]
@@ -265,7 +221,7 @@ fn every_read_record_is_a_guard_that_holds() {
         for principal in ["olga", "ada", "ivy", "uma", "aud", "nobody"] {
             let caller = service.caller(principal);
             let store = service.store.clone();
-            let spy = Spy { store: &store, read: RefCell::default() };
+            let spy = Spy::new(&store);
             let plan = service.decide_over(&spy, &caller, request);
             // Without a certificate, the enrolment reads nothing.
             if request.action() == Action::EnrolClient {

@@ -13,6 +13,7 @@ mod policies;
 mod recipes;
 mod roles;
 mod roles_page;
+mod search;
 mod unknown_names;
 
 use conclave_input::time::DAY_MS;

@@ -3,6 +3,7 @@
 
 pub(crate) mod approvals;
 pub(crate) mod certificates;
+pub(crate) mod spy;
 
 use std::collections::BTreeMap;
 

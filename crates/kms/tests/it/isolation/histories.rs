@@ -143,6 +143,7 @@ impl Search {
 fn without_log_positions(mut response: Response) -> Response {
     match &mut response {
         Response::ListKeys(it) => it.read_index = 0,
+        Response::SearchKeys(it) => it.read_index = 0,
         Response::ListAliases(it) => it.read_index = 0,
         Response::ListGrants(it) => it.read_index = 0,
         Response::ListRetirableGrants(it) => it.read_index = 0,

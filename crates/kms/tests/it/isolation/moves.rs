@@ -46,6 +46,7 @@ impl RevealedIds {
                 return self.access_keys.push(it.access_key_id.clone());
             }
             Response::ListKeys(it) => &it.next_marker,
+            Response::SearchKeys(it) => &it.next_marker,
             Response::ListAliases(it) => &it.next_marker,
             Response::ListGrants(it) => &it.next_marker,
             Response::ListRetirableGrants(it) => &it.next_marker,
@@ -199,7 +200,7 @@ impl Mover<'_> {
         let limit = self.pick(&[Some(1), Some(2), None]);
         let marker = self.pick_known(&self.known.markers).filter(|_| self.below(3) == 0);
         let marker = marker.unwrap_or_default();
-        match self.below(9) {
+        match self.below(10) {
             0 => v1::ListKeysRequest { limit, marker }.try_into(),
             1 => v1::ListAliasesRequest { limit, marker, ..Default::default() }.try_into(),
             2 => v1::ListAliasesRequest { key_id: self.key(), ..Default::default() }.try_into(),
@@ -218,6 +219,12 @@ impl Mover<'_> {
             5 => v1::ListRolesRequest { limit, marker }.try_into(),
             6 => v1::ListPrincipalsRequest { limit, marker }.try_into(),
             7 => v1::ListCertificatesRequest { limit, ..Default::default() }.try_into(),
+            8 => {
+                let named = self.pick_known(&self.known.key_arns).filter(|_| self.below(2) == 0);
+                let key_ids = named.iter().map(|arn| arn.rsplit('/').next().unwrap().to_owned());
+                let key_ids = key_ids.collect();
+                v1::SearchKeysRequest { limit, marker, key_ids, ..Default::default() }.try_into()
+            }
             _ => v1::GetCallerIdentityRequest {}.try_into(),
         }
     }

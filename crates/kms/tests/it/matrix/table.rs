@@ -100,6 +100,7 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
 pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "CreateKey",
     "ListKeys",
+    "SearchKeys",
     "GenerateRandom",
     "ListRetirableGrants",
     "CreatePrincipal",

@@ -105,7 +105,7 @@ impl Race<'_> {
                 match decide(&mut ctx, &attempt.request).unwrap() {
                     Decision::Plan(plan) => Step::Commit(Box::new(plan)),
                     Decision::AskLink(question) => Step::Ask(question),
-                    Decision::Compute(_) => panic!("a symmetric key needs no computation"),
+                    Decision::Compute(_) | Decision::Continue => panic!("no such request is slow"),
                 }
             }
             Step::Ask(question) => {

@@ -191,6 +191,7 @@ impl World {
                 Decision::Plan(plan) => break self[at].commit(caller, request, plan),
                 Decision::Compute(computation) => computation.run(),
                 Decision::AskLink(question) => self.answer(at, *question),
+                Decision::Continue => {}
             }
         };
         self.pass_time(10);

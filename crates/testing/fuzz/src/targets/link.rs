@@ -275,6 +275,7 @@ fn commit(
             }
             Decision::Compute(computation) => computation.run(),
             Decision::AskLink(question) => question.answer(Ok(CheckKeyResponse::default())),
+            Decision::Continue => {}
         }
     }
 }

@@ -101,6 +101,7 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
                 "drills",
                 "health service",
                 "joining",
+                "key catalog",
                 "leadership transfer",
                 "locked memory",
                 "lookups of names",

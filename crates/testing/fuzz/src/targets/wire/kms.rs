@@ -176,6 +176,13 @@ fn kms_requests() -> Vec<Vec<u8>> {
     };
     let describe = v1::DescribeKeyRequest { key_id: arn.to_owned(), ..Default::default() };
     let list = v1::ListKeysRequest { limit: Some(10), ..Default::default() };
+    let search = v1::SearchKeysRequest {
+        marker: format!("0000{:032}616c6961732f61", 0),
+        states: vec!["Enabled".to_owned()],
+        tags: vec![v1::TagFilter { tag_key: "team".to_owned(), tag_value: None }],
+        alias_contains: "alias/a".to_owned(),
+        ..Default::default()
+    };
     let deletion =
         v1::ScheduleKeyDeletionRequest { key_id: arn.to_owned(), pending_window_in_days: Some(7) };
     let random = v1::GenerateRandomRequest { number_of_bytes: Some(32), ..Default::default() };
@@ -191,6 +198,7 @@ fn kms_requests() -> Vec<Vec<u8>> {
         kms_input("CreateKey", &create),
         kms_input("DescribeKey", &describe),
         kms_input("ListKeys", &list),
+        kms_input("SearchKeys", &search),
         kms_input("ScheduleKeyDeletion", &deletion),
         kms_input("Encrypt", &encrypt),
         kms_input("Decrypt", &decrypt),
