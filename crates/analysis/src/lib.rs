@@ -13,6 +13,7 @@ pub mod evidence;
 pub mod health;
 mod html;
 pub mod inventory;
+pub mod key_query;
 pub mod key_scope;
 pub mod locked_out;
 pub mod residency;

@@ -105,6 +105,11 @@ impl ClientError {
         }
     }
 
+    /// Whether the node lacks the method, because it is of an older version.
+    pub fn is_unimplemented(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.code == Code::Unimplemented)
+    }
+
     /// Whether the rate limit has refused the request, which then has had no effect.
     pub fn is_throttled(&self) -> bool {
         self.name() == THROTTLED

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use conclave_client::Client;
 use conclave_proto::Exception;
-use conclave_proto::v1::{DescribeKeyRequest, KeyMetadata};
+use conclave_proto::v1::{DescribeKeyRequest, KeyMetadata, SearchKeysRequest, SearchKeysResponse};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::error::{InspectError, NamedError};
@@ -61,6 +61,21 @@ pub async fn describe_keys(
     });
     let keys: Vec<_> = calls.buffered(concurrent_calls).try_collect().await?;
     Ok(keys.into_iter().flatten().collect())
+}
+
+/// A page of a search. Fails with [`InspectError::NotDone`] if the node is too old.
+pub async fn search_keys(
+    client: &Client,
+    request: SearchKeysRequest,
+) -> Result<SearchKeysResponse, InspectError> {
+    match retry_throttled(client, || client.search_keys(request.clone())).await {
+        Err(error) if error.is_unimplemented() => Err(InspectError::NotDone(
+            "this node is too old to sort or filter keys; finish the upgrade, or run \
+                 `conclave key list` without an order and filters"
+                .to_owned(),
+        )),
+        reply => Ok(reply?.value),
+    }
 }
 
 /// Turns the error with the given name into `None`.

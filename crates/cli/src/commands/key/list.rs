@@ -1,25 +1,30 @@
 //! `conclave key list`. As in AWS KMS, ListKeys returns only ids, so the details of each key need
-//! a DescribeKey call.
+//! a DescribeKey call. An order or a filter uses SearchKeys instead.
 
 use std::io::{ErrorKind, Write};
 
 use clap::Args;
 use conclave_analysis::Copies;
+use conclave_analysis::key_query::{KeyQuery, describe_omissions};
 use conclave_client::Client;
 use conclave_inspect::{calls::describe_keys, first_items};
-use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
+use conclave_proto::v1::{FoundKey, KeyListEntry, KeyMetadata, ListKeysRequest};
 use serde_json::{Value, json};
 
+use super::search::{SearchArgs, read_pages};
 use crate::{
     app::{App, progress::Progress},
     error::CliError,
     output::{Format, or_dash, stdout_for_json, table},
+    time::utc,
 };
 
 /// The largest page size that the service accepts.
 const PAGE_MAX: i32 = 1000;
 /// Each call waits for the commit of its audit entry, and concurrent calls share a commit.
 const CONCURRENT_CALLS: usize = 16;
+/// Stands for a value that the caller may not read.
+const DENIED: &str = "AccessDenied";
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -29,9 +34,14 @@ pub(crate) struct ListArgs {
     /// Show only ids and ARNs. Saves one call and one audit entry per key.
     #[arg(long)]
     ids_only: bool,
+    #[command(flatten)]
+    search: SearchArgs,
 }
 
 pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(), CliError> {
+    if let Some(query) = args.search.query() {
+        return run_search(app, args, &query).await;
+    }
     let (keys, read_index) = app.wait("listing", list_ids(client, args.limit)).await?;
     if args.ids_only {
         let listed: Vec<Value> =
@@ -50,6 +60,71 @@ pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(
             result => result,
         },
     }
+}
+
+async fn run_search(app: &App, args: &ListArgs, query: &KeyQuery) -> Result<(), CliError> {
+    let client = app.client_without_request_id()?;
+    let found = app.wait("searching", read_pages(&client, query, count_max(args.limit))).await?;
+    for sentence in describe_omissions(&found) {
+        app.print_warning(&sentence);
+    }
+    let key_json = |key: &FoundKey| match args.ids_only {
+        true => json!({ "key_id": key.key_id, "arn": key.key_arn }),
+        false => found_json(key),
+    };
+    let json = json!({
+        "keys": found.keys.iter().map(key_json).collect::<Value>(),
+        "total": found.total,
+        "unsearched": found.unsearched,
+        "aliases_hidden": found.aliases_hidden,
+        "read_index": found.read_index,
+    });
+    app.show(&json, |out| {
+        if args.ids_only {
+            let rows = found.keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
+            return writeln!(out, "{}", table(["KEY ID", "ARN"], rows));
+        }
+        let header = ["KEY ID", "ALIASES", "STATE", "CREATED", "LAST USE", "DESCRIPTION"];
+        writeln!(out, "{}", table(header, found.keys.iter().map(found_row)))?;
+        writeln!(out, "{} of {} shown", found.keys.len(), found.total)
+    })
+}
+
+fn found_row(key: &FoundKey) -> [String; 6] {
+    let [id, aliases, state, _, description] = to_row(&metadata_of(key));
+    let created = key.key_metadata.as_ref().map(|it| utc(it.creation_date_ms));
+    let last_use = match key.last_use_ms {
+        Some(time_ms) => utc(time_ms),
+        None if key.last_use_hidden => DENIED.to_owned(),
+        None => "never".to_owned(),
+    };
+    [id, aliases, state, or_dash(&created.unwrap_or_default()), last_use, description]
+}
+
+fn found_json(key: &FoundKey) -> Value {
+    let mut json = to_json(&metadata_of(key));
+    json["created_ms"] = json!(key.key_metadata.as_ref().map(|it| it.creation_date_ms));
+    json["last_use_ms"] = json!(key.last_use_ms);
+    json["last_use_hidden"] = json!(key.last_use_hidden);
+    json
+}
+
+fn metadata_of(key: &FoundKey) -> KeyMetadata {
+    key.key_metadata.clone().unwrap_or_else(|| undescribed(&key.key_id, &key.key_arn))
+}
+
+/// The stand-in for a key that the caller may not describe.
+fn undescribed(key_id: &str, arn: &str) -> KeyMetadata {
+    KeyMetadata {
+        key_id: key_id.to_owned(),
+        arn: arn.to_owned(),
+        key_state: DENIED.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn count_max(limit: Option<u64>) -> usize {
+    limit.and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX)
 }
 
 /// Prints each page at once. After a failure, the output is no complete JSON value.
@@ -100,7 +175,7 @@ pub(super) async fn list_ids(
     client: &Client,
     limit: Option<u64>,
 ) -> Result<(Vec<KeyListEntry>, u64), CliError> {
-    let keys_max = limit.and_then(|it| usize::try_from(it).ok()).unwrap_or(usize::MAX);
+    let keys_max = count_max(limit);
     let page_size = i32::try_from(keys_max).unwrap_or(PAGE_MAX).min(PAGE_MAX);
     let request = ListKeysRequest { limit: Some(page_size), ..Default::default() };
     let keys = first_items(client, request, keys_max).await?;
@@ -111,12 +186,7 @@ async fn describe_all(
     client: &Client,
     keys: &[KeyListEntry],
 ) -> Result<Vec<KeyMetadata>, CliError> {
-    let if_denied = keys.iter().map(|key| KeyMetadata {
-        key_id: key.key_id.clone(),
-        arn: key.key_arn.clone(),
-        key_state: "AccessDenied".into(),
-        ..Default::default()
-    });
+    let if_denied = keys.iter().map(|key| undescribed(&key.key_id, &key.key_arn));
     Ok(describe_keys(client, if_denied.collect(), CONCURRENT_CALLS).await?)
 }
 

@@ -8,6 +8,7 @@ mod policy;
 mod promote;
 mod replicate;
 mod rotation;
+mod search;
 mod show;
 mod signing;
 

@@ -148,6 +148,12 @@ fn a_key_policy_hides_neither_other_keys_nor_the_history_of_its_key() {
     shell.text(0, "dev", "key policy put alias/private --in own.json");
     shell.text(1, "key-user", "encrypt alias/private --in plain");
     assert_contains(&shell.text(0, "auditor", "key list"), &["alias/open", "AccessDenied"]);
+    let sorted = shell.json(0, "auditor", "key list --sort created --reverse");
+    let last = sorted["keys"].as_array().unwrap().last().unwrap();
+    assert_eq!(sorted["keys"][0]["aliases"][0], "alias/open");
+    assert!(last["key_id"] == key["key_id"] && last["state"] == "AccessDenied", "{sorted}");
+    let filtered = shell.json(0, "auditor", "key list --alias-contains private");
+    assert!(filtered["total"] == 0 && filtered["unsearched"] == 1, "{filtered}");
     for name in ["key_id", "arn"] {
         let history =
             shell.text(0, "auditor", &format!("audit list {}", key[name].as_str().unwrap()));

@@ -7,6 +7,7 @@ mod aws_clients;
 mod cli;
 mod dev;
 mod inputs;
+mod key_search;
 mod limits;
 mod quickstart;
 pub mod reference;

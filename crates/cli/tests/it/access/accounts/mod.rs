@@ -175,6 +175,7 @@ fn collect_answers(person: &Person<'_>, mark: &str) -> String {
     let mut text = String::new();
     for line in [
         "key list",
+        "key list --sort created --tag team",
         "alias list",
         "grant list app",
         "principal list",
