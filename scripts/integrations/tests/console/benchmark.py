@@ -2,7 +2,8 @@
 
 A first visit loads the whole page anew, and a later visit comes from another view. Both end when the last part is
 drawn. Prints medians, and fails if a page takes 1 s, or more than twice as long at the full size. The work that reads a
-whole history has no limit, and runs once. The node needs about 1 GB in TMPDIR.
+whole history has no limit, and runs once. The list of keys examines every key, so only the second limits it, also right
+after many changes, and it may add three audit entries. The node needs about 1 GB in TMPDIR.
 """
 
 import argparse
@@ -26,6 +27,10 @@ from integrations.tests.console.session import Session, start_console
 
 RATIO_MAX = 2
 PAGE_MS_MAX = 1000
+LIST_ENTRIES_MAX = 3
+# The node examines every key for the total of these pages.
+LINEAR_PAGES = {"keys", "search for an alias"}
+CHANGED_KEYS = 2000
 CLIENTS = 48
 QUIET_KEY_ENTRIES = 100
 # Defines drawn(), which gives the time after the first frame with the complete page.
@@ -80,7 +85,9 @@ def main():
             tab.page.add_init_script(STOPWATCH)
             times.append({name: time_page(tab, *page, settings["rounds"]) for name, page in pages.items()})
             long_work.append(time_long_work(tab, pages))
-    report(sizes, times, long_work)
+            if divisor == 1:
+                changed_list = time_changed_list(tab, session, pages["keys"], keys)
+    report(sizes, times, long_work, changed_list)
 
 
 def plant(cluster):
@@ -154,6 +161,17 @@ def time_page(tab, address, expected, rounds):
     return statistics.median(first), statistics.median(later)
 
 
+def time_changed_list(tab, session, page, keys):
+    """Returns the milliseconds and the audit entries of the first visit after many new keys."""
+    address, expected = page
+    tab.visit("none")
+    create_keys(session, range(keys, keys + CHANGED_KEYS), with_quiet_key=False)
+    entries = conclave("audit status")["size"]
+    milliseconds = tab.page.evaluate(LATER_VISIT, f"#/{address}")
+    assert expected in tab.text() and not tab.page.locator("main .notice.bad").count(), address
+    return milliseconds, conclave("audit status")["size"] - entries
+
+
 def time_long_work(tab, pages):
     seconds = {}
     for page, button in [("busy key", "Sum all 30 days"), ("audit entry", "Make a receipt")]:
@@ -166,7 +184,7 @@ def time_long_work(tab, pages):
     return seconds
 
 
-def report(sizes, times, long_work):
+def report(sizes, times, long_work, changed_list):
     print(f"\nSmall: {sizes[0]}. Large: {sizes[1]}. One node, {os.cpu_count()} cores.\n")
     print("| page | first visit: small, ms | large, ms | ratio | later visit: small, ms | large, ms | ratio |")
     print("|---|---:|---:|---:|---:|---:|---:|")
@@ -174,8 +192,13 @@ def report(sizes, times, long_work):
     for name in times[0]:
         visits = list(zip(times[0][name], times[1][name], strict=True))
         print(f"| {name} |", *(f"{small:.0f} | {large:.0f} | {large / small:.2f} |" for small, large in visits))
-        if any(large > RATIO_MAX * small or large >= PAGE_MS_MAX for small, large in visits):
+        grows = name not in LINEAR_PAGES and any(large > RATIO_MAX * small for small, large in visits)
+        if grows or any(large >= PAGE_MS_MAX for _, large in visits):
             misses.append(name)
+    milliseconds, entries = changed_list
+    print(f"\nThe list of keys after {CHANGED_KEYS:,} new keys: {milliseconds:.0f} ms, {entries} audit entries.")
+    if milliseconds >= PAGE_MS_MAX or entries > LIST_ENTRIES_MAX:
+        misses.append("keys after changes")
     print("\n| on demand, with progress | small, s | large, s |\n|---|---:|---:|")
     for name, small in long_work[0].items():
         print(f"| {name} | {small:.1f} | {long_work[1][name]:.1f} |")
