@@ -71,7 +71,7 @@ pub async fn search_keys(
     match retry_throttled(client, || client.search_keys(request.clone())).await {
         Err(error) if error.is_unimplemented() => Err(InspectError::NotDone(
             "this node is too old to sort or filter keys; finish the upgrade, or run \
-                 `conclave key list` without an order and filters"
+             `conclave key list` without an order and filters"
                 .to_owned(),
         )),
         reply => Ok(reply?.value),

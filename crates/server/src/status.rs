@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use conclave_proto::peer::{FollowerProgress, NodeStatusRequest, NodeStatusResponse};
-use conclave_proto::record::{Account, Member, PublicKeys};
-use conclave_proto::v1::{NodeStatus, StatusResponse};
+use conclave_proto::record::{Account, Backups, Member, PublicKeys};
+use conclave_proto::v1::{NodeActivity, NodeEvent, NodeEventKind, NodeStatus, StatusResponse};
 use conclave_proto::{MemberRole, NodeState};
 use conclave_replica::Readiness;
 use conclave_replica::log::DiskSpace;
@@ -31,6 +31,8 @@ use crate::peer::dialer::RequiredProof;
 const UNVERIFIED_WORD_BYTES_MAX: usize = 12;
 /// An abbreviated commit id with the suffix `-dirty`.
 const COMMIT_BYTES_MAX: usize = 16;
+/// The newest backups among the events.
+const BACKUP_EVENTS_MAX: usize = 8;
 
 /// The status of this node, as reported to other nodes.
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
@@ -57,6 +59,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     // The fence is read first: the log of a node that is fenced for a while has stopped growing.
     let fenced_ms = hosted.replica.fence().map(|fence| millis(fence.age));
     let last_log_id = hosted.replica.last_log_id();
+    let activity = report_activity(node, hosted);
     let followers = hosted.replica.followers().into_iter().map(|follower| FollowerProgress {
         raft_id: follower.raft_id,
         lag_ms: millis(follower.lag),
@@ -137,7 +140,24 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         last_log_index: last_log_id.map_or(0, |id| id.index),
         recovery_ms: hosted.recovery_ms(),
         followers: followers.collect(),
+        activity,
     }
+}
+
+/// `None` on a sealed node, which cannot tell the first account from the others.
+fn report_activity(node: &Node, hosted: &HostedDomain) -> Option<NodeActivity> {
+    if !hosted.is_open() {
+        return None;
+    }
+    let mut activity = node.activity.lock().report()?;
+    let Backups { backups, .. } = hosted.public_record(Kind::Backups).unwrap_or_default();
+    let newest = backups.iter().rev().take(BACKUP_EVENTS_MAX);
+    activity.events.extend(newest.map(|backup| NodeEvent {
+        time_ms: backup.time_ms,
+        kind: NodeEventKind::Backup.into(),
+        ..NodeEvent::default()
+    }));
+    Some(activity)
 }
 
 /// The status of the cluster. All values are public, so a sealed node responds too. Concurrent
@@ -271,6 +291,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             response.spare_voters = report.as_ref().and_then(|report| report.spare_voters);
         }
         let mut node = node_status(member, role, report);
+        node.activity = node.activity.filter(|_| hosted.is_open());
         node.lag_ms = progress.map(|progress| progress.lag_ms);
         node.round_trip_us = progress.and_then(|progress| progress.round_trip_us);
         if (1..response.feature_level).contains(&node.feature_level) {
@@ -356,6 +377,7 @@ pub(crate) async fn fetch_member_status(
         report.findings.clear();
         report.followers.clear();
         report.kms_seal = None;
+        report.activity = None;
         report.detail.insert_str(0, "unverified: ");
         if !report.hsm_status.is_empty() {
             report.hsm_status.insert_str(0, "unverified: ");
@@ -413,6 +435,7 @@ fn node_status(member: Member, role: MemberRole, report: Option<NodeStatusRespon
         findings: report.findings,
         hsm_status: report.hsm_status,
         kms_seal: report.kms_seal,
+        activity: report.activity,
         has_quorum: report.has_quorum,
         checkpoint_index: report.checkpoint_index,
         state_digest: hex::encode(report.state_digest),

@@ -19,6 +19,8 @@ pub struct FollowerProgress {
     pub lag: Duration,
     /// The fastest recent heartbeat. `None` if the member does not answer.
     pub round_trip: Option<Duration>,
+    /// Whether the member has recently answered any request.
+    pub is_responsive: bool,
 }
 
 impl Replica {
@@ -43,6 +45,7 @@ impl Replica {
                 name: node.name.clone(),
                 lag: core.log_tail.lag_behind(*matched),
                 round_trip: core.peers.round_trips_to(node).shortest(Instant::now()),
+                is_responsive: core.clock.has_fresh_sample(*id, Instant::now()),
             });
         }
         followers

@@ -1,11 +1,12 @@
 //! Counters for the metrics of listeners and requests.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use conclave_api::error::ErrorKind;
 use conclave_kms::Action;
+use conclave_proto::v1::TrafficPeriod;
 use conclave_replica::Histogram;
 use conclave_transport::ListenerCounters;
 
@@ -33,6 +34,31 @@ pub(crate) struct RequestCounters {
     /// Failed runs of the node's own backup job.
     pub(crate) backups_failed: AtomicU64,
     pub(crate) times: RequestTimes,
+}
+
+impl RequestCounters {
+    /// All requests since the start of the process, as a single period.
+    pub(crate) fn totals(&self) -> TrafficPeriod {
+        let throttled = self.throttled.load(Ordering::Relaxed);
+        let mut totals = TrafficPeriod { throttled, ..TrafficPeriod::default() };
+        let mut count = |histogram: &Histogram| -> u64 {
+            if histogram.is_empty() {
+                return 0;
+            }
+            let counts: Vec<u64> = histogram.buckets().map(|(_, count)| count).collect();
+            totals.durations.resize(counts.len(), 0);
+            for (total, count) in totals.durations.iter_mut().zip(&counts) {
+                *total += count;
+            }
+            counts.iter().sum()
+        };
+        for [success, denied, refused, unavailable, unknown, failed] in &self.times.0 {
+            totals.succeeded += count(success);
+            totals.refused += count(denied) + count(refused);
+            totals.failed += count(unavailable) + count(unknown) + count(failed);
+        }
+        totals
+    }
 }
 
 /// The values of the label `outcome`.

@@ -15,6 +15,7 @@
 //! - With a *join token*, a file that admits a node without a person, both keys derive from the
 //!   token. So operators can approve the start code in advance.
 
+pub(crate) mod activity;
 mod cause_log;
 pub(crate) mod certificate_log;
 pub(crate) mod counters;
@@ -46,9 +47,10 @@ use conclave_replica::{Readiness, Replica, ReplicaConfig};
 use conclave_seal::{DomainId, NodeSeal, RaftId, SealId, StartKeys, StoredShare};
 use conclave_transport::Certificates;
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tracing::{error, info, warn};
 
+use self::activity::ActivityLog;
 use self::cause_log::CauseLog;
 use self::certificate_log::CertificateLog;
 use self::counters::{Listeners, RequestCounters};
@@ -109,6 +111,7 @@ pub(crate) struct Node {
     pub(crate) admission_key: HpkePrivateKey,
     pub(crate) listeners: Listeners,
     pub(crate) request_counters: RequestCounters,
+    pub(crate) activity: Mutex<ActivityLog>,
     pub(crate) certificate_log: CertificateLog,
     pub(crate) refusal_log: RefusalLog,
     pub(crate) cause_log: CauseLog,
@@ -191,6 +194,7 @@ impl Node {
             admission_key: HpkePrivateKey::generate(&mut SystemEntropy),
             listeners: Listeners::default(),
             request_counters: RequestCounters::default(),
+            activity: Mutex::default(),
             certificate_log: CertificateLog::default(),
             refusal_log: RefusalLog::default(),
             cause_log: CauseLog::default(),

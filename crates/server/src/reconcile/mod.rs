@@ -3,6 +3,7 @@
 //!
 //! Such a loop is a *reconciler*.
 
+mod activity;
 mod home_leader;
 mod key_catalog;
 mod keyring;
@@ -17,6 +18,7 @@ pub(crate) mod throttle_audit;
 
 use std::sync::Arc;
 
+use self::activity::{SAMPLE_INTERVAL, sample_activity};
 use self::home_leader::keep_leader_at_home;
 use self::key_catalog::keep_key_catalog;
 use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
@@ -60,6 +62,7 @@ pub(crate) fn start_reconcilers(node: &Arc<Node>, hosted: &Arc<HostedDomain>, ta
     tasks.keep_running("share check", both(), run_share_checks);
     tasks.keep_running("re-encryption", both(), run_reencryption);
     tasks.every("scheduler", scheduler::POLL_INTERVAL, both(), run_due_actions);
+    tasks.every("activity", SAMPLE_INTERVAL, both(), sample_activity);
     tasks.every("client hold", REPORT_INTERVAL, both(), report_hold);
     tasks.every("audit history", HISTORY_REPORT_INTERVAL, both(), |host| async move {
         host.hosted.report_history(&host.node.findings);

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use conclave_audit::accounts::{OTHER_ACCOUNT, caller_account};
@@ -17,8 +18,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use super::team::{Team, dial};
-use crate::harness::Cluster;
 use crate::harness::tls::{self, Ca, Certificate};
+use crate::harness::{Cluster, LONG};
 
 /// The methods whose handlers limit themselves to the caller's account.
 const ACCOUNT_METHODS: [&str; 4] =
@@ -76,7 +77,14 @@ async fn check_status(kim: &Channel, dev: &Channel, account: &str) {
     assert_eq!((whole.further_accounts, whole.caller_account.as_str()), (2, ""));
     assert!(whole.operator_shares > 0 && whole.nodes[0].audit_size > 0);
 
+    // The node takes its first sample a second after its start.
+    let deadline = Instant::now() + LONG;
+    while status(dev).await.nodes[0].activity.is_none() {
+        assert!(Instant::now() < deadline, "the node reports no activity");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     let reduced = status(kim).await;
+    assert_eq!(reduced.nodes[0].activity, None);
     assert_eq!([&reduced.caller_account, &reduced.caller_account_name], [account, "payments"]);
     assert_eq!((reduced.further_accounts, reduced.operator_shares), (0, 0));
     assert_eq!((&reduced.domain_id, &reduced.leader), (&whole.domain_id, &whole.leader));

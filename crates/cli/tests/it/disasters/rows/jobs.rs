@@ -94,6 +94,7 @@ pub(in crate::disasters) fn jobs() -> Vec<Job> {
                 "API listener",
                 "TLS reload",
                 "XKS certificate",
+                "activity",
                 "audit key",
                 "audit of throttling",
                 "certificate inventory",

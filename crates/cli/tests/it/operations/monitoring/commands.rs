@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use conclave_analysis::activity::{Activity, EventKind};
 use conclave_input::time::now_ms;
 use conclave_proto::seal::SignedApproval;
 use conclave_proto::v1::cluster_client::ClusterClient;
@@ -162,6 +163,37 @@ fn one_command_unseals_all_nodes_and_doctor_compares_before_and_after() {
         let (code, report) = doctor(cluster.cli(), &["--after", before]);
         assert!(code == 1 && problems(&report).contains(problem), "{field}: {report}");
     }
+    check_activity(&mut cluster);
+}
+
+/// The status of a cluster that has just restarted tells its recent past, and then a lost node.
+fn check_activity(cluster: &mut Cluster) {
+    let leader = cluster.leader();
+    let lost = cluster.follower();
+    let survivor = cluster.names().into_iter().find(|id| *id != leader && *id != lost).unwrap();
+    run(cluster.cli_at(&leader).args(["key", "create"]));
+    assert!(json(cluster.cli_at(&survivor).args(["key", "describe", "alias/none"])).is_err());
+    cluster.kill(&lost);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let mut client = {
+        let _entered = runtime.enter();
+        let own = Certificate::load(&cluster.pki(), "key-user");
+        ClusterClient::new(channel(&cluster.node(&leader).api, &own, &Ca::of(&cluster.pki())))
+    };
+    let activity = wait_for("the loss and the refusal to be reported", LONG, || {
+        let status = runtime.block_on(client.status(StatusRequest::default())).ok()?;
+        let activity = Activity::of(status.get_ref())?;
+        let last = activity.events.iter().find(|event| event.node == lost)?.kind;
+        let has_refusal = activity.traffic.as_ref()?.nodes.get(&survivor)?.refused > 0;
+        (last == EventKind::Lost && has_refusal).then_some(activity)
+    });
+    for kind in [EventKind::Started, EventKind::Opened, EventKind::Elected] {
+        assert!(activity.events.iter().any(|it| it.kind == kind && it.node == leader), "{kind:?}");
+    }
+    let traffic = activity.traffic.unwrap();
+    assert!(traffic.nodes[&leader].p99_ms.is_some(), "{traffic:?}");
+    let missing = format!("{lost} does not answer");
+    assert!(activity.gaps.iter().any(|gap| gap.starts_with(&missing)), "{:?}", activity.gaps);
 }
 
 #[test]
