@@ -2,6 +2,7 @@
 
 export interface Results {
   session: Session;
+  command: string;
   csv: string;
   health: Health;
   links: Link[];
@@ -38,7 +39,14 @@ export interface Results {
 export type Page<Item> = { items: Item[]; next: string | null };
 export type Pair = { name: string; value: string };
 export type Progress = { text: string; fraction: number | null };
-export type Session = { is_team: boolean; principal: string; domains: string[]; version: string };
+export type Session = {
+  is_team: boolean;
+  principal: string;
+  /** For each row of src/api/table.rs, whether this console can perform the action. */
+  actions: Partial<Record<keyof Results, boolean>>;
+  domains: string[];
+  version: string;
+};
 export type Problem = {
   code: string;
   severity: "failure" | "warning";

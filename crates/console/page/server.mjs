@@ -13,11 +13,12 @@ export const chosenDomain = new URLSearchParams(location.search).get("domain") ?
 addEventListener("storage", (event) => event.key === SECRET && location.reload());
 
 export class CallError extends Error {
-  /** @param {{ name: string, message: string, request_id?: string }} error */
+  /** @param {{ name: string, message: string, request_id?: string, approval_id?: string }} error */
   constructor(error) {
     super(error.message);
     this.name = error.name;
     this.requestId = error.request_id;
+    this.approvalId = error.approval_id;
   }
 }
 

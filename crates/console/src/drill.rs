@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::error::CallError;
+use crate::{command, error::CallError};
 
 /// Runs one drill at a time in one domain.
 pub struct DrillRunner {
@@ -48,6 +48,12 @@ impl DrillPlan {
     /// The name of the part that the drill takes away.
     pub(crate) fn subject(&self) -> &str {
         if self.target.is_empty() { self.subcommand() } else { &self.target }
+    }
+
+    pub(crate) fn command(&self) -> command::Command {
+        let command = command::Command::new("drill").argument(self.subcommand());
+        let command = command.option("duration", &format!("{}s", self.seconds));
+        if self.target.is_empty() { command } else { command.argument(&self.target) }
     }
 
     fn subcommand(&self) -> &'static str {

@@ -20,11 +20,22 @@ pub struct CallError {
     name: String,
     message: String,
     request_id: Option<String>,
+    /// The approval request that a denial has opened.
+    approval_id: Option<String>,
 }
 
 impl CallError {
     pub(crate) fn new(status: StatusCode, name: &str, message: impl ToString) -> Self {
-        Self { status, name: name.to_owned(), message: message.to_string(), request_id: None }
+        let message = message.to_string();
+        Self { status, name: name.to_owned(), message, request_id: None, approval_id: None }
+    }
+
+    pub(crate) fn is_denial(&self) -> bool {
+        self.name == Exception::AccessDenied.name()
+    }
+
+    pub(crate) fn with_approval_id(self, approval_id: Option<String>) -> Self {
+        Self { approval_id, ..self }
     }
 
     pub(crate) fn invalid(message: impl ToString) -> Self {

@@ -8,10 +8,12 @@
 //! |---|---|
 //! | `web` | connections, the checks of Host and Origin, the page's files, responses |
 //! | `sign_in` | single-use links, OpenID Connect and sessions |
-//! | `api` | the calls of the page |
+//! | `command` | the command lines that the page shows |
+//! | `api` | the calls of the page, and the table of those that change something |
 //! | `console` | the routes |
 
 mod api;
+mod command;
 mod console;
 mod domain;
 mod drill;

@@ -10,11 +10,12 @@ const TOAST_MS = 6000;
  * @param {object} options
  * @param {string} options.title
  * @param {import("./dom.mjs").Child} options.body
- * @param {string} options.action the label of the button
+ * @param {import("./dom.mjs").Child} [options.footer] follows all fields
+ * @param {string} [options.action] the label of the button. Without it, the dialog only informs
  * @param {string} [options.phrase] for a dangerous action: the text to type. The server checks the value `confirm` too
  * @param {(values: Record<string, string>) => Promise<string>} options.submit returns the message of a success
  */
-export function openDialog({ title, body, action, phrase, submit }) {
+export function openDialog({ title, body, footer, action, phrase, submit }) {
   const dialog = /** @type {HTMLDialogElement} */ (h("dialog", { "aria-label": title }));
   const send = /** @type {HTMLButtonElement} */ (h(phrase ? "button.danger" : "button.primary", {}, action));
   const [typed, problem] = [input("confirm"), h("div")];
@@ -23,6 +24,7 @@ export function openDialog({ title, body, action, phrase, submit }) {
     send.disabled = isSending || typed.value.trim() !== (phrase ?? "");
   };
   const run = async (/** @type {Record<string, string>} */ values) => {
+    if (!action) return;
     isSending = true;
     refresh();
     replace(problem, h("p.note", {}, "Waiting for the cluster…"));
@@ -39,28 +41,29 @@ export function openDialog({ title, body, action, phrase, submit }) {
   };
   typed.oninput = refresh;
   dialog.onclose = () => dialog.remove();
-  dialog.append(
-    form(
-      "stack",
-      run,
-      h("h2", {}, title),
-      body,
-      phrase && field(`Type “${phrase}” to confirm`, typed),
-      problem,
-      h(
-        "div.row.end",
-        {},
-        button("Close", () => dialog.close()),
-        send,
-      ),
+  const element = form(
+    "stack",
+    run,
+    h("h2", {}, title),
+    body,
+    phrase && field(`Type “${phrase}” to confirm`, typed),
+    footer,
+    problem,
+    h(
+      "div.row.end",
+      {},
+      button("Close", () => dialog.close()),
+      action && send,
     ),
   );
+  dialog.append(element);
   refresh();
   document.body.appendChild(dialog).showModal();
+  return element;
 }
 
 /** @param {string} text */
-function showToast(text) {
+export function showToast(text) {
   document.querySelector(".toast")?.remove();
   const toast = document.body.appendChild(h("div.toast", { role: "status" }, text));
   setTimeout(() => toast.remove(), TOAST_MS);

@@ -22,6 +22,7 @@ const TITLES = new Map([
 /** @param {unknown} error */
 export function errorNotice(error, mayLink = true) {
   const { name, message } = error instanceof Error ? error : new Error(String(error));
+  if (error instanceof CallError && error.approvalId) return approvalNotice(error);
   const isDenial = name === "AccessDeniedException";
   // The link leads to the audit log, which this person may not read.
   const isDeadEnd = message.includes("conclave:ListAudit");
@@ -34,6 +35,22 @@ export function errorNotice(error, mayLink = true) {
     isDeadEnd && h("p", {}, "An auditor can read the log for you, and explain a denial by its request id."),
     id &&
       h("p", {}, link(isDenial ? "Explain this denial" : "Look for it in the audit log", "audit", { request_id: id })),
+  );
+}
+
+/** @param {CallError} denial has opened an approval request */
+function approvalNotice(denial) {
+  return notice(
+    "info",
+    "This step waits for another person",
+    h("p", {}, prose(denial.message)),
+    h(
+      "p",
+      {},
+      "They also find it in their own console, under ",
+      link("Access, Approvals", "access", { tab: "approvals" }),
+      ". Nothing changes until you repeat the step.",
+    ),
   );
 }
 

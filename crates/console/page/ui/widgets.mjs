@@ -238,7 +238,40 @@ export function form(layout, submit, ...children) {
   const element = /** @type {HTMLFormElement} */ (h(`form.${layout}`, {}, children));
   element.onsubmit = (event) => {
     event.preventDefault();
-    submit(Object.fromEntries([...new FormData(element)].map(([name, value]) => [name, String(value).trim()])));
+    submit(formValues(element));
   };
   return element;
+}
+
+/** @param {HTMLFormElement} element */
+export function formValues(element) {
+  return Object.fromEntries([...new FormData(element)].map(([name, value]) => [name, String(value).trim()]));
+}
+
+/**
+ * Lines for a shell, with a button that copies them.
+ * @param {string} text
+ */
+export function commandBlock(text, label = "The same on the command line") {
+  const copy = button("Copy", () =>
+    navigator.clipboard.writeText(text).then(
+      () => copy.replaceChildren("Copied"),
+      () => copy.replaceChildren("Select the text to copy it"),
+    ),
+  );
+  return h(
+    "div.command",
+    { role: "group", "aria-label": label },
+    h("div.heading", {}, h("span.note", {}, label), copy),
+    h("pre", { tabindex: 0 }, text),
+  );
+}
+
+/**
+ * Names a task that the console cannot do, with its command.
+ * @param {string} task such as "A restore drill needs operator shares."
+ * @param {string} command must contain no text from the cluster or from a form, because only the server quotes
+ */
+export function commandOnly(task, command) {
+  return h("p.note", {}, `${task} Run `, h("code", {}, command), ".");
 }

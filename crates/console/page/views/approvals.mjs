@@ -1,19 +1,20 @@
 // The requests that wait for approval.
 
 import { call } from "../server.mjs";
-import { openDialog } from "../ui/dialog.mjs";
+import { openAction } from "../ui/action.mjs";
 import { h } from "../ui/dom.mjs";
 import { shortResource, utc } from "../ui/format.mjs";
-import { go } from "../ui/visit.mjs";
 import { badge, button, chips, facts, mono, notes, pairs, table } from "../ui/widgets.mjs";
 
 /** @import { Approval } from "../calls.d.ts" */
+/** @import { Visit } from "../ui/visit.mjs" */
 
 /**
- * @param {import("../ui/visit.mjs").Visit} visit
+ * @param {Visit} visit
  * @param {import("../server.mjs").CallOptions} options
  */
-export async function approvals({ session }, options) {
+export async function approvals(visit, options) {
+  const { session } = visit;
   if (session.is_team) {
     return notes(
       "An approval is a signature by your own certificate, which a team console never holds. Run `conclave console` or `conclave approval list` on your own machine.",
@@ -39,8 +40,8 @@ export async function approvals({ session }, options) {
           h(
             "div.row",
             {},
-            mayApprove(it) && button("Review", () => approve(it), "primary"),
-            button("Reject", () => reject(it)),
+            mayApprove(it) && button("Review", () => approve(visit, it), "primary"),
+            button("Reject", () => reject(visit, it)),
           ),
       },
       "No request is waiting.",
@@ -73,31 +74,33 @@ function statement(request) {
   ];
 }
 
-/** @param {Approval} request */
-function approve(request) {
-  openDialog({
+/**
+ * @param {Visit} visit
+ * @param {Approval} request
+ */
+function approve(visit, request) {
+  openAction(visit, {
+    name: "approvals/approve",
     title: "Approve this request",
-    action: "Sign and approve",
+    label: "Sign and approve",
     phrase: `approve ${request.id.slice(0, 8)}`,
     body: statement(request),
-    async submit({ confirm }) {
-      await call("approvals/approve", { id: request.id, digest: request.digest, confirm });
-      go();
-      return `Approved. After the last approval, ${request.requester} repeats the request.`;
-    },
+    parameters: () => ({ id: request.id, digest: request.digest }),
+    done: `Approved. After the last approval, ${request.requester} repeats the request.`,
   });
 }
 
-/** @param {Approval} request */
-function reject(request) {
-  openDialog({
+/**
+ * @param {Visit} visit
+ * @param {Approval} request
+ */
+function reject(visit, request) {
+  openAction(visit, {
+    name: "approvals/reject",
     title: "Reject this request",
-    action: "Reject",
+    label: "Reject",
     body: statement(request),
-    async submit() {
-      await call("approvals/reject", { id: request.id });
-      go();
-      return "The request is rejected.";
-    },
+    parameters: () => ({ id: request.id }),
+    done: "The request is rejected.",
   });
 }

@@ -2,16 +2,16 @@
 
 import { isFurtherAccount, nextPoll } from "../health.mjs";
 import { call } from "../server.mjs";
+import { liveCommand, openAction } from "../ui/action.mjs";
 import { barChart } from "../ui/chart.mjs";
-import { openDialog } from "../ui/dialog.mjs";
 import { h, replace } from "../ui/dom.mjs";
 import { count, duration, utc } from "../ui/format.mjs";
 import { errorNotice, panel } from "../ui/panel.mjs";
-import { go } from "../ui/visit.mjs";
 import {
   badge,
   button,
   card,
+  commandOnly,
   facts,
   field,
   foldedTable,
@@ -62,7 +62,7 @@ function drillCards(visit) {
       visit.session.is_team
         ? notes("A drill needs an operator's certificate. Run `conclave console` on your own machine.")
         : panel(visit, (options) => drillForm(visit, options)),
-      notes("A restore drill needs operator shares, which never pass through a browser. Use `conclave drill restore`."),
+      commandOnly("A restore drill needs operator shares, which never pass through a browser.", "conclave drill restore"),
     ]),
     card("Past drills", history),
     card("Backups", panel(visit, backupHistory)),
@@ -87,7 +87,7 @@ async function drillForm(visit, options) {
     ({ fault, seconds }) =>
       replace(
         result,
-        panel(visit, (inner) => preflight(fault, Number(seconds), inner)),
+        panel(visit, (inner) => preflight(visit, fault, Number(seconds), inner)),
       ),
     field("Take away", select("fault", [...faults])),
     field("For seconds", input("seconds", { type: "number", min: 3, max: 60, value: 10, required: true })),
@@ -98,29 +98,28 @@ async function drillForm(visit, options) {
 }
 
 /**
+ * @param {Visit} visit
  * @param {string} fault
  * @param {number} seconds
  * @param {CallOptions} options
  */
-async function preflight(fault, seconds, options) {
+async function preflight(visit, fault, seconds, options) {
   const [kind, ...words] = fault.split(" ");
   const plan = { kind, target: words.join(" "), seconds };
   const checks = await call("drills/check", plan, options);
   const start = () =>
-    openDialog({
+    openAction(visit, {
+      name: "drills/start",
       title: "Start the drill",
-      action: "Start",
+      label: "Start",
       phrase: `drill ${plan.target || kind}`,
       body: h(
         "p",
         {},
         `The ${fault} leaves the live cluster for ${seconds} s. The fault ends by itself, even if you close this page.`,
       ),
-      async submit({ confirm }) {
-        await call("drills/start", { plan, confirm });
-        go();
-        return "The drill is starting.";
-      },
+      parameters: () => ({ plan }),
+      done: "The drill is starting.",
     });
   return [
     table(
@@ -152,7 +151,9 @@ async function follow({ signal }, target, onEnd) {
       "The drill measures for 3 s, and then the fault begins. Watch the map; the report follows here.",
     );
     const abort = () => call("drills/abort").catch((error) => replace(problem, errorNotice(error)));
-    replace(target, card("Running drill", [hint, problem], button("Abort the drill", abort, "danger")));
+    const command = liveCommand("drills/abort", "To abort it on the command line");
+    void command.show(() => ({}));
+    replace(target, card("Running drill", [hint, command.element, problem], button("Abort the drill", abort, "danger")));
     while (progress?.is_running) {
       await nextPoll();
       progress = await call("drills/progress", {}, { signal });

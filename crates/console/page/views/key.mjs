@@ -1,12 +1,11 @@
 // The page of one key.
 
 import { call } from "../server.mjs";
+import { openAction } from "../ui/action.mjs";
 import { barChart } from "../ui/chart.mjs";
-import { openDialog } from "../ui/dialog.mjs";
 import { h } from "../ui/dom.mjs";
 import { count, DAY_MS, day, number, utc } from "../ui/format.mjs";
 import { csvButton, loadButton, panel } from "../ui/panel.mjs";
-import { go } from "../ui/visit.mjs";
 import {
   badge,
   button,
@@ -81,7 +80,7 @@ export function keyView(visit) {
   const head = heading("Key", mono(name));
   const body = panel(visit, async (options) => {
     const key = await call("keys/show", { key: name }, options);
-    head.replaceWith(heading(key.aliases[0] ?? key.id, mono(key.arn), changeButtons(key)));
+    head.replaceWith(heading(key.aliases[0] ?? key.id, mono(key.arn), changeButtons(visit, key)));
     const policy = panel(visit, async (inner) =>
       h("pre", { tabindex: 0 }, await call("policies/show", { key: key.id }, inner)),
     );
@@ -281,16 +280,20 @@ function useSummary(use, sinceMs) {
   ];
 }
 
-/** @param {Key} key */
-function changeButtons(key) {
+/**
+ * @param {Visit} visit
+ * @param {Key} key
+ */
+function changeButtons(visit, key) {
   const possible = CHANGES.filter(
     ({ change, states }) => states.includes(key.state) && (change !== "rotate" || key.spec === "SYMMETRIC_DEFAULT"),
   );
   return possible.map(({ change, label, effect, done, isDangerous }) => {
     const ask = () =>
-      openDialog({
+      openAction(visit, {
+        name: "keys/change",
         title: `${label}: ${key.aliases[0] ?? key.id}`,
-        action: label,
+        label,
         phrase: isDangerous ? `${change} ${key.id.slice(0, 8)}` : undefined,
         body: [
           h("p", {}, effect),
@@ -301,11 +304,8 @@ function changeButtons(key) {
               input("days", { type: "number", min: 7, max: 30, value: 30, required: true }),
             ),
         ],
-        async submit({ confirm = "", days }) {
-          await call("keys/change", { key: key.id, change, confirm, days: days ? Number(days) : null });
-          go();
-          return done;
-        },
+        parameters: ({ days }) => ({ key: key.id, change, days: days ? Number(days) : null }),
+        done,
       });
     return button(label, ask, change === "delete" ? "danger" : "normal");
   });

@@ -2,7 +2,7 @@
 
 import { isFurtherAccount } from "../health.mjs";
 import { call } from "../server.mjs";
-import { openDialog } from "../ui/dialog.mjs";
+import { openAction } from "../ui/action.mjs";
 import { h } from "../ui/dom.mjs";
 import { day } from "../ui/format.mjs";
 import { csvButton, pager, panel } from "../ui/panel.mjs";
@@ -82,9 +82,10 @@ async function createKey(visit) {
   );
   const specs = select("spec", USAGES[0].specs);
   usages.onchange = () => specs.replaceChildren(...USAGES[usages.selectedIndex].specs.map((spec) => new Option(spec)));
-  openDialog({
+  openAction(visit, {
+    name: "keys/create",
     title: "Create a key",
-    action: "Create",
+    label: "Create",
     body: [
       field("Alias", input("alias", { placeholder: "payments" })),
       field("Description", input("description")),
@@ -99,8 +100,8 @@ async function createKey(visit) {
           ]),
         ),
     ],
-    async submit({ replicas, ...values }) {
-      const key = await call("keys/create", { ...values, multi_region: replicas === "allowed" });
+    parameters: ({ replicas, ...values }) => ({ ...values, multi_region: replicas === "allowed" }),
+    done(key) {
       go(address("keys/show", { key: key.id }));
       return "The key is created.";
     },

@@ -1,11 +1,10 @@
 // The editor for the policy of a key or of a role.
 
 import { call } from "../server.mjs";
-import { openDialog } from "../ui/dialog.mjs";
+import { openAction } from "../ui/action.mjs";
 import { h, replace } from "../ui/dom.mjs";
 import { count, number, shortResource } from "../ui/format.mjs";
 import { errorNotice, panel } from "../ui/panel.mjs";
-import { go } from "../ui/visit.mjs";
 import {
   badge,
   button,
@@ -132,16 +131,15 @@ function preview(visit, edit, since) {
       (/** @type {Error} */ error) => error,
     );
     const save = () =>
-      openDialog({
+      openAction(visit, {
+        name: "policies/save",
         title: "Save the policy",
-        action: "Save",
+        label: "Save",
         phrase: `save ${"key" in target ? target.key.slice(0, 8) : target.role}`,
         body: [verdict(replay), h("p", {}, "The policy applies to the next request, on all nodes.")],
-        async submit({ confirm }) {
-          await call("policies/save", { draft, stored, confirm });
-          go();
-          return "The policy is saved.";
-        },
+        parameters: () => ({ draft, stored }),
+        needsCertificate: "role" in target,
+        done: "The policy is saved.",
       });
     return [
       verdict(replay),

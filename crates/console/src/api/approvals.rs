@@ -7,8 +7,9 @@ use conclave_proto::v1::{ApproveRequest, DeleteApprovalRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Call, require_confirmation, short_id};
-use crate::{error::CallError, web::response::CallResult};
+use super::action::{Action, short_id};
+use super::call::Call;
+use crate::{command::Command, error::CallError, web::response::CallResult};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -16,7 +17,6 @@ pub(super) struct SignRequest {
     id: String,
     /// Of the statement that the person has read.
     digest: String,
-    confirm: String,
 }
 
 #[derive(Deserialize)]
@@ -33,25 +33,40 @@ pub(super) async fn list(call: Call) -> CallResult {
     Ok(requests.iter().map(to_json).collect())
 }
 
-pub(super) async fn approve(call: Call, request: SignRequest) -> CallResult {
-    let certificate = call.certificate()?;
-    require_confirmation(&request.confirm, "approve", short_id(&request.id))?;
-    let open = approvals::fetch_checked(call.client(), call.domain.id, &request.id).await?;
-    if digest(&open) != request.digest {
-        return Err(CallError::not_done(
-            "The request differs from the one that you have read. Nothing was signed; reload the page.",
-        ));
+impl Action for SignRequest {
+    fn commands(&self) -> Vec<Command> {
+        vec![Command::new("approval approve").argument(&self.id)]
     }
-    let tls = certificate.tls.borrow().clone();
-    let tls = tls.ok_or_else(|| CallError::not_done("The files of this profile are unusable."))?;
-    let signature = tls.sign(&open.message()).map_err(CallError::not_done)?;
-    call.client().approve(ApproveRequest { id: request.id, signature }).await?;
-    Ok(Value::Null)
+
+    fn phrase(&self) -> Option<String> {
+        Some(format!("approve {}", short_id(&self.id)))
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let open = approvals::fetch_checked(call.client(), call.domain.id, &self.id).await?;
+        if digest(&open) != self.digest {
+            return Err(CallError::not_done(
+                "The request differs from the one that you have read. Nothing was signed; reload the page.",
+            ));
+        }
+        let tls = call.certificate()?.tls.borrow().clone();
+        let tls =
+            tls.ok_or_else(|| CallError::not_done("The files of this profile are unusable."))?;
+        let signature = tls.sign(&open.message()).map_err(CallError::not_done)?;
+        call.client().approve(ApproveRequest { id: self.id, signature }).await?;
+        Ok(Value::Null)
+    }
 }
 
-pub(super) async fn reject(call: Call, RejectRequest { id }: RejectRequest) -> CallResult {
-    call.client().delete_approval(DeleteApprovalRequest { id }).await?;
-    Ok(Value::Null)
+impl Action for RejectRequest {
+    fn commands(&self) -> Vec<Command> {
+        vec![Command::new("approval reject").argument(&self.id)]
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        call.client().delete_approval(DeleteApprovalRequest { id: self.id }).await?;
+        Ok(Value::Null)
+    }
 }
 
 fn digest(request: &OpenRequest) -> String {

@@ -5,7 +5,6 @@ use std::ops::RangeInclusive;
 use conclave_client::Client;
 use conclave_input::time::now_ms;
 use conclave_input::time::{Direction, Precision, Time, Timestamp, parse_time};
-use http::StatusCode;
 use tokio::sync::watch;
 
 use crate::domain::{CertificateAccess, Domain};
@@ -13,9 +12,7 @@ use crate::error::CallError;
 use crate::sign_in::Session;
 use crate::web::response::Progress;
 
-/// The part of an id that a person types to confirm.
-const TYPED_ID_CHARS: usize = 8;
-
+#[derive(Clone)]
 pub(super) struct Call {
     pub(super) domain: Domain,
     progress: watch::Sender<Progress>,
@@ -41,8 +38,8 @@ impl Call {
     pub(super) fn certificate(&self) -> Result<&CertificateAccess, CallError> {
         self.domain.certificate.as_ref().ok_or_else(|| {
             CallError::forbidden(
-                "A team console holds no certificate, so it cannot approve or run drills. \
-                 Run `conclave console` on your own machine.",
+                "A team console holds no certificate, so it cannot do this. \
+                 Run the command, or `conclave console`, on your own machine.",
             )
         })
     }
@@ -50,23 +47,6 @@ impl Call {
     pub(super) fn report(&self, text: impl ToString, fraction: Option<f64>) {
         self.progress.send_replace(Progress { text: text.to_string(), fraction });
     }
-}
-
-/// Refuses a dangerous action unless the person has typed its verb and its subject.
-pub(super) fn require_confirmation(
-    typed: &str,
-    verb: &str,
-    subject: &str,
-) -> Result<(), CallError> {
-    if typed == format!("{verb} {subject}") {
-        return Ok(());
-    }
-    let message = format!("Nothing was changed. Type `{verb} {subject}` to confirm.");
-    Err(CallError::new(StatusCode::BAD_REQUEST, "NotConfirmed", message))
-}
-
-pub(super) fn short_id(id: &str) -> &str {
-    id.get(..TYPED_ID_CHARS).unwrap_or(id)
 }
 
 /// Parses a time as `--since` and `--until` do: a written second covers all its milliseconds.

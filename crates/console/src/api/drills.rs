@@ -9,8 +9,9 @@ use conclave_proto::v1::{AbortDrillRequest, ListAuditRequest, ListDrillsRequest}
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Call, require_confirmation};
-use crate::{drill::DrillPlan, error::CallError, web::response::CallResult};
+use super::action::Action;
+use super::call::Call;
+use crate::{command::Command, drill::DrillPlan, error::CallError, web::response::CallResult};
 
 /// A backup has an audit entry for its begin, and another for its end.
 const BACKUP_ENTRIES_MAX: u64 = 60;
@@ -19,8 +20,11 @@ const BACKUP_ENTRIES_MAX: u64 = 60;
 #[serde(deny_unknown_fields)]
 pub(super) struct StartRequest {
     plan: DrillPlan,
-    confirm: String,
 }
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AbortRequest {}
 
 pub(super) async fn list(call: Call) -> CallResult {
     Ok(json!(Summary::list(call.client().list_drills(ListDrillsRequest {}).await?.value)))
@@ -30,22 +34,37 @@ pub(super) async fn check(call: Call, plan: DrillPlan) -> CallResult {
     call.certificate()?.drills.check(&plan).await
 }
 
-pub(super) async fn start(call: Call, request: StartRequest) -> CallResult {
-    let runner = &call.certificate()?.drills;
-    require_confirmation(&request.confirm, "drill", request.plan.subject())?;
-    // A missing right or a wrong target is an error of this call, and not of the background run.
-    runner.check(&request.plan).await?;
-    runner.start(request.plan).map(|()| Value::Null)
+impl Action for StartRequest {
+    fn commands(&self) -> Vec<Command> {
+        vec![self.plan.command()]
+    }
+
+    fn phrase(&self) -> Option<String> {
+        Some(format!("drill {}", self.plan.subject()))
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let runner = &call.certificate()?.drills;
+        // A missing right or a wrong target is an error of this call, and not of the background run.
+        runner.check(&self.plan).await?;
+        runner.start(self.plan).map(|()| Value::Null)
+    }
 }
 
 pub(super) fn progress(call: &Call) -> CallResult {
     Ok(json!(call.domain.certificate.as_ref().and_then(|it| it.drills.progress())))
 }
 
-pub(super) async fn abort(call: Call) -> CallResult {
-    match call.client().abort_drill(AbortDrillRequest::default()).await?.value.id.as_str() {
-        "" => Err(CallError::not_done("No fault is scheduled at the moment; try again.")),
-        _ => Ok(Value::Null),
+impl Action for AbortRequest {
+    fn commands(&self) -> Vec<Command> {
+        vec![Command::new("drill abort")]
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        match call.client().abort_drill(AbortDrillRequest::default()).await?.value.id.as_str() {
+            "" => Err(CallError::not_done("No fault is scheduled at the moment; try again.")),
+            _ => Ok(Value::Null),
+        }
     }
 }
 

@@ -9,11 +9,14 @@ use conclave_proto::v1;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Call, require_confirmation, short_id};
-use crate::{error::CallError, web::response::CallResult};
+use super::action::{Action, short_id};
+use super::call::Call;
+use crate::{command::Command, error::CallError, web::response::CallResult};
 
 /// More than a key can have, so one page has all versions.
 const VERSIONS_PAGE: i32 = 1000;
+/// The waiting period that the nodes choose if a request has none.
+const DELETION_DAYS: i32 = 30;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -36,7 +39,6 @@ pub(super) struct CreateRequest {
 pub(super) struct ChangeRequest {
     key: String,
     change: KeyAction,
-    confirm: String,
     /// The waiting period of a deletion.
     days: Option<i32>,
 }
@@ -86,50 +88,84 @@ pub(super) async fn rights(call: Call, request: KeyRequest) -> CallResult {
     Ok(json!(who_can(&model, &key)))
 }
 
-pub(super) async fn create(call: Call, request: CreateRequest) -> CallResult {
-    if !request.alias.chars().all(|it| it.is_ascii_alphanumeric() || ":/_-".contains(it)) {
-        return Err(CallError::invalid("An alias consists of letters, digits, '/', '_' and '-'."));
+impl Action for CreateRequest {
+    fn commands(&self) -> Vec<Command> {
+        let command = Command::new("key create")
+            .option_unless_empty("alias", &self.alias)
+            .option_unless_empty("description", &self.description)
+            .option_unless_empty("usage", &self.usage)
+            .option_unless_empty("spec", &self.spec)
+            .flag_if("multi-region", self.multi_region);
+        vec![command]
     }
-    let request = v1::CreateKeyRequest {
-        alias: if request.alias.is_empty() { String::new() } else { alias_name(&request.alias) },
-        description: request.description,
-        key_usage: request.usage,
-        key_spec: request.spec,
-        multi_region: request.multi_region,
-        ..Default::default()
-    };
-    let key = call.client().create_key(request).await?.value.key_metadata;
-    Ok(key_json(&key.ok_or(InspectError::Protocol("the key is missing"))?))
+
+    async fn perform(self, call: Call) -> CallResult {
+        if !self.alias.chars().all(|it| it.is_ascii_alphanumeric() || ":/_-".contains(it)) {
+            return Err(CallError::invalid(
+                "An alias consists of letters, digits, '/', '_' and '-'.",
+            ));
+        }
+        let request = v1::CreateKeyRequest {
+            alias: if self.alias.is_empty() { String::new() } else { alias_name(&self.alias) },
+            description: self.description,
+            key_usage: self.usage,
+            key_spec: self.spec,
+            multi_region: self.multi_region,
+            ..Default::default()
+        };
+        let key = call.client().create_key(request).await?.value.key_metadata;
+        Ok(key_json(&key.ok_or(InspectError::Protocol("the key is missing"))?))
+    }
 }
 
-pub(super) async fn change(call: Call, request: ChangeRequest) -> CallResult {
-    let confirm = |verb| require_confirmation(&request.confirm, verb, short_id(&request.key));
-    let key_id = request.key.clone();
-    let client = call.client();
-    match request.change {
-        KeyAction::Rotate => {
-            confirm("rotate")?;
-            client.rotate_key_on_demand(v1::RotateKeyOnDemandRequest { key_id }).await?;
-        }
-        KeyAction::Enable => {
-            confirm("enable")?;
-            client.enable_key(v1::EnableKeyRequest { key_id }).await?;
-        }
-        KeyAction::Disable => {
-            confirm("disable")?;
-            client.disable_key(v1::DisableKeyRequest { key_id }).await?;
-        }
-        KeyAction::Delete => {
-            confirm("delete")?;
-            let deletion =
-                v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days: request.days };
-            client.schedule_key_deletion(deletion).await?;
-        }
-        KeyAction::Keep => {
-            client.cancel_key_deletion(v1::CancelKeyDeletionRequest { key_id }).await?;
-        }
+impl Action for ChangeRequest {
+    fn commands(&self) -> Vec<Command> {
+        let days = self.days.unwrap_or(DELETION_DAYS).to_string();
+        let command = match self.change {
+            KeyAction::Rotate => Command::new("key rotate"),
+            KeyAction::Enable => Command::new("key enable"),
+            KeyAction::Disable => Command::new("key disable"),
+            KeyAction::Delete => Command::new("key schedule-deletion").option("days", &days),
+            KeyAction::Keep => Command::new("key cancel-deletion"),
+        };
+        vec![command.argument(&self.key)]
     }
-    Ok(Value::Null)
+
+    fn phrase(&self) -> Option<String> {
+        let verb = match self.change {
+            KeyAction::Rotate => "rotate",
+            KeyAction::Enable => "enable",
+            KeyAction::Disable => "disable",
+            KeyAction::Delete => "delete",
+            KeyAction::Keep => return None,
+        };
+        Some(format!("{verb} {}", short_id(&self.key)))
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let key_id = self.key;
+        let client = call.client();
+        match self.change {
+            KeyAction::Rotate => {
+                client.rotate_key_on_demand(v1::RotateKeyOnDemandRequest { key_id }).await?;
+            }
+            KeyAction::Enable => {
+                client.enable_key(v1::EnableKeyRequest { key_id }).await?;
+            }
+            KeyAction::Disable => {
+                client.disable_key(v1::DisableKeyRequest { key_id }).await?;
+            }
+            KeyAction::Delete => {
+                let deletion =
+                    v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days: self.days };
+                client.schedule_key_deletion(deletion).await?;
+            }
+            KeyAction::Keep => {
+                client.cancel_key_deletion(v1::CancelKeyDeletionRequest { key_id }).await?;
+            }
+        }
+        Ok(Value::Null)
+    }
 }
 
 pub(super) fn is_key_id(text: &str) -> bool {

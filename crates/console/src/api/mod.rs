@@ -1,8 +1,10 @@
 //! The calls of the page; `page/calls.d.ts` describes their results.
 //!
 //! The list is closed: no call passes a request through, uses a key, or takes an operator share.
+//! The calls here only read. Those that change something are the rows of `table`.
 
 mod access;
+mod action;
 mod approvals;
 mod audit;
 mod call;
@@ -11,6 +13,7 @@ mod key;
 mod key_search;
 mod overview;
 mod policies;
+mod table;
 
 use std::sync::Arc;
 
@@ -20,6 +23,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use self::call::Call;
+use self::table::Row;
 use crate::error::CallError;
 use crate::sign_in::Session;
 use crate::web::body::parse;
@@ -35,6 +39,7 @@ pub(crate) async fn respond(
     let running = match name {
         // These calls write no audit entry, and an idle page sends no others.
         "session" => return Ok(response::outcome(describe_session(&session, &call))),
+        "command" => return Ok(response::outcome(table::command(&call, parse(body)?))),
         "csv" => return Ok(response::outcome(to_csv(&parse(body)?))),
         "drills/progress" => return Ok(response::outcome(drills::progress(&call))),
         "policies/check" => return Ok(response::outcome(policies::check(&parse(body)?))),
@@ -46,8 +51,6 @@ pub(crate) async fn respond(
         "keys/versions" => key::versions(call, parse(body)?).boxed(),
         "keys/rights" => key::rights(call, parse(body)?).boxed(),
         "keys/use" => audit::key_use(call, parse(body)?).boxed(),
-        "keys/create" => key::create(call, parse(body)?).boxed(),
-        "keys/change" => key::change(call, parse(body)?).boxed(),
         "principals" => access::principals(call, parse(body)?).boxed(),
         "roles" => access::roles(call, parse(body)?).boxed(),
         "certificates" => access::certificates(call, parse(body)?).boxed(),
@@ -55,19 +58,14 @@ pub(crate) async fn respond(
         "policies/show" => policies::show(call, parse(body)?).boxed(),
         "policies/compare" => policies::compare(call, parse(body)?).boxed(),
         "policies/replay" => policies::replay(call, parse(body)?).boxed(),
-        "policies/save" => policies::save(call, parse(body)?).boxed(),
         "approvals/list" => approvals::list(call).boxed(),
-        "approvals/approve" => approvals::approve(call, parse(body)?).boxed(),
-        "approvals/reject" => approvals::reject(call, parse(body)?).boxed(),
         "audit/list" => audit::list(call, parse(body)?).boxed(),
         "audit/entry" => audit::entry(call, parse(body)?).boxed(),
         "audit/receipt" => audit::receipt(call, parse(body)?).boxed(),
         "drills/list" => drills::list(call).boxed(),
         "drills/check" => drills::check(call, parse(body)?).boxed(),
-        "drills/start" => drills::start(call, parse(body)?).boxed(),
-        "drills/abort" => drills::abort(call).boxed(),
         "backups" => drills::backups(call).boxed(),
-        _ => return Err(CallError::not_found("The console has no such call; reload the page.")),
+        _ => Row::find(name)?.perform(call, parse(body)?).boxed(),
     };
     Ok(response::with_progress(running, progress).await)
 }
@@ -83,6 +81,7 @@ fn describe_session(session: &Session, call: &Call) -> CallResult {
     Ok(json!({
         "is_team": call.domain.certificate.is_none(),
         "principal": principal,
+        "actions": table::list(call),
         "domains": session.domains.iter().map(|domain| &domain.name).collect::<Vec<_>>(),
         "version": env!("CARGO_PKG_VERSION"),
     }))

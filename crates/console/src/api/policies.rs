@@ -11,8 +11,9 @@ use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest, UpdateRoleReq
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Call, parse_past_ms, require_confirmation, short_id};
-use crate::{error::CallError, web::response::CallResult};
+use super::action::{Action, short_id};
+use super::call::{Call, parse_past_ms};
+use crate::{command::Command, error::CallError, web::response::CallResult};
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
@@ -41,7 +42,6 @@ pub(super) struct SaveRequest {
     draft: Draft,
     /// The policy with which the person has begun.
     stored: String,
-    confirm: String,
 }
 
 impl PolicyTarget {
@@ -122,29 +122,50 @@ pub(super) async fn replay(
     Ok(access::replay(call.client(), current, planned, since_ms, &report).await?.to_json())
 }
 
-pub(super) async fn save(call: Call, request: SaveRequest) -> CallResult {
-    let Draft { target, text } = request.draft;
-    let subject = match &target {
-        PolicyTarget::Key { key } => short_id(key),
-        PolicyTarget::Role { role, .. } => role,
-    };
-    require_confirmation(&request.confirm, "save", subject)?;
-    // The API has no conditional write, so a change between these two calls goes unnoticed.
-    if target.read(call.client()).await? != request.stored {
-        return Err(CallError::not_done(
-            "Somebody has changed this policy meanwhile. Nothing was saved; copy your text, and reload the page.",
-        ));
+impl Action for SaveRequest {
+    fn commands(&self) -> Vec<Command> {
+        let Draft { target, text } = &self.draft;
+        vec![match target {
+            PolicyTarget::Key { key } => {
+                Command::new("key policy put").argument(key).document("in", "key-policy.json", text)
+            }
+            PolicyTarget::Role { role, policy } => Command::new("role attach-policy")
+                .argument(role)
+                .option("name", policy)
+                .document("policy", "role-policy.json", text),
+        }]
     }
-    match target {
-        PolicyTarget::Key { key } => {
-            let put = PutKeyPolicyRequest { key_id: key, policy: text, ..Default::default() };
-            call.client().put_key_policy(put).await?;
-        }
-        PolicyTarget::Role { role, policy } => {
-            let attach = [(policy, text)].into();
-            let update = UpdateRoleRequest { name: role, attach, ..Default::default() };
-            call.client().update_role(update).await?;
-        }
+
+    fn phrase(&self) -> Option<String> {
+        Some(match &self.draft.target {
+            PolicyTarget::Key { key } => format!("save {}", short_id(key)),
+            PolicyTarget::Role { role, .. } => format!("save {role}"),
+        })
     }
-    Ok(Value::Null)
+
+    fn needs_certificate(&self) -> bool {
+        matches!(self.draft.target, PolicyTarget::Role { .. })
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let Draft { target, text } = self.draft;
+        // The API has no conditional write, so a change between these two calls goes unnoticed.
+        if target.read(call.client()).await? != self.stored {
+            return Err(CallError::not_done(
+                "Somebody has changed this policy meanwhile. Nothing was saved; copy your text, and reload the page.",
+            ));
+        }
+        match target {
+            PolicyTarget::Key { key } => {
+                let put = PutKeyPolicyRequest { key_id: key, policy: text, ..Default::default() };
+                call.client().put_key_policy(put).await?;
+            }
+            PolicyTarget::Role { role, policy } => {
+                let attach = [(policy, text)].into();
+                let update = UpdateRoleRequest { name: role, attach, ..Default::default() };
+                call.client().update_role(update).await?;
+            }
+        }
+        Ok(Value::Null)
+    }
 }

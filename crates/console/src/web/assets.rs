@@ -15,6 +15,7 @@ const FILES: &[(&str, &str)] = embed![
     "/styles/content.css",
     "/styles/controls.css",
     "/styles/figures.css",
+    "/ui/action.mjs",
     "/ui/chart.mjs",
     "/ui/dialog.mjs",
     "/ui/dom.mjs",

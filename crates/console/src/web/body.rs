@@ -25,6 +25,9 @@ where
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
-    serde_json::from_slice(body)
-        .map_err(|error| CallError::invalid(format!("The request is malformed: {error}")))
+    serde_json::from_slice(body).map_err(malformed)
+}
+
+pub(crate) fn malformed(error: serde_json::Error) -> CallError {
+    CallError::invalid(format!("The request is malformed: {error}"))
 }

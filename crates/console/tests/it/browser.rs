@@ -13,6 +13,8 @@ use http_body_util::{BodyExt, Full};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+const ORIGIN: &str = "http://127.0.0.1:7490";
+
 #[derive(Clone)]
 pub(crate) struct Browser {
     console: Arc<Console>,
@@ -22,7 +24,11 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) fn new(origin: &str) -> Self {
-        let (console, link) = Console::personal(origin.parse().unwrap(), vec![domain()]);
+        Self::of_domain(origin, domain())
+    }
+
+    fn of_domain(origin: &str, domain: Domain) -> Self {
+        let (console, link) = Console::personal(origin.parse().unwrap(), vec![domain]);
         let host = origin.split_once("://").unwrap().1;
         Self {
             console: Arc::new(console),
@@ -42,10 +48,18 @@ impl Browser {
     }
 
     pub(crate) async fn signed_in() -> Self {
-        let browser = Self::new("http://127.0.0.1:7490");
-        let response = browser.open_link().await;
+        Self::new(ORIGIN).sign_in().await
+    }
+
+    /// A session like those of a team console, without the steps at a provider.
+    pub(crate) async fn without_certificate() -> Self {
+        Self::of_domain(ORIGIN, Domain { certificate: None, ..domain() }).sign_in().await
+    }
+
+    async fn sign_in(self) -> Self {
+        let response = self.open_link().await;
         let cookie = response.headers()["set-cookie"].to_str().unwrap().split(';').next();
-        browser.with("cookie", cookie).with("conclave-secret", response.body()["result"].as_str())
+        self.with("cookie", cookie).with("conclave-secret", response.body()["result"].as_str())
     }
 
     pub(crate) fn with(&self, header: &'static str, value: Option<&str>) -> Self {

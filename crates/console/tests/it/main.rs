@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod actions;
 mod browser;
 mod oidc;
 mod page;

@@ -24,11 +24,11 @@ class Session:
         self.headers["Cookie"] = response.headers["Set-Cookie"].split(";")[0]
         self.headers["Conclave-Secret"] = response.json()["result"]
 
-    def attempt(self, name, **parameters):
+    def attempt(self, name, /, **parameters):
         """Returns the line after the progress reports."""
         return json.loads(send("POST", f"{self.origin}/api/{name}", parameters, self.headers).body.splitlines()[-1])
 
-    def call(self, name, **parameters):
+    def call(self, name, /, **parameters):
         outcome = self.attempt(name, **parameters)
         assert "result" in outcome, (name, outcome)
         return outcome["result"]

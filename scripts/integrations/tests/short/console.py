@@ -5,6 +5,7 @@ from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, wait_for
+from integrations.tests.console.actions import check_actions
 from integrations.tests.console.session import LINK, Session, start_console
 
 
@@ -12,7 +13,7 @@ def main():
     Path("bin/xdg-open").write_text('#!/bin/sh\necho "$1" >opening && mv opening opened\n')
     Path("bin/xdg-open").chmod(0o755)
     os.environ["DISPLAY"] = ":0"
-    cluster = Cluster("--nodes 1 --console")
+    cluster = Cluster("--nodes 1 --console --accounts shop")
     wait_for("the call of xdg-open", Path("opened").exists)
     link = LINK.search(Path("dev.log").read_text())[0]
     assert Path("opened").read_text().strip() == link
@@ -24,6 +25,7 @@ def main():
 
     check_pages(dev, key)
     check_rights(cluster, dev, key)
+    check_actions(cluster, dev, key)
 
 
 def check_pages(dev, key):
@@ -46,8 +48,6 @@ def check_rights(cluster, dev, key):
     target = {"key": key["id"]}
     stored = dev.call("policies/show", **target)
     draft = {"target": target, "text": stored}
-    plan = {"kind": "leader", "target": "", "seconds": 3}
-    short = key["id"][:8]
     listings = ["links", "keys/list", "principals", "roles", "certificates", "audit/list", "drills/list", "backups"]
     reads = [
         *((name, {}) for name in listings),
@@ -58,23 +58,13 @@ def check_rights(cluster, dev, key):
         ("policies/compare", draft),
         ("policies/replay", {"draft": draft, "since": "1h"}),
     ]
-    verbs = ["rotate", "enable", "disable", "delete", "keep"]
-    changes = [
-        *(("keys/change", {**target, "change": verb, "confirm": f"{verb} {short}"}) for verb in verbs),
-        ("keys/create", {}),
-        ("policies/save", {"draft": draft, "stored": stored, "confirm": f"save {short}"}),
-        ("drills/start", {"plan": plan, "confirm": "drill leader"}),
-        ("drills/abort", {}),
-    ]
     random_only = [{"Effect": "Allow", "Action": "kms:GenerateRandom", "Resource": "*"}]
     eve = Session(start_console(cluster.create_principal("eve", "auditor", statements=random_only)))
     for name, parameters in reads:
         eve.call(name, **parameters)
-    assert_denied(eve, changes)
     conclave("principal set-roles eve --role eve")
-    assert_denied(eve, reads + changes)
-    assert dev.call("keys/show", **target) == key
-    ok("an auditor changes nothing, and sees nothing once the role is gone")
+    assert_denied(eve, reads)
+    ok("an auditor sees nothing once the role is gone")
 
     eve.attempt("keys/show", key="alias/payments")
     filters = {"principal": "eve", "action": "DescribeKey", "outcome": "denied"}

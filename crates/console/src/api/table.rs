@@ -1,0 +1,133 @@
+//! The table of all actions, and the guards that each passes.
+//!
+//! An action has already passed the checks of Host, Origin and session, like every call. A new row
+//! also needs an entry in `scripts/integrations/tests/console/actions.py`.
+
+use conclave_inspect::approvals::fetch;
+use futures::{FutureExt, future::BoxFuture};
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use self::Callers::{Certificate, Sessions};
+use super::action::Action;
+use super::call::Call;
+use super::{approvals, drills, key, policies};
+use crate::command::{Command, script};
+use crate::error::CallError;
+use crate::web::body::malformed;
+use crate::web::response::CallResult;
+
+const ACTIONS: &[Row] = &[
+    Row::of::<key::CreateRequest>("keys/create", Sessions),
+    Row::of::<key::ChangeRequest>("keys/change", Sessions),
+    Row::of::<policies::SaveRequest>("policies/save", Sessions),
+    Row::of::<approvals::SignRequest>("approvals/approve", Certificate),
+    Row::of::<approvals::RejectRequest>("approvals/reject", Certificate),
+    Row::of::<drills::StartRequest>("drills/start", Certificate),
+    Row::of::<drills::AbortRequest>("drills/abort", Certificate),
+];
+
+/// The length of the id of an approval request.
+const APPROVAL_ID_DIGITS: usize = 32;
+
+pub(super) struct Row {
+    name: &'static str,
+    callers: Callers,
+    parse: fn(Value) -> Result<Parsed, CallError>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Callers {
+    /// Only a personal console.
+    Certificate,
+    /// A team console too. The nodes let sessions change nothing but keys.
+    Sessions,
+}
+
+/// An action of any type.
+struct Parsed {
+    commands: Vec<Command>,
+    phrase: Option<String>,
+    needs_certificate: bool,
+    perform: Box<dyn FnOnce(Call) -> BoxFuture<'static, CallResult> + Send>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CommandRequest {
+    action: String,
+    parameters: Value,
+}
+
+impl Row {
+    const fn of<A: Action>(name: &'static str, callers: Callers) -> Self {
+        Self { name, callers, parse: parse::<A> }
+    }
+
+    pub(super) fn find(name: &str) -> Result<&'static Self, CallError> {
+        let row = ACTIONS.iter().find(|row| row.name == name);
+        row.ok_or_else(|| CallError::not_found("The console has no such call; reload the page."))
+    }
+
+    pub(super) async fn perform(
+        &self,
+        call: Call,
+        mut parameters: Map<String, Value>,
+    ) -> CallResult {
+        if self.callers == Certificate {
+            call.certificate()?;
+        }
+        let typed = parameters.remove("confirm").unwrap_or_default();
+        let action = (self.parse)(parameters.into())?;
+        if action.needs_certificate {
+            call.certificate()?;
+        }
+        if let Some(phrase) = action.phrase.filter(|phrase| typed != *phrase) {
+            let message = format!("Nothing was changed. Type `{phrase}` to confirm.");
+            return Err(CallError::new(StatusCode::BAD_REQUEST, "NotConfirmed", message));
+        }
+        match (action.perform)(call.clone()).await {
+            Err(error) => {
+                let approval_id = find_approval_id(&call, &error).await;
+                Err(error.with_approval_id(approval_id))
+            }
+            result => result,
+        }
+    }
+}
+
+/// For each action, whether this console can perform it.
+pub(super) fn list(call: &Call) -> Value {
+    let is_possible = |row: &Row| row.callers == Sessions || call.certificate().is_ok();
+    ACTIONS.iter().map(|row| (row.name, is_possible(row))).collect()
+}
+
+/// The equivalent of an action on the command line. Makes no call to the cluster.
+pub(super) fn command(call: &Call, request: CommandRequest) -> CallResult {
+    let action = (Row::find(&request.action)?.parse)(request.parameters)?;
+    Ok(json!(script(&action.commands, &call.domain.name)))
+}
+
+fn parse<A: Action>(parameters: Value) -> Result<Parsed, CallError> {
+    let action: A = serde_json::from_value(parameters).map_err(malformed)?;
+    Ok(Parsed {
+        commands: action.commands(),
+        phrase: action.phrase(),
+        needs_certificate: action.needs_certificate(),
+        perform: Box::new(move |call| action.perform(call).boxed()),
+    })
+}
+
+/// The approval request that a denial has opened. The denial has its id only inside the message,
+/// so the cluster must confirm that the digits are the id of a request.
+async fn find_approval_id(call: &Call, error: &CallError) -> Option<String> {
+    if !error.is_denial() {
+        return None;
+    }
+    let message = error.to_string();
+    let mut words = message.split(|it: char| !it.is_ascii_hexdigit());
+    let id = words.rfind(|word| word.len() == APPROVAL_ID_DIGITS)?.to_owned();
+    let requests = fetch(call.client(), &id).await.ok()?;
+    requests.iter().any(|request| request.info.id == id).then_some(id)
+}

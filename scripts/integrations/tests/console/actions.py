@@ -1,0 +1,128 @@
+"""Walks the console's table of actions, and tries each as somebody who must be refused."""
+
+import copy
+import json
+import shlex
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from integrations.harness.cluster import Cluster, audit, conclave
+from integrations.harness.processes import ok, refused, run
+from integrations.tests.console.session import Session, start_console
+
+DENIED = "AccessDeniedException"
+NOT_FOUND = "NotFoundException"
+NOT_DONE = "NotDone"
+# The action names nothing that exists, so it succeeds in the caller's own account.
+IN_OWN_ACCOUNT = None
+FIRST_ACCOUNT = "000000000000"
+OTHER_ACCOUNT = {"CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem", "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key"}
+ENCRYPT = {"Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*"}
+READS = ("List", "Get", "Describe")
+
+
+@dataclass
+class Attempt:
+    """An action on something of the first account, and the names of the errors that it must end with."""
+
+    parameters: dict[str, Any] = field(default_factory=dict)
+    phrase: str = ""
+    # For an auditor of the first account, in the console and with the equivalent command.
+    without_right: str = DENIED
+    # For a person of a further account, who has every role there.
+    other_account: str | None = DENIED
+
+
+def list_attempts(dev: Session, key: dict[str, Any]) -> dict[str, list[Attempt]]:
+    """Has an entry for each row of crates/console/src/api/table.rs."""
+    arn = key["arn"]
+    stored = dev.call("policies/show", key=arn)
+    Path("loans.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": ENCRYPT}))
+    conclave("role create loans --policy loans.json")
+    role = {"role": "loans", "policy": "loans"}
+    role_policy = dev.call("policies/show", **role)
+    refused("conclave certificate token waiting --role loans", "second person")
+    [request] = dev.call("approvals/list")
+    plan = {"kind": "leader", "target": "", "seconds": 3}
+    return {
+        "keys/create": [Attempt(other_account=IN_OWN_ACCOUNT)],
+        "keys/change": [
+            Attempt({"key": arn, "change": verb}, f"{verb} {arn[:8]}")
+            for verb in ["rotate", "enable", "disable", "delete", "keep"]
+        ],
+        "policies/save": [
+            Attempt({"draft": {"target": {"key": arn}, "text": stored}, "stored": stored}, f"save {arn[:8]}"),
+            Attempt(
+                {"draft": {"target": role, "text": role_policy}, "stored": role_policy},
+                "save loans",
+                other_account=NOT_FOUND,
+            ),
+        ],
+        "approvals/approve": [
+            Attempt(
+                {"id": request["id"], "digest": request["digest"]},
+                f"approve {request['id'][:8]}",
+                without_right=NOT_DONE,
+                other_account=NOT_DONE,
+            )
+        ],
+        "approvals/reject": [Attempt({"id": request["id"]}, other_account=NOT_FOUND)],
+        "drills/start": [Attempt({"plan": plan}, "drill leader")],
+        "drills/abort": [Attempt()],
+    }
+
+
+def enable_issuing_ca(cluster: Cluster) -> None:
+    run("conclave certificate ca request")
+    run("conclave pki sign-ca --dir demo/pki --request issuing-ca.csr")
+    shares = " ".join(f"--share-file {file}" for file in cluster.shares[:3])
+    run(f"conclave certificate ca enable --in issuing-ca.pem --client-lifetime 1d --enrolment two-person {shares}")
+
+
+def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
+    enable_issuing_ca(cluster)
+    table = list_attempts(dev, key)
+    assert set(table) == set(dev.call("session")["actions"]) and all(table.values()), "each action needs an Attempt"
+    attempts = [(name, attempt) for name, entries in table.items() for attempt in entries]
+    auditor_files = cluster.create_principal("ida", "auditor")
+    auditor = Session(start_console(auditor_files))
+    neighbour = Session(start_console(OTHER_ACCOUNT))
+    foreign_page = copy.copy(dev)
+    foreign_page.headers = dev.headers | {"Origin": "https://other.example"}
+
+    start = conclave("audit status")["size"]
+    for name, attempt in attempts:
+        assert_ends_with(foreign_page, name, attempt, "Forbidden")
+        assert_ends_with(auditor, name, attempt, attempt.without_right)
+        command = auditor.call("command", action=name, parameters=attempt.parameters)
+        script = f'conclave() {{ command conclave --output json "$@"; }}\n{command}'
+        refused(f"bash -ec {shlex.quote(script)}", attempt.without_right, auditor_files)
+        if attempt.other_account is not IN_OWN_ACCOUNT:
+            assert_ends_with(neighbour, name, attempt, attempt.other_account)
+    assert not list_changes(start), list_changes(start)
+    ok("each action is refused from a foreign origin, without its right (as is its command), and for another account")
+
+    for name, attempt in attempts:
+        if attempt.other_account is IN_OWN_ACCOUNT:
+            start = conclave("audit status")["size"]
+            assert_ends_with(neighbour, name, attempt, None)
+            changes = list_changes(start)
+            assert changes and FIRST_ACCOUNT not in str([it["resources"] for it in changes]), (name, changes)
+    ok("what another account creates stays in that account")
+
+
+def assert_ends_with(session: Session, name: str, attempt: Attempt, error: str | None) -> None:
+    outcome = session.attempt(name, **attempt.parameters, confirm=attempt.phrase)
+    assert outcome.get("error", {}).get("name") == error, (name, attempt, outcome)
+
+
+def list_changes(start: int) -> list[Any]:
+    """The entries of the three people's successful changes, from the index `start` on."""
+    return [
+        entry
+        for entry in audit("--outcome success --limit 10000")
+        if entry["index"] >= start
+        and entry["principal"] in ("dev", "ida", "shop.ada")
+        and not entry["action"].startswith(READS)
+    ]
