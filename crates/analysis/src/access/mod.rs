@@ -2,7 +2,7 @@
 //!
 //! A `model` is a copy of a domain's configuration. `plan` derives the steps to a `manifest`, and the
 //! model after the steps. `replay` decides past requests with both models. `rights` lists who can use
-//! a key, and `history` the past policies.
+//! a key, `service` previews the role of a service, and `history` lists the past policies.
 
 mod across;
 mod check;
@@ -14,6 +14,7 @@ mod plan;
 mod reach;
 mod replay;
 mod rights;
+mod service;
 mod stand_in;
 mod step;
 mod transit_notes;
@@ -27,7 +28,10 @@ pub use model::{Check, Decision, Key, Kinds, Model, OpenToken};
 pub use plan::{Plan, residency::PlannedRules};
 pub use replay::{Replay, ReplayReport};
 pub(crate) use rights::is_trusted;
-pub use rights::{OwnCall, ReachableRight, Right, Rights, who_can};
+pub use rights::{Access, ActionRight, OwnCall, ReachableRight, Right, Rights, uses_of, who_can};
+pub use service::{
+    SERVICE_KEYS_MAX, SERVICE_POLICY_NAME, ServiceRights, is_key_arn, service_actions,
+};
 pub use step::{Call, Step};
 pub use wording::{
     check_json, check_text, decided_by_text, decision_json, decision_text, settings_text,

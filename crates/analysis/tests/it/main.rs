@@ -14,5 +14,6 @@ mod one_call;
 mod remedies;
 mod report;
 mod rights;
+mod services;
 mod teams;
 mod usage;

@@ -8,6 +8,7 @@
 mod access_change;
 mod clause;
 mod foreign;
+mod of_principal;
 mod one_call;
 mod question;
 
@@ -19,6 +20,7 @@ use conclave_proto::v1::{KeyMetadata, PrincipalInfo};
 use serde::Serialize;
 
 use self::foreign::{foreign_routes, named_accounts};
+pub use self::of_principal::{Access, ActionRight};
 use self::one_call::find_one_call_away;
 pub use self::one_call::{OwnCall, ReachableRight};
 pub(crate) use self::question::is_trusted;
@@ -193,7 +195,8 @@ fn candidates(model: &Model) -> Vec<Candidate> {
     all
 }
 
-fn uses_of(key: &KeyMetadata) -> Vec<&'static str> {
+/// The cryptographic actions that `key` supports.
+pub fn uses_of(key: &KeyMetadata) -> Vec<&'static str> {
     let groups: [(bool, &[&str]); 6] = [
         (
             !key.encryption_algorithms.is_empty(),
@@ -221,6 +224,10 @@ fn uses_of(key: &KeyMetadata) -> Vec<&'static str> {
         .collect()
 }
 
+pub(super) fn has_public_key(key: &KeyMetadata) -> bool {
+    key.key_spec != "SYMMETRIC_DEFAULT" && key.mac_algorithms.is_empty()
+}
+
 fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
     let KeyMetadata { key_state, enabled, multi_region, origin, .. } = &key.metadata;
     let state = format!("The key is {key_state}, so every use fails at present.");
@@ -228,8 +235,6 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
         "These principals can change roles or add principals, and so may let others use the key: {}.",
         administrators.join(", ")
     );
-    let has_public_key =
-        key.metadata.key_spec != "SYMMETRIC_DEFAULT" && key.metadata.mac_algorithms.is_empty();
     let future = future_names(model, key);
     let future_note = format!(
         "Grants or the key policy name principals that do not exist. Whoever gets such a name gets its rights: {}.",
@@ -265,7 +270,7 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
         ),
         (origin == "EXTERNAL", "The material was imported, so a copy may exist outside Conclave."),
         (
-            has_public_key,
+            has_public_key(&key.metadata),
             "Whoever has the public key can do the public operations without Conclave.",
         ),
         (!administrators.is_empty(), &administration),
