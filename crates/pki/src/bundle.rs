@@ -90,7 +90,7 @@ pub enum BundleError {
 }
 
 /// Encodes a certificate as PEM, with lines of 64 characters (RFC 7468).
-fn encode(der: &[u8]) -> String {
+pub(crate) fn encode(der: &[u8]) -> String {
     pem::encode_config(
         &pem::Pem::new("CERTIFICATE", der),
         pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF),

@@ -254,7 +254,12 @@ impl TlsMaterial {
 
     /// The number of trusted CAs: two during a rotation.
     pub fn ca_count(&self) -> usize {
-        self.trust.ca_count()
+        self.trust.cas().len()
+    }
+
+    /// The certificates of the trusted CAs, without anything else that their file has.
+    pub fn ca_pem(&self) -> String {
+        self.trust.cas().iter().map(|ca| crate::bundle::encode(ca)).collect()
     }
 
     /// Signs `message` with the certificate's private key: ECDSA (P-256 with SHA-256 or P-384 with

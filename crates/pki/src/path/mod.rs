@@ -60,8 +60,8 @@ impl Trust {
         })
     }
 
-    pub(crate) fn ca_count(&self) -> usize {
-        self.cas.len()
+    pub(crate) fn cas(&self) -> &[CertificateDer<'static>] {
+        &self.cas
     }
 
     pub(crate) fn subjects(&self) -> Vec<DistinguishedName> {
