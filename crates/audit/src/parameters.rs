@@ -46,6 +46,8 @@ pub const TOKEN_CREATOR: &str = "TokenCreator";
 pub const TOKEN_APPROVERS: &str = "TokenApprovers";
 /// `true` if an enrolment token replaces the credentials of an existing principal.
 pub const REPLACES: &str = "Replaces";
+/// The lifetime of an enrolment token.
+pub const LIFETIME_SECONDS: &str = "LifetimeSeconds";
 /// `true` if the terms of an issuing CA require a second person for each enrolment.
 pub const TWO_PERSON_ENROLMENT: &str = "TwoPersonEnrolment";
 /// The URL from which the leader fetches the keys of a followed issuer.

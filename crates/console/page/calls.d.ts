@@ -15,14 +15,46 @@ export interface Results {
   "keys/create": Key;
   "keys/change": null;
   principals: Page<Principal>;
+  "principals/show": { principal: Principal | null; certificates: Certificate[] | null; has_let_in: string[] };
+  "principals/keys": Page<UsableKey> & { examined: number; unread: number; is_listed: boolean };
+  "principals/create": null;
+  "principals/set-roles": null;
+  "principals/remove": null;
   roles: Page<Role>;
+  "roles/policies": Pair[];
+  "roles/delete": null;
+  "roles/distrust": null;
   certificates: Page<Certificate>;
+  "certificates/token": { file: string; not_after_ms: number };
+  "certificates/revoke": {
+    revoked_serials: string[];
+    deleted_access_keys: string[];
+    older_access_keys: string[];
+    unconfirmed_nodes: string[];
+  };
+  accounts: Page<Account>;
+  "services/list": { name: string; holders: string[]; trusts: Trust[]; actions: string[] | null }[];
+  "services/keys": { items: KeyChoice[]; total: number };
+  /** Null if the service exists. */
+  "services/preview": { effects: KeyEffect[]; present_roles: string[] | null } | null;
+  "services/create": null;
+  "services/show": {
+    policies: string[];
+    effects: KeyEffect[] | null;
+    can_enrol: boolean;
+    steps: Step[];
+    issuers: string[];
+    trusts: Trust[];
+    workload_step: Step;
+  };
+  "services/trust": Step[];
   "policies/show": string;
   "policies/check": { error: string | null; warnings: string[] };
   "policies/compare": { diff: string; warnings: string[] };
   "policies/replay": Replay;
   "policies/save": null;
   "approvals/list": Approval[];
+  "approvals/open": Approval[];
   "approvals/approve": null;
   "approvals/reject": null;
   "audit/list": Page<Entry> & { archived: number; notes: string[] };
@@ -142,15 +174,34 @@ export interface Principal {
   temporary_roles: { role: string; until_ms: number }[];
   tags: Pair[];
   has_mfa: boolean;
-  access_keys: number;
+  access_keys: string[];
   created_ms: number;
+  /** The creator and the approvers of its token. */
+  enrolled_by: string[];
 }
+
+export type Account = {
+  name: string;
+  id: string;
+  keys: number;
+  keys_max: number;
+  principals: number;
+  created_ms: number;
+};
+export type Trust = { issuer: string; subject: string; claims: Pair[] };
+export type Step = { label: string; lines: string };
+export type TokenTerms = { name: string; roles: string[]; replace: boolean; lifetime_seconds: number };
+export type KeyChoice = { arn: string; aliases: string[]; tags: Pair[]; actions: string[] };
+export type ActionRight = { action: string; access: "allowed" | "conditional" | "blocked"; conditions: string[] };
+export type UsableKey = { arn: string; aliases: string[]; state: string; actions: ActionRight[] };
+export type KeyEffect = UsableKey & { obstacle: string | null; unread: string | null };
 
 export interface Certificate {
   name: string;
   kind: string;
   serial: string;
   state: string;
+  not_before_ms: number;
   not_after_ms: number;
   last_use_ms: number;
   token: { roles: string[]; creator: string | null } | null;
@@ -184,7 +235,9 @@ export interface Approval {
   expires_ms: number;
   approved_by: string[];
   needed: number;
+  needs_second_person: boolean;
   consequences: string[];
+  token: TokenTerms | null;
 }
 
 export interface Entry {

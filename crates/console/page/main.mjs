@@ -6,7 +6,11 @@ import { showSignIn, signInFromAddress } from "./sign-in.mjs";
 import { h, icon, update } from "./ui/dom.mjs";
 import { errorNotice } from "./ui/panel.mjs";
 import { badge, button, heading, notice, prose, select } from "./ui/widgets.mjs";
+import { giveView } from "./views/access/give.mjs";
+import { principalView } from "./views/access/principal.mjs";
+import { serviceView } from "./views/access/service.mjs";
 import { accessView } from "./views/access.mjs";
+import { waitingNotice } from "./views/approvals.mjs";
 import { auditView } from "./views/audit.mjs";
 import { drillsView } from "./views/drills.mjs";
 import { entryView } from "./views/entry.mjs";
@@ -31,12 +35,15 @@ const SECTIONS = /** @type {const} */ ([
 /** @type {Map<string, (visit: Visit) => Child>} */
 const ROUTES = new Map(
   Object.entries({
-    overview: overviewView,
+    overview: (/** @type {Visit} */ visit) => [waitingNotice(visit), overviewView(visit)],
     keys: keysView,
     "keys/show": keyView,
     "keys/policy": policyView,
     access: accessView,
+    "access/give": giveView,
     "access/policy": policyView,
+    "access/principal": principalView,
+    "access/service": serviceView,
     audit: auditView,
     "audit/entry": entryView,
     drills: drillsView,

@@ -51,14 +51,14 @@ impl Command {
     }
 
     /// Adds `--name file`, and a line before the command that writes `text` to that file.
-    pub(crate) fn document(mut self, name: &'static str, file: &'static str, text: &str) -> Self {
+    pub(crate) fn document(mut self, name: &'static str, file: &str, text: &str) -> Self {
         // A line break keeps its meaning between quotes, and a policy is easier to read with it.
         let lines: Vec<_> = text.split('\n').collect();
         let text = match lines.iter().all(|line| is_visible(line)) {
             true => quote_literally(text),
             false => quote(text),
         };
-        self.preparation += &format!("printf %s {text} > {file}\n");
+        self.preparation += &format!("printf %s {text} > {}\n", quote(file));
         self.option(name, file)
     }
 

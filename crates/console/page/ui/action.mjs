@@ -1,6 +1,6 @@
 // Actions: the calls that change something. Each shows its equivalent command, which the server writes and quotes.
 
-import { call } from "../server.mjs";
+import { CallError, call } from "../server.mjs";
 import { openDialog } from "./dialog.mjs";
 import { h, replace } from "./dom.mjs";
 import { go } from "./visit.mjs";
@@ -23,10 +23,15 @@ import { commandBlock, formValues, notice } from "./widgets.mjs";
  * @param {(values: Record<string, string>) => object} options.parameters also called with an incomplete form
  * @param {string} [options.phrase] the text that the server wants typed
  * @param {boolean} [options.needsCertificate] although the row admits sessions
+ * @param {string} [options.waiting] for a view that shows approval requests itself: the message if another person must
+ *   approve. The dialog then closes, and the view reloads
  * @param {string | ((result: Results[Name]) => string)} options.done the message of a success. With a plain text, the
  *   view reloads
  */
-export function openAction({ session }, { name, title, label, body, parameters, phrase, needsCertificate, done }) {
+export function openAction(
+  { session },
+  { name, title, label, body, parameters, phrase, needsCertificate, waiting, done },
+) {
   const isPossible = session.actions[name] && !(needsCertificate && session.is_team);
   const command = liveCommand(name, isPossible ? undefined : "Run this instead");
   const element = openDialog({
@@ -36,10 +41,16 @@ export function openAction({ session }, { name, title, label, body, parameters, 
     body: [body, !isPossible && certificateNotice()],
     footer: command.element,
     async submit({ confirm, ...values }) {
-      const result = await call(name, { ...parameters(values), confirm });
-      if (typeof done !== "string") return done(result);
-      go();
-      return done;
+      try {
+        const result = await call(name, { ...parameters(values), confirm });
+        if (typeof done !== "string") return done(result);
+        go();
+        return done;
+      } catch (error) {
+        if (!(waiting && error instanceof CallError && error.approvalId)) throw error;
+        go();
+        return waiting;
+      }
     },
   });
   const refresh = () =>

@@ -13,7 +13,7 @@ const TOAST_MS = 6000;
  * @param {import("./dom.mjs").Child} [options.footer] follows all fields
  * @param {string} [options.action] the label of the button. Without it, the dialog only informs
  * @param {string} [options.phrase] for a dangerous action: the text to type. The server checks the value `confirm` too
- * @param {(values: Record<string, string>) => Promise<string>} options.submit returns the message of a success
+ * @param {(values: Record<string, string>) => Promise<string>} [options.submit] returns the message of a success
  */
 export function openDialog({ title, body, footer, action, phrase, submit }) {
   const dialog = /** @type {HTMLDialogElement} */ (h("dialog", { "aria-label": title }));
@@ -24,7 +24,7 @@ export function openDialog({ title, body, footer, action, phrase, submit }) {
     send.disabled = isSending || typed.value.trim() !== (phrase ?? "");
   };
   const run = async (/** @type {Record<string, string>} */ values) => {
-    if (!action) return;
+    if (!action || !submit) return;
     isSending = true;
     refresh();
     replace(problem, h("p.note", {}, "Waiting for the cluster…"));

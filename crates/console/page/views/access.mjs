@@ -1,12 +1,14 @@
-// Principals, roles, certificates, denials and approvals.
+// Principals, services, roles, certificates, denials, approvals and accounts.
 
 import { call } from "../server.mjs";
 import { h } from "../ui/dom.mjs";
 import { day, utc } from "../ui/format.mjs";
 import { pager, panel } from "../ui/panel.mjs";
-import { address } from "../ui/visit.mjs";
-import { badge, chips, heading, link, mono, pairs, table } from "../ui/widgets.mjs";
-import { approvals } from "./approvals.mjs";
+import { address, go } from "../ui/visit.mjs";
+import { badge, button, chips, commandOnly, heading, link, mono, pairs, table } from "../ui/widgets.mjs";
+import { accounts } from "./access/accounts.mjs";
+import { services } from "./access/service.mjs";
+import { approvals, waitingNotice } from "./approvals.mjs";
 import { entryList } from "./audit.mjs";
 
 /** @import { CallOptions } from "../server.mjs" */
@@ -16,10 +18,12 @@ import { entryList } from "./audit.mjs";
 /** @type {[string, Tab][]} */
 const TABS = [
   ["Principals", principals],
+  ["Services", services],
   ["Roles", roles],
   ["Certificates", certificates],
   ["Denials", (visit, options, marker) => entryList(visit, options, { outcome: "denied", marker })],
   ["Approvals", approvals],
+  ["Accounts", accounts],
 ];
 
 /** @param {Visit} visit */
@@ -29,7 +33,12 @@ export function accessView(visit) {
     h("a", { href: address("access", { tab: name.toLowerCase() }), "aria-current": name === chosen && "page" }, name),
   );
   return [
-    heading("Access", "Who may do what, who was denied, and what waits for approval."),
+    heading(
+      "Access",
+      "Who may do what, who was denied, and what waits for approval.",
+      button("Give a service access", () => go(address("access/give")), "primary"),
+    ),
+    chosen !== "Approvals" && waitingNotice(visit),
     h("nav.tabs", { "aria-label": "Access" }, tabs),
     h(
       "section.card",
@@ -54,19 +63,20 @@ async function principals(visit, options, marker) {
     table(
       byName(items),
       {
-        Principal: ({ name }) => link(name, "audit", { principal: name }),
+        Principal: ({ name }) => link(name, "access/principal", { name }),
         Roles: (it) => [
           chips(it.roles),
           it.temporary_roles.map(({ role, until_ms }) => badge(`${role} until ${utc(until_ms)} UTC`, "bad")),
         ],
         Tags: (it) => pairs(it.tags),
         "Second factor": (it) => (it.has_mfa ? badge("enrolled", "good") : h("span.muted", {}, "none")),
-        "Access keys": (it) => it.access_keys,
+        "Access keys": (it) => it.access_keys.length,
         Created: (it) => h("time", {}, day(it.created_ms)),
       },
       "No principals.",
     ),
     pager(visit, next),
+    commandOnly("The console creates principals only for services.", "conclave principal create --help"),
   ];
 }
 
@@ -93,6 +103,7 @@ async function roles(visit, options, marker) {
       "No roles.",
     ),
     pager(visit, next),
+    commandOnly("The console creates roles only for services.", "conclave role create --help"),
   ];
 }
 
@@ -103,7 +114,7 @@ async function certificates(visit, options, marker) {
     table(
       byName(items),
       {
-        Name: (it) => h("strong", {}, it.name),
+        Name: ({ name, kind }) => (kind === "client" ? link(name, "access/principal", { name }) : name),
         Kind: (it) => it.kind,
         State: (it) => [
           badge(it.state),
@@ -117,5 +128,6 @@ async function certificates(visit, options, marker) {
       "The domain has seen no certificate yet.",
     ),
     pager(visit, next),
+    commandOnly("The console revokes only clients' certificates.", "conclave certificate revoke SERIAL --node NAME"),
   ];
 }

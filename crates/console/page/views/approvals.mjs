@@ -2,9 +2,10 @@
 
 import { call } from "../server.mjs";
 import { openAction } from "../ui/action.mjs";
-import { h } from "../ui/dom.mjs";
-import { shortResource, utc } from "../ui/format.mjs";
-import { badge, button, chips, facts, mono, notes, pairs, table } from "../ui/widgets.mjs";
+import { h, replace } from "../ui/dom.mjs";
+import { count, shortResource, utc } from "../ui/format.mjs";
+import { panel } from "../ui/panel.mjs";
+import { badge, button, chips, facts, link, mono, notes, notice, pairs, table } from "../ui/widgets.mjs";
 
 /** @import { Approval } from "../calls.d.ts" */
 /** @import { Visit } from "../ui/visit.mjs" */
@@ -20,14 +21,12 @@ export async function approvals(visit, options) {
       "An approval is a signature by your own certificate, which a team console never holds. Run `conclave console` or `conclave approval list` on your own machine.",
     );
   }
-  const mayApprove = (/** @type {Approval} */ request) =>
-    ![request.requester, ...request.approved_by].includes(session.principal);
   return [
     table(
       await call("approvals/list", {}, options),
       {
         Requester: (it) => h("strong", {}, it.requester),
-        Action: (it) => [it.action, it.resources.map((resource) => h("p.note", {}, mono(shortResource(resource))))],
+        Action: (it) => [it.action, resourcesOf(it).map((resource) => h("p.note", {}, mono(shortResource(resource))))],
         Approvals: (it) =>
           h(
             "div.row",
@@ -40,7 +39,8 @@ export async function approvals(visit, options) {
           h(
             "div.row",
             {},
-            mayApprove(it) && button("Review", () => approve(visit, it), "primary"),
+            mayApprove(visit, it) && button("Review", () => approve(visit, it), "primary"),
+            it.requester === session.principal && resumeLink(it),
             button("Reject", () => reject(visit, it)),
           ),
       },
@@ -48,6 +48,67 @@ export async function approvals(visit, options) {
     ),
     notes("You see your own requests, and those that you may approve."),
   ];
+}
+
+/**
+ * Tells a person of the requests that wait for them. Asks only once, because the listing is audited.
+ * @param {Visit} visit
+ */
+export function waitingNotice(visit) {
+  if (visit.session.is_team) return null;
+  const element = h("div", { "aria-busy": "true" });
+  // The view reports a failure of the cluster, and the tab Approvals any other.
+  const listing = call("approvals/open", {}, { signal: visit.signal }).catch(() => []);
+  void listing.then((requests) => {
+    const waiting = requests.filter((it) => it.approved_by.length < it.needed && mayApprove(visit, it));
+    const review = link("Go to the approvals", "access", { tab: "approvals" });
+    const title = `Waiting for you: ${count(waiting.length, "request")}`;
+    if (waiting.length) replace(element, notice("info", title, review));
+    element.ariaBusy = null;
+  });
+  return element;
+}
+
+/**
+ * @param {Visit} visit
+ * @param {Approval} request
+ */
+function mayApprove({ session }, request) {
+  return ![request.requester, ...request.approved_by].includes(session.principal);
+}
+
+/**
+ * A statement names a resource once for each right that the request needs.
+ * @param {Approval} request
+ */
+function resourcesOf(request) {
+  return [...new Set(request.resources)];
+}
+
+/**
+ * Leads to the page that repeats a request for a token, if the console has one.
+ * @param {Approval} request
+ */
+function resumeLink({ token }) {
+  if (token?.replace) return link("Continue", "access/principal", { name: token.name });
+  return token && `${token.roles}` === token.name && link("Continue", "access/service", { name: token.name });
+}
+
+/**
+ * A token's statement has only the names of its roles. A change of one of them voids the approval.
+ * @param {Visit} visit
+ * @param {string[]} roles
+ */
+function rolePolicies(visit, roles) {
+  return panel(visit, async (options) => {
+    try {
+      const policies = await call("roles/policies", { roles }, options);
+      return policies.map(({ name, value }) => [h("h3", {}, `Policy ${name}`), h("pre", { tabindex: 0 }, value)]);
+    } catch (error) {
+      if (!(error instanceof Error) || error.name !== "AccessDeniedException") throw error;
+      return notes("You may not read what these roles allow. An operator or an auditor can tell you.");
+    }
+  });
 }
 
 /**
@@ -63,7 +124,7 @@ function statement(request) {
       facts({
         Requester: request.requester,
         Action: request.action,
-        Resources: chips(request.resources),
+        Resources: chips(resourcesOf(request)),
         Parameters: pairs(request.parameters),
         Context: pairs(request.encryption_context),
         Expires: `${utc(request.expires_ms)} UTC`,
@@ -84,7 +145,7 @@ function approve(visit, request) {
     title: "Approve this request",
     label: "Sign and approve",
     phrase: `approve ${request.id.slice(0, 8)}`,
-    body: statement(request),
+    body: [statement(request), request.token && rolePolicies(visit, request.token.roles)],
     parameters: () => ({ id: request.id, digest: request.digest }),
     done: `Approved. After the last approval, ${request.requester} repeats the request.`,
   });

@@ -1,6 +1,7 @@
 //! Lists, signs and rejects approval requests.
 
 use conclave_analysis::text::canonical;
+use conclave_audit::parameters::{LIFETIME_SECONDS, REPLACES, ROLES};
 use conclave_crypto::sha256;
 use conclave_inspect::approvals::{self, OpenRequest};
 use conclave_proto::v1::{ApproveRequest, DeleteApprovalRequest};
@@ -33,6 +34,11 @@ pub(super) async fn list(call: Call) -> CallResult {
     Ok(requests.iter().map(to_json).collect())
 }
 
+/// Like [`list`], without the search of all keys for the names of tokens.
+pub(super) async fn list_open(call: Call) -> CallResult {
+    Ok(approvals::fetch(call.client(), "").await?.iter().map(to_json).collect())
+}
+
 impl Action for SignRequest {
     fn commands(&self) -> Vec<Command> {
         vec![Command::new("approval approve").argument(&self.id)]
@@ -49,10 +55,7 @@ impl Action for SignRequest {
                 "The request differs from the one that you have read. Nothing was signed; reload the page.",
             ));
         }
-        let tls = call.certificate()?.tls.borrow().clone();
-        let tls =
-            tls.ok_or_else(|| CallError::not_done("The files of this profile are unusable."))?;
-        let signature = tls.sign(&open.message()).map_err(CallError::not_done)?;
+        let signature = call.tls()?.sign(&open.message()).map_err(CallError::not_done)?;
         call.client().approve(ApproveRequest { id: self.id, signature }).await?;
         Ok(Value::Null)
     }
@@ -81,5 +84,22 @@ fn to_json(request: &OpenRequest) -> Value {
     json["documents"] = documents.collect();
     json["consequences"] = json!(request.consequences());
     json["digest"] = json!(digest(request));
+    json["token"] = json!(token_json(request));
     json
+}
+
+/// The parameters of the action `certificates/token` that repeat the request. `None` unless the
+/// request is for an enrolment token.
+fn token_json(request: &OpenRequest) -> Option<Value> {
+    let parameter = |name: &str| {
+        let found = request.statement.parameters.iter().find(|pair| pair.name == name);
+        found.map(|pair| pair.value.as_str())
+    };
+    let resource = request.statement.resources.first().filter(|_| request.is_for_token())?;
+    Some(json!({
+        "name": resource.rsplit('/').next(),
+        "roles": parameter(ROLES).unwrap_or_default().split_terminator(',').collect::<Vec<_>>(),
+        "replace": parameter(REPLACES).is_some(),
+        "lifetime_seconds": parameter(LIFETIME_SECONDS)?.parse::<u32>().ok()?,
+    }))
 }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use conclave_client::Client;
 use conclave_input::time::now_ms;
 use conclave_input::time::{Direction, Precision, Time, Timestamp, parse_time};
+use conclave_pki::TlsMaterial;
 use tokio::sync::watch;
 
 use crate::domain::{CertificateAccess, Domain};
@@ -42,6 +43,12 @@ impl Call {
                  Run the command, or `conclave console`, on your own machine.",
             )
         })
+    }
+
+    /// The person's present certificate, with its key and the trusted CAs.
+    pub(super) fn tls(&self) -> Result<TlsMaterial, CallError> {
+        let tls = self.certificate()?.tls.borrow().clone();
+        tls.ok_or_else(|| CallError::not_done("The files of this profile are unusable."))
     }
 
     pub(super) fn report(&self, text: impl ToString, fraction: Option<f64>) {

@@ -22,6 +22,7 @@ use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::json;
 
+use self::access::{listings, principal, role, service, steps, usable_keys};
 use self::call::Call;
 use self::table::Row;
 use crate::error::CallError;
@@ -43,6 +44,7 @@ pub(crate) async fn respond(
         "csv" => return Ok(response::outcome(to_csv(&parse(body)?))),
         "drills/progress" => return Ok(response::outcome(drills::progress(&call))),
         "policies/check" => return Ok(response::outcome(policies::check(&parse(body)?))),
+        "services/trust" => return Ok(response::outcome(steps::trust(&call, &parse(body)?))),
         "health" => overview::health(call).boxed(),
 
         "links" => overview::links(call).boxed(),
@@ -51,13 +53,22 @@ pub(crate) async fn respond(
         "keys/versions" => key::versions(call, parse(body)?).boxed(),
         "keys/rights" => key::rights(call, parse(body)?).boxed(),
         "keys/use" => audit::key_use(call, parse(body)?).boxed(),
-        "principals" => access::principals(call, parse(body)?).boxed(),
-        "roles" => access::roles(call, parse(body)?).boxed(),
-        "certificates" => access::certificates(call, parse(body)?).boxed(),
+        "principals" => listings::principals(call, parse(body)?).boxed(),
+        "principals/show" => principal::show(call, parse(body)?).boxed(),
+        "principals/keys" => usable_keys::list(call, parse(body)?).boxed(),
+        "roles" => listings::roles(call, parse(body)?).boxed(),
+        "roles/policies" => role::policies(call, parse(body)?).boxed(),
+        "certificates" => listings::certificates(call, parse(body)?).boxed(),
+        "accounts" => listings::accounts(call, parse(body)?).boxed(),
+        "services/list" => service::list(call).boxed(),
+        "services/keys" => service::find_keys(call, parse(body)?).boxed(),
+        "services/preview" => service::preview(call, parse(body)?).boxed(),
+        "services/show" => service::show(call, parse(body)?).boxed(),
         "policies/review" => overview::review_policies(call).boxed(),
         "policies/show" => policies::show(call, parse(body)?).boxed(),
         "policies/compare" => policies::compare(call, parse(body)?).boxed(),
         "policies/replay" => policies::replay(call, parse(body)?).boxed(),
+        "approvals/open" => approvals::list_open(call).boxed(),
         "approvals/list" => approvals::list(call).boxed(),
         "audit/list" => audit::list(call, parse(body)?).boxed(),
         "audit/entry" => audit::entry(call, parse(body)?).boxed(),

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use self::Callers::{Certificate, Sessions};
+use super::access::{certificate, principal, role, service};
 use super::action::Action;
 use super::call::Call;
 use super::{approvals, drills, key, policies};
@@ -22,6 +23,14 @@ const ACTIONS: &[Row] = &[
     Row::of::<key::CreateRequest>("keys/create", Sessions),
     Row::of::<key::ChangeRequest>("keys/change", Sessions),
     Row::of::<policies::SaveRequest>("policies/save", Sessions),
+    Row::of::<service::RoleRequest>("services/create", Certificate),
+    Row::of::<role::DeleteRequest>("roles/delete", Certificate),
+    Row::of::<role::DistrustRequest>("roles/distrust", Certificate),
+    Row::of::<principal::CreateRequest>("principals/create", Certificate),
+    Row::of::<principal::SetRolesRequest>("principals/set-roles", Certificate),
+    Row::of::<principal::RemoveRequest>("principals/remove", Certificate),
+    Row::of::<certificate::TokenRequest>("certificates/token", Certificate),
+    Row::of::<certificate::RevokeRequest>("certificates/revoke", Certificate),
     Row::of::<approvals::SignRequest>("approvals/approve", Certificate),
     Row::of::<approvals::RejectRequest>("approvals/reject", Certificate),
     Row::of::<drills::StartRequest>("drills/start", Certificate),

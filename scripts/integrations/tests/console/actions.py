@@ -2,24 +2,28 @@
 
 import copy
 import json
-import shlex
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from integrations.harness.cluster import Cluster, audit, conclave
-from integrations.harness.processes import ok, refused, run
+from integrations.harness.processes import ok, refused
+from integrations.tests.console.service import add_issuer, in_shell, sign_trust
 from integrations.tests.console.session import Session, start_console
 
 DENIED = "AccessDeniedException"
 NOT_FOUND = "NotFoundException"
 NOT_DONE = "NotDone"
+FOREIGN_NAME = "ValidationException"
 # The action names nothing that exists, so it succeeds in the caller's own account.
 IN_OWN_ACCOUNT = None
 FIRST_ACCOUNT = "000000000000"
-OTHER_ACCOUNT = {"CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem", "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key"}
+OTHER_ACCOUNT = {
+    "CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem",
+    "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key",
+}
 ENCRYPT = {"Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*"}
-READS = ("List", "Get", "Describe")
+READS = ("List", "Get", "Describe", "Search")
 
 
 @dataclass
@@ -34,16 +38,31 @@ class Attempt:
     other_account: str | None = DENIED
 
 
-def list_attempts(dev: Session, key: dict[str, Any]) -> dict[str, list[Attempt]]:
+def list_attempts(
+    cluster: Cluster, dev: Session, key: dict[str, Any]
+) -> dict[str, list[Attempt]]:
     """Has an entry for each row of crates/console/src/api/table.rs."""
     arn = key["arn"]
     stored = dev.call("policies/show", key=arn)
-    Path("loans.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": ENCRYPT}))
+    Path("loans.json").write_text(
+        json.dumps({"Version": "2012-10-17", "Statement": ENCRYPT})
+    )
     conclave("role create loans --policy loans.json")
     role = {"role": "loans", "policy": "loans"}
     role_policy = dev.call("policies/show", **role)
+    cluster.create_principal("loans", "loans")
+    serial = audit("--principal dev --action CreateRole")[0]["certificate_serial"]
+    trust = {"role": "loans", "issuer": "ci", "subject": "job"}
+    add_issuer(cluster)
+    sign_trust(cluster, [step["lines"] for step in dev.call("services/trust", **trust)])
     refused("conclave certificate token waiting --role loans", "second person")
     [request] = dev.call("approvals/list")
+    token = {
+        "name": "next",
+        "roles": ["key-user"],
+        "replace": False,
+        "lifetime_seconds": 3600,
+    }
     plan = {"kind": "leader", "target": "", "seconds": 3}
     return {
         "keys/create": [Attempt(other_account=IN_OWN_ACCOUNT)],
@@ -52,12 +71,50 @@ def list_attempts(dev: Session, key: dict[str, Any]) -> dict[str, list[Attempt]]
             for verb in ["rotate", "enable", "disable", "delete", "keep"]
         ],
         "policies/save": [
-            Attempt({"draft": {"target": {"key": arn}, "text": stored}, "stored": stored}, f"save {arn[:8]}"),
+            Attempt(
+                {"draft": {"target": {"key": arn}, "text": stored}, "stored": stored},
+                f"save {arn[:8]}",
+            ),
             Attempt(
                 {"draft": {"target": role, "text": role_policy}, "stored": role_policy},
                 "save loans",
                 other_account=NOT_FOUND,
             ),
+        ],
+        "services/create": [
+            Attempt(
+                {"name": "next", "rights": {"keys": [arn], "actions": ["Encrypt"]}},
+                other_account=IN_OWN_ACCOUNT,
+            )
+        ],
+        "roles/delete": [
+            Attempt({"role": "loans"}, "delete loans", other_account=NOT_FOUND)
+        ],
+        "roles/distrust": [Attempt(trust, "distrust loans", other_account=NOT_FOUND)],
+        "principals/create": [
+            Attempt({"name": "next", "roles": ["key-user"]}, other_account=FOREIGN_NAME)
+        ],
+        "principals/set-roles": [
+            Attempt(
+                {"name": "loans", "roles": [], "stored": ["loans"]},
+                "change loans",
+                other_account=NOT_FOUND,
+            )
+        ],
+        "principals/remove": [
+            Attempt({"name": "loans"}, "remove loans", other_account=NOT_FOUND)
+        ],
+        "certificates/token": [
+            Attempt(token),
+            Attempt(
+                token | {"name": "loans", "roles": ["loans"], "replace": True},
+                "replace loans",
+            ),
+        ],
+        "certificates/revoke": [
+            Attempt(
+                {"name": "dev", "serial": serial, "reason": "-"}, f"revoke {serial[:8]}"
+            )
         ],
         "approvals/approve": [
             Attempt(
@@ -73,18 +130,15 @@ def list_attempts(dev: Session, key: dict[str, Any]) -> dict[str, list[Attempt]]
     }
 
 
-def enable_issuing_ca(cluster: Cluster) -> None:
-    run("conclave certificate ca request")
-    run("conclave pki sign-ca --dir demo/pki --request issuing-ca.csr")
-    shares = " ".join(f"--share-file {file}" for file in cluster.shares[:3])
-    run(f"conclave certificate ca enable --in issuing-ca.pem --client-lifetime 1d --enrolment two-person {shares}")
-
-
 def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
-    enable_issuing_ca(cluster)
-    table = list_attempts(dev, key)
-    assert set(table) == set(dev.call("session")["actions"]) and all(table.values()), "each action needs an Attempt"
-    attempts = [(name, attempt) for name, entries in table.items() for attempt in entries]
+    """Needs an issuing CA with the rule of two people."""
+    table = list_attempts(cluster, dev, key)
+    assert set(table) == set(dev.call("session")["actions"]) and all(table.values()), (
+        "each action needs an Attempt"
+    )
+    attempts = [
+        (name, attempt) for name, entries in table.items() for attempt in entries
+    ]
     auditor_files = cluster.create_principal("ida", "auditor")
     auditor = Session(start_console(auditor_files))
     neighbour = Session(start_console(OTHER_ACCOUNT))
@@ -97,22 +151,31 @@ def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
         assert_ends_with(auditor, name, attempt, attempt.without_right)
         command = auditor.call("command", action=name, parameters=attempt.parameters)
         script = f'conclave() {{ command conclave --output json "$@"; }}\n{command}'
-        refused(f"bash -ec {shlex.quote(script)}", attempt.without_right, auditor_files)
+        refused(in_shell(script), attempt.without_right, auditor_files)
         if attempt.other_account is not IN_OWN_ACCOUNT:
             assert_ends_with(neighbour, name, attempt, attempt.other_account)
     assert not list_changes(start), list_changes(start)
-    ok("each action is refused from a foreign origin, without its right (as is its command), and for another account")
+    assert not neighbour.call("approvals/open"), (
+        "another account has opened an approval request"
+    )
+    ok(
+        "each action is refused from a foreign origin, without its right (as is its command), and for another account"
+    )
 
     for name, attempt in attempts:
         if attempt.other_account is IN_OWN_ACCOUNT:
             start = conclave("audit status")["size"]
             assert_ends_with(neighbour, name, attempt, None)
             changes = list_changes(start)
-            assert changes and FIRST_ACCOUNT not in str([it["resources"] for it in changes]), (name, changes)
+            assert changes and FIRST_ACCOUNT not in str(
+                [it["resources"] for it in changes]
+            ), (name, changes)
     ok("what another account creates stays in that account")
 
 
-def assert_ends_with(session: Session, name: str, attempt: Attempt, error: str | None) -> None:
+def assert_ends_with(
+    session: Session, name: str, attempt: Attempt, error: str | None
+) -> None:
     outcome = session.attempt(name, **attempt.parameters, confirm=attempt.phrase)
     assert outcome.get("error", {}).get("name") == error, (name, attempt, outcome)
 

@@ -7,6 +7,7 @@
 //! A token does not fit into an idempotency record. Instead, its key and its serial derive from the
 //! CA's key, the request and the creator's certificate, so a retry makes the same token again.
 
+use conclave_audit::parameters::LIFETIME_SECONDS;
 use conclave_crypto::{Key, hkdf, sha256};
 use conclave_input::time::DAY_SECS;
 use conclave_pki::issuing::{IssuingKey, Terms};
@@ -64,7 +65,7 @@ impl Operation for CreateEnrolmentToken {
 
     fn describe(&self, audit: &mut AuditFields<'_>) {
         describe_creation(audit, self.name.as_str(), self.roles.names(), self.replaces);
-        audit.put("LifetimeSeconds", &self.lifetime_seconds.to_string());
+        audit.put(LIFETIME_SECONDS, &self.lifetime_seconds.to_string());
     }
 
     fn is_for_two_people(&self, _: &mut TxnBuilder<'_>) -> Result<bool, Abort> {

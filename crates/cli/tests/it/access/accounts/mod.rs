@@ -213,6 +213,7 @@ fn collect_pages(person: &Person<'_>, arn: &str) -> String {
         "roles",
         "certificates",
         "approvals/list",
+        "services/list",
         "audit/list",
         "policies/review",
     ];
@@ -220,6 +221,8 @@ fn collect_pages(person: &Person<'_>, arn: &str) -> String {
     health
         + &listings.map(|name| console.call(name, &json!({}))).concat()
         + &of_key.map(|name| console.call(name, &json!({ "key": arn }))).concat()
+        + &console.call("services/keys", &json!({ "search": "" }))
+        + &console.call("principals/show", &json!({ "name": "dev" }))
         + &console.call("keys/use", &json!({ "arn": arn, "since_ms": 0, "all": true }))
 }
 

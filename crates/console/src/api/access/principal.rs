@@ -1,0 +1,114 @@
+//! Shows, creates, changes and removes one principal.
+
+use conclave_analysis::enrolments::Enrolments;
+use conclave_inspect::calls::{ACCESS_DENIED, except};
+use conclave_inspect::enrolments::{fetch_inventory_if_any, fetch_principals};
+use conclave_proto::v1::{
+    CreatePrincipalRequest, DeletePrincipalRequest, SetPrincipalRolesRequest,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::listings::{certificate_json, principal_json};
+use crate::api::{action::Action, call::Call};
+use crate::{command::Command, error::CallError, web::response::CallResult};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct NameRequest {
+    pub(super) name: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct CreateRequest {
+    name: String,
+    roles: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct SetRolesRequest {
+    name: String,
+    roles: Vec<String>,
+    /// The roles that the page has shown.
+    stored: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct RemoveRequest {
+    name: String,
+}
+
+/// A name can have a token before it has a principal, and certificates after its removal.
+pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) -> CallResult {
+    let principals = fetch_principals(call.client()).await?;
+    let inventory = except(ACCESS_DENIED, fetch_inventory_if_any(call.client()).await)?;
+    let certificates = inventory.as_ref().map(|inventory| {
+        let own = inventory.iter().filter(|it| it.kind == "client" && it.name == name);
+        own.map(certificate_json).collect::<Value>()
+    });
+    let enrolments = Enrolments::new(&principals, &inventory.unwrap_or_default());
+    let has_let_in: Vec<_> = enrolments.with_consent_of(&name).map(|it| &it.name).collect();
+    Ok(json!({
+        "principal": principals.iter().find(|it| it.name == name).map(principal_json),
+        "certificates": certificates,
+        "has_let_in": has_let_in,
+    }))
+}
+
+impl Action for CreateRequest {
+    fn commands(&self) -> Vec<Command> {
+        vec![Command::new("principal create").argument(&self.name).options("role", &self.roles)]
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let Self { name, roles } = self;
+        let request = CreatePrincipalRequest { name, roles, ..Default::default() };
+        call.client().create_principal(request).await?;
+        Ok(Value::Null)
+    }
+}
+
+impl Action for SetRolesRequest {
+    fn commands(&self) -> Vec<Command> {
+        let command = Command::new("principal set-roles")
+            .argument(&self.name)
+            .options("role", &self.roles)
+            .flag_if("none", self.roles.is_empty());
+        vec![command]
+    }
+
+    fn phrase(&self) -> Option<String> {
+        Some(format!("change {}", self.name))
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let Self { name, roles, stored } = self;
+        // The call replaces all roles, so an old page would give back a role that was taken away.
+        let principals = fetch_principals(call.client()).await?;
+        if principals.iter().any(|it| it.name == name && it.roles != stored) {
+            return Err(CallError::not_done(
+                "Somebody has changed these roles meanwhile. Nothing was changed; reload the page.",
+            ));
+        }
+        call.client().set_principal_roles(SetPrincipalRolesRequest { name, roles }).await?;
+        Ok(Value::Null)
+    }
+}
+
+impl Action for RemoveRequest {
+    fn commands(&self) -> Vec<Command> {
+        vec![Command::new("principal remove").argument(&self.name)]
+    }
+
+    fn phrase(&self) -> Option<String> {
+        Some(format!("remove {}", self.name))
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        call.client().delete_principal(DeletePrincipalRequest { name: self.name }).await?;
+        Ok(Value::Null)
+    }
+}

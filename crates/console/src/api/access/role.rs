@@ -1,0 +1,79 @@
+//! Shows the policies of roles, and takes a role or a trust away.
+
+use conclave_analysis::text::canonical;
+use conclave_inspect::access::all_roles;
+use conclave_proto::v1::{DeleteRoleRequest, RemoveTrustRequest};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::api::{action::Action, call::Call};
+use crate::{command::Command, web::response::CallResult};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct PoliciesRequest {
+    roles: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct DeleteRequest {
+    role: String,
+}
+
+/// Removes the trusts of this subject, whatever their claims are.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct DistrustRequest {
+    role: String,
+    issuer: String,
+    subject: String,
+}
+
+pub(in crate::api) async fn policies(call: Call, request: PoliciesRequest) -> CallResult {
+    let mut found = Vec::new();
+    for role in all_roles(call.client()).await? {
+        if request.roles.contains(&role.name) {
+            found.extend(role.policies.iter().map(|(policy, text)| {
+                json!({ "name": format!("{}/{policy}", role.name), "value": canonical(text) })
+            }));
+        }
+    }
+    Ok(found.into())
+}
+
+impl Action for DeleteRequest {
+    fn commands(&self) -> Vec<Command> {
+        vec![Command::new("role delete").argument(&self.role)]
+    }
+
+    fn phrase(&self) -> Option<String> {
+        Some(format!("delete {}", self.role))
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        call.client().delete_role(DeleteRoleRequest { name: self.role }).await?;
+        Ok(Value::Null)
+    }
+}
+
+impl Action for DistrustRequest {
+    fn commands(&self) -> Vec<Command> {
+        let command = Command::new("role distrust")
+            .argument(&self.role)
+            .option("issuer", &self.issuer)
+            .option("subject", &self.subject);
+        vec![command]
+    }
+
+    fn phrase(&self) -> Option<String> {
+        Some(format!("distrust {}", self.role))
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let Self { role, issuer, subject } = self;
+        let request = RemoveTrustRequest { role, issuer, subject, ..Default::default() };
+        call.client().remove_trust(request).await?;
+        Ok(Value::Null)
+    }
+}

@@ -1,0 +1,191 @@
+//! Chooses the keys of a service, creates its role, and tells how far the service has come.
+
+use conclave_analysis::access::{
+    Kinds, Manifest, SERVICE_POLICY_NAME, ServiceRights, is_key_arn, service_actions,
+};
+use conclave_analysis::account::CallerAccount;
+use conclave_client::ClientError;
+use conclave_inspect::access::{all_roles, load};
+use conclave_inspect::calls::{ACCESS_DENIED, describe_key, except, search_keys};
+use conclave_inspect::enrolments::fetch_principals;
+use conclave_kms::KeyId;
+use conclave_pki::PrincipalName;
+use conclave_proto::v1::{self, KeyMetadata};
+use conclave_proto::{CaState, Exception};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::key_effects::find_effects;
+use super::principal::NameRequest;
+use super::steps::ServiceSteps;
+use crate::api::{action::Action, call::Call};
+use crate::{command::Command, error::CallError, web::response::CallResult};
+
+const KEYS_FOUND_MAX: i32 = 10;
+/// For a key that the person may not describe, such as one of another account.
+const COMMON_ACTIONS: [&str; 9] = [
+    "Encrypt",
+    "Decrypt",
+    "GenerateDataKey",
+    "Sign",
+    "Verify",
+    "GenerateMac",
+    "VerifyMac",
+    "DescribeKey",
+    "GetPublicKey",
+];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct SearchRequest {
+    search: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct RoleRequest {
+    name: String,
+    rights: ServiceRights,
+}
+
+pub(in crate::api) async fn list(call: Call) -> CallResult {
+    let principals = fetch_principals(call.client()).await?;
+    let mut services = Vec::new();
+    for role in all_roles(call.client()).await? {
+        if role.policies.contains_key(SERVICE_POLICY_NAME) {
+            let holders = principals.iter().filter(|it| it.roles.contains(&role.name));
+            services.push(json!({
+                "name": role.name,
+                "holders": holders.map(|it| &it.name).collect::<Vec<_>>(),
+                "trusts": role.trusts.iter().map(trust_json).collect::<Value>(),
+                "actions": ServiceRights::of_role(&role).map(|rights| rights.actions),
+            }));
+        }
+    }
+    Ok(services.into())
+}
+
+/// Finds keys by a part of their alias, or one key by its id or ARN.
+pub(in crate::api) async fn find_keys(
+    call: Call,
+    SearchRequest { search }: SearchRequest,
+) -> CallResult {
+    if is_key_arn(&search) {
+        let key = except(ACCESS_DENIED, describe_key(call.client(), &search).await)?;
+        let unread =
+            || json!({ "arn": search, "aliases": [], "tags": [], "actions": COMMON_ACTIONS });
+        return Ok(json!({ "items": [key.as_ref().map_or_else(unread, choice_json)], "total": 1 }));
+    }
+    if KeyId::parse(&search).is_some() {
+        let key = describe_key(call.client(), &search).await?;
+        return Ok(json!({ "items": [choice_json(&key)], "total": 1 }));
+    }
+    let request = v1::SearchKeysRequest {
+        limit: Some(KEYS_FOUND_MAX),
+        alias_contains: search.strip_prefix("alias/").unwrap_or(&search).to_owned(),
+        ..Default::default()
+    };
+    let page = search_keys(call.client(), request).await?;
+    let described = page.keys.iter().filter_map(|key| key.key_metadata.as_ref());
+    Ok(json!({ "items": described.map(choice_json).collect::<Value>(), "total": page.total }))
+}
+
+/// The effect of a role that does not exist yet. A name stays taken for ever, so this call refuses
+/// a name that could not become a principal.
+pub(in crate::api) async fn preview(call: Call, request: RoleRequest) -> CallResult {
+    request.check()?;
+    let RoleRequest { name, rights } = request;
+    let model = load(call.client(), Kinds::ALL, &Manifest::default()).await?;
+    if let CallerAccount::Further { name: account, .. } = &model.account
+        && !name.starts_with(&format!("{account}."))
+    {
+        return Err(CallError::invalid(format!("In your account, names begin with `{account}.`")));
+    }
+    if let Some(role) = model.role(&name) {
+        if role.info().policies.contains_key(SERVICE_POLICY_NAME) {
+            return Ok(Value::Null);
+        }
+        return Err(CallError::not_done(format!("A role is named {name}. Choose another name.")));
+    }
+    let present_roles = model.principals.get(&name).map(|it| it.roles.clone());
+    let effects = find_effects(call.client(), model, &name, &rights).await?;
+    Ok(json!({ "effects": effects, "present_roles": present_roles }))
+}
+
+pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) -> CallResult {
+    let client = call.client();
+    let model = load(client, Kinds::ALL, &Manifest::default()).await?;
+    // The name goes into lines for a shell, where it must not become a flag.
+    name.parse::<PrincipalName>().map_err(CallError::invalid)?;
+    let role = model.roles.get(&name).map(|role| role.info().clone());
+    let role = role.filter(|role| role.policies.contains_key(SERVICE_POLICY_NAME));
+    let role = role.ok_or_else(|| CallError::not_found(format!("No service is named {name}.")))?;
+    let ca = if_available(client.get_issuing_ca(v1::GetIssuingCaRequest {}).await)?;
+    let issuers = if_available(client.list_issuers(v1::ListIssuersRequest {}).await)?;
+    let issuers = issuers.map(|reply| reply.value.issuers).unwrap_or_default();
+    let can_enrol = ca.is_some_and(|reply| reply.value.is_in(CaState::Active));
+    let enrols = model.principals.get(&name).map_or(can_enrol, |it| it.enrolment.is_some());
+    let trusts: Value = model.trusts.get(&name).into_iter().flatten().map(trust_json).collect();
+    let domain = model.domain.clone();
+    let effects = match ServiceRights::of_role(&role) {
+        Some(rights) => Some(find_effects(client, model, &name, &rights).await?),
+        None => None,
+    };
+    let trial_key = effects.iter().flatten().find(|it| it.allows_plain_encryption());
+    let steps =
+        ServiceSteps { name: &name, domain: &domain, trial_key: trial_key.map(|it| &*it.arn) };
+    Ok(json!({
+        "policies": role.policies.keys().collect::<Vec<_>>(),
+        "effects": effects,
+        "can_enrol": can_enrol,
+        "steps": if enrols { steps.with_token() } else { steps.with_offline_ca(&call.domain) },
+        "issuers": issuers.iter().map(|issuer| &issuer.name).collect::<Vec<_>>(),
+        "trusts": trusts,
+        "workload_step": steps.with_trust(),
+    }))
+}
+
+impl RoleRequest {
+    fn check(&self) -> Result<(), CallError> {
+        self.name.parse::<PrincipalName>().map_err(CallError::invalid)?;
+        self.rights.check().map_err(CallError::invalid)
+    }
+}
+
+impl Action for RoleRequest {
+    fn commands(&self) -> Vec<Command> {
+        // The command names the policy after its file.
+        let file = format!("{SERVICE_POLICY_NAME}.json");
+        let command = Command::new("role create").argument(&self.name);
+        vec![command.document("policy", &file, &self.rights.to_policy())]
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        self.check()?;
+        let policies = [(SERVICE_POLICY_NAME.to_owned(), self.rights.to_policy())].into();
+        let request = v1::CreateRoleRequest { name: self.name, policies, ..Default::default() };
+        call.client().create_role(request).await?;
+        Ok(Value::Null)
+    }
+}
+
+/// `None` without the right, or below the feature level.
+fn if_available<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    let allowed = except(ACCESS_DENIED, result);
+    Ok(except(Exception::UnsupportedOperation.name(), allowed)?.flatten())
+}
+
+fn choice_json(key: &KeyMetadata) -> Value {
+    let tags = key.tags.iter().map(|tag| json!({ "name": tag.tag_key, "value": tag.tag_value }));
+    json!({
+        "arn": key.arn,
+        "aliases": key.aliases,
+        "tags": tags.collect::<Value>(),
+        "actions": service_actions(key),
+    })
+}
+
+fn trust_json(trust: &v1::TrustInfo) -> Value {
+    let claims = trust.claims.iter().map(|(name, value)| json!({ "name": name, "value": value }));
+    json!({ "issuer": trust.issuer, "subject": trust.subject, "claims": claims.collect::<Value>() })
+}
