@@ -18,10 +18,7 @@ FOREIGN_NAME = "ValidationException"
 # The action names nothing that exists, so it succeeds in the caller's own account.
 IN_OWN_ACCOUNT = None
 FIRST_ACCOUNT = "000000000000"
-OTHER_ACCOUNT = {
-    "CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem",
-    "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key",
-}
+OTHER_ACCOUNT = {"CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem", "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key"}
 ENCRYPT = {"Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*"}
 READS = ("List", "Get", "Describe", "Search")
 
@@ -38,15 +35,11 @@ class Attempt:
     other_account: str | None = DENIED
 
 
-def list_attempts(
-    cluster: Cluster, dev: Session, key: dict[str, Any]
-) -> dict[str, list[Attempt]]:
+def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[str, list[Attempt]]:
     """Has an entry for each row of crates/console/src/api/table.rs."""
     arn = key["arn"]
     stored = dev.call("policies/show", key=arn)
-    Path("loans.json").write_text(
-        json.dumps({"Version": "2012-10-17", "Statement": ENCRYPT})
-    )
+    Path("loans.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": ENCRYPT}))
     conclave("role create loans --policy loans.json")
     role = {"role": "loans", "policy": "loans"}
     role_policy = dev.call("policies/show", **role)
@@ -57,12 +50,7 @@ def list_attempts(
     sign_trust(cluster, [step["lines"] for step in dev.call("services/trust", **trust)])
     refused("conclave certificate token waiting --role loans", "second person")
     [request] = dev.call("approvals/list")
-    token = {
-        "name": "next",
-        "roles": ["key-user"],
-        "replace": False,
-        "lifetime_seconds": 3600,
-    }
+    token = {"name": "next", "roles": ["key-user"], "replace": False, "lifetime_seconds": 3600}
     plan = {"kind": "leader", "target": "", "seconds": 3}
     return {
         "keys/create": [Attempt(other_account=IN_OWN_ACCOUNT)],
@@ -71,10 +59,7 @@ def list_attempts(
             for verb in ["rotate", "enable", "disable", "delete", "keep"]
         ],
         "policies/save": [
-            Attempt(
-                {"draft": {"target": {"key": arn}, "text": stored}, "stored": stored},
-                f"save {arn[:8]}",
-            ),
+            Attempt({"draft": {"target": {"key": arn}, "text": stored}, "stored": stored}, f"save {arn[:8]}"),
             Attempt(
                 {"draft": {"target": role, "text": role_policy}, "stored": role_policy},
                 "save loans",
@@ -82,40 +67,20 @@ def list_attempts(
             ),
         ],
         "services/create": [
-            Attempt(
-                {"name": "next", "rights": {"keys": [arn], "actions": ["Encrypt"]}},
-                other_account=IN_OWN_ACCOUNT,
-            )
+            Attempt({"name": "next", "rights": {"keys": [arn], "actions": ["Encrypt"]}}, other_account=IN_OWN_ACCOUNT)
         ],
-        "roles/delete": [
-            Attempt({"role": "loans"}, "delete loans", other_account=NOT_FOUND)
-        ],
+        "roles/delete": [Attempt({"role": "loans"}, "delete loans", other_account=NOT_FOUND)],
         "roles/distrust": [Attempt(trust, "distrust loans", other_account=NOT_FOUND)],
-        "principals/create": [
-            Attempt({"name": "next", "roles": ["key-user"]}, other_account=FOREIGN_NAME)
-        ],
+        "principals/create": [Attempt({"name": "next", "roles": ["key-user"]}, other_account=FOREIGN_NAME)],
         "principals/set-roles": [
-            Attempt(
-                {"name": "loans", "roles": [], "stored": ["loans"]},
-                "change loans",
-                other_account=NOT_FOUND,
-            )
+            Attempt({"name": "loans", "roles": [], "stored": ["loans"]}, "change loans", other_account=NOT_FOUND)
         ],
-        "principals/remove": [
-            Attempt({"name": "loans"}, "remove loans", other_account=NOT_FOUND)
-        ],
+        "principals/remove": [Attempt({"name": "loans"}, "remove loans", other_account=NOT_FOUND)],
         "certificates/token": [
             Attempt(token),
-            Attempt(
-                token | {"name": "loans", "roles": ["loans"], "replace": True},
-                "replace loans",
-            ),
+            Attempt(token | {"name": "loans", "roles": ["loans"], "replace": True}, "replace loans"),
         ],
-        "certificates/revoke": [
-            Attempt(
-                {"name": "dev", "serial": serial, "reason": "-"}, f"revoke {serial[:8]}"
-            )
-        ],
+        "certificates/revoke": [Attempt({"name": "dev", "serial": serial, "reason": "-"}, f"revoke {serial[:8]}")],
         "approvals/approve": [
             Attempt(
                 {"id": request["id"], "digest": request["digest"]},
@@ -133,12 +98,8 @@ def list_attempts(
 def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
     """Needs an issuing CA with the rule of two people."""
     table = list_attempts(cluster, dev, key)
-    assert set(table) == set(dev.call("session")["actions"]) and all(table.values()), (
-        "each action needs an Attempt"
-    )
-    attempts = [
-        (name, attempt) for name, entries in table.items() for attempt in entries
-    ]
+    assert set(table) == set(dev.call("session")["actions"]) and all(table.values()), "each action needs an Attempt"
+    attempts = [(name, attempt) for name, entries in table.items() for attempt in entries]
     auditor_files = cluster.create_principal("ida", "auditor")
     auditor = Session(start_console(auditor_files))
     neighbour = Session(start_console(OTHER_ACCOUNT))
@@ -155,27 +116,19 @@ def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
         if attempt.other_account is not IN_OWN_ACCOUNT:
             assert_ends_with(neighbour, name, attempt, attempt.other_account)
     assert not list_changes(start), list_changes(start)
-    assert not neighbour.call("approvals/open"), (
-        "another account has opened an approval request"
-    )
-    ok(
-        "each action is refused from a foreign origin, without its right (as is its command), and for another account"
-    )
+    assert not neighbour.call("approvals/open"), "another account has opened an approval request"
+    ok("each action is refused from a foreign origin, without its right (as is its command), and for another account")
 
     for name, attempt in attempts:
         if attempt.other_account is IN_OWN_ACCOUNT:
             start = conclave("audit status")["size"]
             assert_ends_with(neighbour, name, attempt, None)
             changes = list_changes(start)
-            assert changes and FIRST_ACCOUNT not in str(
-                [it["resources"] for it in changes]
-            ), (name, changes)
+            assert changes and FIRST_ACCOUNT not in str([it["resources"] for it in changes]), (name, changes)
     ok("what another account creates stays in that account")
 
 
-def assert_ends_with(
-    session: Session, name: str, attempt: Attempt, error: str | None
-) -> None:
+def assert_ends_with(session: Session, name: str, attempt: Attempt, error: str | None) -> None:
     outcome = session.attempt(name, **attempt.parameters, confirm=attempt.phrase)
     assert outcome.get("error", {}).get("name") == error, (name, attempt, outcome)
 

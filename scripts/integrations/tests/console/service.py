@@ -16,16 +16,12 @@ def enable_issuing_ca(cluster: Cluster) -> None:
     run("conclave certificate ca request")
     run("conclave pki sign-ca --dir demo/pki --request issuing-ca.csr")
     terms = "--client-lifetime 1d --enrolment two-person"
-    run(
-        f"conclave certificate ca enable --in issuing-ca.pem {terms} {share_flags(cluster)}"
-    )
+    run(f"conclave certificate ca enable --in issuing-ca.pem {terms} {share_flags(cluster)}")
 
 
 def add_issuer(cluster: Cluster) -> None:
     Issuer()
-    run(
-        f"conclave issuer add ci --url {Issuer.URL} --audience conclave --keys jwks.json {share_flags(cluster)}"
-    )
+    run(f"conclave issuer add ci --url {Issuer.URL} --audience conclave --keys jwks.json {share_flags(cluster)}")
 
 
 def in_shell(lines: str) -> str:
@@ -35,10 +31,7 @@ def in_shell(lines: str) -> str:
 def sign_trust(cluster: Cluster, steps: list[str]) -> None:
     save, sign, add = steps
     run(in_shell(save))
-    approvals = [
-        run(in_shell(sign.replace("SHARE_FILE", str(share))))
-        for share in cluster.shares[:3]
-    ]
+    approvals = [run(in_shell(sign.replace("SHARE_FILE", str(share)))) for share in cluster.shares[:3]]
     Path("approvals").write_text("".join(approvals))
     run(in_shell(add))
 
@@ -47,20 +40,12 @@ class Service:
     """A machine with nothing but the files in its directory. Runs all steps but the last, which is `call`."""
 
     def __init__(self, directory: Path, steps: list[str]) -> None:
-        self._env = dict.fromkeys(
-            name for name in os.environ if name.startswith("CONCLAVE_")
-        )
-        *preparation, agent, self._trial = (
-            f"cd {directory}\n{lines}" for lines in steps
-        )
+        self._env = dict.fromkeys(name for name in os.environ if name.startswith("CONCLAVE_"))
+        *preparation, agent, self._trial = (f"cd {directory}\n{lines}" for lines in steps)
         for lines in preparation:
             run(in_shell(lines), self._env)
         # The agent replaces its shell, and so gets the signal that stops it.
-        self.agent = Server(
-            "agent",
-            in_shell(f'conclave() {{ exec conclave "$@"; }}\n{agent}'),
-            self._env,
-        )
+        self.agent = Server("agent", in_shell(f'conclave() {{ exec conclave "$@"; }}\n{agent}'), self._env)
         self.agent.wait_until(lambda: listens(AGENT_PORT))
 
     def call(self) -> str:
@@ -72,54 +57,25 @@ class Service:
 
 def check_service(cluster: Cluster, lead: Session, arn: str) -> None:
     """The calls of the lane console_access, without a browser."""
-    second = Session(
-        start_console(cluster.create_principal("sam", "key-administrator"))
-    )
+    second = Session(start_console(cluster.create_principal("sam", "key-administrator")))
     role = {"name": "billing", "rights": {"keys": [arn], "actions": ["Encrypt"]}}
     [effect] = lead.call("services/preview", **role)["effects"]
-    assert effect["actions"] == [
-        {"action": "Encrypt", "access": "allowed", "conditions": []}
-    ], effect
+    assert effect["actions"] == [{"action": "Encrypt", "access": "allowed", "conditions": []}], effect
     lead.call("services/create", **role)
-    terms = {
-        "name": "billing",
-        "roles": ["billing"],
-        "replace": False,
-        "lifetime_seconds": 3600,
-    }
+    terms = {"name": "billing", "roles": ["billing"], "replace": False, "lifetime_seconds": 3600}
     waiting = lead.attempt("certificates/token", **terms)["error"]["approval_id"]
     [request] = [it for it in second.call("approvals/list") if it["token"] == terms]
     assert request["id"] == waiting
-    second.call(
-        "approvals/approve",
-        id=waiting,
-        digest=request["digest"],
-        confirm=f"approve {waiting[:8]}",
-    )
+    second.call("approvals/approve", id=waiting, digest=request["digest"], confirm=f"approve {waiting[:8]}")
 
     machine = Path("machine")
     machine.mkdir()
-    (machine / "billing.token").write_text(
-        lead.call("certificates/token", **terms)["file"]
-    )
-    service = Service(
-        machine,
-        [step["lines"] for step in lead.call("services/show", name="billing")["steps"]],
-    )
+    (machine / "billing.token").write_text(lead.call("certificates/token", **terms)["file"])
+    service = Service(machine, [step["lines"] for step in lead.call("services/show", name="billing")["steps"]])
     assert service.call() == arn
-    assert [
-        it["arn"] for it in lead.call("principals/keys", name="billing")["items"]
-    ] == [arn]
+    assert [it["arn"] for it in lead.call("principals/keys", name="billing")["items"]] == [arn]
     serial = audit("--principal billing --action Encrypt")[0]["certificate_serial"]
-    lead.call(
-        "certificates/revoke",
-        name="billing",
-        serial=serial,
-        reason="",
-        confirm=f"revoke {serial[:8]}",
-    )
+    lead.call("certificates/revoke", name="billing", serial=serial, reason="", confirm=f"revoke {serial[:8]}")
     service.assert_refused("revoked")
     service.agent.stop()
-    ok(
-        "a service gets access with a second person's approval, and loses it with its certificate"
-    )
+    ok("a service gets access with a second person's approval, and loses it with its certificate")

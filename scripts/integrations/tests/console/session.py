@@ -20,19 +20,13 @@ class Session:
     def __init__(self, link):
         self.origin, token = link.split("/#token=")
         self.headers = {"Origin": self.origin}
-        response = send(
-            "POST", f"{self.origin}/sign-in/link", {"token": token}, self.headers
-        )
+        response = send("POST", f"{self.origin}/sign-in/link", {"token": token}, self.headers)
         self.headers["Cookie"] = response.headers["Set-Cookie"].split(";")[0]
         self.headers["Conclave-Secret"] = response.json()["result"]
 
     def attempt(self, name, /, **parameters):
         """Returns the line after the progress reports."""
-        return json.loads(
-            send(
-                "POST", f"{self.origin}/api/{name}", parameters, self.headers
-            ).body.splitlines()[-1]
-        )
+        return json.loads(send("POST", f"{self.origin}/api/{name}", parameters, self.headers).body.splitlines()[-1])
 
     def call(self, name, /, **parameters):
         outcome = self.attempt(name, **parameters)

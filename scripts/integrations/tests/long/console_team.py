@@ -12,19 +12,14 @@ NEEDS = [*browser.PROGRAMS, "oidc-provider"]
 ISSUER = "https://127.0.0.1:9400"
 URL = "https://127.0.0.1:8443"
 SHOP_AUDITOR = "arn:aws:iam::111111111111:role/auditor"
-SHOP_OPERATOR = {
-    "CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem",
-    "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key",
-}
+SHOP_OPERATOR = {"CONCLAVE_CLIENT_CERT": "demo/pki/shop.ada.pem", "CONCLAVE_CLIENT_KEY": "demo/pki/shop.ada.key"}
 CALL = "async ([name, body]) => (await import('/server.mjs')).call(name, body).catch((error) => error.message)"
 
 
 def main():
     start_servers(Cluster("--nodes 1 --sigv4 --accounts shop"))
     with browser.chromium() as open_tab:
-        alice, bob, mallory = (
-            open_tab(URL, ignore_https_errors=True) for _ in range(3)
-        )
+        alice, bob, mallory = (open_tab(URL, ignore_https_errors=True) for _ in range(3))
         alice.photograph("sign-in")
         callback = sign_in(alice, "alice", "key-administrator")
         sign_in(bob, "bob", "auditor")
@@ -40,16 +35,11 @@ def main():
         mallory.page.goto(callback)
         mallory.see("belongs to another sign-in")
         assert "No valid session" in mallory.page.evaluate(CALL, ["keys/list", {}])
-        ok(
-            "an untrusted subject gets no session, not even with another person's callback"
-        )
+        ok("an untrusted subject gets no session, not even with another person's callback")
 
         plan = {"kind": "leader", "target": "", "seconds": 3}
         for call in [
-            [
-                "approvals/approve",
-                {"id": "0" * 32, "digest": "", "confirm": "approve 00000000"},
-            ],
+            ["approvals/approve", {"id": "0" * 32, "digest": "", "confirm": "approve 00000000"}],
             ["drills/start", {"plan": plan, "confirm": "drill leader"}],
         ]:
             assert "holds no certificate" in alice.page.evaluate(CALL, call)
@@ -58,50 +48,30 @@ def main():
 
         run("conclave role distrust auditor --issuer staff --subject bob")
         bob.see("Your session has ended")
-        assert "payments" not in bob.text() and "payments" not in str(
-            bob.page.evaluate(CALL, ["keys/list", {}])
-        )
+        assert "payments" not in bob.text() and "payments" not in str(bob.page.evaluate(CALL, ["keys/list", {}]))
         bob.photograph("distrusted")
         newest = audit()[-1]["index"]
         for _ in range(6):
             alice.page.wait_for_event("request")
-        assert not [
-            it
-            for it in audit()
-            if it["index"] > newest and it["principal"].startswith("oidc/")
-        ]
-        ok(
-            "the end of a trust ends a person's view at once, and open pages write no audit entry"
-        )
+        assert not [it for it in audit() if it["index"] > newest and it["principal"].startswith("oidc/")]
+        ok("the end of a trust ends a person's view at once, and open pages write no audit entry")
 
 
 def start_servers(cluster):
-    request = (
-        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1"
-    )
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1"
     run(f"{request} -subj /CN=ca -keyout web-ca.key -out web-ca.pem")
     extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
-    run(
-        f"{request} -subj /CN=web -keyout web.key -out web.pem -CA web-ca.pem -CAkey web-ca.key {extensions}"
-    )
+    run(f"{request} -subj /CN=web -keyout web.key -out web.pem -CA web-ca.pem -CAkey web-ca.key {extensions}")
     Path("client-secret").touch(0o600)
     Path("client-secret").write_text("a secret:with+signs%\n")
-    provider = Server(
-        "provider",
-        f"node {Path(browser.__file__).with_name('provider.mjs')} {ISSUER} {URL}/callback",
-    )
+    provider = Server("provider", f"node {Path(browser.__file__).with_name('provider.mjs')} {ISSUER} {URL}/callback")
     provider.wait_until(lambda: listens(9400))
     Path("jwks.json").write_bytes(send("GET", f"{ISSUER}/jwks", ca="web-ca.pem").body)
     shares = " ".join(f"--share-file {file}" for file in cluster.shares[:3])
-    run(
-        f"conclave issuer add staff --url {ISSUER} --audience console --keys jwks.json {shares}"
-    )
+    run(f"conclave issuer add staff --url {ISSUER} --audience console --keys jwks.json {shares}")
     for subject, role in [("alice", "key-administrator"), ("bob", "auditor")]:
         run(f"conclave role trust {role} --issuer staff --subject {subject} {shares}")
-    run(
-        f"conclave role trust auditor --issuer staff --subject bob {shares}",
-        SHOP_OPERATOR,
-    )
+    run(f"conclave role trust auditor --issuer staff --subject bob {shares}", SHOP_OPERATOR)
     run("conclave key create --alias orders", SHOP_OPERATOR)
     env = {
         "CONCLAVE_ENDPOINTS": os.environ["CONCLAVE_SIGV4_ENDPOINTS"],
@@ -124,9 +94,7 @@ def sign_in(tab, name, role):
     tab.page.fill("[name=login]", name)
     tab.page.fill("[name=password]", "any")
     tab.page.click("[type=submit]")
-    with tab.page.expect_request(
-        lambda request: request.url.startswith(f"{URL}/callback")
-    ) as callback:
+    with tab.page.expect_request(lambda request: request.url.startswith(f"{URL}/callback")) as callback:
         tab.press("Continue")
     tab.settle()
     return callback.value.url
@@ -139,23 +107,10 @@ def check_further_account(bob):
     assert not bob.find("link", "Drills and backups").count()
     bob.photograph("further-account")
     index = audit("--action CreateKey --principal shop.ada")[0]["index"]
-    tabs = [
-        f"access?tab={name}"
-        for name in ("principals", "roles", "certificates", "denials")
-    ]
-    for address in [
-        "overview",
-        "keys",
-        "keys/show?key=alias/orders",
-        *tabs,
-        "audit",
-        "drills",
-    ]:
+    tabs = [f"access?tab={name}" for name in ("principals", "roles", "certificates", "denials")]
+    for address in ["overview", "keys", "keys/show?key=alias/orders", *tabs, "audit", "drills"]:
         bob.visit(address)
-        assert (
-            "lack the right" not in bob.text()
-            and not bob.page.get_by_role("alert").count()
-        ), address
+        assert "lack the right" not in bob.text() and not bob.page.get_by_role("alert").count(), address
         assert "payments" not in bob.text() and "alice" not in bob.text(), address
     bob.see("Only the first account runs drills")
     bob.visit(f"audit/entry?index={index}")
@@ -180,38 +135,22 @@ def show_command(tab):
 
 
 def check_rights(alice, bob):
-    for tab, outcome in [
-        (bob, "You lack the right for this"),
-        (alice, "The key is created."),
-    ]:
+    for tab, outcome in [(bob, "You lack the right for this"), (alice, "The key is created.")]:
         tab.visit("keys")
         tab.press("Create key")
         tab.fill("Alias", "payments")
         tab.press("Create")
         tab.see(outcome)
-    entries = [
-        (it["principal"], it["outcome"]) for it in audit("--action CreateKey")[1:]
-    ]
-    assert entries == [("oidc/staff/bob", "denied"), ("oidc/staff/alice", "success")], (
-        entries
-    )
+    entries = [(it["principal"], it["outcome"]) for it in audit("--action CreateKey")[1:]]
+    assert entries == [("oidc/staff/bob", "denied"), ("oidc/staff/alice", "success")], entries
     bob.find("link", "Explain this denial").click()
     bob.find("cell", "CreateKey").wait_for()
     bob.photograph("team-audit")
     alice.visit("audit")
     assert "You lack the right for this" in alice.text() and "bob" not in alice.text()
-    for address in [
-        "overview",
-        "access?tab=roles",
-        "access?tab=approvals",
-        "drills",
-        "keys/show?key=alias/payments",
-    ]:
+    for address in ["overview", "access?tab=roles", "access?tab=approvals", "drills", "keys/show?key=alias/payments"]:
         bob.visit(address)
-        assert (
-            "lack the right" not in bob.text()
-            and not bob.page.get_by_role("alert").count()
-        ), address
+        assert "lack the right" not in bob.text() and not bob.page.get_by_role("alert").count(), address
     bob.visit("keys")
     bob.see("alias/payments")
     ok("two subjects get different rights, and their own names in the audit log")

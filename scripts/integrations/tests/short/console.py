@@ -11,9 +11,7 @@ from integrations.tests.console.session import LINK, Session, start_console
 
 
 def main():
-    Path("bin/xdg-open").write_text(
-        '#!/bin/sh\necho "$1" >opening && mv opening opened\n'
-    )
+    Path("bin/xdg-open").write_text('#!/bin/sh\necho "$1" >opening && mv opening opened\n')
     Path("bin/xdg-open").chmod(0o755)
     os.environ["DISPLAY"] = ":0"
     cluster = Cluster("--nodes 1 --console --accounts shop")
@@ -37,11 +35,7 @@ def check_pages(dev, key):
     created = {key["id"], *(dev.call("keys/create")["id"] for _ in range(30))}
     for _ in range(2):
         assert sorted(it["id"] for it in all_pages(dev, "keys/list")) == sorted(created)
-    for search in [
-        {"search": "AYMEN"},
-        {"search": key["id"]},
-        {"search": "Card", "in_details": True},
-    ]:
+    for search in [{"search": "AYMEN"}, {"search": key["id"]}, {"search": "Card", "in_details": True}]:
         assert [it["id"] for it in all_pages(dev, "keys/list", **search)] == [key["id"]]
     listed = all_pages(dev, "audit/list", action="DescribeKey")
     assert len(listed) > 50 and listed[::-1] == audit("--action DescribeKey")
@@ -50,39 +44,22 @@ def check_pages(dev, key):
 
 def all_pages(session, name, marker="", **filters):
     page = session.call(name, marker=marker, **filters)
-    return page["items"] + (
-        all_pages(session, name, page["next"], **filters) if page["next"] else []
-    )
+    return page["items"] + (all_pages(session, name, page["next"], **filters) if page["next"] else [])
 
 
 def check_rights(cluster, dev, key):
     target = {"key": key["id"]}
     stored = dev.call("policies/show", **target)
     draft = {"target": target, "text": stored}
-    listings = [
-        "links",
-        "keys/list",
-        "principals",
-        "roles",
-        "certificates",
-        "audit/list",
-        "drills/list",
-        "backups",
-    ]
+    listings = ["links", "keys/list", "principals", "roles", "certificates", "audit/list", "drills/list", "backups"]
     reads = [
         *((name, {}) for name in listings),
-        *(
-            (name, target)
-            for name in ["keys/show", "keys/versions", "keys/rights", "policies/show"]
-        ),
+        *((name, target) for name in ["keys/show", "keys/versions", "keys/rights", "policies/show"]),
         ("keys/use", {"arn": key["arn"], "since_ms": 0, "all": True}),
         *((name, {"name": "dev"}) for name in ["principals/show", "principals/keys"]),
         *((name, {}) for name in ["accounts", "services/list"]),
         ("services/keys", {"search": "pay"}),
-        (
-            "services/preview",
-            {"name": "new", "rights": {"keys": [key["arn"]], "actions": ["Encrypt"]}},
-        ),
+        ("services/preview", {"name": "new", "rights": {"keys": [key["arn"]], "actions": ["Encrypt"]}}),
         ("roles/policies", {"roles": ["auditor"]}),
         ("audit/entry", {"index": 1}),
         ("audit/receipt", {"index": 1}),
@@ -90,11 +67,7 @@ def check_rights(cluster, dev, key):
         ("policies/replay", {"draft": draft, "since": "1h"}),
     ]
     random_only = [{"Effect": "Allow", "Action": "kms:GenerateRandom", "Resource": "*"}]
-    eve = Session(
-        start_console(
-            cluster.create_principal("eve", "auditor", statements=random_only)
-        )
-    )
+    eve = Session(start_console(cluster.create_principal("eve", "auditor", statements=random_only)))
     for name, parameters in reads:
         eve.call(name, **parameters)
     conclave("principal set-roles eve --role eve")
@@ -105,13 +78,9 @@ def check_rights(cluster, dev, key):
     filters = {"principal": "eve", "action": "DescribeKey", "outcome": "denied"}
     denials = audit("--principal eve --action DescribeKey --outcome denied")
     for name in (key["id"], "alias/payments", "payments"):
-        assert (
-            dev.call("audit/list", resource=name, **filters)["items"] == denials[::-1]
-        )
+        assert dev.call("audit/list", resource=name, **filters)["items"] == denials[::-1]
     rows = dev.call("keys/use", arn=key["arn"], since_ms=0, all=True)["rows"]
-    assert sum(row["count"] for row in rows if filters.items() <= row.items()) == len(
-        denials
-    )
+    assert sum(row["count"] for row in rows if filters.items() <= row.items()) == len(denials)
     ok("a key's entries and its use include the denials under its alias")
 
     assert eve.call("health")["journal"]["mode"] == "off"
@@ -125,15 +94,10 @@ def check_rights(cluster, dev, key):
     size = conclave("audit status")["size"]
     assert_denied(eve, [("health", {})] * 20)
     assert conclave("audit status")["size"] - size < 5
-    ok(
-        "the calls that a page repeats do not fill the audit log, even after a revocation"
-    )
+    ok("the calls that a page repeats do not fill the audit log, even after a revocation")
 
 
 def assert_denied(session, calls):
     for name, parameters in calls:
         outcome = session.attempt(name, **parameters)
-        assert outcome.get("error", {}).get("name") == "AccessDeniedException", (
-            name,
-            outcome,
-        )
+        assert outcome.get("error", {}).get("name") == "AccessDeniedException", (name, outcome)

@@ -7,12 +7,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, run
 from integrations.tests.console import browser
-from integrations.tests.console.service import (
-    Service,
-    add_issuer,
-    enable_issuing_ca,
-    sign_trust,
-)
+from integrations.tests.console.service import Service, add_issuer, enable_issuing_ca, sign_trust
 from integrations.tests.console.session import start_console
 
 NEEDS = browser.PROGRAMS
@@ -60,9 +55,7 @@ def assert_markup_is_text(tab):
 
 def read_lines(tab, card):
     tab.settle()
-    return (
-        tab.find("region", card).get_by_role("group").locator("pre").all_text_contents()
-    )
+    return tab.find("region", card).get_by_role("group").locator("pre").all_text_contents()
 
 
 def create_key(tab):
@@ -89,9 +82,7 @@ def preview(tab, name):
 
 def create_role(tab, name):
     preview(tab, name)
-    assert "allowed Encrypt, Decrypt" in " ".join(
-        tab.find("region", "4. Effect").text_content().split()
-    )
+    assert "allowed Encrypt, Decrypt" in " ".join(tab.find("region", "4. Effect").text_content().split())
     assert_markup_is_text(tab)
     photograph(tab, "give")
     tab.press("Continue")
@@ -123,9 +114,7 @@ def give_access_offline(tab, arn):
     tab.see("The principal is removed.")
     service.assert_refused("removed")
     service.agent.stop()
-    ok(
-        "without an issuing CA, a service gets access with a certificate of the offline CA, and loses it"
-    )
+    ok("without an issuing CA, a service gets access with a certificate of the offline CA, and loses it")
 
 
 def ask_for_token(tab):
@@ -159,10 +148,7 @@ def enrol(tab):
     tab.press("Download the token")
     token = tab.download("Create and download").read_text()
     tab.see("It cannot be downloaded again")
-    assert (
-        not tab.find("button", "Download the token").count()
-        and not tab.find("button", "Get the token").count()
-    )
+    assert not tab.find("button", "Download the token").count() and not tab.find("button", "Get the token").count()
     photograph(tab, "service-token")
 
     secret = token.partition("-----BEGIN PRIVATE KEY-----\n")[2].splitlines()[1]
@@ -170,13 +156,8 @@ def enrol(tab):
         tab.page.content(),
         tab.page.url,
         tab.page.evaluate(READ_STORAGE),
-        json.dumps(
-            [urls, tab.page.context.cookies(), audit("--principal lena --limit 1000")]
-        ),
-        *(
-            log.read_text(errors="replace")
-            for log in [*Path().glob("*.log"), *Path("demo").rglob("*.log")]
-        ),
+        json.dumps([urls, tab.page.context.cookies(), audit("--principal lena --limit 1000")]),
+        *(log.read_text(errors="replace") for log in [*Path().glob("*.log"), *Path("demo").rglob("*.log")]),
     ]
     assert len(secret) > 32 and not [place[:200] for place in places if secret in place]
     ok("the token is downloaded once, and is in no page, URL, log or browser storage")
@@ -192,15 +173,11 @@ def show_principal_and_accounts(tab):
     run("conclave key create --alias payroll")
     tab.visit("access")
     tab.find("link", "loans").click()
-    tab.find("region", "Keys that it can use").get_by_role(
-        "link", name="alias/loans"
-    ).wait_for()
+    tab.find("region", "Keys that it can use").get_by_role("link", name="alias/loans").wait_for()
     tab.settle()
     assert "payroll" not in tab.find("region", "Keys that it can use").inner_text()
     assert "Encrypt" in tab.find("region", "Recent use").inner_text()
-    assert all(
-        name in tab.find("region", "Details").inner_text() for name in ["lena", "otto"]
-    )
+    assert all(name in tab.find("region", "Details").inner_text() for name in ["lena", "otto"])
     assert_markup_is_text(tab)
     photograph(tab, "principal")
     for address in ["access/principal", "access/service"]:
@@ -212,9 +189,7 @@ def show_principal_and_accounts(tab):
     tab.find("cell", "111111111111").wait_for()
     photograph(tab, "accounts")
     tab.page.close()
-    ok(
-        "the pages of a principal and of the accounts have their facts, and markup stays text"
-    )
+    ok("the pages of a principal and of the accounts have their facts, and markup stays text")
 
 
 def revoke(tab, service):
@@ -250,27 +225,13 @@ def trust(tab, cluster):
     tab.confirm()
     tab.see("The role is deleted.")
     assert "loans" not in [it["name"] for it in conclave("role list")["roles"]]
-    ok(
-        "the share holders sign the prepared trust, and the lead removes the trust and the role"
-    )
+    ok("the share holders sign the prepared trust, and the lead removes the trust and the role")
 
 
 def notice_key_policy(tab, arn):
-    roles = [
-        f"arn:aws:iam::000000000000:role/{name}"
-        for name in ["key-administrator", "auditor"]
-    ]
-    statement = {
-        "Sid": "Staff",
-        "Effect": "Allow",
-        "Principal": {"AWS": roles},
-        "Action": "kms:*",
-        "Resource": "*",
-    }
-    run(
-        f"conclave key policy put {arn}",
-        stdin=json.dumps({"Version": "2012-10-17", "Statement": [statement]}),
-    )
+    roles = [f"arn:aws:iam::000000000000:role/{name}" for name in ["key-administrator", "auditor"]]
+    statement = {"Sid": "Staff", "Effect": "Allow", "Principal": {"AWS": roles}, "Action": "kms:*", "Resource": "*"}
+    run(f"conclave key policy put {arn}", stdin=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
     preview(tab, "reports")
     tab.see("A policy keeps the service away from alias/loans")
     tab.see("key-policy#Staff")
