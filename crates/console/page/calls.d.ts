@@ -16,7 +16,7 @@ export interface Results {
   "keys/change": null;
   principals: Page<Principal>;
   "principals/show": { principal: Principal | null; certificates: Certificate[] | null; has_let_in: string[] };
-  "principals/keys": Page<UsableKey> & { examined: number; unread: number; is_listed: boolean };
+  "principals/keys": Page<UsableKey> & { examined: number; unread: number; further_named: number; is_listed: boolean };
   "principals/create": null;
   "principals/set-roles": null;
   "principals/remove": null;
@@ -34,7 +34,7 @@ export interface Results {
   };
   accounts: Page<Account>;
   "services/list": { name: string; holders: string[]; trusts: Trust[]; actions: string[] | null }[];
-  "services/keys": { items: KeyChoice[]; total: number };
+  "services/keys": { items: KeyChoice[]; notes: string[] };
   /** Null if the service exists. */
   "services/preview": { effects: KeyEffect[]; present_roles: string[] | null } | null;
   "services/create": null;

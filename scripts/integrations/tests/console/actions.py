@@ -70,7 +70,7 @@ def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[s
             Attempt({"name": "next", "rights": {"keys": [arn], "actions": ["Encrypt"]}}, other_account=IN_OWN_ACCOUNT)
         ],
         "roles/delete": [Attempt({"role": "loans"}, "delete loans", other_account=NOT_FOUND)],
-        "roles/distrust": [Attempt(trust, "distrust loans", other_account=NOT_FOUND)],
+        "roles/distrust": [Attempt(trust | {"claims": {}}, "distrust loans", other_account=NOT_FOUND)],
         "principals/create": [Attempt({"name": "next", "roles": ["key-user"]}, other_account=FOREIGN_NAME)],
         "principals/set-roles": [
             Attempt({"name": "loans", "roles": [], "stored": ["loans"]}, "change loans", other_account=NOT_FOUND)
@@ -78,7 +78,9 @@ def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[s
         "principals/remove": [Attempt({"name": "loans"}, "remove loans", other_account=NOT_FOUND)],
         "certificates/token": [
             Attempt(token),
-            Attempt(token | {"name": "loans", "roles": ["loans"], "replace": True}, "replace loans"),
+            Attempt(
+                token | {"name": "loans", "roles": ["loans"], "replace": True}, "replace loans", other_account=NOT_DONE
+            ),
         ],
         "certificates/revoke": [Attempt({"name": "dev", "serial": serial, "reason": "-"}, f"revoke {serial[:8]}")],
         "approvals/approve": [

@@ -5,7 +5,7 @@ import { openDialog } from "../../ui/dialog.mjs";
 import { download, h } from "../../ui/dom.mjs";
 import { count, utc } from "../../ui/format.mjs";
 import { go } from "../../ui/visit.mjs";
-import { button, chips, commandOnly, facts, field, input, mono, notice } from "../../ui/widgets.mjs";
+import { button, chips, commandOnly, facts, field, input, mono, notice, pairs } from "../../ui/widgets.mjs";
 
 /** @import { Certificate, Results, TokenTerms, Trust } from "../../calls.d.ts" */
 /** @import { Visit } from "../../ui/visit.mjs" */
@@ -145,7 +145,7 @@ export function removeButton(visit, name, hasLetIn) {
 export function roleButton(visit, { name, roles: stored }, role) {
   const isHeld = stored.includes(role);
   const roles = isHeld ? stored.filter((held) => held !== role) : [...stored, role];
-  const label = isHeld ? `Take ${role} away` : `Give it the role ${role}`;
+  const label = isHeld ? `Take away the role ${role}` : `Give it the role ${role}`;
   const ask = () =>
     openAction(visit, {
       name: "principals/set-roles",
@@ -166,8 +166,11 @@ export function roleButton(visit, { name, roles: stored }, role) {
  * @param {Visit} visit
  * @param {string} role
  * @param {Trust} trust
+ * @param {Trust[]} all of the role
  */
-export function distrustButton(visit, role, { issuer, subject }) {
+export function distrustButton(visit, role, trust, all) {
+  const { issuer, subject, claims } = trust;
+  const others = all.filter((it) => it !== trust && it.issuer === issuer && it.subject === subject);
   const ask = () =>
     openAction(visit, {
       name: "roles/distrust",
@@ -175,11 +178,23 @@ export function distrustButton(visit, role, { issuer, subject }) {
       label: "Remove the trust",
       phrase: `distrust ${role}`,
       body: [
-        facts({ Issuer: issuer, Subject: mono(subject) }),
+        facts({ Issuer: issuer, Subject: mono(subject), Claims: pairs(claims) }),
+        claims.length === 0 &&
+          others.length > 0 &&
+          notice(
+            "warn",
+            "The subject's trusts with these claims are removed too",
+            others.map((it) => h("p", {}, pairs(it.claims))),
+          ),
         h("p", {}, "Its credentials end at once, but another trust can still cover the subject."),
         h("p", {}, "Only the share holders can add the trust again."),
       ],
-      parameters: () => ({ role, issuer, subject }),
+      parameters: () => ({
+        role,
+        issuer,
+        subject,
+        claims: Object.fromEntries(claims.map((it) => [it.name, it.value])),
+      }),
       done: "The trust is removed.",
     });
   return button("Remove", ask, "danger");

@@ -3,7 +3,6 @@
 import { call } from "../../server.mjs";
 import { certificateNotice, openAction } from "../../ui/action.mjs";
 import { h, replace } from "../../ui/dom.mjs";
-import { number } from "../../ui/format.mjs";
 import { panel } from "../../ui/panel.mjs";
 import { address, go } from "../../ui/visit.mjs";
 import { button, card, chips, field, form, heading, input, link, notes, notice, pairs } from "../../ui/widgets.mjs";
@@ -58,7 +57,7 @@ export function giveView(visit) {
     visit.session.is_team && certificateNotice(),
     card("1. Name", [
       field("Name of the service", name),
-      notes("Use a-z, 0-9, '.', '_' and '-'. The name appears in the audit log, and can never be used for another."),
+      notes("Use a-z, 0-9, dots, dashes and underscores. The name appears in the audit log, and stays taken for ever."),
     ]),
     card("2. Keys", keyPicker(visit, keys, showActions)),
     card("3. Actions", choices),
@@ -100,12 +99,13 @@ function keyPicker(visit, chosen, onChange) {
   const find = (/** @type {string} */ search, /** @type {boolean} */ choosesResult) => {
     const earlier = new Map(chosen);
     const results = panel(visit, async (options) => {
-      const { items, total } = await call("services/keys", { search }, options);
+      const { items, notes: gaps } = await call("services/keys", { search }, options);
       if (choosesResult) for (const key of items) choose(key, true);
       return [
         items.filter((key) => !earlier.has(key.arn)).map(row),
-        total === 0 && h("p.empty", {}, "No key matches. ", link("Create a key", "keys"), " first."),
-        notes(total > items.length && `These are ${items.length} of ${number(total)} keys. Search to find the others.`),
+        items.length + gaps.length === 0 &&
+          h("p.empty", {}, "No key matches. ", link("Create a key", "keys"), " first."),
+        notes(...gaps),
       ];
     });
     replace(list, h("div.stack", {}, [...earlier.values()].map(row), results));
@@ -120,6 +120,7 @@ function keyPicker(visit, chosen, onChange) {
       h("button", {}, "Find"),
     ),
     list,
+    notes("An ARN works even if you may not list keys, and for a key of another account."),
   ];
 }
 

@@ -48,7 +48,7 @@ export function effectTable(effects) {
     return key.actions.length ? actionsCell(key.actions) : badge("no chosen action fits this key", "warn");
   };
   return [
-    table(effects, { Key: keyCell, "The service's requests": outcome }, "No keys."),
+    table(effects, { Key: keyCell, "For a holder of the role": outcome }, "No keys."),
     effects.map(
       (key) =>
         key.obstacle !== null &&

@@ -181,7 +181,8 @@ function tokenTable(visit, all) {
  * @returns {Promise<Child>}
  */
 async function usableKeys(visit, name, marker, options) {
-  const { items, next, examined, unread, is_listed } = await call("principals/keys", { name, marker }, options);
+  const page = await call("principals/keys", { name, marker }, options);
+  const { items, next, examined, unread, further_named, is_listed } = page;
   const more = h("div");
   if (next) more.append(loadButton(visit, "Examine more keys", more, (inner) => usableKeys(visit, name, next, inner)));
   return [
@@ -190,6 +191,8 @@ async function usableKeys(visit, name, marker, options) {
       `Examined: ${count(examined, "key")}${next ? ", and the account has more" : ""}.`,
       "The page of a key also shows who could give themselves access.",
       unread > 0 && `Incomplete: you may not read the policy or the grants of ${count(unread, "key")}.`,
+      further_named > 0 &&
+        `Incomplete: its roles name ${count(further_named, "more key")}, which appear only if your account lists them.`,
       !is_listed && "Incomplete: you may not list keys, so only those that its roles name were examined.",
     ),
     more,

@@ -62,7 +62,7 @@ export function serviceView(visit) {
       ]);
       const service = { name, ...role, ...holder };
       return [
-        card("Rights", rights(service)),
+        card("What the role allows", rights(service)),
         card("Credentials", await credentials(visit, service, options)),
         card("Lines for the service", stepList(service.steps)),
         card("Or trust a pod or a CI job", trusts(visit, service)),
@@ -73,8 +73,10 @@ export function serviceView(visit) {
 }
 
 /** @param {Service} service */
-function rights({ name, effects, policies }) {
+function rights({ name, effects, policies, principal, trusts: present }) {
+  const isHeld = principal?.roles.includes(name) || present.length > 0;
   return [
+    !isHeld && notice("info", "The service does not hold the role", "So it has none of these rights at present."),
     effects ? effectTable(effects) : notes("The policy was edited, so see who can use a key on that key's page."),
     notes(policies.length > 1 && "The role has further policies, which can cover other keys."),
     h(
@@ -153,7 +155,7 @@ function trusts(visit, { name, issuers, trusts: present, workload_step }) {
           Issuer: (trust) => trust.issuer,
           Subject: (trust) => h("div.wrap", {}, mono(trust.subject)),
           Claims: (trust) => pairs(trust.claims),
-          Change: (trust) => distrustButton(visit, name, trust),
+          Change: (trust) => distrustButton(visit, name, trust, present),
         },
         "",
       ),

@@ -1,6 +1,7 @@
 //! Makes enrolment tokens, and revokes certificates and tokens.
 
 use conclave_client::EnrolmentToken;
+use conclave_inspect::enrolments::fetch_principals;
 use conclave_proto::v1::{CreateEnrolmentTokenRequest, RevokeCertificateRequest};
 use serde::Deserialize;
 use serde_json::json;
@@ -58,6 +59,10 @@ impl Action for TokenRequest {
             ));
         }
         let Self { name, roles, replace, lifetime_seconds } = self;
+        // Older nodes ignore `replace`, and would make a token for a name that does not exist.
+        if replace && !fetch_principals(call.client()).await?.iter().any(|it| it.name == name) {
+            return Err(CallError::not_done(format!("No principal is named {name}.")));
+        }
         let request = CreateEnrolmentTokenRequest { name, roles, lifetime_seconds, replace };
         let created = call.client().create_enrolment_token(request).await?.value;
         let token = EnrolmentToken {

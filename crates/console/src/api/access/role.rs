@@ -1,5 +1,7 @@
 //! Shows the policies of roles, and takes a role or a trust away.
 
+use std::collections::BTreeMap;
+
 use conclave_analysis::text::canonical;
 use conclave_inspect::access::all_roles;
 use conclave_proto::v1::{DeleteRoleRequest, RemoveTrustRequest};
@@ -21,13 +23,14 @@ pub(in crate::api) struct DeleteRequest {
     role: String,
 }
 
-/// Removes the trusts of this subject, whatever their claims are.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::api) struct DistrustRequest {
     role: String,
     issuer: String,
     subject: String,
+    /// Without claims, the nodes remove every trust of the subject.
+    claims: BTreeMap<String, String>,
 }
 
 pub(in crate::api) async fn policies(call: Call, request: PoliciesRequest) -> CallResult {
@@ -62,7 +65,8 @@ impl Action for DistrustRequest {
         let command = Command::new("role distrust")
             .argument(&self.role)
             .option("issuer", &self.issuer)
-            .option("subject", &self.subject);
+            .option("subject", &self.subject)
+            .options("claim", self.claims.iter().map(|(name, value)| format!("{name}={value}")));
         vec![command]
     }
 
@@ -71,8 +75,8 @@ impl Action for DistrustRequest {
     }
 
     async fn perform(self, call: Call) -> CallResult {
-        let Self { role, issuer, subject } = self;
-        let request = RemoveTrustRequest { role, issuer, subject, ..Default::default() };
+        let Self { role, issuer, subject, claims } = self;
+        let request = RemoveTrustRequest { role, issuer, subject, claims };
         call.client().remove_trust(request).await?;
         Ok(Value::Null)
     }

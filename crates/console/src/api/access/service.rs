@@ -4,14 +4,16 @@ use conclave_analysis::access::{
     Kinds, Manifest, SERVICE_POLICY_NAME, ServiceRights, is_key_arn, service_actions,
 };
 use conclave_analysis::account::CallerAccount;
+use conclave_analysis::key_query::describe_omissions;
 use conclave_client::ClientError;
+use conclave_inspect::InspectError;
 use conclave_inspect::access::{all_roles, load};
 use conclave_inspect::calls::{ACCESS_DENIED, describe_key, except, search_keys};
-use conclave_inspect::enrolments::fetch_principals;
+use conclave_inspect::enrolments::{fetch_inventory_if_any, fetch_principals};
 use conclave_kms::KeyId;
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{self, KeyMetadata};
-use conclave_proto::{CaState, Exception};
+use conclave_proto::{CaState, CertificateState, Exception};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -70,28 +72,48 @@ pub(in crate::api) async fn find_keys(
     call: Call,
     SearchRequest { search }: SearchRequest,
 ) -> CallResult {
+    let client = call.client();
+    let only = |key: Value| CallResult::Ok(json!({ "items": [key], "notes": [] }));
     if is_key_arn(&search) {
-        let key = except(ACCESS_DENIED, describe_key(call.client(), &search).await)?;
-        let unread =
-            || json!({ "arn": search, "aliases": [], "tags": [], "actions": COMMON_ACTIONS });
-        return Ok(json!({ "items": [key.as_ref().map_or_else(unread, choice_json)], "total": 1 }));
+        return only(match except(ACCESS_DENIED, describe_key(client, &search).await)? {
+            Some(key) => choice_json(&key),
+            None => json!({ "arn": search, "aliases": [], "tags": [], "actions": COMMON_ACTIONS }),
+        });
     }
     if KeyId::parse(&search).is_some() {
-        let key = describe_key(call.client(), &search).await?;
-        return Ok(json!({ "items": [choice_json(&key)], "total": 1 }));
+        return only(choice_json(&describe_key(client, &search).await?));
     }
+    let part = search.strip_prefix("alias/").unwrap_or(&search);
     let request = v1::SearchKeysRequest {
         limit: Some(KEYS_FOUND_MAX),
-        alias_contains: search.strip_prefix("alias/").unwrap_or(&search).to_owned(),
+        alias_contains: part.to_owned(),
         ..Default::default()
     };
-    let page = search_keys(call.client(), request).await?;
+    let page = match search_keys(client, request).await {
+        Err(InspectError::NotDone(_)) if part.is_empty() => {
+            let note = "This node is too old to search keys. Enter a whole alias, id or ARN.";
+            return Ok(json!({ "items": [], "notes": [note] }));
+        }
+        Err(InspectError::NotDone(_)) => {
+            return only(choice_json(&describe_key(client, &format!("alias/{part}")).await?));
+        }
+        result => result?,
+    };
     let described = page.keys.iter().filter_map(|key| key.key_metadata.as_ref());
-    Ok(json!({ "items": described.map(choice_json).collect::<Value>(), "total": page.total }))
+    let items: Vec<_> = described.map(choice_json).collect();
+    let mut notes = describe_omissions(&page);
+    // The keys that the person may not describe come last.
+    if items.len() < page.keys.len() {
+        notes.push("You may not describe the other keys, but can enter their ARNs.".to_owned());
+    } else if page.next_marker.is_some() {
+        let shown = items.len();
+        notes.push(format!("These are {shown} of {} keys. Search to find the others.", page.total));
+    }
+    Ok(json!({ "items": items, "notes": notes }))
 }
 
-/// The effect of a role that does not exist yet. A name stays taken for ever, so this call refuses
-/// a name that could not become a principal.
+/// The effect of a role that does not exist yet. A role's name stays taken for ever, so this call
+/// refuses a name that is known to be unfit for a principal.
 pub(in crate::api) async fn preview(call: Call, request: RoleRequest) -> CallResult {
     request.check()?;
     let RoleRequest { name, rights } = request;
@@ -106,6 +128,15 @@ pub(in crate::api) async fn preview(call: Call, request: RoleRequest) -> CallRes
             return Ok(Value::Null);
         }
         return Err(CallError::not_done(format!("A role is named {name}. Choose another name.")));
+    }
+    // Only its certificates tell of a removed principal.
+    let inventory = except(ACCESS_DENIED, fetch_inventory_if_any(call.client()).await)?;
+    let is_removed =
+        |it: &v1::CertificateInfo| it.name == name && it.is_in(CertificateState::PrincipalRemoved);
+    if inventory.iter().flatten().any(is_removed) {
+        return Err(CallError::not_done(format!(
+            "The principal {name} was removed, and its name stays taken. Choose another name."
+        )));
     }
     let present_roles = model.principals.get(&name).map(|it| it.roles.clone());
     let effects = find_effects(call.client(), model, &name, &rights).await?;

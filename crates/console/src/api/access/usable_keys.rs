@@ -33,7 +33,9 @@ pub(in crate::api) async fn list(
     let model = load(client, Kinds::ALL, &Manifest::default()).await?;
     let missing = || CallError::not_found(format!("No principal is named {name}."));
     let principal = model.principals.get(&name).ok_or_else(missing)?;
-    let named = find_named_keys(&model, principal);
+    let mut named = find_named_keys(&model, principal);
+    let further_named = named.len().saturating_sub(NAMED_KEYS_MAX);
+    named.truncate(NAMED_KEYS_MAX);
     let mut arns = if marker.is_empty() { named.clone() } else { Vec::new() };
     let listing = client.list_keys(ListKeysRequest { limit: Some(LISTED_KEYS), marker }).await;
     let listing = except(ACCESS_DENIED, listing)?;
@@ -74,6 +76,7 @@ pub(in crate::api) async fn list(
         "next": page.next_marker,
         "examined": arns.len(),
         "unread": unread,
+        "further_named": further_named,
         "is_listed": is_listed,
     }))
 }
@@ -87,6 +90,5 @@ fn find_named_keys(model: &Model, principal: &PrincipalInfo) -> Vec<String> {
     let mut arns: Vec<_> = arns.map(str::to_owned).collect();
     arns.sort_unstable();
     arns.dedup();
-    arns.truncate(NAMED_KEYS_MAX);
     arns
 }

@@ -9,6 +9,7 @@ from integrations.harness.processes import ok, run
 from integrations.tests.console import browser
 from integrations.tests.console.service import Service, add_issuer, enable_issuing_ca, sign_trust
 from integrations.tests.console.session import start_console
+from integrations.tests.support.web_identity import share_flags
 
 NEEDS = browser.PROGRAMS
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -70,13 +71,17 @@ def create_key(tab):
     return key["arn"]
 
 
-def preview(tab, name):
-    tab.visit("access")
-    tab.press("Give a service access")
+def ask_for_effect(tab, name):
     tab.fill("Name of the service", name)
     tab.find("checkbox", "alias/loans").check()
     tab.find("checkbox", "GenerateDataKey").uncheck()
     tab.press("Show the effect")
+
+
+def preview(tab, name):
+    tab.visit("access")
+    tab.press("Give a service access")
+    ask_for_effect(tab, name)
     tab.find("button", "Continue").wait_for()
 
 
@@ -104,6 +109,7 @@ def give_access_offline(tab, arn):
     tab.press("Take batch away")
     tab.confirm()
     tab.see("lacks the role")
+    tab.see("none of these rights at present")
     service.assert_refused("AccessDeniedException")
     tab.press("Give it the role batch")
     tab.confirm()
@@ -114,6 +120,12 @@ def give_access_offline(tab, arn):
     tab.see("The principal is removed.")
     service.assert_refused("removed")
     service.agent.stop()
+    tab.press("Delete the role")
+    tab.confirm()
+    tab.see("The role is deleted.")
+    tab.press("Give a service access")
+    ask_for_effect(tab, "batch")
+    tab.see("was removed, and its name stays taken")
     ok("without an issuing CA, a service gets access with a certificate of the offline CA, and loses it")
 
 
@@ -215,11 +227,17 @@ def trust(tab, cluster):
     photograph(tab, "trust")
     sign_trust(cluster, read_lines(tab, card)[:3])
     assert [it["subject"] for it in conclave("role show loans")["trusts"]] == [subject]
+    run(f"conclave role trust loans --issuer ci --subject {shlex.quote(subject)} --claim team=a {share_flags(cluster)}")
     tab.visit("access/service?name=loans")
     assert_markup_is_text(tab)
-    tab.press("Remove")
+    tab.page.get_by_role("row").filter(has_text="team = a").get_by_role("button").click()
     tab.confirm()
     tab.see("The trust is removed.")
+    assert [it["claims"] for it in conclave("role show loans")["trusts"]] == [{}]
+    tab.settle()
+    tab.press("Remove")
+    tab.confirm()
+    tab.page.get_by_role("dialog").wait_for(state="detached")
     assert conclave("role show loans")["trusts"] == []
     tab.press("Delete the role")
     tab.confirm()
