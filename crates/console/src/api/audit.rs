@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::call::{Call, parse_past_ms};
-use super::key::{alias_name, is_key_id};
+use super::keys::names::{alias_name, is_key_id};
 use crate::{error::CallError, web::response::CallResult};
 
 const PAGE_ENTRIES: usize = 50;

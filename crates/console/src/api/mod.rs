@@ -9,8 +9,7 @@ mod approvals;
 mod audit;
 mod call;
 mod drills;
-mod key;
-mod key_search;
+mod keys;
 mod overview;
 mod policies;
 mod table;
@@ -48,10 +47,10 @@ pub(crate) async fn respond(
         "health" => overview::health(call).boxed(),
 
         "links" => overview::links(call).boxed(),
-        "keys/list" => key_search::list(call, parse(body)?).boxed(),
-        "keys/show" => key::show(call, parse(body)?).boxed(),
-        "keys/versions" => key::versions(call, parse(body)?).boxed(),
-        "keys/rights" => key::rights(call, parse(body)?).boxed(),
+        "keys/list" => keys::list::page(call, parse(body)?).boxed(),
+        "keys/show" => keys::show::details(call, parse(body)?).boxed(),
+        "keys/versions" => keys::show::versions(call, parse(body)?).boxed(),
+        "keys/rights" => keys::show::rights(call, parse(body)?).boxed(),
         "keys/use" => audit::key_use(call, parse(body)?).boxed(),
         "principals" => listings::principals(call, parse(body)?).boxed(),
         "principals/show" => principal::show(call, parse(body)?).boxed(),

@@ -13,15 +13,15 @@ use self::Callers::{Certificate, Sessions};
 use super::access::{certificate, principal, role, service};
 use super::action::Action;
 use super::call::Call;
-use super::{approvals, drills, key, policies};
+use super::{approvals, drills, keys, policies};
 use crate::command::{Command, script};
 use crate::error::CallError;
 use crate::web::body::malformed;
 use crate::web::response::CallResult;
 
 const ACTIONS: &[Row] = &[
-    Row::of::<key::CreateRequest>("keys/create", Sessions),
-    Row::of::<key::ChangeRequest>("keys/change", Sessions),
+    Row::of::<keys::create::CreateRequest>("keys/create", Sessions),
+    Row::of::<keys::life_cycle::ChangeRequest>("keys/change", Sessions),
     Row::of::<policies::SaveRequest>("policies/save", Sessions),
     Row::of::<service::RoleRequest>("services/create", Certificate),
     Row::of::<role::DeleteRequest>("roles/delete", Certificate),

@@ -10,8 +10,9 @@ use conclave_proto::v1::{KeyMetadata, ListAliasesRequest, ListKeysRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::Call;
-use super::key::{alias_name, is_key_id, key_json};
+use super::names::{alias_name, is_key_id};
+use super::show::key_json;
+use crate::api::call::Call;
 use crate::{error::CallError, web::response::CallResult};
 
 const KEYS_LISTED: i32 = 25;
@@ -24,7 +25,7 @@ const CONCURRENT_CALLS: usize = 32;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ListRequest {
+pub(crate) struct ListRequest {
     search: String,
     in_details: bool,
     marker: String,
@@ -38,7 +39,7 @@ struct KeyPage {
     searched: Option<String>,
 }
 
-pub(super) async fn list(call: Call, request: ListRequest) -> CallResult {
+pub(crate) async fn page(call: Call, request: ListRequest) -> CallResult {
     let ListRequest { search, in_details, marker } = request;
     let client = call.client();
     let page = if search.is_empty() {
