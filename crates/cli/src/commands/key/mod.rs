@@ -1,5 +1,6 @@
 //! `conclave key`: creates keys and manages their life cycle.
 
+mod create;
 mod import;
 mod import_transit;
 mod labels;
@@ -12,10 +13,10 @@ mod search;
 mod show;
 mod signing;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use conclave_proto::v1::{
-    CancelKeyDeletionRequest, CreateKeyRequest, DisableKeyRequest, EnableKeyRequest,
-    GetKeyTombstoneRequest, ScheduleKeyDeletionRequest,
+    CancelKeyDeletionRequest, DisableKeyRequest, EnableKeyRequest, GetKeyTombstoneRequest,
+    ScheduleKeyDeletionRequest,
 };
 
 use self::import::{DeleteMaterialArgs, ImportArgs};
@@ -25,18 +26,12 @@ use self::rotation::RotationCommand;
 use self::show::{describe, show_change, show_metadata, show_tombstone};
 use self::signing::{MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
 use crate::time::{DAY, count_of};
-use crate::{
-    app::App,
-    commands::answers,
-    error::CliError,
-    key_arg::{KeyArg, parse_alias},
-    values::{Pair, tags},
-};
+use crate::{app::App, commands::answers, error::CliError, key_arg::KeyArg, values::Pair};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
     /// Create a key.
-    Create(CreateArgs),
+    Create(create::CreateArgs),
     /// List keys with their aliases, state and description.
     List(list::ListArgs),
     /// List keys with their age, rotation, last use and residency.
@@ -149,49 +144,10 @@ pub(crate) enum KeyCommand {
     },
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct CreateArgs {
-    /// An alias for the key, with or without `alias/`.
-    #[arg(long, value_parser = parse_alias)]
-    alias: Option<String>,
-    /// The AWS KMS key spec, such as RSA_2048 or HMAC_256; SYMMETRIC_DEFAULT by default.
-    #[arg(long, value_name = "SPEC")]
-    spec: Option<String>,
-    /// The AWS KMS key usage, such as SIGN_VERIFY. Required except for the default spec.
-    #[arg(long, value_name = "USAGE")]
-    usage: Option<String>,
-    /// Create the key without material, for `key import`.
-    #[arg(long)]
-    external: bool,
-    /// Create a key that `key replicate` can copy to linked domains. Cannot change later.
-    #[arg(long)]
-    multi_region: bool,
-    /// A description of the key.
-    #[arg(long, value_name = "TEXT")]
-    description: Option<String>,
-    /// A tag; repeat for several.
-    #[arg(long = "tag", value_name = "NAME=VALUE")]
-    tags: Vec<Pair>,
-}
-
 pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        KeyCommand::Create(args) => {
-            let request = CreateKeyRequest {
-                description: args.description.unwrap_or_default(),
-                tags: tags(args.tags),
-                alias: args.alias.unwrap_or_default(),
-                key_spec: args.spec.unwrap_or_default(),
-                key_usage: args.usage.unwrap_or_default(),
-                origin: if args.external { "EXTERNAL" } else { "" }.to_owned(),
-                multi_region: args.multi_region,
-                ..CreateKeyRequest::default()
-            };
-            let reply = app.wait("creating the key", client.create_key(request)).await?;
-            super::principal::warn_of_unknown_names(app, &reply.value.unknown_names).await;
-            show_metadata(app, &reply.map(|response| response.key_metadata))
-        }
+        KeyCommand::Create(args) => create::run(app, &client, args).await,
         KeyCommand::Inventory(format) => answers::keys::inventory(app, &format).await,
         KeyCommand::WhoCan(args) => answers::keys::who_can(app, args).await,
         KeyCommand::List(args) => list::run(app, &client, &args).await,
