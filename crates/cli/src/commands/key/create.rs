@@ -1,15 +1,19 @@
 //! `conclave key create`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use conclave_client::Client;
-use conclave_proto::v1::CreateKeyRequest;
+use conclave_kms::{AwsEnum, KeySpec};
+use conclave_proto::v1::{CreateKeyRequest, EnableKeyRotationRequest};
 
-use super::show::show_metadata;
+use super::{policy::read_first_policy, rotation::PERIOD_DAYS, show::show_metadata};
 use crate::{
     app::App,
     commands::principal::warn_of_unknown_names,
     error::CliError,
     key_arg::parse_alias,
+    time::{DAY, count_of},
     values::{Pair, tags},
 };
 
@@ -36,10 +40,23 @@ pub(crate) struct CreateArgs {
     /// A tag; repeat for several.
     #[arg(long = "tag", value_name = "NAME=VALUE")]
     tags: Vec<Pair>,
+    /// The key policy. The default key policy leaves the decision to the roles.
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
+    /// Rotate the key automatically, every 90 to 2560 days.
+    #[arg(long, value_name = "DAYS", conflicts_with = "external")]
+    #[arg(value_parser = count_of::<i32>(DAY, PERIOD_DAYS))]
+    rotation_days: Option<i32>,
 }
 
 pub(super) async fn run(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliError> {
+    let is_symmetric = args.spec.as_deref().is_none_or(|it| it == KeySpec::SymmetricDefault.name());
+    if args.rotation_days.is_some() && !is_symmetric {
+        let message = "only a symmetric encryption key rotates; leave out --rotation-days";
+        return Err(CliError::Usage(message.to_owned()));
+    }
     let request = CreateKeyRequest {
+        policy: read_first_policy(args.policy.as_deref())?,
         description: args.description.unwrap_or_default(),
         tags: tags(args.tags),
         alias: args.alias.unwrap_or_default(),
@@ -51,5 +68,21 @@ pub(super) async fn run(app: &App, client: &Client, args: CreateArgs) -> Result<
     };
     let reply = app.wait("creating the key", client.create_key(request)).await?;
     warn_of_unknown_names(app, &reply.value.unknown_names).await;
+    if let Some((key, days)) = reply.value.key_metadata.as_ref().zip(args.rotation_days) {
+        enable_rotation(app, &key.key_id, days).await?;
+    }
     show_metadata(app, &reply.map(|response| response.key_metadata))
+}
+
+/// As in AWS KMS, rotation needs a second call, which can fail alone.
+async fn enable_rotation(app: &App, key_id: &str, days: i32) -> Result<(), CliError> {
+    let client = app.client_without_request_id()?;
+    let request =
+        EnableKeyRotationRequest { key_id: key_id.to_owned(), rotation_period_in_days: Some(days) };
+    match app.wait("turning rotation on", client.enable_key_rotation(request)).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(CliError::NotDone(format!(
+            "the key {key_id} is created, but still needs `conclave key rotation enable {key_id} --days {days}`: {error}"
+        ))),
+    }
 }

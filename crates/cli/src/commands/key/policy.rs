@@ -65,8 +65,19 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
     }
 }
 
+/// Reads the file of `--policy` for a new key. Without a file, the text is empty, which the service
+/// takes for the default policy.
+pub(super) fn read_first_policy(file: Option<&Path>) -> Result<String, CliError> {
+    let Some(file) = file else { return Ok(String::new()) };
+    let policy = read_policy(Some(file))?;
+    if policy.trim().is_empty() {
+        return Err(CliError::Usage("the file of --policy is empty".to_owned()));
+    }
+    Ok(policy)
+}
+
 /// Reads a key policy from a file, or from standard input.
-pub(super) fn read_policy(file: Option<&Path>) -> Result<String, CliError> {
+fn read_policy(file: Option<&Path>) -> Result<String, CliError> {
     let policy = printed::read_policy(file)?;
     POLICY.check(file.unwrap_or(Path::new("standard input")), policy.len())?;
     Ok(policy)

@@ -9,7 +9,7 @@ use conclave_pki::RegionName;
 use conclave_proto::v1::{ReplicateKeyRequest, UpdatePrimaryRegionRequest};
 
 use super::{
-    policy::read_policy,
+    policy::read_first_policy,
     show::{describe, show_metadata},
 };
 use crate::{
@@ -56,15 +56,11 @@ pub(super) async fn replicate(
     client: &Client,
     args: ReplicateArgs,
 ) -> Result<(), CliError> {
-    let policy = args.policy.as_deref().map(|file| read_policy(Some(file))).transpose()?;
-    // The service would take an empty policy for the default policy.
-    if policy.as_ref().is_some_and(|text| text.trim().is_empty()) {
-        return Err(CliError::Usage("the file of --policy is empty".to_owned()));
-    }
+    let policy = read_first_policy(args.policy.as_deref())?;
     let request = ReplicateKeyRequest {
         key_id: args.key.resolve(app, client).await?,
         replica_region: args.to.to_string(),
-        policy: policy.unwrap_or_default(),
+        policy,
         bypass_policy_lockout_safety_check: args.bypass_lockout_check,
         description: args.description.unwrap_or_default(),
         tags: tags(args.tags),

@@ -1,5 +1,6 @@
 //! `conclave key rotate` and `key rotation`: rotates keys, and lists their versions.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
@@ -22,6 +23,8 @@ use crate::{
     time::utc,
 };
 
+/// The periods of automatic rotation that the service accepts.
+pub(super) const PERIOD_DAYS: RangeInclusive<u64> = 90..=2560;
 /// How long `key rotate` waits for the other copies. A working link needs a few round trips.
 const COPIES_WAIT: Duration = Duration::from_secs(3);
 /// Each look at a key has an audit entry.
@@ -34,7 +37,7 @@ pub(crate) enum RotationCommand {
         #[command(flatten)]
         key: KeyArg,
         /// The rotation period, 90 to 2560 days.
-        #[arg(long, default_value_t = 365, value_parser = count_of::<i32>(DAY, 90..=2560))]
+        #[arg(long, default_value_t = 365, value_parser = count_of::<i32>(DAY, PERIOD_DAYS))]
         days: i32,
     },
     /// Disable automatic rotation. Older versions still decrypt.

@@ -14,7 +14,7 @@ const POLICY: &str = "{\"Version\": \"2012-10-17\",\n\"Statement\": {\"Effect\":
 const AUDIT_KEY: &str = "PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW";
 
 /// A command and the limit in its refusal. `@` is an endless file, and so is standard input.
-const ENDLESS: [(&str, usize); 34] = [
+const ENDLESS: [(&str, usize); 35] = [
     ("server --check --config @", 1 << 20),
     ("dev --node-config @", 1 << 20),
     ("cluster configure --in @", 64 << 10),
@@ -30,6 +30,7 @@ const ENDLESS: [(&str, usize); 34] = [
     ("role create r --policy @", 128 << 10),
     ("role attach-policy r --policy @", 128 << 10),
     ("key policy put k", 128 << 10),
+    ("key create --policy @", 128 << 10),
     ("apply --plan -f endless-policy", 128 << 10),
     ("apply --plan -f large-toml", 16 << 20),
     ("apply --plan -f many-copies", 128 << 20),
