@@ -97,6 +97,7 @@ impl<'a> Copies<'a> {
         let (own, primary) = (self.own_domain(), self.primary());
         let mut notes = Vec::new();
         match self.key.key_state.as_str() {
+            // A primary in this state waits for the key journal, and for no other domain.
             "Creating" if self.is_replica() => notes.push(format!(
                 "{own} has not confirmed the replica yet; see `conclave link status {own}` in {primary}"
             )),
