@@ -7,13 +7,22 @@ export interface Results {
   health: Health;
   links: Link[];
   "policies/review": { problems: Problem[]; gap: string | null };
-  "keys/list": Page<Key> & { note: string | null };
-  "keys/show": Key;
+  "keys/list": Page<ListedKey> & { total: number | null; notes: string[]; command: string | null };
+  "keys/show": KeyDetails;
+  "keys/grants": Page<Grant>;
   "keys/versions": { period_days: number | null; next_ms: number | null; versions: Version[] };
   "keys/use": { rows: UsageRow[]; entries: number; cut_at_ms: number | null; notes: string[] };
   "keys/rights": { rights: Right[]; after_one_call: ReachableRight[]; notes: string[] };
-  "keys/create": Key;
+  "keys/create": Key & { warnings: string[] };
   "keys/change": null;
+  "keys/set-rotation": null;
+  "keys/tag": null;
+  "keys/untag": null;
+  "keys/set-description": null;
+  "keys/alias": null;
+  "keys/grant": { id: string; warnings: string[] };
+  "keys/revoke-grant": null;
+  "keys/replicate": { state: string; warnings: string[] };
   principals: Page<Principal>;
   "principals/show": { principal: Principal | null; certificates: Certificate[] | null; has_let_in: string[] };
   "principals/keys": Page<UsableKey> & { examined: number; unread: number; further_named: number; is_listed: boolean };
@@ -134,6 +143,29 @@ export interface Key {
   tags: Pair[];
   residency_rules: string[];
   copies: { domain: string; arn: string; is_primary: boolean }[];
+}
+
+export interface ListedKey extends Key {
+  /** 0 for a key that was never used in this domain. No number if the use is unknown. */
+  last_use_ms?: number | null;
+  has_hidden_tags?: boolean;
+}
+
+export interface KeyDetails extends Key {
+  is_replica: boolean;
+  copy_notes: string[];
+  grant_operations: string[];
+}
+
+export interface Grant {
+  id: string;
+  name: string | null;
+  grantee: string;
+  retiring: string | null;
+  operations: string[];
+  context: Pair[];
+  context_subset: Pair[];
+  created_ms: number;
 }
 
 export type Version = { id: string | null; state: string | null; rotated_ms: number | null; cause: string | null };

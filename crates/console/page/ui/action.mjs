@@ -23,6 +23,7 @@ import { commandBlock, formValues, notice } from "./widgets.mjs";
  * @param {(values: Record<string, string>) => object} options.parameters also called with an incomplete form
  * @param {string} [options.phrase] the text that the server wants typed
  * @param {boolean} [options.needsCertificate] although the row admits sessions
+ * @param {boolean} [options.hasRequestId] for an action that creates something, and takes the field `request_id`
  * @param {string} [options.waiting] for a view that shows approval requests itself: the message if another person must
  *   approve. The dialog then closes, and the view reloads
  * @param {string | ((result: Results[Name]) => string)} options.done the message of a success. With a plain text, the
@@ -30,10 +31,11 @@ import { commandBlock, formValues, notice } from "./widgets.mjs";
  */
 export function openAction(
   { session },
-  { name, title, label, body, parameters, phrase, needsCertificate, waiting, done },
+  { name, title, label, body, parameters, phrase, needsCertificate, hasRequestId, waiting, done },
 ) {
   const isPossible = session.actions[name] && !(needsCertificate && session.is_team);
   const command = liveCommand(name, isPossible ? undefined : "Run this instead");
+  let requestId = hasRequestId ? crypto.randomUUID() : undefined;
   const element = openDialog({
     title,
     action: isPossible ? label : undefined,
@@ -42,11 +44,13 @@ export function openAction(
     footer: command.element,
     async submit({ confirm, ...values }) {
       try {
-        const result = await call(name, { ...parameters(values), confirm });
+        const result = await call(name, { ...parameters(values), confirm, request_id: requestId });
         if (typeof done !== "string") return done(result);
         go();
         return done;
       } catch (error) {
+        // Under one id, the nodes repeat their first decision. That helps after a lost response, not after a refusal.
+        if (requestId && isDecision(error)) requestId = crypto.randomUUID();
         if (!(waiting && error instanceof CallError && error.approvalId)) throw error;
         go();
         return waiting;
@@ -61,6 +65,15 @@ export function openAction(
   // A click can add or remove a field.
   for (const type of ["input", "change", "click"]) element.addEventListener(type, refresh);
   refresh();
+}
+
+/**
+ * Whether the nodes have decided a request. Only their errors have the names of AWS KMS.
+ * @param {unknown} error
+ */
+function isDecision(error) {
+  const undecided = ["ThrottlingException", "KMSInternalException"];
+  return error instanceof CallError && error.name.endsWith("Exception") && !undecided.includes(error.name);
 }
 
 export function certificateNotice() {

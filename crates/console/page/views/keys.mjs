@@ -1,66 +1,91 @@
-// The list of keys, the search, and the creation of a key.
+// The list of keys. The node sorts, filters and counts, and the address has all choices.
 
-import { isFurtherAccount } from "../health.mjs";
 import { call } from "../server.mjs";
-import { openAction } from "../ui/action.mjs";
 import { h } from "../ui/dom.mjs";
-import { day } from "../ui/format.mjs";
+import { count, day } from "../ui/format.mjs";
 import { csvButton, pager, panel } from "../ui/panel.mjs";
 import { address, go } from "../ui/visit.mjs";
-import { badge, button, field, form, heading, input, link, mono, notes, pairs, select, table } from "../ui/widgets.mjs";
+import {
+  badge,
+  button,
+  commandBlock,
+  field,
+  form,
+  heading,
+  input,
+  link,
+  mono,
+  notes,
+  pairs,
+  select,
+  table,
+} from "../ui/widgets.mjs";
+import { createKey } from "./keys/create.mjs";
 
-const RSA = ["RSA_2048", "RSA_3072", "RSA_4096"];
-const NIST = ["ECC_NIST_P256", "ECC_NIST_P384", "ECC_NIST_P521"];
-const USAGES = [
-  { usage: "ENCRYPT_DECRYPT", label: "Encrypt and decrypt", specs: ["SYMMETRIC_DEFAULT", ...RSA] },
-  {
-    usage: "SIGN_VERIFY",
-    label: "Sign and verify",
-    specs: [...NIST, "ECC_NIST_EDWARDS25519", "ECC_SECG_P256K1", ...RSA, "ML_DSA_44", "ML_DSA_65", "ML_DSA_87"],
-  },
-  {
-    usage: "GENERATE_VERIFY_MAC",
-    label: "Generate and verify MACs",
-    specs: ["HMAC_256", "HMAC_224", "HMAC_384", "HMAC_512"],
-  },
-  { usage: "KEY_AGREEMENT", label: "Agree on keys", specs: NIST },
-  { usage: "ENCAPSULATE_DECAPSULATE", label: "Encapsulate keys", specs: ["ML_KEM_768", "ML_KEM_512", "ML_KEM_1024"] },
-];
+/** @import { ListedKey } from "../calls.d.ts" */
+
 const SCOPES = [
   ["", "Aliases, or a whole id"],
-  ["details", "Also descriptions, tags and states (slower)"],
+  ["details", "Also descriptions and tags"],
+];
+const STATES = [
+  ["", "Any"],
+  "Enabled",
+  "Disabled",
+  "Creating",
+  "Updating",
+  "PendingImport",
+  "PendingDeletion",
+  "PendingReplicaDeletion",
+];
+// Each choice has its value in the address, its label, and its part of the query.
+const USES = [
+  { value: "", label: "Any", query: {} },
+  { value: "1d", label: "Within 24 hours", query: { used_within_days: 1 } },
+  { value: "30d", label: "Within 30 days", query: { used_within_days: 30 } },
+  { value: "not-30d", label: "Not within 30 days", query: { unused_for_days: 30 } },
+  { value: "not-90d", label: "Not within 90 days", query: { unused_for_days: 90 } },
+  { value: "not-365d", label: "Not within a year", query: { unused_for_days: 365 } },
+];
+const ORDERS = [
+  { value: "", label: "Alias, A to Z", query: { sort: "alias" } },
+  { value: "alias-reverse", label: "Alias, Z to A", query: { sort: "alias", reverse: true } },
+  { value: "newest", label: "Newest first", query: { sort: "created", reverse: true } },
+  { value: "oldest", label: "Oldest first", query: { sort: "created" } },
 ];
 
 /** @param {import("../ui/visit.mjs").Visit} visit */
 export function keysView(visit) {
-  const { search = "", scope = "", marker = "" } = Object.fromEntries(visit.query);
+  const chosen = Object.fromEntries(visit.query);
+  const { search = "", scope = "", state = "", tag = "", used = "", sort = "", marker = "" } = chosen;
   const filters = form(
     "filters",
     (values) => go(address("keys", values)),
     field("Search", input("search", { type: "search", value: search, placeholder: "payments" })),
     field("Look in", select("scope", SCOPES, scope)),
+    field("State", select("state", STATES, state)),
+    field("Has the tag", input("tag", { value: tag, placeholder: "NAME or NAME=VALUE" })),
+    field("Last use", select("used", toOptions(USES), used)),
+    field("Order", select("sort", toOptions(ORDERS), sort)),
     h("button", {}, "Find"),
   );
+  const isFiltered = Boolean(search || state || tag || used);
   const list = panel(visit, async (options) => {
-    const { items, next, note } = await call("keys/list", { search, in_details: scope === "details", marker }, options);
+    const query = {
+      states: state ? [state] : [],
+      tags: tag ? [tag] : [],
+      ...findQuery(USES, used),
+      ...findQuery(ORDERS, sort),
+    };
+    const page = await call("keys/list", { search, in_details: scope === "details", query, marker }, options);
+    const total = page.total !== null && count(page.total, isFiltered ? "matching key" : "key");
+    const reset = isFiltered && link("Show all keys", "keys", { sort });
     return [
-      table(
-        items,
-        {
-          Key: (key) => [
-            link(key.aliases.join(", ") || mono(key.id), "keys/show", { key: key.id }),
-            key.aliases.length > 0 && h("p.note", {}, mono(key.id)),
-          ],
-          State: (key) => badge(key.state || "no right to describe"),
-          Type: (key) => mono(key.spec),
-          Description: (key) => h("div.clamp", {}, key.description),
-          Tags: (key) => pairs(key.tags),
-          Created: (key) => h("time", {}, day(key.created_ms)),
-        },
-        search ? "No key on this page matches." : "The domain has no keys yet.",
-      ),
-      notes(note),
-      pager(visit, next, csvButton("keys", items, ["id", "aliases", "state", "spec", "description", "tags"])),
+      h("div.heading", {}, total && h("strong", {}, total), reset),
+      notes(...page.notes),
+      keyTable(page.items, isFiltered || marker ? "No key on this page matches." : "There are no keys yet."),
+      pager(visit, page.next, keysAsCsv(page.items)),
+      page.command && commandBlock(page.command),
     ];
   });
   return [
@@ -73,37 +98,56 @@ export function keysView(visit) {
   ];
 }
 
-/** @param {import("../ui/visit.mjs").Visit} visit */
-async function createKey(visit) {
-  const mayReplicate = !(await isFurtherAccount(visit));
-  const usages = select(
-    "usage",
-    USAGES.map(({ usage, label }) => [usage, label]),
-  );
-  const specs = select("spec", USAGES[0].specs);
-  usages.onchange = () => specs.replaceChildren(...USAGES[usages.selectedIndex].specs.map((spec) => new Option(spec)));
-  openAction(visit, {
-    name: "keys/create",
-    title: "Create a key",
-    label: "Create",
-    body: [
-      field("Alias", input("alias", { placeholder: "payments" })),
-      field("Description", input("description")),
-      field("Purpose", usages),
-      field("Type", specs),
-      mayReplicate &&
-        field(
-          "Replicas",
-          select("replicas", [
-            ["", "Never leaves this domain"],
-            ["allowed", "May have replicas in linked domains"],
-          ]),
-        ),
-    ],
-    parameters: ({ replicas, ...values }) => ({ ...values, multi_region: replicas === "allowed" }),
-    done(key) {
-      go(address("keys/show", { key: key.id }));
-      return "The key is created.";
+/** @param {{ value: string, label: string }[]} choices */
+function toOptions(choices) {
+  return choices.map(({ value, label }) => [value, label]);
+}
+
+/**
+ * @param {{ value: string, query: object }[]} choices
+ * @param {string} value from the address, which anybody can edit
+ */
+function findQuery(choices, value) {
+  const found = choices.find((choice) => choice.value === value);
+  if (!found) throw new Error(`The address has the unknown choice “${value}”. Press “Find”.`);
+  return found.query;
+}
+
+/**
+ * @param {ListedKey[]} keys
+ * @param {string} whenEmpty
+ */
+function keyTable(keys, whenEmpty) {
+  return table(
+    keys,
+    {
+      Key: (key) => [
+        link(key.aliases.join(", ") || mono(key.id), "keys/show", { key: key.id }),
+        key.aliases.length > 0 && h("p.note", {}, mono(key.id)),
+      ],
+      State: (key) => badge(key.state || "no right to describe"),
+      Type: (key) => mono(key.spec),
+      Description: (key) => h("div.clamp", {}, key.description),
+      Tags: (key) => (key.has_hidden_tags ? h("span.muted", {}, "unknown") : pairs(key.tags)),
+      Created: (key) => h("time", {}, day(key.created_ms)),
+      Used: (key) => (key.last_use_ms ? h("time", {}, describeUse(key)) : h("span.muted", {}, describeUse(key))),
     },
-  });
+    whenEmpty,
+  );
+}
+
+/** @param {ListedKey} key */
+function describeUse({ last_use_ms }) {
+  return typeof last_use_ms === "number" ? day(last_use_ms) || "never" : "unknown";
+}
+
+/** @param {ListedKey[]} keys */
+function keysAsCsv(keys) {
+  const rows = keys.map((key) => ({
+    ...key,
+    tags: key.has_hidden_tags ? "unknown" : key.tags,
+    created: day(key.created_ms),
+    last_use: describeUse(key),
+  }));
+  return csvButton("keys", rows, ["id", "aliases", "state", "spec", "description", "tags", "created", "last_use"]);
 }

@@ -51,6 +51,7 @@ pub(crate) async fn respond(
         "keys/show" => keys::show::details(call, parse(body)?).boxed(),
         "keys/versions" => keys::show::versions(call, parse(body)?).boxed(),
         "keys/rights" => keys::show::rights(call, parse(body)?).boxed(),
+        "keys/grants" => keys::grants::page(call, parse(body)?).boxed(),
         "keys/use" => audit::key_use(call, parse(body)?).boxed(),
         "principals" => listings::principals(call, parse(body)?).boxed(),
         "principals/show" => principal::show(call, parse(body)?).boxed(),

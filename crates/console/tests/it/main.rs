@@ -4,6 +4,7 @@
 
 mod actions;
 mod browser;
+mod keys;
 mod oidc;
 mod page;
 mod refusals;

@@ -51,9 +51,25 @@ def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[s
     refused("conclave certificate token waiting --role loans", "second person")
     [request] = dev.call("approvals/list")
     token = {"name": "next", "roles": ["key-user"], "replace": False, "lifetime_seconds": 3600}
+    grant = {"key": arn, "grantee": "loans", "operations": ["Encrypt"]}
+    grant_id = dev.call("keys/grant", **grant)["id"]
     plan = {"kind": "leader", "target": "", "seconds": 3}
     return {
-        "keys/create": [Attempt(other_account=IN_OWN_ACCOUNT)],
+        "keys/create": [Attempt({"tags": ["team=loans"], "rotation_days": 90}, other_account=IN_OWN_ACCOUNT)],
+        "keys/set-rotation": [Attempt({"key": arn, "days": days}) for days in (90, None)],
+        "keys/tag": [Attempt({"key": arn, "tags": ["team=loans"]})],
+        "keys/untag": [Attempt({"key": arn, "name": "team"})],
+        "keys/set-description": [Attempt({"key": arn, "description": "loans"})],
+        "keys/alias": [
+            Attempt({"key": arn, "alias": "loans", "change": "create"}),
+            Attempt({"key": arn, "alias": "app-00", "change": "move"}, f"move to {arn[:8]}"),
+            Attempt(
+                {"key": arn, "alias": "payments", "change": "delete"}, "remove alias/payments", other_account=NOT_FOUND
+            ),
+        ],
+        "keys/grant": [Attempt(grant)],
+        "keys/revoke-grant": [Attempt({"key": arn, "grant": grant_id}, f"revoke {grant_id[:8]}")],
+        "keys/replicate": [Attempt({"key": arn, "to": "us"}, f"replicate {arn[:8]}")],
         "keys/change": [
             Attempt({"key": arn, "change": verb}, f"{verb} {arn[:8]}")
             for verb in ["rotate", "enable", "disable", "delete", "keep"]

@@ -29,7 +29,7 @@ RATIO_MAX = 2
 PAGE_MS_MAX = 1000
 LIST_ENTRIES_MAX = 3
 # The node examines every key for the total of these pages.
-LINEAR_PAGES = {"keys", "search for an alias"}
+LINEAR_PAGES = {"keys", "newest unused keys", "search for an alias", "search in descriptions"}
 CHANGED_KEYS = 2000
 CLIENTS = 48
 QUIET_KEY_ENTRIES = 100
@@ -98,6 +98,7 @@ def plant(cluster):
     return {
         "overview": ("overview", "1 of 1"),
         "keys": ("keys", "Next page"),
+        "newest unused keys": ("keys?sort=newest&state=Enabled&used=not-30d", "matching keys"),
         "search for an alias": ("keys?search=quiet", "alias/quiet"),
         "search in descriptions": ("keys?search=absent&scope=details", "No key on this page"),
         "busy key": (f"keys/show?key={busy}", "Requests by day"),

@@ -6,6 +6,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, wait_for
 from integrations.tests.console.actions import check_actions
+from integrations.tests.console.keys import check_changes, check_listing
 from integrations.tests.console.service import check_service, enable_issuing_ca
 from integrations.tests.console.session import LINK, Session, start_console
 
@@ -24,7 +25,9 @@ def main():
     refused("conclave console --listen 0.0.0.0:7490", "not on loopback")
     ok("dev --console opens a link that acts as the user")
 
+    check_listing(cluster, dev, key)
     check_pages(dev, key)
+    check_changes(dev)
     check_rights(cluster, dev, key)
     enable_issuing_ca(cluster)
     check_service(cluster, dev, key["arn"])
@@ -32,14 +35,9 @@ def main():
 
 
 def check_pages(dev, key):
-    created = {key["id"], *(dev.call("keys/create")["id"] for _ in range(30))}
-    for _ in range(2):
-        assert sorted(it["id"] for it in all_pages(dev, "keys/list")) == sorted(created)
-    for search in [{"search": "AYMEN"}, {"search": key["id"]}, {"search": "Card", "in_details": True}]:
-        assert [it["id"] for it in all_pages(dev, "keys/list", **search)] == [key["id"]]
     listed = all_pages(dev, "audit/list", action="DescribeKey")
     assert len(listed) > 50 and listed[::-1] == audit("--action DescribeKey")
-    ok("searches find the key, and pages neither repeat nor skip a key or an entry")
+    ok("pages neither repeat nor skip an entry")
 
 
 def all_pages(session, name, marker="", **filters):
@@ -54,7 +52,7 @@ def check_rights(cluster, dev, key):
     listings = ["links", "keys/list", "principals", "roles", "certificates", "audit/list", "drills/list", "backups"]
     reads = [
         *((name, {}) for name in listings),
-        *((name, target) for name in ["keys/show", "keys/versions", "keys/rights", "policies/show"]),
+        *((name, target) for name in ["keys/show", "keys/versions", "keys/rights", "keys/grants", "policies/show"]),
         ("keys/use", {"arn": key["arn"], "since_ms": 0, "all": True}),
         *((name, {"name": "dev"}) for name in ["principals/show", "principals/keys"]),
         *((name, {}) for name in ["accounts", "services/list"]),

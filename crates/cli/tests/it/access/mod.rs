@@ -1,6 +1,6 @@
 //! Access control: roles, policies, approvals, and the commands that manage and explain them.
 
-mod accounts;
+pub(crate) mod accounts;
 mod apply;
 mod commands;
 mod explain;

@@ -1,4 +1,4 @@
-//! Rotates, enables, disables and deletes a key.
+//! Rotates, enables, disables and deletes a key, and sets its automatic rotation.
 
 use conclave_proto::v1;
 use serde::Deserialize;
@@ -13,7 +13,7 @@ const DELETION_DAYS: i32 = 30;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ChangeRequest {
+pub(in crate::api) struct ChangeRequest {
     key: String,
     change: KeyAction,
     /// The waiting period of a deletion.
@@ -28,6 +28,14 @@ enum KeyAction {
     Disable,
     Delete,
     Keep,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct RotationRequest {
+    key: String,
+    /// `None` turns automatic rotation off.
+    days: Option<i32>,
 }
 
 impl Action for ChangeRequest {
@@ -75,6 +83,28 @@ impl Action for ChangeRequest {
             KeyAction::Keep => {
                 client.cancel_key_deletion(v1::CancelKeyDeletionRequest { key_id }).await?;
             }
+        }
+        Ok(Value::Null)
+    }
+}
+
+impl Action for RotationRequest {
+    fn commands(&self) -> Vec<Command> {
+        let command = match self.days {
+            Some(days) => Command::new("key rotation enable").option("days", &days.to_string()),
+            None => Command::new("key rotation disable"),
+        };
+        vec![command.argument(&self.key)]
+    }
+
+    async fn perform(self, call: Call) -> CallResult {
+        let key_id = self.key;
+        if self.days.is_some() {
+            let request =
+                v1::EnableKeyRotationRequest { key_id, rotation_period_in_days: self.days };
+            call.client().enable_key_rotation(request).await?;
+        } else {
+            call.client().disable_key_rotation(v1::DisableKeyRotationRequest { key_id }).await?;
         }
         Ok(Value::Null)
     }

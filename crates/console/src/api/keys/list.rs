@@ -1,116 +1,166 @@
 //! Lists and searches keys.
 //!
-//! The nodes cannot search, and each description of a key is an audit entry. So a page examines a
-//! fixed number of aliases or keys, and says so. A whole alias, id or ARN is always found at once.
+//! A page is one call of SearchKeys, in which the node sorts, filters and counts. While a node is
+//! too old for that, the *plain listing* shows keys in the order of their ids, and describes each.
 
+use conclave_analysis::key_query::{KeyQuery, describe_omissions};
 use conclave_client::Client;
-use conclave_inspect::calls::{describe_key, describe_keys, retry_throttled};
-use conclave_proto::Exception;
-use conclave_proto::v1::{KeyMetadata, ListAliasesRequest, ListKeysRequest};
-use serde::Deserialize;
+use conclave_input::time::now_ms;
+use conclave_inspect::InspectError;
+use conclave_inspect::calls::{NOT_FOUND, describe_key, describe_keys, except, search_keys};
+use conclave_proto::v1::{FoundKey, KeyMetadata, ListKeysRequest, SearchKeysRequest};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::names::{alias_name, is_key_id};
+use super::names::{is_key_id, parse_alias};
 use super::show::key_json;
 use crate::api::call::Call;
-use crate::{error::CallError, web::response::CallResult};
+use crate::{command::quote, error::CallError, web::response::CallResult};
 
 const KEYS_LISTED: i32 = 25;
-const KEYS_SEARCHED: i32 = 200;
-/// The largest page of ListAliases.
-const ALIASES_PER_CALL: i32 = 100;
-const ALIAS_CALLS_MAX: usize = 20;
+/// The nodes do not search descriptions, so a page of such a search examines this many keys.
+const KEYS_SEARCHED: i32 = 1000;
+/// Begins the markers of the plain listing, which keeps its order even if a newer node answers.
+const PLAIN_MARKER: &str = "plain:";
 /// Concurrent calls share the commit of their audit entries.
 const CONCURRENT_CALLS: usize = 32;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct ListRequest {
+pub(in crate::api) struct ListRequest {
+    /// A part of an alias, or a whole id or ARN.
     search: String,
+    /// Whether `search` may also be a part of the id, the description, the type or a tag.
     in_details: bool,
+    query: KeyQuery,
     marker: String,
 }
 
-#[derive(Default)]
+#[derive(Default, Serialize)]
 struct KeyPage {
-    keys: Vec<KeyMetadata>,
+    items: Vec<Value>,
     next: Option<String>,
-    /// The extent of a search, such as "200 keys".
-    searched: Option<String>,
+    /// The matching keys of all pages, if known.
+    total: Option<u32>,
+    /// What the page leaves out.
+    notes: Vec<String>,
+    command: Option<String>,
 }
 
-pub(crate) async fn page(call: Call, request: ListRequest) -> CallResult {
-    let ListRequest { search, in_details, marker } = request;
+pub(in crate::api) async fn page(call: Call, request: ListRequest) -> CallResult {
     let client = call.client();
-    let page = if search.is_empty() {
-        list_page(client, KEYS_LISTED, marker).await?
-    } else if is_key_id(&search) || search.starts_with("arn:") {
-        KeyPage { keys: vec![describe_key(client, &search).await?], ..KeyPage::default() }
-    } else if in_details {
-        let mut page = list_page(client, KEYS_SEARCHED, marker).await?;
-        page.searched = Some(format!("{} keys", page.keys.len()));
-        page.keys.retain(|key| mentions(key, &search.to_lowercase()));
-        page
+    let page = if is_key_id(&request.search) || request.search.starts_with("arn:") {
+        KeyPage {
+            items: vec![key_json(&describe_key(client, &request.search).await?)],
+            notes: vec!["A whole id finds its key, whatever the filters say.".to_owned()],
+            ..KeyPage::default()
+        }
+    } else if let Some(marker) = request.marker.strip_prefix(PLAIN_MARKER) {
+        list_plainly(client, &request, marker).await?
     } else {
-        search_aliases(client, &search, marker).await?
+        match search(&call, &request).await {
+            Err(InspectError::NotDone(_)) if request.marker.is_empty() => {
+                list_plainly(client, &request, "").await?
+            }
+            result => result?,
+        }
     };
-    let note = page.searched.filter(|_| page.next.is_some()).map(|searched| {
-        format!("This page has searched {searched}. The next page searches further.")
-    });
-    let items: Value = page.keys.iter().map(key_json).collect();
-    Ok(json!({ "items": items, "next": page.next, "note": note }))
+    Ok(json!(page))
 }
 
-async fn list_page(client: &Client, limit: i32, marker: String) -> Result<KeyPage, CallError> {
-    let page = client.list_keys(ListKeysRequest { limit: Some(limit), marker }).await?.value;
-    let keys = describe_all(client, page.keys.into_iter().map(|key| key.key_id).collect()).await?;
-    Ok(KeyPage { keys, next: page.next_marker, searched: None })
+async fn search(call: &Call, request: &ListRequest) -> Result<KeyPage, InspectError> {
+    let text = &request.search;
+    let in_details = request.in_details && !text.is_empty();
+    let mut query = request.query.clone();
+    if !in_details {
+        text.strip_prefix("alias/").unwrap_or(text).clone_into(&mut query.alias_contains);
+    }
+    let search = SearchKeysRequest {
+        limit: Some(if in_details { KEYS_SEARCHED } else { KEYS_LISTED }),
+        marker: request.marker.clone(),
+        ..query.to_request(now_ms())
+    };
+    let mut found = search_keys(call.client(), search).await?;
+    let mut page = KeyPage { notes: describe_omissions(&found), ..KeyPage::default() };
+    if in_details {
+        let searched = found.keys.len();
+        page.notes.push(format!("This page has searched {searched} of {} keys.", found.total));
+        let lower = text.to_lowercase();
+        found.keys.retain(|key| key.key_metadata.as_ref().is_some_and(|it| mentions(it, &lower)));
+    } else {
+        page.total = Some(found.total);
+        page.command = Some(write_command(&query, &call.domain.name));
+    }
+    page.items = found.keys.into_iter().map(found_json).collect();
+    page.next = found.next_marker;
+    Ok(page)
 }
 
-async fn search_aliases(client: &Client, text: &str, marker: String) -> Result<KeyPage, CallError> {
-    let is_first_page = marker.is_empty();
-    let lower = text.to_lowercase();
-    let mut next = Some(marker);
-    let mut ids = Vec::new();
-    let mut searched = 0;
-    for _ in 0..ALIAS_CALLS_MAX {
-        let Some(marker) = next.take_if(|_| ids.len() < KEYS_LISTED as usize) else { break };
-        let request =
-            ListAliasesRequest { limit: Some(ALIASES_PER_CALL), marker, ..Default::default() };
-        let page = retry_throttled(client, || client.list_aliases(request.clone())).await?.value;
-        searched += page.aliases.len();
-        for alias in page.aliases {
-            if alias.alias_name.to_lowercase().contains(&lower)
-                && !ids.contains(&alias.target_key_id)
-            {
-                ids.push(alias.target_key_id);
-            }
-        }
-        next = page.next_marker;
+async fn list_plainly(
+    client: &Client,
+    request: &ListRequest,
+    marker: &str,
+) -> Result<KeyPage, CallError> {
+    // An unfiltered list under a filter such as "unused" could get a busy key deleted.
+    if request.has_filter() {
+        return Err(CallError::not_done(
+            "A node is too old to filter keys. Remove the filters, or finish the upgrade.",
+        ));
     }
-    let mut keys = describe_all(client, ids).await?;
-    if is_first_page && next.is_some() {
-        match describe_key(client, &alias_name(text)).await {
-            Ok(exact) => {
-                keys.retain(|key| key.key_id != exact.key_id);
-                keys.insert(0, exact);
-            }
-            // The text need not be an alias.
-            Err(error)
-                if matches!(
-                    Exception::parse(error.name()),
-                    Some(Exception::NotFound | Exception::Validation)
-                ) => {}
-            Err(error) => return Err(error.into()),
-        }
+    let mut next = None;
+    let keys = if request.search.is_empty() {
+        let listing = ListKeysRequest { limit: Some(KEYS_LISTED), marker: marker.to_owned() };
+        let page = client.list_keys(listing).await?.value;
+        next = page.next_marker.map(|marker| format!("{PLAIN_MARKER}{marker}"));
+        let ids = page.keys.into_iter().map(|key| key.key_id);
+        let if_denied = ids.map(|key_id| KeyMetadata { key_id, ..Default::default() });
+        describe_keys(client, if_denied.collect(), CONCURRENT_CALLS).await?
+    } else {
+        let alias = parse_alias(&request.search)?;
+        Vec::from_iter(except(NOT_FOUND, describe_key(client, &alias).await)?)
+    };
+    let note = "A node is too old to sort, count and search keys. Until the upgrade is finished, \
+        keys come in the order of their ids, and a search needs a whole alias or id.";
+    let items = keys.iter().map(key_json).collect();
+    Ok(KeyPage { items, next, notes: vec![note.to_owned()], ..KeyPage::default() })
+}
+
+impl ListRequest {
+    fn has_filter(&self) -> bool {
+        let KeyQuery {
+            sort: _,
+            reverse: _,
+            states,
+            tags,
+            alias_contains,
+            used_within_days,
+            unused_for_days,
+        } = &self.query;
+        self.in_details
+            || !states.is_empty()
+            || !tags.is_empty()
+            || !alias_contains.is_empty()
+            || used_within_days.is_some()
+            || unused_for_days.is_some()
     }
-    Ok(KeyPage { keys, next, searched: Some(format!("{searched} aliases")) })
+}
+
+/// `profile` is empty without profiles.
+fn write_command(query: &KeyQuery, profile: &str) -> String {
+    let words: Vec<_> = query.command_words().iter().map(|word| quote(word)).collect();
+    let profile =
+        if profile.is_empty() { String::new() } else { format!(" --profile={}", quote(profile)) };
+    format!("conclave {}{profile}", words.join(" "))
 }
 
 /// A key that the person may not describe has only its id, as in `conclave key list`.
-async fn describe_all(client: &Client, ids: Vec<String>) -> Result<Vec<KeyMetadata>, CallError> {
-    let if_denied = ids.into_iter().map(|key_id| KeyMetadata { key_id, ..Default::default() });
-    Ok(describe_keys(client, if_denied.collect(), CONCURRENT_CALLS).await?)
+fn found_json(found: FoundKey) -> Value {
+    let is_use_known = found.key_metadata.is_some() && !found.last_use_hidden;
+    let bare = || KeyMetadata { key_id: found.key_id, arn: found.key_arn, ..Default::default() };
+    let mut json = key_json(&found.key_metadata.unwrap_or_else(bare));
+    json["last_use_ms"] = json!(is_use_known.then_some(found.last_use_ms.unwrap_or_default()));
+    json["has_hidden_tags"] = json!(found.tags_hidden);
+    json
 }
 
 fn mentions(key: &KeyMetadata, lower: &str) -> bool {

@@ -1,8 +1,9 @@
 //! Shows one key.
 
-use conclave_analysis::access::who_can;
+use conclave_analysis::{Copies, access::who_can};
 use conclave_inspect::access::{load_key, load_rights};
 use conclave_inspect::calls::describe_key;
+use conclave_kms::{AwsEnum, KeySpec, KeyUsage, params::GrantOperation};
 use conclave_proto::v1;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,15 +16,21 @@ const VERSIONS_PAGE: i32 = 1000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct KeyRequest {
+pub(in crate::api) struct KeyRequest {
     key: String,
 }
 
-pub(crate) async fn details(call: Call, request: KeyRequest) -> CallResult {
-    Ok(key_json(&describe_key(call.client(), &request.key).await?))
+pub(in crate::api) async fn details(call: Call, request: KeyRequest) -> CallResult {
+    let key = describe_key(call.client(), &request.key).await?;
+    let copies = Copies::of(&key);
+    let mut json = key_json(&key);
+    json["is_replica"] = json!(copies.is_some_and(Copies::is_replica));
+    json["copy_notes"] = json!(copies.map(Copies::notes).unwrap_or_default());
+    json["grant_operations"] = json!(list_grant_operations(&key));
+    Ok(json)
 }
 
-pub(crate) async fn versions(call: Call, request: KeyRequest) -> CallResult {
+pub(in crate::api) async fn versions(call: Call, request: KeyRequest) -> CallResult {
     let status = v1::GetKeyRotationStatusRequest { key_id: request.key.clone() };
     let listing = v1::ListKeyRotationsRequest {
         key_id: request.key,
@@ -48,7 +55,7 @@ pub(crate) async fn versions(call: Call, request: KeyRequest) -> CallResult {
     }))
 }
 
-pub(crate) async fn rights(call: Call, request: KeyRequest) -> CallResult {
+pub(in crate::api) async fn rights(call: Call, request: KeyRequest) -> CallResult {
     let model = load_rights(call.client()).await?;
     let key = load_key(call.client(), &request.key).await?;
     Ok(json!(who_can(&model, &key)))
@@ -79,4 +86,12 @@ pub(super) fn key_json(key: &v1::KeyMetadata) -> Value {
         "residency_rules": key.residency_rules,
         "copies": copies,
     })
+}
+
+/// The operations that a grant for the key may allow. Empty for a type of a later release.
+fn list_grant_operations(key: &v1::KeyMetadata) -> Vec<&'static str> {
+    let Ok(spec) = KeySpec::parse("keySpec", &key.key_spec) else { return Vec::new() };
+    let Ok(usage) = KeyUsage::parse("keyUsage", &key.key_usage) else { return Vec::new() };
+    let possible = GrantOperation::ALL.iter().filter(|it| it.applies_to(spec, usage));
+    possible.map(|it| it.name()).collect()
 }

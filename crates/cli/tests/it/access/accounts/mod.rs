@@ -2,7 +2,7 @@
 //! about the other accounts.
 
 mod mistakes;
-mod services;
+pub(crate) mod services;
 
 use std::fs;
 use std::process::Command;
@@ -217,7 +217,7 @@ fn collect_pages(person: &Person<'_>, arn: &str) -> String {
         "audit/list",
         "policies/review",
     ];
-    let of_key = ["keys/show", "keys/versions", "keys/rights", "policies/show"];
+    let of_key = ["keys/show", "keys/versions", "keys/rights", "keys/grants", "policies/show"];
     health
         + &listings.map(|name| console.call(name, &json!({}))).concat()
         + &of_key.map(|name| console.call(name, &json!({ "key": arn }))).concat()

@@ -44,7 +44,7 @@ fn between<'a>(text: &'a str, start: &str, end: char) -> &'a str {
     text.split_once(start).expect(text).1.split(end).next().unwrap()
 }
 
-pub(super) struct Console {
+pub(crate) struct Console {
     _service: Service,
     address: String,
     headers: String,
@@ -52,7 +52,7 @@ pub(super) struct Console {
 
 impl Console {
     /// Starts `conclave console`, and signs in.
-    pub(super) fn start(mut command: Command) -> Self {
+    pub(crate) fn start(mut command: Command) -> Self {
         let (service, printed) = Service::start(&mut command);
         let (origin, token) = printed["url"].as_str().unwrap().split_once("/#token=").unwrap();
         let address = origin.strip_prefix("http://").unwrap().to_owned();
@@ -68,13 +68,13 @@ impl Console {
     }
 
     /// The data of a page, which must load.
-    pub(super) fn call(&self, name: &str, parameters: &Value) -> String {
+    pub(crate) fn call(&self, name: &str, parameters: &Value) -> String {
         let response = self.post(&format!("/api/{name}"), parameters);
         assert!(response.contains("{\"result\":"), "{name}: {response}");
         response
     }
 
-    fn post(&self, path: &str, body: &Value) -> String {
+    pub(crate) fn post(&self, path: &str, body: &Value) -> String {
         post(TcpStream::connect(&self.address).unwrap(), path, &self.headers, body)
     }
 }
