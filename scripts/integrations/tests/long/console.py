@@ -9,6 +9,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, run
 from integrations.tests.console import browser
+from integrations.tests.console.key_pages import check_key_pages
 from integrations.tests.console.session import Session, start_console
 
 NEEDS = browser.PROGRAMS
@@ -32,9 +33,11 @@ def main():
         edit_policy_and_explain(tab, key, app)
         edit_role(tab, cluster)
         show_hostile_text(tab)
-        approve(tab, open_tab, cluster)
+        amy = cluster.create_principal("amy", "auditor")
+        approve(tab, open_tab, cluster, amy)
         lack_rights(open_tab(start_console(app)), key)
         stay_open(tab, key)
+        check_key_pages(open_tab(start_console()), "billing", amy)
         tab.press("Sign out")
         tab.see("Your session has ended")
         assert "payments" not in tab.text()
@@ -165,8 +168,7 @@ def show_hostile_text(tab):
     ok("markup and formulas in descriptions, tags and contexts stay text, on the page and in CSV")
 
 
-def approve(tab, open_tab, cluster):
-    amy = cluster.create_principal("amy", "auditor")
+def approve(tab, open_tab, cluster, amy):
     cluster.create_principal("bob", "auditor")
     run("conclave access set --approver amy --approver bob --threshold 1")
     key = conclave("key create --alias ledger --description 'Signs off the general ledger'")["key_id"]
@@ -210,7 +212,7 @@ def approve(tab, open_tab, cluster):
 
 def lack_rights(tab, key):
     tab.visit(f"keys/show?key={key}")
-    assert tab.text().count("You lack the right for this") == 4 and "OnlyAcme" not in tab.text()
+    assert tab.text().count("You lack the right for this") == 5 and "OnlyAcme" not in tab.text()
     tab.photograph("missing-rights")
     tab.press("Disable")
     tab.confirm()

@@ -9,6 +9,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, conclave
 from integrations.harness.processes import Server, attempt, listens, ok, run, wait_for
 from integrations.tests.console import browser
+from integrations.tests.console.key_pages import replicate
 from integrations.tests.console.session import LINK, start_console
 
 NEEDS = browser.PROGRAMS
@@ -37,18 +38,19 @@ def main():
 def lose_linked_domain(open_tab):
     dev = Server("linked", "conclave dev --domains eu,us --nodes 1 --dir linked --console")
     dev.wait_until(lambda: "ready" in dev.output().splitlines())
-    eu = {"CONCLAVE_PROFILES": "linked/profiles.toml", "CONCLAVE_PROFILE": "eu"}
-    key = conclave("key create --multi-region", eu)["key_id"]
-    run(f"conclave key replicate {key} --to us", eu)
     tab = open_tab(LINK.search(dev.output())[0])
     tab.find("group", "Link to us").get_by_text("active").wait_for()
     tab.photograph("domains")
+    key = replicate(tab, "us")
     with tab.page.expect_navigation():
         tab.find("combobox", "Domain").select_option("us")
     tab.settle()
     tab.visit(f"keys/show?key={key}")
     assert ":us:" in tab.page.locator("main header").first.inner_text()
     assert tab.find("region", "Replicas").locator("tbody tr").count() == 2
+    assert "A copy" in tab.text() and "copy" in tab.find("region", "Tags").inner_text()
+    assert not any(tab.find("button", name).count() for name in ["Replicate", "Rotate", "Set the rotation"])
+    ok("a key is replicated from its page, and the replica's page offers nothing that only a primary can do")
     tab.photograph("replica")
     tab.visit("overview")
     os.kill(json.loads(Path("linked/eu/cluster.json").read_text())["nodes"][0]["pid"], signal.SIGKILL)

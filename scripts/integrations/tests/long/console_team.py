@@ -6,7 +6,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit
 from integrations.harness.processes import Server, listens, ok, refused, run
 from integrations.harness.web import send
-from integrations.tests.console import browser
+from integrations.tests.console import browser, key_pages
 
 NEEDS = [*browser.PROGRAMS, "oidc-provider"]
 ISSUER = "https://127.0.0.1:9400"
@@ -113,6 +113,10 @@ def check_further_account(bob):
         assert "lack the right" not in bob.text() and not bob.page.get_by_role("alert").count(), address
         assert "payments" not in bob.text() and "alice" not in bob.text(), address
     bob.see("Only the first account runs drills")
+    bob.visit("keys")
+    bob.press("Create key")
+    bob.see("conclave key create --usage")
+    assert not bob.find("combobox", "Replicas").count()
     bob.visit(f"audit/entry?index={index}")
     assert "shop.ada" in bob.text() and "Receipt" not in bob.text()
     assert not {"links", "backups", "drills/list"} & set(bob.calls), bob.calls
@@ -154,3 +158,9 @@ def check_rights(alice, bob):
     bob.visit("keys")
     bob.see("alias/payments")
     ok("two subjects get different rights, and their own names in the audit log")
+
+    alice.visit("keys/show?key=alias/payments")
+    key_pages.open_dialog(alice, "Add or change tags", {"Tags": "team=cards"})
+    key_pages.finish(alice, "The tags are saved.")
+    assert [it["principal"] for it in audit("--action TagResource --outcome success")] == ["oidc/staff/alice"]
+    ok("a session changes a key under its own name")
