@@ -9,15 +9,37 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
+use super::layout::Layout;
 use super::shell::Environment;
 use crate::{error::CliError, output::stderr};
 
+/// Proves the operator shares and makes a backup, as the operators of a new cluster do. Otherwise
+/// the first screen would report that the cluster cannot open again after a restart.
+pub(super) async fn prove_restart_readiness(layout: &Layout) -> Result<(), CliError> {
+    let environment = layout.environment();
+    let mut prove = conclave(&environment)?;
+    prove.args(["operator", "prove"]);
+    for file in layout.share_files() {
+        prove.arg("--share-file").arg(file);
+    }
+    let mut back_up = conclave(&environment)?;
+    back_up.args(["backup", "create", "--to"]).arg(layout.backup_dir());
+    for (mut command, task) in [(prove, "prove the operator shares"), (back_up, "make a backup")] {
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        // The cluster serves anyway, and the console names what is missing.
+        if !command.status().await.map_err(CliError::Runtime)?.success() {
+            let _ = writeln!(stderr(), "conclave dev: Could not {task}; see the error above.");
+        }
+    }
+    Ok(())
+}
+
 /// Prints the link, and opens it on a desktop. The console ends when the result is dropped.
 pub(super) async fn start(dir: &Path, environment: &Environment) -> Result<Child, CliError> {
-    let mut command = Command::new(env::current_exe().map_err(CliError::Runtime)?);
+    let mut command = conclave(environment)?;
     command.args(["console", "--until-stdin-ends", "--output=json", "--report-dir"]).arg(dir);
-    command.env_clear().envs(&environment.set).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.kill_on_drop(true).spawn().map_err(CliError::Runtime)?;
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().map_err(CliError::Runtime)?;
     let output = BufReader::new(child.stdout.take().expect("the output is piped"));
     let line = output.lines().next_line().await.map_err(CliError::Runtime)?;
     let printed: Value = serde_json::from_str(&line.unwrap_or_default()).unwrap_or_default();
@@ -32,4 +54,11 @@ pub(super) async fn start(dir: &Path, environment: &Environment) -> Result<Child
         let _ = opener.process_group(0).spawn();
     }
     Ok(child)
+}
+
+/// This program, without the user's own variables, which could lead it to a real cluster.
+fn conclave(environment: &Environment) -> Result<Command, CliError> {
+    let mut command = Command::new(env::current_exe().map_err(CliError::Runtime)?);
+    command.env_clear().envs(&environment.set).kill_on_drop(true);
+    Ok(command)
 }

@@ -18,7 +18,7 @@ use conclave_proto::v1;
 use conclave_seal::membership::Placement;
 use zeroize::Zeroizing;
 
-use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, ROLES};
+use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, OPERATOR_SHARES, ROLES};
 use super::nodes::Nodes;
 use super::topology::Topology;
 use crate::error::CliError;
@@ -28,7 +28,6 @@ use crate::tls_files::load_tls;
 /// The time limit until all nodes are open.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const OPERATOR_SHARES: u32 = 5;
 const OPERATOR_THRESHOLD: u32 = 3;
 
 /// The means to operate a new domain.

@@ -32,6 +32,7 @@ pub(super) const ROLES: [&str; 5] =
     ["operator", "key-administrator", "key-importer", "key-user", "auditor"];
 /// The principal with all roles, used by `DIR/env`.
 pub(super) const DEV_PRINCIPAL: &str = "dev";
+pub(super) const OPERATOR_SHARES: u32 = 5;
 /// The name in the certificate of a linked domain. The name is no principal.
 const LINK_CLIENT: &str = "link";
 
@@ -226,11 +227,18 @@ impl Layout {
     /// Writes each operator share to a separate file.
     pub(super) fn write_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), CliError> {
         for (number, share) in (1..).zip(shares) {
-            let path =
-                self.staging.join("operator-shares").join(format!("operator-share-{number:02}"));
-            write_private(&path, format!("{}\n", **share).as_bytes())?;
+            write_private(&share_file(&self.staging, number), format!("{}\n", **share).as_bytes())?;
         }
         Ok(())
+    }
+
+    /// The files of all operator shares, once the client files are in place.
+    pub(super) fn share_files(&self) -> impl Iterator<Item = PathBuf> {
+        (1..=OPERATOR_SHARES).map(|number| share_file(&self.dir, number))
+    }
+
+    pub(super) fn backup_dir(&self) -> PathBuf {
+        self.dir.join("backups")
     }
 
     /// Records the domain id and the audit verifier key for the client environment.
@@ -302,6 +310,10 @@ impl Layout {
         }
         Environment { set: variables.into_iter().collect(), unset: &[] }
     }
+}
+
+fn share_file(dir: &Path, number: u32) -> PathBuf {
+    dir.join("operator-shares").join(format!("operator-share-{number:02}"))
 }
 
 fn tls_files(dir: &Path, principal: &str) -> TlsFiles {

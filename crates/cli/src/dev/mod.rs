@@ -50,7 +50,8 @@ pub(crate) struct DevArgs {
     topology: TopologyArgs,
     #[command(flatten)]
     agent: DevAgentArgs,
-    /// Serve the web console, print its link, and open the link on a desktop.
+    /// Serve the web console, print its link, and open the link on a desktop. Also proves the
+    /// operator shares and makes a backup, so that the cluster starts healthy.
     #[arg(long)]
     console: bool,
     /// Log entries between snapshots, for every node.
@@ -138,7 +139,12 @@ async fn start_and_run(
     let codes = if is_test_suite { SignalCodes::Shell } else { SignalCodes::Released };
     let starting = async {
         initialize(clusters).await?;
-        publish(dir, clusters, agent).await
+        let published = publish(dir, clusters, agent).await?;
+        if args.console {
+            let layouts = clusters.iter().map(|cluster| &cluster.layout);
+            try_join_all(layouts.map(console::prove_restart_readiness)).await?;
+        }
+        Ok::<_, CliError>(published)
     };
     let (environment, serving) = tokio::select! {
         started = starting => started?,

@@ -20,6 +20,7 @@ def main():
     link = LINK.search(Path("dev.log").read_text())[0]
     assert Path("opened").read_text().strip() == link
     dev = Session(link)
+    check_first_screen(dev)
     key = dev.call("keys/create", alias="payments", description="card numbers")
     assert conclave("key describe payments")["arn"] == key["arn"]
     refused("conclave console --listen 0.0.0.0:7490", "not on loopback")
@@ -32,6 +33,14 @@ def main():
     enable_issuing_ca(cluster)
     check_service(cluster, dev, key["arn"])
     check_actions(cluster, dev, key)
+
+
+def check_first_screen(dev):
+    health = dev.call("health")
+    # A warning about this machine, such as a full disk, is none of the cluster's.
+    problems = [it for it in health["problems"] if it["severity"] == "failure" or not it["subject"].startswith("n1")]
+    assert not problems and health["backup_ms"], health
+    ok("the first screen of dev --console has no failure")
 
 
 def check_pages(dev, key):
