@@ -47,13 +47,25 @@ export function replace(parent, ...children) {
 }
 
 /**
- * Like `replace`, but keeps equal content, so that a poll disturbs neither a selection nor a screen reader.
+ * Like `replace`, but changes only what differs, so that a poll disturbs no focus, selection or screen reader.
+ * A kept element keeps its old handlers, so `children` must have none.
  * @param {Element} parent
  * @param {Child[]} children
  */
 export function update(parent, ...children) {
-  const [old, next] = [parent.childNodes, toNodes(children)];
-  if (old.length !== next.length || next.some((node, index) => !node.isEqualNode(old[index]))) replace(parent, next);
+  const old = [...parent.childNodes];
+  const next = toNodes(children);
+  if (old.length !== next.length) {
+    replace(parent, next);
+    return;
+  }
+  for (const [index, node] of next.entries()) {
+    const present = old[index];
+    if (node.isEqualNode(present)) continue;
+    const differsOnlyInside = node.cloneNode().isEqualNode(present.cloneNode());
+    if (differsOnlyInside && present instanceof Element) update(present, [...node.childNodes]);
+    else present.replaceWith(node);
+  }
 }
 
 /**
