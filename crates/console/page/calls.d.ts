@@ -5,6 +5,7 @@ export interface Results {
   command: string;
   csv: string;
   health: Health;
+  "nodes/commands": Record<"drain" | "undrain" | "replace" | "remove", string>;
   links: Link[];
   "policies/review": { problems: Problem[]; gap: string | null };
   "keys/list": Page<ListedKey> & { total: number | null; notes: string[]; command: string | null };
@@ -90,6 +91,8 @@ export type Session = {
 };
 export type Problem = {
   code: string;
+  /** For a problem of one node, the first word is its name. */
+  subject: string;
   severity: "failure" | "warning";
   message: string;
   next_step: string;
@@ -113,8 +116,37 @@ export interface Health {
   nodes: Member[];
   link_findings: { link: string; is_broken: boolean; detail: string }[];
   problems: Problem[];
+  /** Null for a further account, and for an unproven status. */
+  activity: Activity | null;
 }
 
+export interface Activity {
+  traffic: Traffic | null;
+  events: { time_ms: number; kind: string; node: string; text: string }[];
+  events_since_ms: number | null;
+  gaps: string[];
+}
+
+export interface Traffic {
+  from_ms: number;
+  until_ms: number;
+  period_ms: number;
+  /** Oldest first. The last period is still running. */
+  periods: (Figures & { start_ms: number })[];
+  total: Figures;
+  nodes: Record<string, Figures>;
+}
+
+export interface Figures {
+  requests: number;
+  refused: number;
+  throttled: number;
+  failed: number;
+  p50_ms: number | null;
+  p99_ms: number | null;
+}
+
+/** A value that is not known, or that a further account may not see, is 0, empty or null. */
 export interface Member {
   name: string;
   state: string;
@@ -125,6 +157,20 @@ export interface Member {
   drained: boolean;
   has_quorum: boolean;
   lag_ms: number | null;
+  round_trip_us: number | null;
+  detail: string;
+  hsm_status: string;
+  api: string;
+  peer: string;
+  version: string;
+  feature_level: number;
+  term: number;
+  applied_index: number;
+  audit_size: number;
+  disk_free_bytes: number;
+  disk_size_bytes: number;
+  certificate_not_after_ms: number;
+  ca_not_after_ms: number;
 }
 
 export type Link = { name: string; state: string; reason: string; regions: string[] };

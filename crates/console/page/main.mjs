@@ -16,6 +16,7 @@ import { drillsView } from "./views/drills.mjs";
 import { entryView } from "./views/entry.mjs";
 import { keyView } from "./views/key.mjs";
 import { keysView } from "./views/keys.mjs";
+import { nodeView } from "./views/overview/node.mjs";
 import { overviewView } from "./views/overview.mjs";
 import { policyView } from "./views/policy.mjs";
 
@@ -36,6 +37,7 @@ const SECTIONS = /** @type {const} */ ([
 const ROUTES = new Map(
   Object.entries({
     overview: (/** @type {Visit} */ visit) => [waitingNotice(visit), overviewView(visit)],
+    "overview/node": nodeView,
     keys: keysView,
     "keys/show": keyView,
     "keys/policy": policyView,

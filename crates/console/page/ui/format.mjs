@@ -21,6 +21,14 @@ export function duration(ms) {
   return ms < 2 * DAY_MS ? `${Math.round(ms / 3_600_000)} h` : `${Math.round(ms / DAY_MS)} days`;
 }
 
+/**
+ * Like `duration`, with a decimal below 10 ms.
+ * @param {number | null} ms
+ */
+export function latency(ms) {
+  return ms !== null && ms < 10 ? `${Number(ms.toFixed(1))} ms` : duration(ms);
+}
+
 /** @param {number} value */
 export function number(value) {
   return value.toLocaleString("en");

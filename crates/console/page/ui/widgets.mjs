@@ -275,3 +275,15 @@ export function commandBlock(text, label = "The same on the command line") {
 export function commandOnly(task, command) {
   return h("p.note", {}, `${task} Run `, h("code", {}, command), ".");
 }
+
+/**
+ * Like `commandOnly`, for several tasks.
+ * @param {Record<string, string>} commands by task; each is a constant text, or comes quoted from the server
+ */
+export function commandList(commands) {
+  return h(
+    "dl.commands",
+    {},
+    Object.entries(commands).map(([task, command]) => [h("dt", {}, task), h("dd", {}, h("code", {}, command))]),
+  );
+}

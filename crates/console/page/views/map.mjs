@@ -4,6 +4,7 @@ import { watchHealth } from "../health.mjs";
 import { call } from "../server.mjs";
 import { h, replace, update } from "../ui/dom.mjs";
 import { duration } from "../ui/format.mjs";
+import { address } from "../ui/visit.mjs";
 import { badge, notes, prose, toneOf } from "../ui/widgets.mjs";
 
 /** @import { Health, Link, Member } from "../calls.d.ts" */
@@ -13,7 +14,9 @@ import { badge, notes, prose, toneOf } from "../ui/widgets.mjs";
  * @param {Visit} visit
  * @param {string} domain
  */
-export function domainMap({ signal }, domain) {
+export function domainMap({ signal, domain: chosen }, domain) {
+  // The page of another domain's node needs that domain's profile.
+  const base = domain === chosen ? "" : `/?${new URLSearchParams({ domain })}`;
   const [head, regions, links] = [h("header.heading"), h("div.regions", { "aria-busy": "true" }), h("div.stack")];
   /** @type {Link[]} */
   let stored = [];
@@ -54,7 +57,7 @@ export function domainMap({ signal }, domain) {
       regions,
       seen instanceof Error
         ? h("p.empty", {}, prose(seen.message))
-        : groups(seen.nodes, "region").map(([name, nodes]) => regionBox(name, nodes, seen)),
+        : groups(seen.nodes, "region").map(([name, nodes]) => regionBox(name, nodes, seen, base)),
     );
     showLinks();
   });
@@ -85,15 +88,16 @@ function groups(nodes, level) {
  * @param {string} name
  * @param {Member[]} nodes
  * @param {Health} health
+ * @param {string} base the start of links
  */
-function regionBox(name, nodes, health) {
+function regionBox(name, nodes, health, base) {
   const isLost = nodes.every((node) => node.state === "unreachable");
   const zones = groups(nodes, "zone").map(([zone, members]) =>
     h(
       "div.zone",
       {},
       h("h4", {}, `Zone ${zone}`),
-      members.map((node) => nodeBox(node, health)),
+      members.map((node) => nodeBox(node, health, base)),
     ),
   );
   return h(
@@ -112,8 +116,9 @@ function regionBox(name, nodes, health) {
 /**
  * @param {Member} node
  * @param {Health} health
+ * @param {string} base the start of links
  */
-function nodeBox(node, health) {
+function nodeBox(node, health, base) {
   const isOpen = node.state === "open";
   const state = isOpen && node.drained ? "drained" : node.state;
   const isLeader = isOpen && node.name === health.leader;
@@ -125,7 +130,7 @@ function nodeBox(node, health) {
     h(
       "div.heading",
       {},
-      h("strong", {}, node.name),
+      h("strong", {}, h("a", { href: base + address("overview/node", { name: node.name }) }, node.name)),
       isLeader ? h("span.leader", {}, "leader") : h("small", {}, node.role),
     ),
     badge(state),

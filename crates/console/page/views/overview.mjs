@@ -1,14 +1,16 @@
-// The state of the domain at a glance, the maps, and the findings of `conclave doctor`.
+// The state of the domain at a glance, the maps, the findings of `conclave doctor`, and the recent activity.
 
 import { watchHealth } from "../health.mjs";
 import { call } from "../server.mjs";
 import { h, update } from "../ui/dom.mjs";
 import { count, utc } from "../ui/format.mjs";
 import { loadButton } from "../ui/panel.mjs";
-import { badge, card, heading, notes, prose } from "../ui/widgets.mjs";
+import { card, heading, notes } from "../ui/widgets.mjs";
 import { domainMap } from "./map.mjs";
+import { activityCards } from "./overview/activity.mjs";
+import { problemList } from "./overview/findings.mjs";
 
-/** @import { Health, Problem } from "../calls.d.ts" */
+/** @import { Health } from "../calls.d.ts" */
 
 const SERVES = "The cluster serves. Only the first account sees the checks of the nodes.";
 
@@ -34,6 +36,7 @@ export function overviewView(visit) {
     tiles,
     [visit.domain, ...others].map((domain) => domainMap(visit, domain)),
     card("Findings", [findings, policies], review),
+    activityCards(visit),
   ];
 }
 
@@ -105,29 +108,4 @@ function tile(name, value, detail, needsAttention) {
     h("strong", {}, value),
     h("small", {}, detail),
   );
-}
-
-/**
- * Failures come first, and problems with the same code and next step share a row.
- * @param {Problem[]} problems
- * @param {string} whenEmpty
- */
-function problemList(problems, whenEmpty) {
-  if (problems.length === 0) return h("p.empty", {}, whenEmpty);
-  const sorted = problems.toSorted((a, b) => a.severity.localeCompare(b.severity));
-  const groups = Map.groupBy(sorted, (problem) => `${problem.code} ${problem.next_step}`);
-  const rows = [...groups.values()].map((group) =>
-    h(
-      "li",
-      {},
-      badge(group[0].severity),
-      h(
-        "div",
-        {},
-        group.map((problem) => h("p", {}, prose(problem.message))),
-        notes(`Next: ${group[0].next_step}`, `See \`${group[0].runbook}\``),
-      ),
-    ),
-  );
-  return h("ul.findings", {}, rows);
 }

@@ -44,6 +44,9 @@ pub(crate) async fn respond(
         "drills/progress" => return Ok(response::outcome(drills::progress(&call))),
         "policies/check" => return Ok(response::outcome(policies::check(&parse(body)?))),
         "services/trust" => return Ok(response::outcome(steps::trust(&call, &parse(body)?))),
+        "nodes/commands" => {
+            return Ok(response::outcome(overview::node_commands(&call, &parse(body)?)));
+        }
         "health" => overview::health(call).boxed(),
 
         "links" => overview::links(call).boxed(),

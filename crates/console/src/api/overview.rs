@@ -1,8 +1,9 @@
-//! The status, the links, and the checks of `conclave doctor`.
+//! The status with its traffic and events, the links, and the checks of `conclave doctor`.
 
 use std::time::Duration;
 
 use conclave_analysis::account::CallerAccount;
+use conclave_analysis::activity::Activity;
 use conclave_analysis::health::{
     Observation, explain_no_quorum, has_quorum, is_current, journal, placement_json, run_checks,
 };
@@ -13,9 +14,11 @@ use conclave_proto::v1::{
     FindingKind, ListLinksRequest, NodeStatus, StatusRequest, StatusResponse,
 };
 use conclave_proto::{Exception, LinkCondition};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::call::Call;
+use crate::command::Command;
 use crate::error::CallError;
 use crate::web::response::CallResult;
 
@@ -23,6 +26,12 @@ use crate::web::response::CallResult;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough to pass over a silent node, and short for a cluster whose nodes are all sealed.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NodeRequest {
+    name: String,
+}
 
 pub(super) async fn health(call: Call) -> CallResult {
     let began_ms = now_ms();
@@ -44,8 +53,9 @@ pub(super) async fn health(call: Call) -> CallResult {
     let seen = Observation { status, is_unproven, time_ms: began_ms..=now_ms(), client_expiry };
     let problems: Vec<_> = run_checks(&seen).into_iter().flat_map(|(_, found)| found).collect();
     let status = &seen.status;
-    // An impostor must not pass an outage off as a drill.
+    // An impostor must not pass an outage off as a drill, or invent traffic and events.
     let targets = status.drill.iter().filter(|_| !is_unproven).flat_map(|drill| &drill.targets);
+    let activity = Activity::of(status).filter(|_| !is_unproven);
     let account = CallerAccount::of(status);
     Ok(json!({
         "domain": status.domain,
@@ -62,6 +72,21 @@ pub(super) async fn health(call: Call) -> CallResult {
         "nodes": status.nodes.iter().map(member_json).collect::<Value>(),
         "link_findings": link_findings(status),
         "problems": problems,
+        "activity": activity,
+    }))
+}
+
+/// The commands that change a node, which the console leaves to operators. Makes no call to the
+/// cluster.
+pub(super) fn node_commands(call: &Call, NodeRequest { name }: &NodeRequest) -> CallResult {
+    let text = |subcommand, argument: &str| {
+        Command::new(subcommand).argument(argument).to_text(&call.domain.name)
+    };
+    Ok(json!({
+        "drain": text("node drain", name),
+        "undrain": text("node undrain", name),
+        "replace": text("node replace", &format!("{name}=HOST:PORT")),
+        "remove": text("node remove", name),
     }))
 }
 
@@ -105,6 +130,20 @@ fn member_json(node: &NodeStatus) -> Value {
         "drained": node.drained,
         "has_quorum": node.has_quorum,
         "lag_ms": node.lag_ms,
+        "round_trip_us": node.round_trip_us,
+        "detail": node.detail,
+        "hsm_status": node.hsm_status,
+        "api": node.api,
+        "peer": node.peer,
+        "version": node.version_with_commit(),
+        "feature_level": node.feature_level,
+        "term": node.term,
+        "applied_index": node.applied_index,
+        "audit_size": node.audit_size,
+        "disk_free_bytes": node.disk_free_bytes,
+        "disk_size_bytes": node.disk_size_bytes,
+        "certificate_not_after_ms": node.certificate_not_after.saturating_mul(1000),
+        "ca_not_after_ms": node.ca_not_after.saturating_mul(1000),
     })
 }
 

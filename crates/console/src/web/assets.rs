@@ -44,6 +44,9 @@ const FILES: &[(&str, &str)] = embed![
     "/views/keys/versions.mjs",
     "/views/map.mjs",
     "/views/overview.mjs",
+    "/views/overview/activity.mjs",
+    "/views/overview/findings.mjs",
+    "/views/overview/node.mjs",
     "/views/policy.mjs",
 ];
 
