@@ -67,7 +67,8 @@ export interface Results {
   "approvals/open": Approval[];
   "approvals/approve": null;
   "approvals/reject": null;
-  "audit/list": Page<Entry> & { archived: number; notes: string[] };
+  "audit/list": Page<Entry> & { hidden: number; archived: number; notes: string[]; command: string };
+  "audit/aliases": { keys: Record<string, { id: string; aliases: string[] }>; are_hidden: boolean; is_cut: boolean };
   "audit/entry": Entry;
   "audit/receipt": { receipt: string; origin: string; size: number };
   "drills/list": Drill[];
@@ -87,6 +88,7 @@ export type Session = {
   /** For each row of src/api/table.rs, whether this console can perform the action. */
   actions: Partial<Record<keyof Results, boolean>>;
   domains: string[];
+  built_in_roles: string[];
   version: string;
 };
 export type Problem = {

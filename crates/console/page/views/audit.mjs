@@ -1,11 +1,14 @@
 // Searches of the audit log.
 
+import { isFurtherAccount } from "../health.mjs";
 import { call } from "../server.mjs";
 import { h } from "../ui/dom.mjs";
-import { shortResource, utc } from "../ui/format.mjs";
+import { number, utc } from "../ui/format.mjs";
 import { csvButton, pager, panel } from "../ui/panel.mjs";
 import { address, go } from "../ui/visit.mjs";
-import { badge, field, form, heading, input, link, mono, notes, select, table } from "../ui/widgets.mjs";
+import { badge, commandBlock, field, form, heading, input, link, notes, select, table } from "../ui/widgets.mjs";
+import { nameOf, readKeyNames, resourceLink } from "./audit/key-names.mjs";
+import { linkStatements } from "./audit/statements.mjs";
 
 /** @import { Entry } from "../calls.d.ts" */
 /** @import { Visit } from "../ui/visit.mjs" */
@@ -24,7 +27,7 @@ export function auditView(visit) {
   const chosen = Object.fromEntries(visit.query);
   const filters = form(
     "filters",
-    (values) => go(address("audit", values)),
+    (values) => go(address("audit", { ...values, own_reads: chosen.own_reads })),
     FILTERS.map(([name, label, placeholder]) => field(label, input(name, { value: chosen[name], placeholder }))),
     field("Outcome", select("outcome", [["", "any"], "success", "denied", "refused"], chosen.outcome)),
     h("button.primary", {}, "Search"),
@@ -46,9 +49,12 @@ export function auditView(visit) {
  * @param {Record<string, string>} filters
  */
 export async function entryList(visit, options, filters) {
-  const { items, next, archived, notes: limits } = await call("audit/list", filters, options);
+  const { items, next, hidden, archived, notes: limits, command } = await call("audit/list", filters, options);
+  const names = await readKeyNames(items, options);
+  const reader = { session: visit.session, isFurtherAccount: await isFurtherAccount(visit), names };
   const dated = items.map((entry) => ({ ...entry, time: new Date(entry.time_ms).toISOString() }));
   return [
+    ownReadsNote(filters, hidden),
     table(
       items,
       {
@@ -58,13 +64,12 @@ export async function entryList(visit, options, filters) {
         Action: (entry) => entry.action,
         Outcome: (entry) => badge(entry.outcome),
         "Resource and reason": (entry) =>
-          h("div.wrap", {}, mono(entry.resources.map(shortResource).join(", ")), reason(entry)),
+          h("div.wrap", {}, entry.resources.map((it, index) => [index > 0 && ", ", resourceLink(names, it)]), reason(reader, entry)),
       },
-      filters.request_id
-        ? "No entry matches. A request without an entry has had no effect so far; check the result before you repeat it."
-        : "No entry matches. Names must be whole, and a date means the start of its day.",
+      explainEmptyPage(filters, hidden),
     ),
     notes(
+      names.note,
       archived > 0 && !next && `The entries before ${archived} are archived, and were not searched. Read the exports.`,
       filters.resource?.startsWith("alias/") && "An alias stands for every key that it has named.",
       ...limits,
@@ -85,12 +90,51 @@ export async function entryList(visit, options, filters) {
         "source_address",
       ]),
     ),
+    commandBlock(command, "The same search on the command line"),
   ];
 }
 
-/** @param {Entry} entry */
-function reason(entry) {
+/**
+ * @param {Record<string, string>} filters
+ * @param {number} hidden
+ */
+function ownReadsNote(filters, hidden) {
+  const toggle = (/** @type {string} */ label, /** @type {string} */ own_reads) =>
+    link(label, "audit", { ...filters, own_reads });
+  if (filters.own_reads === "show")
+    return h("p.note", {}, "Your own reads of metadata are shown. ", toggle("Hide them", ""));
+  const text = `This page hides ${number(hidden)} of your own reads of metadata. `;
+  return hidden > 0 && h("p.note", {}, text, toggle("Show them", "show"));
+}
+
+/**
+ * @param {Record<string, string>} filters
+ * @param {number} hidden
+ */
+function explainEmptyPage(filters, hidden) {
+  if (hidden > 0) return "This page has no other entry.";
+  return filters.request_id
+    ? "No entry matches. A request without an entry has had no effect so far; check the result before you repeat it."
+    : "No entry matches. Names must be whole, and a date means the start of its day.";
+}
+
+/**
+ * @param {import("./audit/statements.mjs").Reader} reader
+ * @param {Entry} entry
+ */
+function reason(reader, entry) {
   if (!entry.reason) return null;
-  const [cause, ...rest] = (entry.checks.find((check) => check.explanation)?.explanation ?? entry.reason).split("\n");
-  return rest.length ? h("details.note", {}, h("summary", {}, cause), rest.join("\n")) : h("p.note", {}, cause);
+  const check = entry.checks.find((it) => it.explanation);
+  if (!check) {
+    const { names } = reader;
+    const named = entry.resources.filter((resource) => names.known.has(resource));
+    return h("p.note", {}, named.reduce((text, arn) => text.replaceAll(arn, nameOf(names, arn)), entry.reason));
+  }
+  // An explanation keeps its ARNs, because people copy its advice into policies.
+  const [cause, ...rest] = check.explanation.split("\n");
+  const linked = (/** @type {string} */ text) => linkStatements(reader, entry, text, check.resource);
+  return [
+    h("p.note", {}, linked(cause)),
+    rest.length > 0 && h("details.note", {}, h("summary", {}, "Details"), linked(rest.join("\n"))),
+  ];
 }

@@ -3,9 +3,11 @@
 import { isFurtherAccount } from "../health.mjs";
 import { call } from "../server.mjs";
 import { download, h } from "../ui/dom.mjs";
-import { number, shortResource, utc } from "../ui/format.mjs";
+import { number, utc } from "../ui/format.mjs";
 import { loadButton, panel } from "../ui/panel.mjs";
 import { badge, button, card, chips, facts, heading, link, mono, notes, notice, pairs, prose } from "../ui/widgets.mjs";
+import { isKeyArn, nameOf, readKeyNames, resourceLink } from "./audit/key-names.mjs";
+import { linkStatements } from "./audit/statements.mjs";
 
 /** @import { Entry } from "../calls.d.ts" */
 /** @import { Visit } from "../ui/visit.mjs" */
@@ -17,22 +19,28 @@ export function entryView(visit) {
     heading(`Audit entry ${index}`, null),
     panel(visit, async (options) => {
       const entry = await call("audit/entry", { index }, options);
-      const receipt = !(await isFurtherAccount(visit)) && receiptCard(visit, index);
+      const names = await readKeyNames([entry], options);
+      const reader = { session: visit.session, isFurtherAccount: await isFurtherAccount(visit), names };
+      const receipt = !reader.isFurtherAccount && receiptCard(visit, index);
       return h(
         "div.columns",
         {},
-        card("Request", request(entry)),
-        h("div.stack", {}, card("Decision", decision(entry), badge(entry.outcome)), receipt),
+        card("Request", [request(names, entry), notes(names.note)]),
+        h("div.stack", {}, card("Decision", decision(reader, entry), badge(entry.outcome)), receipt),
       );
     }),
   ];
 }
 
-/** @param {Entry} entry */
-function request(entry) {
-  const resources = entry.resources.map((name) =>
-    h("p", {}, name.includes(":key/") ? link(mono(name), "keys/show", { key: name }) : mono(name)),
-  );
+/**
+ * @param {import("./audit/key-names.mjs").KeyNames} names
+ * @param {Entry} entry
+ */
+function request(names, entry) {
+  const resources = entry.resources.map((resource) => [
+    h("p", {}, resourceLink(names, resource)),
+    resource.startsWith("arn:") && h("p.note", {}, mono(resource)),
+  ]);
   return facts({
     Time: `${utc(entry.time_ms)} UTC`,
     Action: entry.action,
@@ -51,20 +59,28 @@ function request(entry) {
   });
 }
 
-/** @param {Entry} entry */
-function decision(entry) {
+/**
+ * @param {import("./audit/statements.mjs").Reader} reader
+ * @param {Entry} entry
+ */
+function decision(reader, entry) {
   const checks = entry.checks.map(({ allowed, action, resource, explanation, values }) =>
     notice(
       allowed ? "good" : "bad",
-      `${allowed ? "Allowed" : "Denied"}: ${action} on ${shortResource(resource)}`,
-      h("p.wrap", {}, explanation),
+      `${allowed ? "Allowed" : "Denied"}: ${action} on ${nameOf(reader.names, resource)}`,
+      h("p.wrap", {}, linkStatements(reader, entry, explanation, resource)),
       pairs(values.map((it) => ({ name: it.key, value: it.values.join(", ") }))),
     ),
+  );
+  // A statement does not tell to which of several keys it belongs.
+  const keys = [...new Set(entry.checks.map((check) => check.resource).filter(isKeyArn))];
+  const deciders = entry.decided_by.map((name) =>
+    h("span.chip", {}, linkStatements(reader, entry, name, keys.length === 1 ? keys[0] : "")),
   );
   return [
     checks.length ? checks : notes("No policy was evaluated."),
     facts({
-      "Decided by": chips(entry.decided_by),
+      "Decided by": deciders.length > 0 && h("span.chips", {}, deciders),
       "Approved by": chips(entry.approval?.signatures.map((signature) => signature.approver) ?? []),
       "The caller saw": entry.reason,
     }),

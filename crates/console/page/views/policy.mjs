@@ -9,6 +9,7 @@ import {
   badge,
   button,
   card,
+  commandOnly,
   field,
   heading,
   link,
@@ -33,7 +34,7 @@ const PERIODS = [
 
 /** @param {Visit} visit */
 export function policyView(visit) {
-  const { key, role = "", policy = "", built_in } = Object.fromEntries(visit.query);
+  const { key, role = "", policy = "", built_in, statement } = Object.fromEntries(visit.query);
   const target = key ? { key } : { role, policy };
   return [
     key
@@ -41,11 +42,31 @@ export function policyView(visit) {
       : heading(`Policy ${policy}`, link(`Role ${role}`, "access", { tab: "roles" })),
     panel(visit, async (options) => {
       const stored = await call("policies/show", target, options);
-      return built_in
-        ? card("A built-in role cannot be changed", h("pre", { tabindex: 0 }, stored))
-        : editor(visit, target, stored);
+      if (built_in) return card("A built-in role cannot be changed", h("pre.whole", { tabindex: 0 }, stored));
+      return [statement && statementCard(stored, statement, Boolean(key)), editor(visit, target, stored)];
     }),
   ];
+}
+
+/**
+ * The statement that a decision has named.
+ * @param {string} stored
+ * @param {string} label the position of a statement without a Sid, or the Sid, of which a link may have only the start
+ * @param {boolean} isOfKey
+ */
+function statementCard(stored, label, isOfKey) {
+  /** @type {{ Sid?: string }[]} */
+  const all = [JSON.parse(stored).Statement].flat();
+  const exact = all.filter((it, index) => (it.Sid || String(index + 1)) === label);
+  const found = exact.length > 0 ? exact : all.filter((it) => it.Sid?.startsWith(label));
+  return card(`Statement ${label}`, [
+    found.map((it) => h("pre", { tabindex: 0 }, JSON.stringify(it, null, 2))),
+    found.length === 0 && notice("warn", "The policy has no such statement now"),
+    commandOnly(
+      "This is the present policy, and the audit log has the earlier ones.",
+      isOfKey ? "conclave policy history KEY" : "conclave policy history --role ROLE",
+    ),
+  ]);
 }
 
 /**

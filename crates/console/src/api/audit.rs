@@ -1,27 +1,33 @@
-//! Searches of the audit log, the use of a key, and receipts.
+//! Searches of the audit log, the aliases of its keys, the use of a key, and receipts.
 
 use std::time::Duration;
 
 use conclave_analysis::audit::entry_json;
 use conclave_analysis::key_scope::KeyScope;
+use conclave_analysis::text::key_id;
 use conclave_analysis::usage::{Usage, UsageFilter};
+use conclave_audit::action::{AuditAction, Class};
+use conclave_audit::parameters::Step;
 use conclave_audit::{Verifier, export::Line, receipt::Receipt};
 use conclave_inspect::InspectError;
 use conclave_inspect::audit::{
     ExportStream, ReceiptBuilder, Search, coverage, read_key_scope, warn_of_lost_entries,
 };
-use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias};
+use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias, search_keys};
 use conclave_proto::Exception;
-use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest};
+use conclave_proto::audit::{Entry, Outcome};
+use conclave_proto::v1::{AuditHeadRequest, ListAuditRequest, SearchKeysRequest};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, json};
 use tokio::time::Instant;
 
 use super::call::{Call, parse_past_ms};
 use super::keys::names::{alias_name, is_key_id};
-use crate::{error::CallError, web::response::CallResult};
+use crate::{command::Command, error::CallError, web::response::CallResult};
 
 const PAGE_ENTRIES: usize = 50;
+/// A page ends after so many hidden entries, so that its work has a limit.
+const HIDDEN_ENTRIES_MAX: usize = 500;
 /// The page of a key sums this many entries, unless the person asks for all.
 const QUICK_SUM_ENTRIES: u64 = 1000;
 /// Each entry of a rarely used key costs the node a block of the log, so the time is limited too.
@@ -40,6 +46,22 @@ pub(super) struct ListRequest {
     until: String,
     /// `INDEX-TIME` of the first entry of the page.
     marker: String,
+    own_reads: OwnReads,
+}
+
+/// Each look at a page adds reads of metadata, which would push all other entries off the page.
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(rename_all = "lowercase")]
+enum OwnReads {
+    #[default]
+    Hide,
+    Show,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AliasesRequest {
+    arns: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -57,17 +79,22 @@ pub(super) struct UseRequest {
 }
 
 pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
+    // A person who names an action or a request wants to see it.
+    let hides_own_reads = filters.own_reads == OwnReads::Hide
+        && filters.action.is_empty()
+        && filters.request_id.is_empty();
+    let hidden_max = if hides_own_reads { HIDDEN_ENTRIES_MAX } else { 0 };
     let mut request = ListAuditRequest {
-        principal: filters.principal,
-        action: filters.action,
-        resource: filters.resource,
-        request_id: filters.request_id,
-        outcome: filters.outcome,
+        principal: filters.principal.clone(),
+        action: filters.action.clone(),
+        resource: filters.resource.clone(),
+        request_id: filters.request_id.clone(),
+        outcome: filters.outcome.clone(),
         since_ms: parse_past_ms("Since", &filters.since)?.map_or(0, |time| *time.start()),
         // For a node, 0 means no end.
         until_ms: parse_past_ms("Until", &filters.until)?.map_or(0, |time| *time.end().max(&1)),
         newest_first: true,
-        limit: PAGE_ENTRIES as u64 + 1,
+        limit: (PAGE_ENTRIES + hidden_max + 1) as u64,
         ..Default::default()
     };
     let mut index_max = u64::MAX;
@@ -82,22 +109,93 @@ pub(super) async fn list(call: Call, filters: ListRequest) -> CallResult {
     if let Some(scope) = &scope {
         scope.limit(&mut request);
     }
+    let command = filters.command(scope.is_some()).to_text(&call.domain.name);
     let mut notes = Vec::from_iter(scope.and_then(|scope| scope.note));
     let mut search = Search::start(call.client(), request.clone()).await?;
     let mut items = Vec::new();
+    let mut hidden = 0;
+    let mut next = None;
     while let Some(item) = search.next_reporting(|progress| call.report(progress, None)).await? {
-        if items.len() == PAGE_ENTRIES {
-            let next = format!("{}-{}", item.index, item.time_ms);
-            return Ok(json!({ "items": items, "next": next, "archived": 0, "notes": notes }));
+        if item.index > index_max {
+            continue;
         }
-        if item.index <= index_max {
+        let is_own_read = |entry: &Entry| entry.principal == call.principal && only_looks(entry);
+        let is_hidden = hides_own_reads && item.entry.as_ref().is_some_and(is_own_read);
+        if is_hidden && hidden < hidden_max {
+            hidden += 1;
+        } else if !is_hidden && items.len() < PAGE_ENTRIES {
             items.push(entry_json(&item));
+        } else {
+            next = Some(format!("{}-{}", item.index, item.time_ms));
+            break;
         }
     }
-    let lost = warn_of_lost_entries(call.client(), &request, items.is_empty()).await?;
-    notes.extend(lost.iter().map(|warning| format!("Incomplete: {warning}.")));
-    let archived = call.client().head(AuditHeadRequest::default()).await?.value.first;
-    Ok(json!({ "items": items, "next": Value::Null, "archived": archived, "notes": notes }))
+    let mut archived = 0;
+    if next.is_none() {
+        let has_no_match = items.is_empty() && hidden == 0;
+        let lost = warn_of_lost_entries(call.client(), &request, has_no_match).await?;
+        notes.extend(lost.iter().map(|warning| format!("Incomplete: {warning}.")));
+        archived = call.client().head(AuditHeadRequest::default()).await?.value.first;
+    }
+    Ok(json!({
+        "items": items,
+        "next": next,
+        "hidden": hidden,
+        "archived": archived,
+        "notes": notes,
+        "command": command,
+    }))
+}
+
+impl ListRequest {
+    fn command(&self, is_about_key: bool) -> Command {
+        Command::new("audit list")
+            .option_unless_empty("principal", &self.principal)
+            .option_unless_empty("action", &self.action)
+            .option_unless_empty(if is_about_key { "key" } else { "resource" }, &self.resource)
+            .option_unless_empty("request-id", &self.request_id)
+            .option_unless_empty("outcome", &self.outcome)
+            .option_unless_empty("since", &self.since)
+            .option_unless_empty("until", &self.until)
+    }
+}
+
+/// Whether an entry is a successful read of metadata, without a role for emergencies.
+fn only_looks(entry: &Entry) -> bool {
+    let reads_metadata = match AuditAction::of(entry) {
+        // These return more than metadata.
+        Some(
+            AuditAction::ExportAudit
+            | AuditAction::GenerateRandom
+            | AuditAction::GetParametersForImport,
+        ) => false,
+        Some(AuditAction::RunDrill) => Step::of(entry) == Some(Step::List),
+        action => action.is_some_and(|action| action.class() == Class::Reads),
+    };
+    reads_metadata && entry.outcome() == Outcome::Success && entry.temporary_roles.is_empty()
+}
+
+/// The present aliases of keys, by ARN, with one call and one audit entry. The result lacks
+/// destroyed keys, and those of other accounts.
+pub(super) async fn aliases(call: Call, AliasesRequest { arns }: AliasesRequest) -> CallResult {
+    // A denied request can name anything as its key.
+    let ids = arns.iter().map(|arn| key_id(arn)).filter(|id| is_key_id(id));
+    let key_ids: Vec<_> = ids.map(str::to_owned).collect();
+    let mut keys = Map::new();
+    // Without ids, the search would list all keys.
+    if key_ids.is_empty() {
+        return Ok(json!({ "keys": keys, "are_hidden": false, "is_cut": false }));
+    }
+    let limit = i32::try_from(key_ids.len()).ok();
+    let request = SearchKeysRequest { key_ids, limit, ..Default::default() };
+    let page = search_keys(call.client(), request).await?;
+    // A page of large keys is shorter than its limit.
+    let is_cut = page.next_marker.is_some();
+    for key in page.keys {
+        let aliases = key.key_metadata.map(|it| it.aliases).unwrap_or_default();
+        keys.insert(key.key_arn, json!({ "id": key.key_id, "aliases": aliases }));
+    }
+    Ok(json!({ "keys": keys, "are_hidden": page.aliases_hidden, "is_cut": is_cut }))
 }
 
 /// `None` if `resource` is no key.
@@ -198,4 +296,38 @@ fn no_entry(index: u64) -> CallError {
 
 fn unproven(finding: impl ToString) -> InspectError {
     InspectError::Unproven(finding.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_proto::audit::Pair;
+
+    use super::*;
+
+    fn success(action: &str) -> Entry {
+        Entry { action: action.to_owned(), outcome: Outcome::Success.into(), ..Entry::default() }
+    }
+
+    fn drill(step: Step) -> Entry {
+        let (name, value) = step.to_parameter();
+        Entry { parameters: vec![Pair { name: name.to_owned(), value }], ..success("RunDrill") }
+    }
+
+    #[test]
+    fn only_a_successful_read_of_metadata_may_be_hidden() {
+        let looks = ["DescribeKey", "SearchKeys", "ListAudit", "GetKeyPolicy"].map(success);
+        for entry in looks.into_iter().chain([drill(Step::List)]) {
+            assert!(only_looks(&entry), "{entry:?}");
+        }
+        let others = ["Decrypt", "PutKeyPolicy", "ExportAudit", "GenerateRandom", "NewerAction"];
+        let variants = [
+            drill(Step::Finish),
+            Entry { outcome: Outcome::Denied.into(), ..success("DescribeKey") },
+            Entry { outcome: Outcome::Refused.into(), ..success("DescribeKey") },
+            Entry { temporary_roles: vec![Pair::default()], ..success("DescribeKey") },
+        ];
+        for entry in others.map(success).into_iter().chain(variants) {
+            assert!(!only_looks(&entry), "{entry:?}");
+        }
+    }
 }

@@ -16,6 +16,8 @@ use crate::web::response::Progress;
 #[derive(Clone)]
 pub(super) struct Call {
     pub(super) domain: Domain,
+    /// The person, as the audit log names them. Empty until a profile's files are usable.
+    pub(super) principal: String,
     progress: watch::Sender<Progress>,
 }
 
@@ -29,7 +31,15 @@ impl Call {
         let missing = || CallError::not_found(format!("The console has no profile {domain:?}."));
         let text = "Waiting for the cluster…".to_owned();
         let (progress, reports) = watch::channel(Progress { text, fraction: None });
-        Ok((Self { domain: found.ok_or_else(missing)?.clone(), progress }, reports))
+        let domain = found.ok_or_else(missing)?.clone();
+        let principal = match &domain.certificate {
+            Some(certificate) => {
+                let tls = certificate.tls.borrow();
+                tls.as_ref().map(|tls| tls.identity().name().to_owned()).unwrap_or_default()
+            }
+            None => session.principal.clone(),
+        };
+        Ok((Self { domain, principal, progress }, reports))
     }
 
     pub(super) fn client(&self) -> &Client {

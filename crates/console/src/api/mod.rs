@@ -17,6 +17,7 @@ mod table;
 use std::sync::Arc;
 
 use conclave_analysis::table::csv_field;
+use conclave_kms::access::BuiltInRole;
 use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::json;
@@ -74,6 +75,7 @@ pub(crate) async fn respond(
         "approvals/open" => approvals::list_open(call).boxed(),
         "approvals/list" => approvals::list(call).boxed(),
         "audit/list" => audit::list(call, parse(body)?).boxed(),
+        "audit/aliases" => audit::aliases(call, parse(body)?).boxed(),
         "audit/entry" => audit::entry(call, parse(body)?).boxed(),
         "audit/receipt" => audit::receipt(call, parse(body)?).boxed(),
         "drills/list" => drills::list(call).boxed(),
@@ -85,18 +87,12 @@ pub(crate) async fn respond(
 }
 
 fn describe_session(session: &Session, call: &Call) -> CallResult {
-    let principal = match &call.domain.certificate {
-        Some(certificate) => {
-            let tls = certificate.tls.borrow();
-            tls.as_ref().map(|tls| tls.identity().name().to_owned()).unwrap_or_default()
-        }
-        None => session.principal.clone(),
-    };
     Ok(json!({
         "is_team": call.domain.certificate.is_none(),
-        "principal": principal,
+        "principal": call.principal,
         "actions": table::list(call),
         "domains": session.domains.iter().map(|domain| &domain.name).collect::<Vec<_>>(),
+        "built_in_roles": BuiltInRole::ALL.map(BuiltInRole::name),
         "version": env!("CARGO_PKG_VERSION"),
     }))
 }

@@ -32,6 +32,8 @@ const FILES: &[(&str, &str)] = embed![
     "/views/access/service.mjs",
     "/views/approvals.mjs",
     "/views/audit.mjs",
+    "/views/audit/key-names.mjs",
+    "/views/audit/statements.mjs",
     "/views/drills.mjs",
     "/views/entry.mjs",
     "/views/key.mjs",
