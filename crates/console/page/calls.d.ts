@@ -72,6 +72,7 @@ export interface Results {
   "audit/entry": Entry;
   "audit/receipt": { receipt: string; origin: string; size: number };
   "drills/list": Drill[];
+  "drills/report": { drill: Drill; report: DrillReport | null; problem: string | null };
   "drills/check": Check[];
   "drills/start": null;
   "drills/progress": DrillProgress | null;
@@ -360,14 +361,22 @@ export interface Drill {
   lost_writes: number | null;
   backup_age_ms: number | null;
   principal: string;
+  /** Empty until the drill has recorded its report. */
+  report_sha256: string;
 }
 
-export interface DrillReport extends Drill {
+export interface DrillReport extends Omit<Drill, "report_sha256"> {
+  targets: { name: string; fault: string }[];
+  backup: string | null;
+  checks: Check[];
+  latency: { phase: string; calls: number; failed: number; p50_ms: number; p99_ms: number; max_ms: number }[];
+  spans: { label: string; from_ms: number; to_ms: number }[];
   rto_target_ms: number;
   findings: string[];
   events: { at_ms: number; text: string }[];
   slowest_calls_ms: [number, number][];
-  html_file: string;
+  /** Only for a drill that this console has just run. */
+  html_file?: string;
 }
 
 export type DrillProgress = { is_running: boolean; error: string | null; report: DrillReport | null };

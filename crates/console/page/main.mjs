@@ -12,6 +12,7 @@ import { serviceView } from "./views/access/service.mjs";
 import { accessView } from "./views/access.mjs";
 import { waitingNotice } from "./views/approvals.mjs";
 import { auditView } from "./views/audit.mjs";
+import { reportView } from "./views/drills/report.mjs";
 import { drillsView } from "./views/drills.mjs";
 import { entryView } from "./views/entry.mjs";
 import { keyView } from "./views/key.mjs";
@@ -49,6 +50,7 @@ const ROUTES = new Map(
     audit: auditView,
     "audit/entry": entryView,
     drills: drillsView,
+    "drills/report": reportView,
   }),
 );
 
@@ -159,7 +161,7 @@ function showHealth(seen, state, banner) {
     h("span.muted", {}, "Domain"),
     h("strong", {}, seen.domain),
     seen.no_quorum ? badge("no quorum", "bad") : badge(seen.is_unproven ? "unproven" : "serving"),
-    seen.account && [h("span.muted", {}, "Account"), h("strong", {}, seen.account)],
+    seen.account && h("span.row", {}, h("span.muted", {}, "Account"), h("strong", {}, seen.account)),
   );
   update(
     banner,

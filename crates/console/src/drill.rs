@@ -2,7 +2,7 @@
 //! finishes the drill and its report even if the page or the console closes.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::{command, error::CallError};
 pub struct DrillRunner {
     program: PathBuf,
     flags: Vec<OsString>,
+    report_dir: PathBuf,
     last: Mutex<Option<DrillProgress>>,
 }
 
@@ -68,9 +69,13 @@ impl DrillPlan {
 
 impl DrillRunner {
     /// `program` is the binary `conclave`. The child gets no variables, so `flags` must name the
-    /// domain, the certificate and the folder of the reports.
-    pub fn new(program: PathBuf, flags: Vec<OsString>) -> Self {
-        Self { program, flags, last: Mutex::default() }
+    /// domain and the certificate.
+    pub fn new(program: PathBuf, flags: Vec<OsString>, report_dir: PathBuf) -> Self {
+        Self { program, flags, report_dir, last: Mutex::default() }
+    }
+
+    pub(crate) fn report_dir(&self) -> &Path {
+        &self.report_dir
     }
 
     /// Returns the checks of the preflight.
@@ -116,6 +121,9 @@ impl DrillRunner {
         let mut command = Command::new(&self.program);
         command.env_clear().stdin(Stdio::null());
         command.args(["drill", plan.subcommand(), "--output=json"]);
+        let mut report_flag = OsString::from("--report-dir=");
+        report_flag.push(&self.report_dir);
+        command.arg(report_flag);
         command.args(&self.flags).args(more_flags).arg(format!("--duration={}s", plan.seconds));
         if !plan.target.is_empty() {
             // After `--`, a target cannot become a flag.

@@ -5,14 +5,13 @@ import { call } from "../server.mjs";
 import { liveCommand, openAction } from "../ui/action.mjs";
 import { barChart } from "../ui/chart.mjs";
 import { h, replace } from "../ui/dom.mjs";
-import { count, duration, utc } from "../ui/format.mjs";
+import { duration, utc } from "../ui/format.mjs";
 import { errorNotice, panel } from "../ui/panel.mjs";
 import {
   badge,
   button,
   card,
   commandOnly,
-  facts,
   field,
   foldedTable,
   form,
@@ -25,16 +24,13 @@ import {
   prose,
   select,
   table,
-  toneOf,
 } from "../ui/widgets.mjs";
+import { checkTable, DRILL_COLUMNS, reportSummary } from "./drills/report.mjs";
 import { domainMap } from "./map.mjs";
 
-/** @import { DrillProgress, DrillReport, Entry } from "../calls.d.ts" */
+/** @import { DrillProgress, Entry } from "../calls.d.ts" */
 /** @import { CallOptions } from "../server.mjs" */
 /** @import { Visit } from "../ui/visit.mjs" */
-
-const SAMPLE_MS = 100;
-const SAMPLES_MAX = 150;
 
 /** @param {Visit} visit */
 export function drillsView(visit) {
@@ -122,15 +118,7 @@ async function preflight(visit, fault, seconds, options) {
       done: "The drill is starting.",
     });
   return [
-    table(
-      checks,
-      {
-        Check: (check) => check.name,
-        Result: (check) => badge(check.passed ? "passed" : "failed"),
-        Detail: (check) => prose(check.detail),
-      },
-      "No checks.",
-    ),
+    checkTable(checks),
     checks.every((check) => check.passed)
       ? h("div.row.end", {}, button("Start the drill", start, "danger"))
       : notice("warn", "A failed check blocks the drill"),
@@ -163,53 +151,9 @@ async function follow({ signal }, target, onEnd) {
   replace(target, progress && card("Your last drill", outcome(progress)));
 }
 
-/** @param {DrillReport} report */
-function timeline({ events }) {
-  return table(
-    events,
-    { After: (event) => h("time", {}, duration(event.at_ms)), Event: (event) => prose(event.text) },
-    "No events.",
-  );
-}
-
 /** @param {DrillProgress} progress */
 function outcome({ report, error }) {
-  return [
-    error && notice("bad", "The drill has ended with an error", prose(error)),
-    report && [
-      notice(
-        toneOf(report.verdict),
-        `Verdict: ${report.verdict}`,
-        report.findings.map((finding) => h("p", {}, prose(finding))),
-      ),
-      report.slowest_calls_ms.length > 0 && latencyChart(report.slowest_calls_ms),
-      h(
-        "div.columns",
-        {},
-        timeline(report),
-        facts({
-          "Recovery time": duration(report.rto_ms),
-          "Recovery target": duration(report.rto_target_ms),
-          "Lost writes": report.lost_writes?.toString(),
-          Report: mono(report.html_file),
-        }),
-      ),
-    ],
-  ];
-}
-
-/** @param {[number, number][]} samples the start of an interval, and its slowest call */
-function latencyChart(samples) {
-  const endMs = samples[samples.length - 1][0] + SAMPLE_MS;
-  const stepMs = Math.ceil(endMs / SAMPLE_MS / SAMPLES_MAX) * SAMPLE_MS;
-  const groups = Map.groupBy(samples, ([atMs]) => Math.floor(atMs / stepMs));
-  const bars = Array.from({ length: Math.ceil(endMs / stepMs) }, (_, index) => {
-    const latencies = groups.get(index)?.map(([, ms]) => ms);
-    /** @type {Record<string, number>} */
-    const parts = latencies ? { "slowest call": Math.max(...latencies) } : {};
-    return { label: duration(index * stepMs), parts };
-  });
-  return barChart("Latency during the drill", bars, duration);
+  return [error && notice("bad", "The drill has ended with an error", prose(error)), report && reportSummary(report)];
 }
 
 /** @param {CallOptions} options */
@@ -223,13 +167,8 @@ async function drillHistory(options) {
     table(
       drills.toReversed(),
       {
-        "Time (UTC)": (drill) => h("time", {}, utc(Date.parse(drill.time))),
-        Kind: (drill) => drill.kind,
-        Verdict: (drill) => badge(drill.verdict),
-        "Recovery time": (drill) => duration(drill.rto_ms),
-        Loss: (drill) =>
-          drill.lost_writes === null ? duration(drill.backup_age_ms) : count(drill.lost_writes, "write"),
-        "Run by": (drill) => drill.principal,
+        ...DRILL_COLUMNS,
+        Report: (drill) => drill.report_sha256 && link("Open", "drills/report", { id: drill.id }),
       },
       "No drill has run yet.",
     ),

@@ -8,6 +8,7 @@ mod action;
 mod approvals;
 mod audit;
 mod call;
+mod drill_report;
 mod drills;
 mod keys;
 mod overview;
@@ -79,6 +80,7 @@ pub(crate) async fn respond(
         "audit/entry" => audit::entry(call, parse(body)?).boxed(),
         "audit/receipt" => audit::receipt(call, parse(body)?).boxed(),
         "drills/list" => drills::list(call).boxed(),
+        "drills/report" => drill_report::show(call, parse(body)?).boxed(),
         "drills/check" => drills::check(call, parse(body)?).boxed(),
         "backups" => drills::backups(call).boxed(),
         _ => Row::find(name)?.perform(call, parse(body)?).boxed(),

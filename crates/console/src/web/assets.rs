@@ -35,6 +35,7 @@ const FILES: &[(&str, &str)] = embed![
     "/views/audit/key-names.mjs",
     "/views/audit/statements.mjs",
     "/views/drills.mjs",
+    "/views/drills/report.mjs",
     "/views/entry.mjs",
     "/views/key.mjs",
     "/views/keys.mjs",

@@ -105,7 +105,7 @@ fn domain() -> Domain {
     let endpoints = vec!["https://127.0.0.1:1".parse().unwrap()];
     let config =
         ClientConfig { endpoints, domain: None, tls: tls.clone(), timeout: Duration::ZERO };
-    let drills = Arc::new(DrillRunner::new("/nonexistent".into(), Vec::new()));
+    let drills = Arc::new(DrillRunner::new("/nonexistent".into(), Vec::new(), ".".into()));
     Domain {
         name: "eu".to_owned(),
         client: Client::new(config).unwrap(),

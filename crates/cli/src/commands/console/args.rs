@@ -12,7 +12,7 @@ pub(crate) struct ConsoleArgs {
     /// --tls-cert may leave loopback.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:0")]
     pub(super) listen: SocketAddr,
-    /// The directory for the reports of drills.
+    /// The directory in which the console writes and finds the reports of drills.
     #[arg(long, value_name = "DIR", default_value = ".", conflicts_with = "oidc_issuer")]
     pub(super) report_dir: PathBuf,
     /// Stop at the end of standard input, so that the console cannot outlive `conclave dev`.

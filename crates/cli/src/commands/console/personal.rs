@@ -24,8 +24,8 @@ pub(super) async fn serve(
     let mut reloads = Vec::new();
     for (mut domain, files) in connect_domains(app)? {
         let (renewed, tls) = watch::channel(load_tls(&files).ok());
-        let drills =
-            DrillRunner::new(program.clone(), drill_flags(app, &domain, &files, report_dir));
+        let flags = drill_flags(app, &domain, &files);
+        let drills = DrillRunner::new(program.clone(), flags, report_dir.to_owned());
         domain.certificate = Some(CertificateAccess { tls, drills: Arc::new(drills) });
         let client = domain.client.clone();
         let name = domain.name.clone();
@@ -90,7 +90,7 @@ fn connect_domains(app: &App) -> Result<Vec<(Domain, TlsFiles)>, CliError> {
 }
 
 /// The flags with which `conclave drill` reaches exactly this domain.
-fn drill_flags(app: &App, domain: &Domain, files: &TlsFiles, report_dir: &Path) -> Vec<OsString> {
+fn drill_flags(app: &App, domain: &Domain, files: &TlsFiles) -> Vec<OsString> {
     fn flag(name: &str, value: impl AsRef<OsStr>) -> OsString {
         let mut text = OsString::from(format!("--{name}="));
         text.push(value);
@@ -104,7 +104,6 @@ fn drill_flags(app: &App, domain: &Domain, files: &TlsFiles, report_dir: &Path) 
         flag("client-cert", &files.cert),
         flag("client-key", &files.key),
         flag("timeout", options.timeout.as_secs().to_string()),
-        flag("report-dir", report_dir),
     ];
     flags.extend(domain.id.map(|id| flag("domain-id", id.to_string())));
     flags.extend(options.recovery_file.map(|path| flag("recovery-file", path)));

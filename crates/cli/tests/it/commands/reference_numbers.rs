@@ -41,6 +41,7 @@ an XKS call | # => kms/src/operations/xks.rs XKS_PLAINTEXT_BYTES_MAX
 # in each field => kms/src/operations/xks.rs FACT_BYTES_MAX
 to the console | # => console/src/console.rs SIGN_IN_BYTES_MAX
 sign-in, then # => console/src/console.rs CALL_BYTES_MAX
+a drill, in the console | # => console/src/api REPORT_BYTES_MAX
 OpenID provider | # => console/src/sign_in response_bytes_max: #,
 console keeps # => console/src/sign_in SESSIONS_MAX
 # for each person => console/src/sign_in SESSIONS_PER_PRINCIPAL_MAX

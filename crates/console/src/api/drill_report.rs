@@ -1,0 +1,75 @@
+//! The report of a past drill.
+//!
+//! The cluster keeps only the digest of the JSON report. The file is in the console's directory of
+//! reports, or the person chooses it in the browser. The page draws the JSON itself, because the
+//! HTML report has an inline style, which the content security policy refuses.
+
+use std::path::{Path, PathBuf};
+
+use conclave_analysis::drill::Summary;
+use conclave_crypto::sha256;
+use conclave_input::{Limit, read_bytes};
+use conclave_proto::v1::ListDrillsRequest;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::call::Call;
+use crate::{error::CallError, web::response::CallResult};
+
+/// The longest drill has a report of about 100 KiB.
+const REPORT_BYTES_MAX: usize = 1 << 20;
+const REPORT_FILE: Limit = Limit::new("the report of a drill", REPORT_BYTES_MAX);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ReportRequest {
+    id: String,
+    /// The content of the file that the person has chosen.
+    text: Option<String>,
+}
+
+pub(super) async fn show(call: Call, ReportRequest { id, text }: ReportRequest) -> CallResult {
+    // The listing also makes the nodes decide whether the person may see drills.
+    let drills = Summary::list(call.client().list_drills(ListDrillsRequest {}).await?.value);
+    let drill = drills.into_iter().find(|drill| drill.id == id).ok_or_else(|| {
+        CallError::not_found("The cluster keeps only the latest drills of each kind, and not this.")
+    })?;
+    let content = match (text, &call.domain.certificate) {
+        _ if drill.report_sha256.is_empty() => Err("The drill has recorded no report.".to_owned()),
+        (Some(text), _) => Ok(text.into_bytes()),
+        (None, None) => Err("A team console has no reports on its machine.".to_owned()),
+        (None, Some(certificate)) => {
+            let dir = certificate.drills.report_dir().to_owned();
+            let read = tokio::task::spawn_blocking(move || read_report(&dir, &id));
+            read.await.map_err(CallError::not_done)?
+        }
+    };
+    Ok(match content.and_then(|content| verify(&content, &drill.report_sha256)) {
+        Ok(report) => json!({ "drill": drill, "report": report, "problem": Value::Null }),
+        Err(problem) => json!({ "drill": drill, "report": Value::Null, "problem": problem }),
+    })
+}
+
+fn read_report(dir: &Path, id: &str) -> Result<Vec<u8>, String> {
+    let missing = || format!("The directory {} has no report of this drill.", dir.display());
+    let path = find_report(dir, id).ok_or_else(missing)?;
+    read_bytes(&path, REPORT_FILE).map(|bytes| bytes.to_vec()).map_err(|error| error.to_string())
+}
+
+/// The name of a report also has the day of its start by another clock, so it needs a search.
+fn find_report(dir: &Path, id: &str) -> Option<PathBuf> {
+    let end = format!("-{id}.json");
+    let is_report = |name: &str| name.starts_with("drill-") && name.ends_with(&end);
+    let mut entries = dir.read_dir().ok()?.flatten();
+    let found = entries.find(|entry| entry.file_name().to_str().is_some_and(is_report));
+    found.map(|entry| entry.path()).filter(|path| path.is_file())
+}
+
+fn verify(content: &[u8], recorded_sha256: &str) -> Result<Value, String> {
+    if hex::encode(sha256(&[content])) != recorded_sha256 {
+        return Err("The file does not have the recorded digest: it was changed, or it is not \
+                    the JSON report of this drill."
+            .to_owned());
+    }
+    serde_json::from_slice(content).map_err(|error| format!("The report is not JSON: {error}"))
+}
