@@ -177,7 +177,7 @@ export function table(items, columns, whenEmpty) {
     h(
       "tr",
       {},
-      Object.values(columns).map((cell) => h("td", {}, cell(item))),
+      Object.entries(columns).map(([title, cell]) => h("td", { "data-title": title }, cell(item))),
     ),
   );
   return h("div.scroll", {}, h("table", {}, h("thead", {}, head), h("tbody", {}, rows)));
@@ -263,8 +263,13 @@ export function commandBlock(text, label = "The same on the command line") {
     "div.command",
     { role: "group", "aria-label": label },
     h("div.heading", {}, h("span.note", {}, label), copy),
-    h("pre", { tabindex: 0 }, text),
+    h("pre", { tabindex: 0 }, keepFlagsWhole(text)),
   );
+}
+
+/** @param {string} command */
+function keepFlagsWhole(command) {
+  return command.split(/(?<= )(--[a-z-]{1,30})/).map((part, index) => (index % 2 ? h("span.flag", {}, part) : part));
 }
 
 /**
@@ -284,6 +289,17 @@ export function commandList(commands) {
   return h(
     "dl.commands",
     {},
-    Object.entries(commands).map(([task, command]) => [h("dt", {}, task), h("dd", {}, h("code", {}, command))]),
+    Object.entries(commands).map(([task, command]) => [
+      h("dt", {}, task),
+      h("dd", {}, h("code", {}, keepFlagsWhole(command))),
+    ]),
   );
+}
+
+/**
+ * A folded `commandList` for the end of a page.
+ * @param {Record<string, string>} commands
+ */
+export function otherTasks(commands) {
+  return h("details.card", {}, h("summary", {}, "Only on the command line"), commandList(commands));
 }

@@ -2,11 +2,23 @@
 
 import { isFurtherAccount } from "../health.mjs";
 import { call } from "../server.mjs";
-import { h } from "../ui/dom.mjs";
+import { h, replace } from "../ui/dom.mjs";
 import { number, utc } from "../ui/format.mjs";
 import { csvButton, pager, panel } from "../ui/panel.mjs";
 import { address, go } from "../ui/visit.mjs";
-import { badge, commandBlock, field, form, heading, input, link, notes, select, table } from "../ui/widgets.mjs";
+import {
+  badge,
+  commandBlock,
+  field,
+  form,
+  heading,
+  input,
+  link,
+  notes,
+  otherTasks,
+  select,
+  table,
+} from "../ui/widgets.mjs";
 import { nameOf, readKeyNames, resourceLink } from "./audit/key-names.mjs";
 import { linkStatements } from "./audit/statements.mjs";
 
@@ -21,6 +33,16 @@ const FILTERS = [
   ["since", "Since", "7d or 2026-03-01"],
   ["until", "Until", "2h or 2026-03-01T12:00:00Z"],
 ];
+const ACCOUNT_TASKS = {
+  "Find unused keys, grants and roles": "conclave audit unused",
+  "Find unusual use": "conclave audit unusual",
+  "Write the evidence for an auditor": "conclave report --out report.html",
+};
+const DOMAIN_TASKS = {
+  "Export the log": "conclave audit export --out audit.jsonl",
+  "Verify the log": "conclave audit verify",
+  "Remove exported entries from the nodes": "conclave audit archive --help",
+};
 
 /** @param {Visit} visit */
 export function auditView(visit) {
@@ -32,6 +54,10 @@ export function auditView(visit) {
     field("Outcome", select("outcome", [["", "any"], "success", "denied", "refused"], chosen.outcome)),
     h("button.primary", {}, "Search"),
   );
+  const tasks = h("div");
+  void isFurtherAccount(visit).then((isFurther) =>
+    replace(tasks, otherTasks(isFurther ? ACCOUNT_TASKS : { ...ACCOUNT_TASKS, ...DOMAIN_TASKS })),
+  );
   return [
     heading("Audit", "Every request, newest first. Open an entry for its decision and its receipt."),
     h(
@@ -40,6 +66,7 @@ export function auditView(visit) {
       filters,
       panel(visit, (options) => entryList(visit, options, chosen)),
     ),
+    tasks,
   ];
 }
 
@@ -52,6 +79,8 @@ export async function entryList(visit, options, filters) {
   const { items, next, hidden, archived, notes: limits, command } = await call("audit/list", filters, options);
   const names = await readKeyNames(items, options);
   const reader = { session: visit.session, isFurtherAccount: await isFurtherAccount(visit), names };
+  const resources = (/** @type {Entry} */ entry) =>
+    entry.resources.map((resource, index) => [index > 0 && ", ", resourceLink(names, resource)]);
   const dated = items.map((entry) => ({ ...entry, time: new Date(entry.time_ms).toISOString() }));
   return [
     ownReadsNote(filters, hidden),
@@ -63,8 +92,7 @@ export async function entryList(visit, options, filters) {
         Principal: (entry) => [entry.principal, " ", entry.temporary_roles.length > 0 && badge("emergency", "bad")],
         Action: (entry) => entry.action,
         Outcome: (entry) => badge(entry.outcome),
-        "Resource and reason": (entry) =>
-          h("div.wrap", {}, entry.resources.map((it, index) => [index > 0 && ", ", resourceLink(names, it)]), reason(reader, entry)),
+        "Resource and reason": (entry) => h("div.wrap", {}, resources(entry), reason(reader, entry)),
       },
       explainEmptyPage(filters, hidden),
     ),
@@ -128,7 +156,8 @@ function reason(reader, entry) {
   if (!check) {
     const { names } = reader;
     const named = entry.resources.filter((resource) => names.known.has(resource));
-    return h("p.note", {}, named.reduce((text, arn) => text.replaceAll(arn, nameOf(names, arn)), entry.reason));
+    const withAliases = named.reduce((text, arn) => text.replaceAll(arn, nameOf(names, arn)), entry.reason);
+    return h("p.note", {}, withAliases);
   }
   // An explanation keeps its ARNs, because people copy its advice into policies.
   const [cause, ...rest] = check.explanation.split("\n");

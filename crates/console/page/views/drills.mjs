@@ -21,6 +21,7 @@ import {
   mono,
   notes,
   notice,
+  otherTasks,
   prose,
   select,
   table,
@@ -31,6 +32,14 @@ import { domainMap } from "./map.mjs";
 /** @import { DrillProgress, Entry } from "../calls.d.ts" */
 /** @import { CallOptions } from "../server.mjs" */
 /** @import { Visit } from "../ui/visit.mjs" */
+
+const OTHER_TASKS = {
+  "Make a backup": "conclave backup create --to LOCATION",
+  "Verify the stored backups": "conclave backup verify LOCATION",
+  "Turn on the key journal": "conclave backup journal set follow",
+  "Restore a backup, with operator shares": "conclave backup restore --help",
+  "Drill through a load balancer": "conclave drill leader --balancer URL",
+};
 
 /** @param {Visit} visit */
 export function drillsView(visit) {
@@ -56,12 +65,16 @@ function drillCards(visit) {
     current,
     card("Start a drill", [
       visit.session.is_team
-        ? notes("A drill needs an operator's certificate. Run `conclave console` on your own machine.")
+        ? commandOnly("A drill needs an operator's certificate, which a team console lacks.", "conclave drill leader")
         : panel(visit, (options) => drillForm(visit, options)),
-      commandOnly("A restore drill needs operator shares, which never pass through a browser.", "conclave drill restore"),
+      commandOnly(
+        "A restore drill needs operator shares, which never pass through a browser.",
+        "conclave drill restore --from LOCATION",
+      ),
     ]),
     card("Past drills", history),
     card("Backups", panel(visit, backupHistory)),
+    otherTasks(OTHER_TASKS),
   ];
 }
 
@@ -141,7 +154,8 @@ async function follow({ signal }, target, onEnd) {
     const abort = () => call("drills/abort").catch((error) => replace(problem, errorNotice(error)));
     const command = liveCommand("drills/abort", "To abort it on the command line");
     void command.show(() => ({}));
-    replace(target, card("Running drill", [hint, command.element, problem], button("Abort the drill", abort, "danger")));
+    const abortButton = button("Abort the drill", abort, "danger");
+    replace(target, card("Running drill", [hint, command.element, problem], abortButton));
     while (progress?.is_running) {
       await nextPoll();
       progress = await call("drills/progress", {}, { signal });

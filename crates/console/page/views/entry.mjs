@@ -68,7 +68,11 @@ function decision(reader, entry) {
     notice(
       allowed ? "good" : "bad",
       `${allowed ? "Allowed" : "Denied"}: ${action} on ${nameOf(reader.names, resource)}`,
-      h("p.wrap", {}, linkStatements(reader, entry, explanation, resource)),
+      h(
+        "div.sentences",
+        {},
+        explanation.split(/(?<=\n)/).map((line) => h("p", {}, linkStatements(reader, entry, line, resource))),
+      ),
       pairs(values.map((it) => ({ name: it.key, value: it.values.join(", ") }))),
     ),
   );
@@ -92,16 +96,17 @@ function decision(reader, entry) {
  * @param {number} index
  */
 function receiptCard(visit, index) {
+  const name = `receipt-${index}.txt`;
   const target = h(
     "div",
     {},
     notes(
       "A receipt proves to others that this entry is in the signed log. Making one reads and verifies the whole log.",
+      `On the command line: \`conclave audit receipt --index ${index} --out ${name}\``,
     ),
   );
   const make = loadButton(visit, "Make a receipt", target, async (options) => {
     const { receipt, origin, size } = await call("audit/receipt", { index }, options);
-    const name = `receipt-${index}.txt`;
     return [
       notice(
         "good",

@@ -5,7 +5,7 @@ import { call } from "../server.mjs";
 import { h, update } from "../ui/dom.mjs";
 import { count, utc } from "../ui/format.mjs";
 import { loadButton } from "../ui/panel.mjs";
-import { card, heading, notes } from "../ui/widgets.mjs";
+import { card, heading, notes, otherTasks } from "../ui/widgets.mjs";
 import { domainMap } from "./map.mjs";
 import { activityCards } from "./overview/activity.mjs";
 import { problemList } from "./overview/findings.mjs";
@@ -13,11 +13,23 @@ import { problemList } from "./overview/findings.mjs";
 /** @import { Health } from "../calls.d.ts" */
 
 const SERVES = "The cluster serves. Only the first account sees the checks of the nodes.";
+const OTHER_TASKS = {
+  "Run all checks, and compare them before and after a change": "conclave doctor",
+  "Unseal nodes, with operator shares": "conclave operator unseal --all",
+  "Prove that you still have your operator share": "conclave operator prove",
+  "Add a node, with operator shares": "conclave node add NAME=HOST:PORT",
+  "Rotate the root key": "conclave operator rotate-root",
+  "Change the regions or the survival goal": "conclave domain set --help",
+  "Link another domain, with operator shares": "conclave link add --help",
+  "Follow an upgrade": "conclave upgrade status",
+};
 
 /** @param {import("../ui/visit.mjs").Visit} visit */
 export function overviewView(visit) {
   const [tiles, findings, policies] = [h("div.tiles"), h("div"), h("div")];
+  const tasks = otherTasks(OTHER_TASKS);
   watchHealth(visit.domain, visit.signal, (seen) => {
+    if (!(seen instanceof Error)) tasks.hidden = seen.is_further_account;
     update(tiles, seen instanceof Error ? null : summary(seen));
     update(
       findings,
@@ -28,7 +40,10 @@ export function overviewView(visit) {
   });
   const review = loadButton(visit, "Check the policies too", policies, async (options) => {
     const { problems, gap } = await call("policies/review", {}, options);
-    return [problemList(problems, "No defect in the policies that were read."), notes(gap && `Not checked: ${gap}`)];
+    return [
+      problemList(problems, "No defect in the policies that were read."),
+      notes(gap && `Not checked: ${gap}`, "On the command line: `conclave policy check --stored`"),
+    ];
   });
   const others = visit.session.domains.filter((domain) => domain !== visit.domain);
   return [
@@ -37,6 +52,7 @@ export function overviewView(visit) {
     [visit.domain, ...others].map((domain) => domainMap(visit, domain)),
     card("Findings", [findings, policies], review),
     activityCards(visit),
+    tasks,
   ];
 }
 
@@ -70,7 +86,7 @@ function summary({
     ...nodeTiles,
     placement?.survive
       ? tile("Survival goal", placement.survive, goal, !placement.goal_met)
-      : tile("Survival goal", "None", "The domain has set no goal", false),
+      : tile("Survival goal", "None", "The domain has no goal", false),
     tile(
       "Last verified backup",
       utc(backup_ms).slice(0, 10) || "None",
@@ -89,7 +105,7 @@ function summary({
 
 /** @param {NonNullable<Health["journal"]>} journal */
 function describeJournal({ mode, waiting_keys, awaits_backup }) {
-  if (mode === "off") return "A restore loses newer keys";
+  if (mode === "off") return "A restore loses new keys";
   if (waiting_keys) return `${count(waiting_keys, "key")} not saved yet`;
   return awaits_backup ? "Waits for a backup" : "All keys are saved";
 }
