@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::call::Call;
 use crate::{error::CallError, web::response::CallResult};
 
-/// The longest drill has a report of about 100 KiB.
+/// Far more than the 2,000 samples of the longest drill need.
 const REPORT_BYTES_MAX: usize = 1 << 20;
 const REPORT_FILE: Limit = Limit::new("the report of a drill", REPORT_BYTES_MAX);
 
@@ -51,7 +51,9 @@ pub(super) async fn show(call: Call, ReportRequest { id, text }: ReportRequest) 
 }
 
 fn read_report(dir: &Path, id: &str) -> Result<Vec<u8>, String> {
-    let missing = || format!("The directory {} has no report of this drill.", dir.display());
+    // The default is `.`, which means nothing in a browser.
+    let shown = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let missing = || format!("The directory {} has no report of this drill.", shown.display());
     let path = find_report(dir, id).ok_or_else(missing)?;
     read_bytes(&path, REPORT_FILE).map(|bytes| bytes.to_vec()).map_err(|error| error.to_string())
 }
@@ -72,4 +74,19 @@ fn verify(content: &[u8], recorded_sha256: &str) -> Result<Value, String> {
             .to_owned());
     }
     serde_json::from_slice(content).map_err(|error| format!("The report is not JSON: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_recorded_bytes_pass_as_the_report() {
+        let report = "{\"verdict\": \"failed\"}\n";
+        let digest = hex::encode(sha256(&[report.as_bytes()]));
+        assert_eq!(verify(report.as_bytes(), &digest), Ok(json!({ "verdict": "failed" })));
+        for changed in [report.replace("failed", "succeeded").as_str(), report.trim_end(), ""] {
+            assert!(verify(changed.as_bytes(), &digest).is_err(), "{changed:?}");
+        }
+    }
 }

@@ -53,3 +53,20 @@ async fn a_formula_stays_text_in_csv() {
         assert_eq!(line.trim_end().trim_matches('"'), format!("'{formula}"));
     }
 }
+
+#[tokio::test]
+async fn the_name_of_a_node_stays_one_word_in_its_commands() {
+    let browser = Browser::signed_in().await;
+    let response = browser.post("/api/nodes/commands", json!({ "name": "n1; ls" })).await;
+    let commands = &response.body()["result"];
+    assert_eq!(commands["drain"], "conclave node drain 'n1; ls' --profile eu");
+    assert_eq!(commands["replace"], "conclave node replace 'n1; ls=HOST:PORT' --profile eu");
+}
+
+#[tokio::test]
+async fn resources_without_a_key_id_need_no_lookup() {
+    let browser = Browser::signed_in().await;
+    let arns = ["n1", "arn:aws:kms:eu:000000000000:key/<b>"];
+    let response = browser.post("/api/audit/aliases", json!({ "arns": arns })).await;
+    assert_eq!(response.body()["result"]["keys"], json!({}));
+}

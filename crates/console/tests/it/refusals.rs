@@ -136,6 +136,8 @@ async fn bad_input_is_refused_with_its_cause() {
         ("/api/audit/list", json!({ "principle": "amy" }), "unknown field"),
         ("/api/audit/list", json!({ "since": "soon" }), "Since: "),
         ("/api/audit/list", json!({ "marker": "5" }), "marker"),
+        ("/api/audit/list", json!({ "own_reads": "yes" }), "unknown variant"),
+        ("/api/drills/report", json!({ "path": "drill.json" }), "unknown field"),
         ("/api/drills/check", json!({ "kind": "restore" }), "unknown variant"),
         ("/sign-in/link", json!({ "token": "0".repeat(16 << 10) }), "larger than"),
     ] {

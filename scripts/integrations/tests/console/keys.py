@@ -1,10 +1,8 @@
 """The console's calls about keys on a real node, without a browser."""
 
 import json
-import re
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 from integrations.harness.cluster import Cluster, audit, conclave
@@ -12,7 +10,6 @@ from integrations.harness.processes import ok, refused, run
 from integrations.tests.console.service import in_shell
 from integrations.tests.console.session import Session, start_console
 
-VIEWS = Path(__file__).resolve().parents[4] / "crates/console/page/views"
 # The list shows 25 keys on a page.
 LISTED_KEYS = 30
 AWKWARD = "<b>it's</b> $(exit 1) a=b"
@@ -101,7 +98,6 @@ def check_changes(dev: Session) -> None:
     change_key(dev, run_command, "by-command")
     ok("each change of a key takes effect, in the console and with its equivalent command")
     check_failures(dev)
-    check_named_commands()
 
 
 def change_key(dev: Session, perform: Callable[..., object], alias: str) -> None:
@@ -166,13 +162,3 @@ def check_failures(dev: Session) -> None:
     assert dev.attempt("keys/alias", **stale)["error"]["name"] == "NotDone"
     assert dev.call("keys/show", key="alias/payments")["id"] != key["id"]
     ok("an old page cannot remove an alias that now belongs to another key")
-
-
-def check_named_commands() -> None:
-    text = "".join(file.read_text() for file in [VIEWS / "key.mjs", *(VIEWS / "keys").iterdir()])
-    commands = set(re.findall(r'["`](conclave [^"`]+)["`]', text))
-    assert "conclave key promote KEY" in commands, commands
-    for command in commands:
-        # In lower case, each placeholder is a valid value.
-        run(f"{command.lower()} --help")
-    ok("the commands that the pages of keys name exist")

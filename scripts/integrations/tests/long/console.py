@@ -9,6 +9,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, run
 from integrations.tests.console import browser
+from integrations.tests.console.actions import OTHER_ACCOUNT
 from integrations.tests.console.key_pages import check_key_pages
 from integrations.tests.console.session import Session, start_console
 
@@ -19,7 +20,7 @@ ENCRYPT = "conclave encrypt --key payments --output json"
 
 
 def main():
-    cluster = Cluster("--nodes 1")
+    cluster = Cluster("--nodes 1 --accounts shop")
     app = cluster.create_principal("billing", "key-user")
     link = start_console()
     with browser.chromium() as open_tab:
@@ -31,6 +32,8 @@ def main():
         ok("the link works once, and leaves the address bar")
         key = manage_key(tab, app)
         edit_policy_and_explain(tab, key, app)
+        follow_role_statements(tab, cluster)
+        read_log_without_keys(tab, open_tab, cluster)
         edit_role(tab, cluster)
         show_hostile_text(tab)
         amy = cluster.create_principal("amy", "auditor")
@@ -118,12 +121,55 @@ def edit_policy_and_explain(tab, key, app):
     assert "OnlyAcme" in explanation
     tab.visit("access?tab=denials")
     tab.see(explanation.splitlines()[0])
+    row = tab.page.get_by_role("row").filter(has=tab.find("link", str(entry["index"])))
+    assert "alias/payments" in row.inner_text() and key not in row.inner_text()
+    row.get_by_role("link", name="key-policy#OnlyAcme").first.click()
+    tab.find("region", "Statement OnlyAcme").get_by_text("kms:EncryptionContext:tenant").wait_for()
+    tab.photograph("statement")
+    tab.visit("access?tab=denials")
     tab.find("link", str(entry["index"])).click()
     tab.find("region", "Decision").get_by_text(explanation).first.wait_for()
     tab.press("Make a receipt")
     assert conclave(f"audit verify-receipt --in {tab.download('Download the receipt')}")["request_id"] == "denied-1"
     tab.photograph("entry")
-    ok("a denial is explained, and the command line verifies its receipt")
+    ok("a denial has its key's alias and a link to the statement, and the command line verifies its receipt")
+
+
+def follow_role_statements(tab, cluster):
+    freeze = {"Sid": "No new keys", "Effect": "Deny", "Action": "kms:CreateKey", "Resource": "*"}
+    refused("conclave key create --request-id frozen", "AccessDenied", cluster.create_principal("cid", statements=[freeze]))
+    run("conclave key create --request-id of-shop", OTHER_ACCOUNT)
+    run("conclave random --bytes 1 --output json --request-id built-in")
+
+    def open_decision(request_id):
+        tab.visit(f"audit/entry?index={audit(f'--request-id {request_id}')[0]['index']}")
+        return tab.find("region", "Decision")
+
+    open_decision("frozen").get_by_role("link", name="role:cid/cid#No new keys", exact=True).first.click()
+    tab.find("region", "Statement No new keys").get_by_text("kms:CreateKey").wait_for()
+    open_decision("built-in").get_by_role("link", name="/built-in#1").click()
+    tab.see("A built-in role cannot be changed")
+    tab.photograph("built-in-role")
+    decision = open_decision("of-shop")
+    assert "role:key-administrator" in decision.inner_text() and not decision.get_by_role("link").count()
+    ok("a role's statement links to its policy, unless the role belongs to another account")
+
+
+def read_log_without_keys(tab, open_tab, cluster):
+    tab.visit("audit?principal=dev")
+    tab.see("of your own reads of metadata")
+    assert not tab.find("cell", "ListAudit").count()
+    tab.find("link", "Show them").click()
+    tab.find("cell", "ListAudit").first.wait_for()
+
+    only_log = [{"Effect": "Allow", "Action": "conclave:ListAudit", "Resource": "*"}]
+    reader = open_tab(start_console(cluster.create_principal("lou", statements=only_log)))
+    for _ in range(3):
+        reader.visit("access?tab=denials")
+        assert "Keys appear by id" in reader.text() and "alias/payments" not in reader.text()
+    assert len(audit("--principal lou --action SearchKeys")) == 1
+    reader.page.close()
+    ok("own reads are hidden until asked for, and a reader without the right to list keys is denied only once")
 
 
 def edit_role(tab, cluster):
@@ -223,7 +269,8 @@ def lack_rights(tab, key):
 
 
 def stay_open(tab, key):
-    views = {name: name for name in ["overview", "keys", "audit", "drills"]} | {"key": f"keys/show?key={key}"}
+    views = {name: name for name in ["overview", "keys", "audit", "drills"]}
+    views |= {"key": f"keys/show?key={key}", "node": "overview/node?name=n1"}
     views |= {name: f"access?tab={name}" for name in ["principals", "roles", "certificates", "denials"]}
     for name, address in views.items():
         tab.visit(address)

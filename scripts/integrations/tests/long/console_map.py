@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import time
 from pathlib import Path
@@ -25,13 +26,15 @@ def main():
         tab = open_tab(start_console(flags="--timeout 10"))
         run("conclave backup create --to backups")
         run_drill(tab)
+        open_report(tab)
         run("conclave backup create --to backups")
         for share in cluster.shares:
             run(f"conclave operator prove --share-file {share}")
         tab.visit("drills")
         assert tab.find("region", "Backups").locator("tbody tr").count() == 2
-        tab.photograph("drill-report")
+        tab.photograph("drills")
         kill_leader(tab, cluster)
+        open_node(tab)
         lose_region_and_quorum(tab, cluster)
 
 
@@ -40,6 +43,7 @@ def lose_linked_domain(open_tab):
     dev.wait_until(lambda: "ready" in dev.output().splitlines())
     tab = open_tab(LINK.search(dev.output())[0])
     tab.find("group", "Link to us").get_by_text("active").wait_for()
+    tab.page.locator("main .badge.bad").first.wait_for(state="detached")
     tab.photograph("domains")
     key = replicate(tab, "us")
     with tab.page.expect_navigation():
@@ -93,6 +97,45 @@ def run_drill(tab):
     ok("a drill is aborted from the page")
 
 
+def open_report(tab):
+    drill = conclave("drill list")["drills"][0]
+    [file] = Path().glob(f"drill-*-{drill['id']}.json")
+    tab.visit("drills")
+    tab.page.get_by_role("row").filter(has_text="region").get_by_role("link", name="Open").click()
+    tab.see("matches the recorded digest")
+    assert "Verdict: succeeded" in tab.text() and tab.find("img", "Latency during the drill").count()
+    tab.photograph("drill-report")
+
+    Path("original.json").write_bytes(file.read_bytes())
+    file.write_text(file.read_text().replace("succeeded", "failed"))
+    tab.visit(f"drills/report?id={drill['id']}")
+    assert "does not have the recorded digest" in tab.text() and "Verdict: " not in tab.text()
+    file.unlink()
+    tab.visit(f"drills/report?id={drill['id']}")
+    tab.see("has no report of this drill")
+    tab.photograph("drill-without-report")
+    tab.page.get_by_label("Open the report from a file").set_input_files("original.json")
+    tab.see("matches the recorded digest")
+    ok("a drill's report opens from its row or from a chosen file, and a changed report does not")
+
+
+def open_node(tab):
+    link = tab.find("link", "n2")
+    link.focus()
+    for _ in range(4):
+        run("conclave random --bytes 8 --output json")
+        tab.page.wait_for_event("response")
+    tab.page.keyboard.press("Enter")
+    tab.find("region", "State").get_by_text("frankfurt").wait_for()
+    run(tab.page.get_by_text("conclave node drain").inner_text())
+    tab.find("region", "Findings").get_by_text("n2 is drained").wait_for()
+    tab.photograph("drained-node")
+    run(tab.page.get_by_text("conclave node undrain").inner_text())
+    tab.find("region", "Findings").get_by_text("n2 is drained").wait_for(state="detached")
+    tab.visit("overview")
+    ok("a link in the live map keeps the focus, and the commands on the node's page work")
+
+
 def kill_leader(tab, cluster):
     tab.visit("overview")
     leader = cluster.leader()
@@ -105,6 +148,15 @@ def kill_leader(tab, cluster):
     assert successor == cluster.leader().name != leader.name
     assert seconds < FAILOVER_SECS_MAX, seconds
     ok(f"the map shows the killed leader and its successor after {seconds:.1f} s")
+    events = tab.find("region", "Recent events").get_by_role("listitem")
+    for kind, text in [("lost", f"with {leader.name}"), ("elected", successor)]:
+        newest = events.filter(has=tab.page.locator(".badge", has_text=kind)).first
+        newest.filter(has_text=text).wait_for()
+    traffic = tab.find("region", "Traffic")
+    assert traffic.get_by_role("img", name=re.compile(r"^Requests: [1-9]")).locator("rect.info").count()
+    assert traffic.get_by_role("img", name=re.compile(r"^Latency: .* ms")).count()
+    tab.photograph("traffic")
+    ok("the overview shows the traffic of the drills, the lost leader and the election")
     cluster.restart(leader)
     tab.see("5 of 5")
 

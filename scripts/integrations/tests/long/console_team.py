@@ -105,7 +105,10 @@ def check_further_account(bob):
     sign_in(bob, "bob", SHOP_AUDITOR)
     bob.see("shop (111111111111)")
     assert not bob.find("link", "Drills and backups").count()
+    assert not bob.find("region", "Traffic").count() and not bob.find("region", "Recent events").count()
     bob.photograph("further-account")
+    bob.visit("overview/node?name=n1")
+    assert "Only the first account sees more" in bob.text() and "conclave node" not in bob.text()
     index = audit("--action CreateKey --principal shop.ada")[0]["index"]
     tabs = [f"access?tab={name}" for name in ("principals", "roles", "certificates", "denials")]
     for address in ["overview", "keys", "keys/show?key=alias/orders", *tabs, "audit", "drills"]:

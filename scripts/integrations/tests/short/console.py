@@ -7,6 +7,7 @@ from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, wait_for
 from integrations.tests.console.actions import check_actions
 from integrations.tests.console.keys import check_changes, check_listing
+from integrations.tests.console.monitoring import check_first_screen, check_monitoring
 from integrations.tests.console.service import check_service, enable_issuing_ca
 from integrations.tests.console.session import LINK, Session, start_console
 
@@ -32,15 +33,8 @@ def main():
     check_rights(cluster, dev, key)
     enable_issuing_ca(cluster)
     check_service(cluster, dev, key["arn"])
+    check_monitoring(dev, key)
     check_actions(cluster, dev, key)
-
-
-def check_first_screen(dev):
-    health = dev.call("health")
-    # A warning about this machine, such as a full disk, is none of the cluster's.
-    problems = [it for it in health["problems"] if it["severity"] == "failure" or not it["subject"].startswith("n1")]
-    assert not problems and health["backup_ms"], health
-    ok("the first screen of dev --console has no failure")
 
 
 def check_pages(dev, key):
@@ -68,6 +62,7 @@ def check_rights(cluster, dev, key):
         ("services/keys", {"search": "pay"}),
         ("services/preview", {"name": "new", "rights": {"keys": [key["arn"]], "actions": ["Encrypt"]}}),
         ("roles/policies", {"roles": ["auditor"]}),
+        ("audit/aliases", {"arns": [key["arn"]]}),
         ("audit/entry", {"index": 1}),
         ("audit/receipt", {"index": 1}),
         ("policies/compare", draft),
@@ -78,7 +73,7 @@ def check_rights(cluster, dev, key):
     for name, parameters in reads:
         eve.call(name, **parameters)
     conclave("principal set-roles eve --role eve")
-    assert_denied(eve, reads)
+    assert_denied(eve, [*reads, ("drills/report", {"id": "0" * 16})])
     ok("an auditor sees nothing once the role is gone")
 
     eve.attempt("keys/show", key="alias/payments")
