@@ -25,6 +25,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/integrations/run")
     parser.add_argument("--short", action="store_true", help="run only quick lanes")
     parser.add_argument("--keep", action="store_true", help="also keep the folder of a lane that passes")
+    parser.add_argument(
+        "--screens", type=Path, metavar="DIR", help="save screenshots; by default, of all lanes with a browser"
+    )
     parser.add_argument("names", nargs="*", metavar="LANE", help="NAME, short/NAME or long/NAME; by default, all")
     arguments = parser.parse_args()
     tiers = ["short"] if arguments.short else ["short", "long"]
@@ -35,6 +38,8 @@ def main() -> int:
             parser.error(f"there is no lane {name}; choose from: {' '.join(lanes)}")
     if arguments.names:
         lanes = [lane for lane in lanes if any(has_name(lane, name) for name in arguments.names)]
+    elif arguments.screens:
+        lanes = [lane for lane in lanes if "chromium" in needs_of(module_of(files[lane]))]
     binary = Path(os.environ["CONCLAVE_BIN"])
     if not binary.is_file():
         parser.error(f"{binary} does not exist; set CONCLAVE_BIN to a conclave binary")
@@ -47,7 +52,7 @@ def main() -> int:
         try:
             module = module_of(files[lane])
             for version in [None, *getattr(importlib.import_module(module), "AGAIN_WITH", [])]:
-                if not run_lane(lane, module, version, binary, unshare, arguments.keep):
+                if not run_lane(lane, module, version, binary, unshare, arguments):
                     failed.append(f"{lane}({version})" if version else lane)
         except counterparts.MissingInstallerError as error:
             print(f"!! Skipped, {error}: the integration {lane}")
@@ -64,10 +69,16 @@ def module_of(file: Path) -> str:
     return ".".join(["integrations.tests", *file.relative_to(TESTS).with_suffix("").parts])
 
 
-def run_lane(lane: str, module: str, version: str | None, binary: Path, unshare: list[str], keep: bool) -> bool:
+def needs_of(module: str) -> list[str]:
+    return list(getattr(importlib.import_module(module), "NEEDS", []))
+
+
+def run_lane(
+    lane: str, module: str, version: str | None, binary: Path, unshare: list[str], arguments: argparse.Namespace
+) -> bool:
     print(f"\n{lane} with {version}" if version else f"\n{lane}")
     programs = {"conclave": binary}
-    for name in getattr(importlib.import_module(module), "NEEDS", []):
+    for name in needs_of(module):
         package = version if version and version.startswith(f"{name}@") else name
         programs[name] = counterparts.install(package, Path(os.environ["COUNTERPARTS"]))
     folder = Path(tempfile.mkdtemp(prefix="lane-"))
@@ -80,8 +91,11 @@ def run_lane(lane: str, module: str, version: str | None, binary: Path, unshare:
             print(f"-- the end of {log.name}", *(line[:400] for line in lines), sep="\n")
         print(f"FAILED after {time.monotonic() - began:.0f} s: {lane}; the files are in {folder}")
         return False
-    print(f"  passed in {time.monotonic() - began:.0f} s" + (f"; the files are in {folder}" if keep else ""))
-    if not keep:
+    finally:
+        if arguments.screens and (folder / "screens").is_dir():
+            shutil.copytree(folder / "screens", arguments.screens / lane.partition("/")[2], dirs_exist_ok=True)
+    print(f"  passed in {time.monotonic() - began:.0f} s" + (f"; the files are in {folder}" if arguments.keep else ""))
+    if not arguments.keep:
         shutil.rmtree(folder)
     return True
 

@@ -16,6 +16,11 @@ FLAGS = [
 ]
 TIMEOUT_MS = 90_000
 IS_COMPLETE = "body:not(:has([aria-busy])) main h1"
+IS_TOO_WIDE = """() => [document.documentElement, ...document.querySelectorAll("dialog[open]")]
+  .some((it) => it.scrollWidth > it.clientWidth)"""
+WIDTHS = {"desktop": 1280, "phone": 390}
+HEIGHT = 800
+DIALOG_MARGIN = 80
 
 
 @contextmanager
@@ -29,7 +34,7 @@ def chromium():
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS)
 
         def open_tab(url, **options):
-            context = browser.new_context(viewport={"width": 1280, "height": 800}, **options)
+            context = browser.new_context(viewport={"width": WIDTHS["desktop"], "height": HEIGHT}, **options)
             context.set_default_timeout(TIMEOUT_MS)
             tabs.append(Tab(context.new_page(), url))
             tabs[-1].page.goto(url)
@@ -105,8 +110,20 @@ class Tab:
         return Path(started.value.path())
 
     def photograph(self, name):
-        for theme in ("dark", "light"):
-            self.page.emulate_media(color_scheme=theme)
-            is_whole = not self.page.get_by_role("dialog").count()
-            self.page.screenshot(path=f"screens/{name}-{theme}.png", full_page=is_whole)
-        assert self.page.evaluate("() => document.documentElement.scrollWidth <= innerWidth"), f"{name} is too wide"
+        """Saves the view in both themes, for a desktop and for a phone. A view that is too wide fails the lane."""
+        size = self.page.viewport_size
+        dialog = self.page.get_by_role("dialog")
+        for device, width in WIDTHS.items():
+            self.page.set_viewport_size({"width": width, "height": HEIGHT})
+            has_dialog = dialog.count() > 0
+            if has_dialog:
+                # A dialog scrolls by itself, so only a taller window shows all of it.
+                height = dialog.evaluate("(it) => it.scrollHeight") + DIALOG_MARGIN
+                self.page.set_viewport_size({"width": width, "height": max(height, HEIGHT)})
+            self.page.evaluate("() => scrollTo(0, 0)")
+            for theme in ("dark", "light"):
+                self.page.emulate_media(color_scheme=theme)
+                self.page.screenshot(path=f"screens/{name}-{device}-{theme}.png", full_page=not has_dialog)
+            if self.page.evaluate(IS_TOO_WIDE):
+                self.problems.append(f"{name} is too wide for a {device}")
+        self.page.set_viewport_size(size)

@@ -1,10 +1,11 @@
 """The pages of keys in Chromium: the list, the creation, and the changes."""
 
 import re
+from pathlib import Path
 from typing import Any
 
 from integrations.harness.cluster import conclave
-from integrations.harness.processes import ok, run
+from integrations.harness.processes import ok, run, wait_for
 from integrations.tests.console.browser import Tab
 from integrations.tests.console.keys import LISTED_KEYS, write_policy
 
@@ -12,6 +13,8 @@ MARKUP = '<img src=x onerror="alert(1)">'
 # A tag's name ends at the first "=".
 MARKUP_NAME = MARKUP.replace("=", ":")
 LIST_ENTRIES_MAX = 3
+# The directory of the node's scheduled backups.
+BACKUPS = Path("backups")
 # The server performs the next creation, but the page gets no response.
 LOSE_RESPONSE = """() => {
   const real = window.fetch;
@@ -49,14 +52,6 @@ def finish(tab: Tab, message: str) -> None:
     tab.settle()
 
 
-def photograph_widths(tab: Tab, name: str) -> None:
-    size = tab.page.viewport_size
-    tab.photograph(name)
-    tab.page.set_viewport_size({"width": 390, "height": 800})
-    tab.photograph(f"narrow-{name}")
-    tab.page.set_viewport_size(size)
-
-
 def assert_no_markup(tab: Tab) -> None:
     assert not tab.page.locator("main img, dialog img").count()
 
@@ -84,7 +79,7 @@ def create_and_change(tab: Tab, grantee: str) -> None:
     assert_no_markup(tab)
     tab.fill("Alias", "cards")
     get_dialog(tab).get_by_text("conclave key create --alias cards").wait_for()
-    photograph_widths(tab, "create-key-in-full")
+    tab.photograph("create-key-in-full")
     finish(tab, "The key is created.")
     assert "Rotates every 90 days" in tab.text() and '"Sid": "Roles"' in tab.text()
     assert tab.text().count(MARKUP) == 2 and MARKUP_NAME in tab.find("region", "Tags").inner_text()
@@ -120,13 +115,13 @@ def create_and_change(tab: Tab, grantee: str) -> None:
     tab.find("combobox", "Encryption context").select_option("subset")
     tab.fill("Pairs", f"tenant={MARKUP}")
     get_dialog(tab).get_by_text("--operation Decrypt --context-subset").wait_for()
-    photograph_widths(tab, "create-grant")
+    tab.photograph("create-grant")
     finish(tab, "The grant is created.")
     [grant] = conclave("grant list cards")["grants"]
     assert (grant["operations"], grant["context_subset"]) == (["Decrypt"], {"tenant": MARKUP})
     assert MARKUP in tab.find("region", "Grants").inner_text()
     assert_no_markup(tab)
-    photograph_widths(tab, "key-with-grant")
+    tab.photograph("key-with-grant")
     open_dialog(tab, f"Revoke {grant['grant_id'][:8]}")
     finish(tab, "The grant is revoked.")
     assert not conclave("grant list cards")["grants"]
@@ -176,7 +171,7 @@ def browse_list(tab: Tab) -> None:
         tab.find("combobox", label).select_option(choice)
     first = follow(lambda: tab.press("Find"))
     assert f"{LISTED_KEYS} matching keys" in tab.text() and "conclave key list --sort created --reverse" in tab.text()
-    photograph_widths(tab, "filtered-keys")
+    tab.photograph("filtered-keys")
     second = follow(tab.find("link", "Next page").click)
     assert second and first + second == newest
     tab.page.reload()
@@ -195,7 +190,7 @@ def await_approval(tab: Tab, approver: dict[str, str]) -> None:
     values = {"Days between rotations": "90"}
     open_dialog(tab, "Create key", {"Alias": "guarded", **values, "Policy document": write_policy(rule)})
     finish(tab, "The key exists, but")
-    photograph_widths(tab, "created-without-rotation")
+    tab.photograph("created-without-rotation")
     [request] = re.findall(r"conclave approval approve ([0-9a-f]{32})", get_dialog(tab).inner_text())
     tab.press("Close")
     assert "Automatic rotation is off." in tab.text()
@@ -209,8 +204,11 @@ def await_approval(tab: Tab, approver: dict[str, str]) -> None:
 
 
 def await_journal(tab: Tab) -> None:
-    """The cluster has no backup repository, so the journal saves nothing."""
     run("conclave backup journal set require")
+    wait_for("the journal's first backup", lambda: conclave("backup journal status")["all_saved"])
+    # With a file in the place of its directory, the journal saves nothing.
+    moved = BACKUPS.rename("moved-backups")
+    BACKUPS.touch()
     tab.visit("keys")
     open_dialog(tab, "Create key", {"Alias": "unsaved", "Days between rotations": "90"})
     tab.find("combobox", "Replicas").select_option("allowed")
@@ -218,10 +216,12 @@ def await_journal(tab: Tab) -> None:
     assert "This key cannot be used yet" in tab.text() and "Rotates every 90 days" in tab.text()
     assert tab.find("button", "Disable").count() and not tab.find("button", "Rotate").count()
     assert "not confirmed the replica" not in tab.text() and not tab.find("button", "Replicate").count()
-    photograph_widths(tab, "key-creating")
+    tab.photograph("key-creating")
     tab.visit("keys?state=Creating")
     assert "1 matching key" in tab.text() and "alias/unsaved" in tab.text()
-    run("conclave backup journal set off")
+    BACKUPS.unlink()
+    moved.rename(BACKUPS)
+    wait_for("the journal to save the key", lambda: conclave("key describe unsaved")["state"] == "Enabled")
     tab.visit("keys/show?key=alias/unsaved")
     assert "cannot be used yet" not in tab.text() and tab.find("button", "Rotate").count()
     ok("a key that waits for the journal gets its rotation, and its page says why it cannot be used")
@@ -236,7 +236,7 @@ def replicate(tab: Tab, domain: str) -> str:
     open_dialog(tab, "Replicate", {"Description": "A copy", "Tags": "copy=yes"})
     tab.find("combobox", "To").select_option(domain)
     get_dialog(tab).get_by_text(f"--to {domain} --description 'A copy' --tag copy=yes").wait_for()
-    photograph_widths(tab, "replicate")
+    tab.photograph("replicate")
     finish(tab, "The replica is created.")
     assert tab.find("region", "Replicas").locator("tbody tr").count() == 2
     return str(tab.page.url.partition("key=")[2])

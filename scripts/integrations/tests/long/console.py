@@ -10,7 +10,7 @@ from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, run
 from integrations.tests.console import browser
 from integrations.tests.console.actions import OTHER_ACCOUNT
-from integrations.tests.console.key_pages import check_key_pages
+from integrations.tests.console.key_pages import BACKUPS, check_key_pages
 from integrations.tests.console.session import Session, start_console
 
 NEEDS = browser.PROGRAMS
@@ -20,7 +20,7 @@ ENCRYPT = "conclave encrypt --key payments --output json"
 
 
 def main():
-    cluster = Cluster("--nodes 1 --accounts shop")
+    cluster = Cluster("--nodes 1 --accounts shop", f'[backup]\nto = "{BACKUPS.resolve()}"\n')
     app = cluster.create_principal("billing", "key-user")
     link = start_console()
     with browser.chromium() as open_tab:
@@ -113,7 +113,8 @@ def edit_policy_and_explain(tab, key, app):
     tab.press("Save the policy")
     tab.confirm()
     tab.see("The policy is saved.")
-    refused(f"{ENCRYPT} --request-id denied-1", "AccessDeniedException", app, "text")
+    # The entry of a denial has the name that the caller gave, so only an id needs the page's aliases.
+    refused(f"conclave encrypt --key {key} --output json --request-id denied-1", "AccessDeniedException", app, "text")
     ok("the editor finds an error, and shows the effect on past requests before saving")
 
     [entry] = audit("--request-id denied-1")
@@ -137,7 +138,9 @@ def edit_policy_and_explain(tab, key, app):
 
 def follow_role_statements(tab, cluster):
     freeze = {"Sid": "No new keys", "Effect": "Deny", "Action": "kms:CreateKey", "Resource": "*"}
-    refused("conclave key create --request-id frozen", "AccessDenied", cluster.create_principal("cid", statements=[freeze]))
+    refused(
+        "conclave key create --request-id frozen", "AccessDenied", cluster.create_principal("cid", statements=[freeze])
+    )
     run("conclave key create --request-id of-shop", OTHER_ACCOUNT)
     run("conclave random --bytes 1 --output json --request-id built-in")
 
@@ -258,7 +261,7 @@ def approve(tab, open_tab, cluster, amy):
 
 def lack_rights(tab, key):
     tab.visit(f"keys/show?key={key}")
-    assert tab.text().count("You lack the right for this") == 5 and "OnlyAcme" not in tab.text()
+    assert tab.text().count("You lack the right for this") == 6 and "OnlyAcme" not in tab.text()
     tab.photograph("missing-rights")
     tab.press("Disable")
     tab.confirm()
@@ -286,10 +289,6 @@ def stay_open(tab, key):
     tab.visit("overview")
     tab.press("Check the policies too")
     tab.see("No defect in the policies")
-    tab.page.set_viewport_size({"width": 390, "height": 800})
-    for name, address in views.items():
-        tab.visit(address)
-        tab.photograph(f"narrow-{name}")
 
 
 def deny(action, condition):

@@ -44,9 +44,7 @@ def main():
 
 def photograph(tab, name):
     tab.settle()
-    for width, prefix in [(390, "narrow-"), (1280, "")]:
-        tab.page.set_viewport_size({"width": width, "height": 800})
-        tab.photograph(prefix + name)
+    tab.photograph(name)
 
 
 def assert_markup_is_text(tab):
