@@ -24,6 +24,7 @@ import { createKey } from "./keys/create.mjs";
 
 /** @import { ListedKey } from "../calls.d.ts" */
 
+const LOCAL_USE = "The last use counts only this domain. A key that seems unused can have busy copies elsewhere.";
 const SCOPES = [
   ["", "Aliases, or a whole id"],
   ["details", "Also descriptions and tags"],
@@ -82,7 +83,7 @@ export function keysView(visit) {
     const reset = isFiltered && link("Show all keys", "keys", { sort });
     return [
       h("div.heading", {}, total && h("strong", {}, total), reset),
-      notes(...page.notes),
+      notes(...page.notes, page.items.some((key) => key.copies.length > 1) && LOCAL_USE),
       keyTable(page.items, isFiltered || marker ? "No key on this page matches." : "There are no keys yet."),
       pager(visit, page.next, keysAsCsv(page.items)),
       page.command && commandBlock(page.command),
@@ -123,7 +124,7 @@ function keyTable(keys, whenEmpty) {
     {
       Key: (key) => [
         link(key.aliases.join(", ") || mono(key.id), "keys/show", { key: key.id }),
-        key.aliases.length > 0 && h("p.note", {}, mono(key.id)),
+        key.aliases.length > 0 && h("p.note.cut", { title: key.id }, mono(key.id)),
       ],
       State: (key) => badge(key.state || "no right to describe"),
       Type: (key) => mono(key.spec),

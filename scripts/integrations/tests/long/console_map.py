@@ -16,6 +16,7 @@ from integrations.tests.console.session import LINK, start_console
 NEEDS = browser.PROGRAMS
 # The console's promise to an operator who watches the map.
 FAILOVER_SECS_MAX = 3
+CARD_GAP_PX = 13
 
 
 def main():
@@ -56,6 +57,8 @@ def lose_linked_domain(open_tab):
     assert not any(tab.find("button", name).count() for name in ["Replicate", "Rotate", "Set the rotation"])
     ok("a key is replicated from its page, and the replica's page offers nothing that only a primary can do")
     tab.photograph("replica")
+    tab.visit("keys?used=not-30d")
+    tab.see("The last use counts only this domain")
     tab.visit("overview")
     os.kill(json.loads(Path("linked/eu/cluster.json").read_text())["nodes"][0]["pid"], signal.SIGKILL)
     tab.find("group", "Link to eu").get_by_text("broken", exact=True).wait_for()
@@ -127,10 +130,11 @@ def open_node(tab):
         tab.page.wait_for_event("response")
     tab.page.keyboard.press("Enter")
     tab.find("region", "State").get_by_text("frankfurt").wait_for()
-    run(tab.page.get_by_text("conclave node drain").inner_text())
+    commands = tab.find("region", "Only on the command line")
+    run(commands.get_by_text("conclave node drain").inner_text())
     tab.find("region", "Findings").get_by_text("n2 is drained").wait_for()
     tab.photograph("drained-node")
-    run(tab.page.get_by_text("conclave node undrain").inner_text())
+    run(commands.get_by_text("conclave node undrain").inner_text())
     tab.find("region", "Findings").get_by_text("n2 is drained").wait_for(state="detached")
     tab.visit("overview")
     ok("a link in the live map keeps the focus, and the commands on the node's page work")
@@ -171,7 +175,8 @@ def lose_region_and_quorum(tab, cluster):
         tab.see(problem["next_step"].replace("`", ""))
         tab.see(problem["runbook"])
     tab.photograph("lost-region")
-    tab.page.set_viewport_size({"width": 1280, "height": 710})
+    findings = tab.find("region", "Findings").bounding_box()
+    tab.page.set_viewport_size({"width": 1280, "height": round(findings["y"] + findings["height"]) + CARD_GAP_PX})
     tab.page.screenshot(path="screens/console.png")
     ok("the overview shows the lost region, with the next steps of doctor")
 

@@ -5,7 +5,7 @@ import { openAction } from "../../ui/action.mjs";
 import { h } from "../../ui/dom.mjs";
 import { day } from "../../ui/format.mjs";
 import { panel } from "../../ui/panel.mjs";
-import { badge, button, card, field, foldedTable, mono, notes } from "../../ui/widgets.mjs";
+import { badge, button, card, field, foldedTable, mono, notes, notice } from "../../ui/widgets.mjs";
 import { isActive, nameOf, rotationInput, SYMMETRIC } from "./forms.mjs";
 
 /** @import { KeyDetails, Results } from "../../calls.d.ts" */
@@ -20,10 +20,11 @@ const ROTATION_DAYS = 365;
  */
 export function versionsCard(visit, key) {
   if (key.spec !== SYMMETRIC) return card("Versions", h("p.empty", {}, "A key of this type has a single version."));
-  let days = ROTATION_DAYS;
+  /** @type {number | null | undefined} */
+  let days;
   const list = panel(visit, async (options) => {
     const found = await call("keys/versions", { key: key.id }, options);
-    days = found.period_days ?? days;
+    days = found.period_days;
     return listVersions(found);
   });
   const hasSchedule = isActive(key) && key.origin !== "EXTERNAL" && !key.is_replica;
@@ -52,16 +53,17 @@ function listVersions(found) {
 /**
  * @param {Visit} visit
  * @param {KeyDetails} key
- * @param {number} suggestedDays
+ * @param {number | null | undefined} presentDays null without rotation, and undefined if unknown
  */
-function setRotation(visit, key, suggestedDays) {
+function setRotation(visit, key, presentDays) {
   openAction(visit, {
     name: "keys/set-rotation",
     title: `Set the rotation: ${nameOf(key)}`,
     label: "Save",
     body: [
       h("p", {}, "A new period begins now. An empty field turns automatic rotation off. Old data always decrypts."),
-      field("Days between rotations", rotationInput(suggestedDays)),
+      presentDays === undefined && notice("warn", "The present period is unknown", "Saving replaces it."),
+      field("Days between rotations", rotationInput(presentDays ?? ROTATION_DAYS)),
     ],
     parameters: ({ days }) => ({ key: key.id, days: days ? Number(days) : null }),
     done: "The rotation is saved.",
