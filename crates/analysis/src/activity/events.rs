@@ -66,10 +66,10 @@ pub(super) fn merge(reports: &[(&str, &NodeActivity)], nodes: &[NodeStatus]) -> 
             merged.since_ms = since_ms.max(Some(event.time_ms.saturating_add(1)));
             break;
         }
-        // A sealed node cannot report its own sealing, so its last event tells.
+        // A sealed node cannot report its sealing, and a new leader reports no return.
         let is_last = merged.events.iter().all(|newer| newer.node != event.node);
-        let is_sealed_now = is_last && nodes.iter().any(|it| it.id == event.node && is_sealed(it));
-        match describe(reporter, event, is_sealed_now) {
+        let present = nodes.iter().find(|it| is_last && it.id == event.node);
+        match describe(reporter, event, present.map_or("", describe_present)) {
             Some(described) => merged.events.push(described),
             None => merged.has_unknown = true,
         }
@@ -77,11 +77,16 @@ pub(super) fn merge(reports: &[(&str, &NodeActivity)], nodes: &[NodeStatus]) -> 
     merged
 }
 
-fn is_sealed(node: &NodeStatus) -> bool {
-    node.is_in(NodeState::Sealed) || node.is_in(NodeState::ShareReady)
+/// The end of the sentence about a lost node, if the node is no longer just missing.
+fn describe_present(node: &NodeStatus) -> &'static str {
+    match node.node_state() {
+        Some(NodeState::Sealed | NodeState::ShareReady) => ", which is sealed now",
+        Some(NodeState::Open) if node.has_quorum => ", which is back now",
+        _ => "",
+    }
 }
 
-fn describe(reporter: &str, event: &NodeEvent, is_sealed_now: bool) -> Option<Event> {
+fn describe(reporter: &str, event: &NodeEvent, present: &str) -> Option<Event> {
     let node = event.node.clone();
     let (kind, text) = match event.kind() {
         NodeEventKind::Unspecified => return None,
@@ -92,8 +97,7 @@ fn describe(reporter: &str, event: &NodeEvent, is_sealed_now: bool) -> Option<Ev
             (EventKind::Elected, format!("{node} became the leader, in term {}.", event.term))
         }
         NodeEventKind::Lost => {
-            let now = if is_sealed_now { ", which is sealed now" } else { "" };
-            (EventKind::Lost, format!("The leader {reporter} lost contact with {node}{now}."))
+            (EventKind::Lost, format!("The leader {reporter} lost contact with {node}{present}."))
         }
         NodeEventKind::Returned => {
             (EventKind::Returned, format!("{node} answered the leader {reporter} again."))

@@ -150,7 +150,7 @@ mod tests {
             vec![event(2_000, Elected, "n1"), event(4_000, Lost, "n3"), event(9, Backup, "")];
         let unknown = NodeEvent { kind: 99, ..Default::default() };
         let second = vec![event(2_500, Elected, "n1"), event(9, Backup, ""), unknown];
-        let status = status(vec![
+        let mut status = status(vec![
             node("n1", NodeState::Open, Some(report(vec![], first))),
             node("n2", NodeState::Open, Some(report(vec![], second))),
             node("n3", NodeState::Sealed, None),
@@ -166,6 +166,9 @@ mod tests {
             ]
         );
         assert_eq!((activity.events_since_ms, activity.gaps.len()), (Some(1_000), 2));
+
+        status.nodes[2] = NodeStatus { has_quorum: true, ..node("n3", NodeState::Open, None) };
+        assert!(Activity::of(&status).unwrap().events[0].text.ends_with("which is back now."));
     }
 
     #[test]
