@@ -51,10 +51,11 @@ static COSTLY_DECISIONS: LazyLock<PrincipalQueues> = LazyLock::new(|| {
 static LONG_DECISIONS: PrincipalQueues = PrincipalQueues::new("searches of keys", 2, 32);
 
 /// The name and the length of each queue on the way into the Raft log.
-pub(crate) fn queue_lengths(hosted: &HostedDomain) -> [(&'static str, usize); 4] {
+pub(crate) fn queue_lengths(hosted: &HostedDomain) -> [(&'static str, usize); 5] {
     [
         ("requests", COMMITS.total_len()),
         ("costly_requests", COSTLY_DECISIONS.total_len()),
+        ("key_searches", LONG_DECISIONS.total_len()),
         ("computations", computations_len()),
         ("proposals", hosted.replica.proposal_queue_len()),
     ]
