@@ -18,6 +18,8 @@ const DAYS_MAX: u64 = 36_500;
 #[derive(Debug, Args)]
 pub(super) struct SearchArgs {
     /// Sort by the first alias or by creation. With a filter, the default is alias.
+    ///
+    /// The node examines all keys for each thousand that it returns, so pass --limit if there are many.
     #[arg(long, value_parser = sort_parser())]
     sort: Option<KeySort>,
     /// Reverse the order.
