@@ -8,6 +8,7 @@
 
 pub mod aws;
 mod cluster;
+mod ecdsa_signature;
 mod error;
 pub mod kubernetes;
 mod net;

@@ -3,10 +3,9 @@
 use conclave_crypto::Hash;
 
 use crate::cluster::CallError;
+use crate::ecdsa_signature::{der_to_raw, raw_to_der};
 use crate::transit::keys::{KeyAlgorithm, TransitKey};
-use crate::transit::wire::{
-    Fields, INPUT_BYTES_MAX, Result, Versioned, der_to_jws, invalid, jws_to_der,
-};
+use crate::transit::wire::{Fields, INPUT_BYTES_MAX, Result, Versioned, invalid};
 
 /// The limit of Sign and GenerateMac for a message that the agent cannot hash.
 const MESSAGE_BYTES_MAX: usize = 4_096;
@@ -96,7 +95,7 @@ impl SignatureScheme {
         }
         if let KeyAlgorithm::Ecdsa(bits, _) = self.family {
             signature.bytes =
-                der_to_jws(&signature.bytes, bits.div_ceil(8)).ok_or_else(CallError::malformed)?;
+                der_to_raw(&signature.bytes, bits.div_ceil(8)).ok_or_else(CallError::malformed)?;
         }
         Ok(signature.to_jws_text())
     }
@@ -108,8 +107,8 @@ impl SignatureScheme {
             Versioned::parse("signature", text)
         }?;
         let bytes = match self.family {
-            KeyAlgorithm::Ecdsa(bits, _) if self.is_jws => jws_to_der(&bytes, bits.div_ceil(8)),
-            KeyAlgorithm::Ecdsa(bits, _) => der_to_jws(&bytes, bits.div_ceil(8)).map(|_| bytes),
+            KeyAlgorithm::Ecdsa(bits, _) if self.is_jws => raw_to_der(&bytes, bits.div_ceil(8)),
+            KeyAlgorithm::Ecdsa(bits, _) => der_to_raw(&bytes, bits.div_ceil(8)).map(|_| bytes),
             _ => Some(bytes),
         };
         let bytes = bytes

@@ -6,7 +6,6 @@ mod limits;
 mod name;
 mod reply;
 mod route;
-mod signature;
 mod versioned;
 
 pub(super) use self::ciphertext::{Ciphertext, decrypt_message, encrypt_message};
@@ -16,5 +15,4 @@ pub use self::name::{KeyName, Mount};
 pub use self::reply::Reply;
 pub(super) use self::reply::{Result, TransitError, invalid};
 pub(super) use self::route::{KeyAction, Route, decode_path};
-pub(super) use self::signature::{der_to_jws, jws_to_der};
 pub(super) use self::versioned::{Versioned, public_key_pem, to_base64};
