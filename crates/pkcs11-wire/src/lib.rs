@@ -1,0 +1,19 @@
+//! The messages between the PKCS#11 library and `conclave agent`.
+//!
+//! A connection carries one [`Request`] and one [`Response`]. A message is a version byte, the
+//! length of the body, and the body. Numbers have 32 bits and are big-endian; byte strings and lists
+//! begin with their length. The first number of a body selects the variant, and the fields follow in
+//! the order of their declaration.
+//!
+//! A program keeps its library loaded while the agent is upgraded. So a changed layout needs a new
+//! version, and the agent must go on answering the old one.
+
+mod codec;
+mod message;
+mod token;
+
+pub use codec::{HEADER_BYTES, WireError};
+pub use message::{DATA_BYTES_MAX, Request, Response};
+pub use token::{
+    Attribute, LABEL_BYTES_MAX, Mechanism, OBJECTS_MAX, Object, TOKENS_MAX, Token, TokenName, Value,
+};

@@ -1,0 +1,86 @@
+//! The library's only global: the [`Module`] between `C_Initialize` and `C_Finalize`.
+#![expect(
+    clippy::disallowed_types,
+    reason = "after a fork, parking_lot could hand the lock to a thread that the child lacks"
+)]
+
+use std::cell::Cell;
+use std::mem::ManuallyDrop;
+use std::path::PathBuf;
+use std::process;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cryptoki_sys::{CK_RV, CKR_CRYPTOKI_ALREADY_INITIALIZED, CKR_CRYPTOKI_NOT_INITIALIZED};
+
+use crate::agent;
+use crate::module::Module;
+
+/// In the runtime directory of conclave-agent.service.
+const DEFAULT_SOCKET: &str = "/run/conclave-agent/pkcs11.sock";
+
+type Guard = MutexGuard<'static, Option<Module>>;
+
+static MODULE: Mutex<Option<Module>> = Mutex::new(None);
+
+thread_local! {
+    /// The lock, while this thread forks. A destructor would keep the host from unloading the library.
+    static FORK_GUARD: Cell<Option<ManuallyDrop<Guard>>> = const { Cell::new(None) };
+}
+
+/// `socket` is the host's choice, if it has made one.
+pub(crate) fn initialize(socket: Option<PathBuf>) -> Result<(), CK_RV> {
+    let mut state = lock();
+    if let Some(module) = state.as_mut() {
+        if module.process_id == process::id() {
+            return Err(CKR_CRYPTOKI_ALREADY_INITIALIZED);
+        }
+        if socket.as_deref().is_none_or(|path| *path == *module.socket) {
+            module.restart_in_child(process::id());
+            return Ok(());
+        }
+    }
+    let socket = socket.unwrap_or_else(|| DEFAULT_SOCKET.into());
+    *state = Some(Module::new(socket.into(), process::id()));
+    drop(state);
+    refresh_slots()
+}
+
+pub(crate) fn finalize() -> Result<(), CK_RV> {
+    lock().take().map(drop).ok_or(CKR_CRYPTOKI_NOT_INITIALIZED)
+}
+
+/// Runs `action` under the lock, so `action` must not wait.
+pub(crate) fn with_module<T>(
+    action: impl FnOnce(&mut Module) -> Result<T, CK_RV>,
+) -> Result<T, CK_RV> {
+    action(lock().as_mut().ok_or(CKR_CRYPTOKI_NOT_INITIALIZED)?)
+}
+
+/// Without an agent, the slots stay as they are. An error would hide the host's other tokens too,
+/// because p11-kit loads this library into every program that lists tokens.
+pub(crate) fn refresh_slots() -> Result<(), CK_RV> {
+    let socket = with_module(|module| Ok(Arc::clone(&module.socket)))?;
+    let Some(tokens) = agent::describe(&socket) else { return Ok(()) };
+    with_module(|module| {
+        module.update_slots(tokens);
+        Ok(())
+    })
+}
+
+/// Otherwise the child could inherit the lock from a thread that it does not have.
+pub(crate) extern "C" fn lock_before_fork() {
+    FORK_GUARD.set(Some(ManuallyDrop::new(lock())));
+}
+
+pub(crate) extern "C" fn unlock_after_fork() {
+    drop(take_fork_guard());
+}
+
+/// A fork handler of the host may call the library before [`unlock_after_fork`] has run.
+fn lock() -> Guard {
+    take_fork_guard().unwrap_or_else(|| MODULE.lock().unwrap_or_else(PoisonError::into_inner))
+}
+
+fn take_fork_guard() -> Option<Guard> {
+    FORK_GUARD.take().map(ManuallyDrop::into_inner)
+}
