@@ -12,6 +12,7 @@ mod ecdsa_signature;
 mod error;
 pub mod kubernetes;
 mod net;
+pub mod pkcs11;
 mod private_file;
 pub mod transit;
 

@@ -75,7 +75,7 @@ pub(crate) enum Command {
     Dev(DevArgs),
     /// Run one node.
     Server(ServerArgs),
-    /// Serve AWS clients, Kubernetes and Vault's clients, with the client certificate.
+    /// Serve the protocols of other software, with the client certificate.
     Agent(AgentArgs),
     /// Serve the web console.
     Console(commands::console::ConsoleArgs),

@@ -7,4 +7,5 @@ mod encryption;
 mod import;
 mod keys;
 mod kubernetes;
+mod pkcs11;
 mod signing;

@@ -8,6 +8,7 @@ use clap::{ArgGroup, Args, ValueEnum};
 use conclave_agent::kubernetes::ProviderKey;
 use conclave_agent::transit::{Address, Mount};
 
+use super::pkcs11::Pkcs11Args;
 use crate::time::count_of;
 use crate::tls_files::{Issuers, RenewalPolicy};
 
@@ -47,6 +48,9 @@ pub(crate) struct AgentArgs {
     #[arg(default_value_t = 60, value_parser = count_of::<u64>(Duration::from_secs(1), 1..=3_600))]
     pub(super) kubernetes_check_interval: u64,
 
+    #[command(flatten)]
+    pub(super) pkcs11: Pkcs11Args,
+
     /// An address such as 127.0.0.1:8200. Any other than a loopback address needs TLS.
     #[arg(long, value_name = "IP:PORT", groups = ["address", "transit"], help_heading = TRANSIT)]
     transit_listen: Option<SocketAddr>,
@@ -71,7 +75,10 @@ pub(crate) struct AgentArgs {
 
 impl AgentArgs {
     pub(super) fn has_socket(&self) -> bool {
-        self.socket.is_some() || self.kubernetes_socket.is_some() || self.transit_socket.is_some()
+        self.socket.is_some()
+            || self.kubernetes_socket.is_some()
+            || self.transit_socket.is_some()
+            || self.pkcs11.pkcs11_socket.is_some()
     }
 
     pub(super) fn transit_address(&self) -> Option<Address> {

@@ -73,7 +73,7 @@ impl Domains {
 
     /// The domain for the protocols whose requests name no region.
     pub(super) fn default_cluster(&self) -> Result<Arc<dyn Cluster>, CliError> {
-        let message = "Kubernetes and transit use one domain; choose it with --profile";
+        let message = "only the AWS API can serve several domains; choose one with --profile";
         let client =
             self.routes.default_client().ok_or_else(|| CliError::Usage(message.to_owned()))?;
         Ok(Arc::new(client.clone()))

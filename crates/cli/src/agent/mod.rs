@@ -2,6 +2,7 @@
 
 mod args;
 mod domains;
+mod pkcs11;
 
 use std::time::Duration;
 
@@ -37,6 +38,14 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
         let socket = kubernetes::Socket::open(path, args.allow_group)?;
         endpoints.push((Some("kubernetes"), socket.endpoint()));
         servers.push(kubernetes::serve(socket, provider, &log, stop.clone()).boxed_local());
+    }
+    if let Some(path) = args.pkcs11.pkcs11_socket.clone() {
+        use conclave_agent::pkcs11::{Socket, Tokens, serve};
+        let keys = args.pkcs11.pkcs11_key.clone();
+        let tokens = Tokens::open(domains.default_cluster()?, keys).await?;
+        let socket = Socket::open(path, args.allow_group)?;
+        endpoints.push((Some("pkcs11"), socket.endpoint()));
+        servers.push(serve(socket, tokens, &log, stop.clone()).boxed_local());
     }
     if let Some((address, token_file)) = args.transit_address().zip(args.transit_token_file) {
         let engine = transit::Engine::new(domains.default_cluster()?, args.transit_mount);

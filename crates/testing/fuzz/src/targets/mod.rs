@@ -36,6 +36,8 @@ pub const TARGETS: &[Target] = &[
     wire::PEER_RESPONSE,
     wire::console::CONSOLE_SIGN_IN,
     wire::proxy_header::PROXY_HEADER,
+    wire::pkcs11::PKCS11_REQUEST,
+    wire::pkcs11::PKCS11_RESPONSE,
     wire::xks::XKS_CALL,
     wire::agent::TRANSIT_REQUEST,
     wire::agent::TRANSIT_EXPORT,

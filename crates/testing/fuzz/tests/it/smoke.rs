@@ -68,6 +68,8 @@ each![
     peer_response,
     console_sign_in,
     proxy_header,
+    pkcs11_request,
+    pkcs11_response,
     xks_call,
     transit_request,
     transit_export,

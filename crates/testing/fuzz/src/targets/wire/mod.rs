@@ -5,6 +5,7 @@ pub(super) mod batch;
 pub(super) mod console;
 pub(super) mod identity;
 pub(super) mod kms;
+pub(super) mod pkcs11;
 pub(super) mod proxy_header;
 pub(super) mod xks;
 
