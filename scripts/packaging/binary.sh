@@ -1,10 +1,11 @@
 # shellcheck shell=bash
-# Builds the binary of a release, and checks that it runs on old systems. Sourced after scripts/lib/tools.sh.
+# Builds the binary and the library of a release, and checks that they run on old systems. Sourced after scripts/lib/tools.sh.
 
 # The C library of RHEL 8.
 oldest_glibc=2.28
 toolchain="${tools:?}/glibc-$oldest_glibc"
 build_folder="${target:?}/package-build"
+cargo_options=(--release --locked --target-dir "$build_folder")
 # shellcheck disable=SC2034 # for the scripts that source this file
 sysroot="$toolchain/x86_64-conda-linux-gnu/sysroot"
 
@@ -34,6 +35,14 @@ build_binary() {
   "$toolchain/bin/patchelf" --remove-rpath "$1"
 }
 
+# build_pkcs11_library FILE
+build_pkcs11_library() {
+  install_toolchain
+  build_for_oldest_glibc --package conclave-pkcs11
+  install -m 644 "$build_folder/release/libconclave_pkcs11.so" "$1"
+  "$toolchain/bin/patchelf" --remove-rpath "$1"
+}
+
 # record_profile FILE: counts the branches that the nodes take under scripts/packaging/training.
 record_profile() {
   local counts="$build_folder/counts" major llvm
@@ -49,16 +58,20 @@ record_profile() {
 
 # compile generate=FOLDER|use=PROFILE
 compile() {
-  local prefix="$toolchain/bin/x86_64-conda-linux-gnu" wrapper="$PWD/scripts/packaging/guided-rustc" crates
-  local options=(--release --locked --target-dir "$build_folder")
+  local wrapper="$PWD/scripts/packaging/guided-rustc" crates
   # Cargo does not see the flags of a wrapper, and would keep the crates of the other phase.
   mapfile -t crates < <("$wrapper" --packages)
-  cargo clean --quiet "${options[@]}" "${crates[@]/#/--package=}"
+  cargo clean --quiet "${cargo_options[@]}" "${crates[@]/#/--package=}"
+  RUSTC_WRAPPER="$wrapper" CONCLAVE_PROFILE="$1" build_for_oldest_glibc --package conclave-cli --features jemalloc
+}
+
+# build_for_oldest_glibc CARGO_OPTION...
+build_for_oldest_glibc() {
+  local prefix="$toolchain/bin/x86_64-conda-linux-gnu"
   # The two settings of the compiler must agree: the C dependencies choose their symbols by its headers.
   CC="$prefix-gcc" AR="$prefix-ar" CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER="$prefix-gcc" \
     CARGO_ENCODED_RUSTFLAGS="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo" \
-    RUSTC_WRAPPER="$wrapper" CONCLAVE_PROFILE="$1" \
-    cargo build "${options[@]}" --package conclave-cli --features jemalloc
+    cargo build "${cargo_options[@]}" "$@"
 }
 
 # needed_glibc FILE: prints the newest version among the binary's glibc symbols.

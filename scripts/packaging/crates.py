@@ -1,4 +1,4 @@
-"""Lists the crates in the binary of a release. Run from the root of the repository.
+"""Lists the crates in the binary and the library of a release. Run from the root of the repository.
 
     crates.py FOLDER
 
@@ -41,9 +41,8 @@ def main(folder: pathlib.Path) -> None:
 
 def included_crates() -> list[Crate]:
     # `cargo metadata` unites the features of the whole workspace, so only `cargo tree` knows the crates of the binary.
-    tree = cargo(
-        "tree", "--package=conclave-cli", f"--target={PLATFORM}", "--edges=normal,no-proc-macro", "--prefix=none"
-    )
+    roots = ("--package=conclave-cli", "--package=conclave-pkcs11")
+    tree = cargo("tree", *roots, f"--target={PLATFORM}", "--edges=normal,no-proc-macro", "--prefix=none")
     metadata = cargo("metadata", "--format-version=1", f"--filter-platform={PLATFORM}")
     packages = {(package["name"], package["version"]): package for package in json.loads(metadata)["packages"]}
     crates = []

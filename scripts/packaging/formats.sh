@@ -4,7 +4,7 @@
 summary="Highly available key management service"
 description="Conclave keeps encryption keys on three or five machines, speaks the protocol
 of AWS KMS, and writes every key operation to an audit log. The package has
-the node, the agent and the command-line client."
+the node, the agent, the command-line client and a PKCS#11 library."
 maintainer="${CONCLAVE_MAINTAINER:-The Conclave maintainers <maintainers@conclave.invalid>}"
 
 # install_tools_for FORMAT
@@ -100,6 +100,7 @@ $description
 /usr/lib/conclave
 /usr/lib/systemd/system/*
 /usr/share/conclave
+/usr/share/p11-kit/modules/*
 /usr/share/bash-completion/completions/*
 /usr/share/fish/vendor_completions.d/*
 /usr/share/zsh/site-functions/*
@@ -118,6 +119,7 @@ make_tar() {
   local name="conclave-$version"
   copy_payload "$work/tar/$name"
   sed -i 's|/usr/bin/conclave|/usr/local/bin/conclave|' "$work/tar/$name"/lib/systemd/system/*
+  sed -i 's|/usr/lib/|/usr/local/lib/|' "$work/tar/$name"/share/p11-kit/modules/*
   sed -i 's|file:///usr/share/|file:///usr/local/share/|' "$work/tar/$name"/share/conclave/*.yml
   tar --create --directory "$work/tar" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$name" |
     gzip --no-name "-$gzip_level" >"$work/out/$name-linux-x86_64.tar.gz"
