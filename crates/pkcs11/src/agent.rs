@@ -12,8 +12,8 @@ use zeroize::Zeroizing;
 
 /// The agent answers from memory.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Leaves the agent time to wait for an election, and to try other nodes.
-const PERFORM_TIMEOUT: Duration = Duration::from_secs(30);
+/// Outlasts the agent's default timeout, within which it waits for an election and tries other nodes.
+const PERFORM_TIMEOUT: Duration = Duration::from_secs(35);
 /// To the kernel, a timeout of zero means none.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
