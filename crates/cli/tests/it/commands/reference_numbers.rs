@@ -36,6 +36,12 @@ an OIDC token | # => kms/src/model/identity TOKEN_BYTES_MAX
 # trusts for a role => kms/src/model/identity TRUSTS_MAX
 `conclave login` | # => cli/src/app/session_file.rs BYTES_MAX
 of the transit API | # => agent/src/transit/token.rs FILE_BYTES_MAX
+serves # tokens => pkcs11-wire/src TOKENS_MAX
+a chain of # certificates => agent/src/pkcs11 CERTIFICATES_MAX
+certificates and #, and => agent/src/pkcs11 CHAIN_BYTES_MAX
+# simultaneous requests => agent/src/pkcs11 CONNECTIONS_MAX
+library opens # sessions => pkcs11/src SESSIONS_MAX
+waits # for a result => pkcs11/src PERFORM_TIMEOUT
 an XKS call | # => kms/src/operations/xks.rs XKS_PLAINTEXT_BYTES_MAX
 # of authenticated data => kms/src/operations/xks.rs XKS_AAD_BYTES_MAX
 # in each field => kms/src/operations/xks.rs FACT_BYTES_MAX
@@ -204,7 +210,7 @@ share text | # => seal/src/operator/share.rs = "conclave-operator-share-#:";
 #[test]
 fn every_figure_in_the_limits_equals_its_constant() {
     let rest = compare_numbers("reference/limits.md", LIMITS);
-    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|IPv6|UTF-\d+|base64|\[decision [^)]*").unwrap();
+    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|IPv6|PKCS#11|UTF-\d+|base64|\[decision [^)]*").unwrap();
     let rest = no_limits.replace_all(&rest, "");
     assert!(!rest.contains(|c: char| c.is_ascii_digit()), "a figure is not in `LIMITS`: {rest}");
 }
