@@ -85,10 +85,10 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
 
 /// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    // The AWS API has no operation on roles, residency, links or certificates, and no batches.
-    let is_own = |name: &str| {
-        ["_roles.proto", "_residency.proto", "_links.proto"].iter().any(|end| name.ends_with(end))
-    };
+    // The AWS API has no operation on roles, residency, links, certificates or stored keys, and no
+    // batches.
+    let own = ["_roles.proto", "_residency.proto", "_links.proto", "_stored_keys.proto"];
+    let is_own = |name: &str| own.iter().any(|end| name.ends_with(end));
     let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
     let messages = files.flat_map(|file| &file.message_type);
@@ -189,6 +189,8 @@ const SECRET_BEARING: &[&str] = &[
     ".conclave.record.v1.ResidencyRule",
     ".conclave.record.v1.NewReplica",
     ".conclave.record.v1.ReplicaTag",
+    ".conclave.record.v1.StoredKey",
+    ".conclave.record.v1.StoredKeyAttribute",
     ".conclave.link.v1.SharedVersion",
     ".conclave.seal.v1.OperatorShare",
     ".conclave.seal.v1.Enrolment",
@@ -228,6 +230,8 @@ const SECRET_BEARING: &[&str] = &[
     ".conclave.v1.UntagResourceRequest",
     ".conclave.v1.GrantConstraints",
     ".conclave.v1.ReplicateKeyRequest",
+    ".conclave.v1.CreateStoredKeyRequest",
+    ".conclave.v1.GetStoredKeyResponse",
     ".conclave.audit.v1.Entry",
     ".conclave.audit.v1.AccessCheck",
     ".conclave.audit.v1.ConditionValue",

@@ -72,6 +72,8 @@ define_features! {
     KeyJournal: 11, "the key journal";
     /// Accounts besides the first. An older node would take their records for the first account's.
     Accounts: 12, "a further account";
+    /// An older node would destroy a parent without its stored keys, and would not journal them.
+    StoredKeys: 13, "a stored key";
 }
 
 impl Feature {

@@ -31,5 +31,11 @@ text_enum! {
         PartialHistory = "partial-history",
         /// The key's new material has yet to reach the backup repository.
         KeyUnsaved = "key-unsaved",
+        /// The parent exists, but has no such stored key, or only a destroyed one.
+        UnknownStoredKey = "unknown-stored-key",
+        /// The stored key has no attribute with this name and index.
+        UnknownAttribute = "unknown-attribute",
+        /// The state of the stored key, and not that of its parent, forbids the change.
+        StoredKeyState = "stored-key-state",
     }
 }
