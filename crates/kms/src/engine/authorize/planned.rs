@@ -11,7 +11,7 @@ use crate::engine::reads::key_record_id;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::action::Action;
 use crate::model::key_ref::{AliasName, DomainInfo, KeyId};
-use crate::model::records::{KeyPolicyRecord, KeyRecord, StoredKey};
+use crate::model::records::{EditableKey, KeyPolicyRecord, KeyRecord};
 
 /// The lockout check: whether the new policy of `key` lets the caller replace the policy again, with
 /// all possible approvals. Ignores the identity policies, which an operator can repair.
@@ -42,7 +42,7 @@ pub(crate) fn allows_policy_change(
 pub(crate) fn allows_use_of_new_key(
     txn: &mut TxnBuilder<'_>,
     action: &str,
-    (key, alias): (&StoredKey, &AliasName),
+    (key, alias): (&EditableKey, &AliasName),
     policy: &str,
 ) -> Result<bool, DecideError> {
     let Some(subject) = Subject::read(txn)? else { return Ok(false) };

@@ -21,7 +21,7 @@ use crate::model::key_ref::{AliasName, KeyId, KeyName};
 use crate::model::key_state::KeyState;
 use crate::model::material::Material;
 use crate::model::period::after_days;
-use crate::model::records::{AliasRecord, KeyPolicyRecord, StoredKey, new_version};
+use crate::model::records::{AliasRecord, EditableKey, KeyPolicyRecord, new_version};
 use crate::model::spec::{KeySpec, KeyUsage};
 
 const ROTATION_DAYS: u32 = 365;
@@ -32,7 +32,7 @@ const USAGE: KeyUsage = KeyUsage::EncryptDecrypt;
 pub(super) struct PlannedKey {
     service: String,
     alias: AliasName,
-    key: StoredKey,
+    key: EditableKey,
     policy: String,
 }
 
@@ -75,7 +75,7 @@ fn plan_key(
     let id = KeyId::new(txn.keyring.derived_key_id(&seed));
     let now_ms = txn.now_ms;
     let next_ms = after_days(now_ms, ROTATION_DAYS);
-    let mut key = StoredKey::new(record::Key {
+    let mut key = EditableKey::new(record::Key {
         id: id.bytes().to_vec(),
         description: description_of(&service.name),
         created_ms: now_ms,

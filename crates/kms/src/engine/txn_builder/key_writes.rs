@@ -10,11 +10,11 @@ use crate::engine::reads::{key_record_id, scheduled_action_record_id};
 use crate::model::account::Account;
 use crate::model::journal::JournalMode;
 use crate::model::key_ref::KeyId;
-use crate::model::records::{StoredKey, canary};
+use crate::model::records::{EditableKey, canary};
 
 impl TxnBuilder<'_> {
     /// Writes a new key as a child of its account.
-    pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) -> Result<(), DecideError> {
+    pub(crate) fn put_new_key(&mut self, id: KeyId, key: &EditableKey) -> Result<(), DecideError> {
         let write = self.encrypt_key(id, key)?;
         let account = Account::from_stored(&key.account).expect("a checked account has set it");
         self.writes.push(write.under(account.parent()));
@@ -22,7 +22,7 @@ impl TxnBuilder<'_> {
     }
 
     /// Overwrites an existing key.
-    pub(crate) fn put_key(&mut self, key: &StoredKey) -> Result<(), DecideError> {
+    pub(crate) fn put_key(&mut self, key: &EditableKey) -> Result<(), DecideError> {
         let write = self.encrypt_key(key.key_id(), key)?;
         self.writes.push(write);
         Ok(())
@@ -35,7 +35,7 @@ impl TxnBuilder<'_> {
         }
     }
 
-    fn encrypt_key(&mut self, id: KeyId, key: &StoredKey) -> Result<Write, DecideError> {
+    fn encrypt_key(&mut self, id: KeyId, key: &EditableKey) -> Result<Write, DecideError> {
         self.put_scheduled_action(id, key);
         if key.has_new_material() {
             self.mark_new_material(id, key)?;
@@ -47,7 +47,7 @@ impl TxnBuilder<'_> {
 
     /// Records that the backups so far, and the journal, lack material of the key. The mode is
     /// guarded even if it is off, so no version commits unmarked after the journal has started.
-    fn mark_new_material(&mut self, id: KeyId, key: &StoredKey) -> Result<(), DecideError> {
+    fn mark_new_material(&mut self, id: KeyId, key: &EditableKey) -> Result<(), DecideError> {
         if !key.is_canary {
             self.replace_write(newest_key_version::write(self.reads.unguarded_applied()));
         }
@@ -74,7 +74,7 @@ impl TxnBuilder<'_> {
     /// Keeps the key's `ScheduledAction` record in step with the key. A key with a coming rotation,
     /// expiry or destruction has exactly one such record, by which the scheduler finds the key. The
     /// record's id contains the due time, so a new due time needs a new record.
-    fn put_scheduled_action(&mut self, id: KeyId, key: &StoredKey) {
+    fn put_scheduled_action(&mut self, id: KeyId, key: &EditableKey) {
         let (was_due, is_due) = (key.stored_due_ms, key.due_ms());
         if was_due == is_due {
             return;

@@ -6,7 +6,7 @@
 
 use conclave_proto::record;
 
-use super::key::{BackingKey, KeyRecord, StoredKey};
+use super::key::{BackingKey, EditableKey, KeyRecord};
 
 impl KeyRecord {
     /// The kept version, or else the newest version that is neither awaited nor restored. Has the
@@ -26,7 +26,7 @@ impl KeyRecord {
     }
 }
 
-impl StoredKey {
+impl EditableKey {
     /// Like [`KeyRecord::newest`].
     pub(crate) fn newest(&self) -> Option<(u32, &record::BackingKey)> {
         let listed =

@@ -1,7 +1,7 @@
 //! The replicated record of a key, with all versions. A version is also called a *backing key*.
 //!
 //! Operations read a `KeyRecord`, which has parsed key material. To change a key, an operation
-//! calls `to_stored`, edits the resulting `StoredKey`, and passes the copy to
+//! calls `to_stored`, edits the resulting `EditableKey`, and passes the copy to
 //! `TxnBuilder::put_key`.
 //!
 //! Decoding moves key material into zeroizing types and wipes the intermediate protobuf message.
@@ -103,7 +103,7 @@ impl Rotation {
 
 /// The editable protobuf form of a key. Dropping the value wipes the key material.
 #[derive(Debug)]
-pub(crate) struct StoredKey {
+pub(crate) struct EditableKey {
     /// Without the field `replication`.
     key: record::Key,
     pub(crate) copies: Option<Replication>,
@@ -116,7 +116,7 @@ pub(crate) struct StoredKey {
     pub(crate) is_canary: bool,
 }
 
-impl StoredKey {
+impl EditableKey {
     /// Wraps a key, as a key that is not stored yet.
     pub(crate) fn new(key: record::Key) -> Self {
         let stored_versions = BTreeSet::new();
@@ -236,7 +236,7 @@ impl StoredKey {
     }
 }
 
-impl Deref for StoredKey {
+impl Deref for EditableKey {
     type Target = record::Key;
 
     fn deref(&self) -> &record::Key {
@@ -244,13 +244,13 @@ impl Deref for StoredKey {
     }
 }
 
-impl DerefMut for StoredKey {
+impl DerefMut for EditableKey {
     fn deref_mut(&mut self) -> &mut record::Key {
         &mut self.key
     }
 }
 
-impl Drop for StoredKey {
+impl Drop for EditableKey {
     fn drop(&mut self) {
         self.wipe_material();
     }
@@ -258,7 +258,7 @@ impl Drop for StoredKey {
 
 impl KeyRecord {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let stored = StoredKey::decode(plaintext)?;
+        let stored = EditableKey::decode(plaintext)?;
         let spec =
             KeySpec::from_proto(stored.spec).ok_or(RecordError::Spec { found: stored.spec })?;
         let usage =
@@ -300,8 +300,8 @@ impl KeyRecord {
     }
 
     /// Creates a copy for editing and writing back.
-    pub(crate) fn to_stored(&self) -> StoredKey {
-        let mut stored = StoredKey::new(record::Key {
+    pub(crate) fn to_stored(&self) -> EditableKey {
+        let mut stored = EditableKey::new(record::Key {
             id: self.id.bytes().to_vec(),
             account: self.account.to_stored(),
             description: self.description.clone(),
@@ -449,7 +449,7 @@ mod tests {
             valid_to_ms: None,
             ..Default::default()
         };
-        let stored = StoredKey::new(record::Key {
+        let stored = EditableKey::new(record::Key {
             id: vec![0x33; 16],
             description: "d".to_owned(),
             tags: vec![record::Tag { key: "k".to_owned(), value: "v".to_owned() }],

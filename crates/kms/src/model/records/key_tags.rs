@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use conclave_crypto::Secret;
 
 use super::encoding::{RecordError, decode_key_id, tag_pairs};
-use super::key::StoredKey;
+use super::key::EditableKey;
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::KeyState;
 use crate::model::replication::Replication;
@@ -21,11 +21,11 @@ pub(crate) struct KeyTags {
 
 impl KeyTags {
     pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
-        let stored = StoredKey::decode(plaintext)?;
+        let stored = EditableKey::decode(plaintext)?;
         Ok(Self::of(decode_key_id(&stored.id)?, stored))
     }
 
-    pub(crate) fn of(id: KeyId, mut stored: StoredKey) -> Self {
+    pub(crate) fn of(id: KeyId, mut stored: EditableKey) -> Self {
         Self {
             id,
             tags: tag_pairs(stored.tags.clone()),

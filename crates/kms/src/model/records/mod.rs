@@ -27,7 +27,7 @@ pub use check::check_record;
 pub use encoding::RecordError;
 pub(crate) use encoding::{stored_tags, tag_pairs};
 pub(crate) use grant::GrantRecord;
-pub(crate) use key::{BackingKey, KeyRecord, Rotation, StoredKey};
+pub(crate) use key::{BackingKey, EditableKey, KeyRecord, Rotation};
 pub(crate) use key_policy::KeyPolicyRecord;
 pub(crate) use key_tags::KeyTags;
 pub use principal::encode_principal;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use conclave_crypto::Secret;
 use conclave_proto::record;
 
-use super::key::StoredKey;
+use super::key::EditableKey;
 use crate::model::material::MaterialId;
 use crate::model::replication::{Bug, Content, Replication, SharedState, Version};
 
-impl StoredKey {
+impl EditableKey {
     /// The part of the record that concerns the copies.
     ///
     /// # Panics

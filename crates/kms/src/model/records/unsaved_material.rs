@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_proto::record;
 
-use super::key::{KeyRecord, StoredKey};
+use super::key::{EditableKey, KeyRecord};
 use crate::model::journal::{HeldVersion, JournalMode};
 use crate::model::key_ref::KeyId;
 use crate::model::material::Material;
@@ -28,7 +28,7 @@ pub(crate) fn new_version(
     }
 }
 
-impl StoredKey {
+impl EditableKey {
     pub(super) fn held_versions(&self) -> BTreeSet<HeldVersion> {
         let held = self.all_versions().filter(|version| !version.material.is_empty());
         held.map(|version| HeldVersion {

@@ -9,7 +9,7 @@ use zeroize::Zeroize;
 
 use super::checks::check_external;
 use super::import_key_material::visible_material_id;
-use crate::model::records::StoredKey;
+use crate::model::records::EditableKey;
 use crate::operations::prelude::*;
 use crate::operations::replication::save_key;
 use crate::params::MaterialIdText;
@@ -86,7 +86,7 @@ impl WriteOperation for DeleteImportedKeyMaterial {
 /// Wipes all material expired at `now_ms`, and returns whether the key changed. The clocks of a
 /// majority of voters must have passed `now_ms`, so that a single fast clock cannot wipe material
 /// early.
-pub(crate) fn delete_expired_material(stored: &mut StoredKey, now_ms: u64) -> bool {
+pub(crate) fn delete_expired_material(stored: &mut EditableKey, now_ms: u64) -> bool {
     delete_material(stored, stored.copies.is_none(), |known| {
         known.valid_to_ms.is_some_and(|valid_to_ms| valid_to_ms <= now_ms)
     })
@@ -95,7 +95,7 @@ pub(crate) fn delete_expired_material(stored: &mut StoredKey, now_ms: u64) -> bo
 /// Wipes the selected material, and returns whether the key changed. A key with missing material
 /// becomes `PendingImport`, unless the key is pending deletion.
 fn delete_material(
-    stored: &mut StoredKey,
+    stored: &mut EditableKey,
     removes_pending: bool,
     is_selected: impl Fn(&record::BackingKey) -> bool,
 ) -> bool {
@@ -139,11 +139,11 @@ mod tests {
             let backing_keys = vec![version(1, Some(10)), version(2, None), version(3, Some(11))];
             let pending = Some(version(4, Some(10)));
             let mut key =
-                StoredKey::new(record::Key { backing_keys, pending, ..Default::default() });
+                EditableKey::new(record::Key { backing_keys, pending, ..Default::default() });
             key.set_state(state);
             key
         };
-        let left = |key: &StoredKey| {
+        let left = |key: &EditableKey| {
             key.backing_keys.iter().map(|version| !version.material.is_empty()).collect::<Vec<_>>()
         };
         let mut stored = key(KeyState::Enabled);

@@ -19,7 +19,7 @@ use super::checks::check_importable;
 use super::token::ImportToken;
 use crate::engine::computation::{Computation, ComputedValue};
 use crate::model::material::{Material, MaterialId};
-use crate::model::records::StoredKey;
+use crate::model::records::EditableKey;
 use crate::model::spec::VERSIONS_MAX;
 use crate::operations::metadata::expiration_model;
 use crate::operations::prelude::*;
@@ -205,7 +205,7 @@ impl ImportKeyMaterial {
     fn store_material(
         &self,
         key: &KeyRecord,
-        stored: &mut StoredKey,
+        stored: &mut EditableKey,
         material: &Material,
         id: MaterialId,
         now_ms: u64,

@@ -9,13 +9,13 @@ use conclave_proto::record;
 use super::saved_key::SavedKey;
 use crate::model::key_state::KeyState;
 use crate::model::material::Material;
-use crate::model::records::{KeyRecord, StoredKey};
+use crate::model::records::{EditableKey, KeyRecord};
 use crate::model::replication::EXTRA_VERSIONS_MAX;
 use crate::model::spec::{KeySpec, VERSIONS_MAX};
 
 /// A key with the saved versions.
 pub(crate) struct MergedKey {
-    pub(crate) stored: StoredKey,
+    pub(crate) stored: EditableKey,
     /// The number of versions that have got their material.
     pub(crate) added: u32,
     /// Whether some saved material has no place in this key.
@@ -74,7 +74,7 @@ impl MergedKey {
     }
 
     /// ImportTransitKey turns a key without versions into a key with generated material.
-    fn is_same_kind(&self, saved: &StoredKey) -> bool {
+    fn is_same_kind(&self, saved: &EditableKey) -> bool {
         let own = &self.stored;
         let is_transit_import = own.backing_keys.is_empty() && saved.transit.is_some();
         own.account == saved.account
@@ -84,7 +84,7 @@ impl MergedKey {
     }
 
     /// Gives a key without versions all versions of `saved`.
-    fn adopt_versions(&mut self, saved: &StoredKey) {
+    fn adopt_versions(&mut self, saved: &EditableKey) {
         self.stored.external = saved.external;
         self.stored.transit = saved.transit;
         self.stored.backing_keys = saved.backing_keys.iter().map(|it| self.restore(it)).collect();
@@ -170,7 +170,7 @@ impl MergedKey {
     }
 
     /// Imported material that waits for its rotation. Copies get it from their importer again.
-    fn add_pending_import(&mut self, saved: &StoredKey) {
+    fn add_pending_import(&mut self, saved: &EditableKey) {
         let own = &self.stored;
         if let Some(pending) = saved.pending.as_ref().filter(|it| !it.material.is_empty())
             && saved.external
@@ -210,8 +210,8 @@ impl MergedKey {
 }
 
 /// A disabled key that is not stored yet, with the properties of `saved`.
-fn without_versions(saved: &KeyRecord) -> StoredKey {
-    let mut stored = StoredKey::new(record::Key {
+fn without_versions(saved: &KeyRecord) -> EditableKey {
+    let mut stored = EditableKey::new(record::Key {
         backing_keys: Vec::new(),
         pending: None,
         extra: Vec::new(),

@@ -20,7 +20,7 @@ use crate::engine::request::{Request, RequestKind};
 use crate::engine::response::{RestoreEffect, RestoredKey};
 use crate::model::key_ref::AliasName;
 use crate::model::material::Material;
-use crate::model::records::{AliasRecord, KeyPolicyRecord, Rotation, StoredKey, new_version};
+use crate::model::records::{AliasRecord, EditableKey, KeyPolicyRecord, Rotation, new_version};
 use crate::model::refusal::journal::JournalRefusal;
 use crate::model::residency::Regions;
 use crate::model::spec::VERSIONS_MAX;
@@ -39,7 +39,7 @@ pub struct RestoreKey {
 /// The backup's key, and the key to write instead. `merged` is `None` for a destroyed key.
 struct PlannedRestore {
     own: Option<Arc<KeyRecord>>,
-    merged: Option<StoredKey>,
+    merged: Option<EditableKey>,
     result: RestoredKey,
 }
 
@@ -139,7 +139,7 @@ impl RestoreKey {
     fn create(
         &self,
         txn: &mut TxnBuilder<'_>,
-        stored: &mut StoredKey,
+        stored: &mut EditableKey,
     ) -> Result<Vec<String>, Abort> {
         let SavedKey { key, policy, aliases, .. } = &self.newest;
         restore_account(txn, &self.newest)?;
@@ -256,7 +256,7 @@ impl ReadOperation for RestoreKey {
 
 /// Gives the key material that no repository has had. A key with copies rotates when its primary
 /// next settles it, and other keys cannot rotate by themselves.
-fn rotate(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), DecideError> {
+fn rotate(txn: &mut TxnBuilder<'_>, stored: &mut EditableKey) -> Result<(), DecideError> {
     let (spec, usage) = (KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
     if stored.spec != spec.to_proto() as i32
         || stored.external

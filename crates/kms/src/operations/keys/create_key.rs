@@ -6,7 +6,7 @@ use conclave_proto::record;
 use super::first_version::FirstVersion;
 use crate::model::key_ref::AliasName;
 use crate::model::material::LazyMaterial;
-use crate::model::records::{StoredKey, canary, stored_tags};
+use crate::model::records::{EditableKey, canary, stored_tags};
 use crate::model::spec::Origin;
 use crate::operations::access::unknown_names::Names;
 use crate::operations::aliases::create_alias;
@@ -139,7 +139,7 @@ impl WriteOperation for CreateKey {
             None => annotate_default_policy(txn),
         }
         let KeyProperties { spec, usage, external, multi_region } = self.properties;
-        let mut key = StoredKey::new(record::Key {
+        let mut key = EditableKey::new(record::Key {
             id: id.bytes().to_vec(),
             account: txn.account().to_stored(),
             description: self.description.as_str().to_owned(),

@@ -2,7 +2,7 @@
 
 use crate::model::key_state::next_state;
 use crate::model::material::Material;
-use crate::model::records::{Rotation, StoredKey, new_version};
+use crate::model::records::{EditableKey, Rotation, new_version};
 use crate::model::spec::VERSIONS_MAX;
 use crate::operations::metadata::CREATING;
 use crate::operations::prelude::*;
@@ -62,7 +62,7 @@ pub(crate) fn key_change(outcome: &WriteOutcome, domain: &DomainInfo) -> Option<
 fn rotate_on_demand(
     txn: &mut TxnBuilder<'_>,
     key: &KeyRecord,
-    stored: &mut StoredKey,
+    stored: &mut EditableKey,
 ) -> Result<(), Abort> {
     if key.spec != KeySpec::SymmetricDefault {
         return Err(Refusal::NotRotatable.into());

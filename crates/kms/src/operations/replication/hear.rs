@@ -8,7 +8,7 @@ use conclave_proto::link::SharedKey;
 use super::pins::{find_binding_rules, may_cross};
 use super::save::{Audience, store_copy};
 use crate::model::material::MaterialId;
-use crate::model::records::StoredKey;
+use crate::model::records::EditableKey;
 use crate::model::replication::{
     Bug, CopyState, KeyCopy, KeyKind, Link, LinkPeer, Offer, Replication, SharedState,
 };
@@ -18,8 +18,8 @@ use crate::operations::prelude::*;
 pub(super) struct OwnCopy {
     kind: KeyKind,
     /// `None` for a new replica.
-    old: Option<StoredKey>,
-    pub(super) stored: StoredKey,
+    old: Option<EditableKey>,
+    pub(super) stored: EditableKey,
 }
 
 impl OwnCopy {
@@ -31,7 +31,7 @@ impl OwnCopy {
         Self { kind, old: Some(key.to_stored()), stored }
     }
 
-    pub(super) fn new_replica(kind: KeyKind, stored: StoredKey) -> Self {
+    pub(super) fn new_replica(kind: KeyKind, stored: EditableKey) -> Self {
         Self { kind, old: None, stored }
     }
 

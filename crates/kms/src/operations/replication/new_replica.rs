@@ -8,7 +8,7 @@ use conclave_store::{ChildSet, Kind};
 use super::hear::OwnCopy;
 use super::pins::check_copies_covered;
 use crate::engine::reads::{key_record_id, tombstone_record_id};
-use crate::model::records::{StoredKey, stored_tags};
+use crate::model::records::{EditableKey, stored_tags};
 use crate::model::refusal::bounds::foreign_text;
 use crate::model::refusal::residency::ResidencyRefusal;
 use crate::model::replication::{
@@ -125,7 +125,7 @@ impl NewReplica {
         offer: &Offer,
     ) -> Result<OwnCopy, Abort> {
         let kind = offer.state.kind;
-        let mut stored = StoredKey::new(record::Key {
+        let mut stored = EditableKey::new(record::Key {
             id: key.bytes().to_vec(),
             description: self.description.as_str().to_owned(),
             tags: stored_tags(self.tags.pairs()),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::records::{StoredKey, tag_pairs};
+use crate::model::records::{EditableKey, tag_pairs};
 use crate::model::refusal::residency::ResidencyRefusal;
 use crate::model::replication::{Bug, KeyCopy, Link};
 use crate::model::residency::Rule;
@@ -11,7 +11,7 @@ use crate::operations::prelude::*;
 /// Our rules that pin the key by its id or its tags, or by a name that travels with the key.
 pub(crate) fn find_binding_rules(
     txn: &mut TxnBuilder<'_>,
-    key: &StoredKey,
+    key: &EditableKey,
 ) -> Result<Vec<Rule>, DecideError> {
     let (rules, tags, none) =
         (txn.reads.residency()?, tag_pairs(key.tags.clone()), BTreeSet::new());

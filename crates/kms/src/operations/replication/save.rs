@@ -9,7 +9,7 @@ use super::pins::find_binding_rules;
 use super::tasks::put_task;
 use crate::model::material::Material;
 use crate::model::period::after_days;
-use crate::model::records::{Rotation, StoredKey, new_version};
+use crate::model::records::{EditableKey, Rotation, new_version};
 use crate::model::replication::{Bug, CopyId, KeyCopy, Link, SharedState};
 use crate::operations::prelude::*;
 
@@ -29,14 +29,14 @@ pub(super) struct Audience<'a> {
 pub(crate) fn save_key(
     txn: &mut TxnBuilder<'_>,
     key: &KeyRecord,
-    stored: &mut StoredKey,
+    stored: &mut EditableKey,
 ) -> Result<(), DecideError> {
     let Some(copies) = &key.copies else {
         return txn.put_key(stored);
     };
     let (old, mut audience) = (key.to_stored(), Audience::default());
     let (before, after) = (old.shared_state().content, stored.shared_state().content);
-    let has_pending = |key: &StoredKey| key.pending.iter().any(|it| !it.material.is_empty());
+    let has_pending = |key: &EditableKey| key.pending.iter().any(|it| !it.material.is_empty());
     if before != after {
         assert!(copies.is_primary(), "only the primary changes the shared state");
         stored.copies_mut().header.raise_serial();
@@ -52,7 +52,7 @@ pub(crate) fn save_key(
 /// Writes a primary that this domain does not have yet.
 pub(crate) fn save_new_key(
     txn: &mut TxnBuilder<'_>,
-    stored: &mut StoredKey,
+    stored: &mut EditableKey,
 ) -> Result<(), DecideError> {
     store_copy(txn, None, stored, Audience::default()).map(drop)
 }
@@ -60,8 +60,8 @@ pub(crate) fn save_new_key(
 /// Writes a key with copies unless the key is unchanged, and returns the domains that got a task.
 pub(super) fn store_copy(
     txn: &mut TxnBuilder<'_>,
-    old: Option<&StoredKey>,
-    stored: &mut StoredKey,
+    old: Option<&EditableKey>,
+    stored: &mut EditableKey,
     audience: Audience<'_>,
 ) -> Result<BTreeSet<String>, DecideError> {
     if stored.copies().is_primary() {
@@ -97,7 +97,7 @@ pub(super) fn store_copy(
 
 /// Does what the primary has waited for: attaches the names of pinning rules, completes a rotation,
 /// makes up for the rotations that a merge has undone, and starts or stops the waiting period of a deletion.
-fn settle(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), DecideError> {
+fn settle(txn: &mut TxnBuilder<'_>, stored: &mut EditableKey) -> Result<(), DecideError> {
     for rule in find_binding_rules(txn, stored)? {
         stored.copies_mut().add_pin(rule.name());
     }
@@ -136,7 +136,7 @@ fn settle(txn: &mut TxnBuilder<'_>, stored: &mut StoredKey) -> Result<(), Decide
 }
 
 /// Makes the pending version current, if there is one and it does not wait for the journal.
-fn complete_rotation(txn: &TxnBuilder<'_>, stored: &mut StoredKey) {
+fn complete_rotation(txn: &TxnBuilder<'_>, stored: &mut EditableKey) {
     let Some(next) = stored.pending.take_if(|next| !next.unsaved) else { return };
     stored.push_version(record::BackingKey { rotated_ms: txn.now_ms, ..next });
     stored.copies_mut().confirmed.clear();
@@ -148,10 +148,10 @@ fn complete_rotation(txn: &TxnBuilder<'_>, stored: &mut StoredKey) {
 /// replicas or the journal, and then its completion starts the next.
 fn repeat_undone_rotations(
     txn: &mut TxnBuilder<'_>,
-    stored: &mut StoredKey,
+    stored: &mut EditableKey,
     has_replicas: bool,
 ) -> Result<(), DecideError> {
-    let is_due = |key: &StoredKey| {
+    let is_due = |key: &EditableKey| {
         key.pending.is_none() && (key.lacks_rotations() || key.ends_with_restored_version())
     };
     if !is_due(stored) || Bug::NoRotationAfterMerge.is_active() {
