@@ -8,7 +8,7 @@ use crate::engine::authorize::allows_policy_change;
 use crate::engine::reads::{key_policy_record_id, key_record_id};
 use crate::model::records::KeyPolicyRecord;
 use crate::operations::access::unknown_names::Names;
-use crate::operations::level::check_condition_keys;
+use crate::operations::level::check_policy_level;
 use crate::operations::prelude::*;
 use crate::params::{PolicyDocument, PolicyName};
 
@@ -68,7 +68,7 @@ pub(crate) fn put_policy(
     bypass_lockout_check: bool,
 ) -> Result<(), Abort> {
     let policy = document.policy();
-    check_condition_keys(txn, policy)?;
+    check_policy_level(txn, policy)?;
     let mut known = BTreeSet::new();
     for id in policy.principals().filter_map(Principal::account) {
         if txn.knows_account(*id)? {

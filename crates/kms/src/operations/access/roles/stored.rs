@@ -8,9 +8,9 @@ use conclave_store::{Kind, RecordId};
 
 use crate::model::access::{BuiltInRole, Role, built_in_role};
 use crate::model::principal::check_name;
-use crate::model::refusal::bounds::{check_len, truncated};
+use crate::model::refusal::bounds::check_len;
 use crate::operations::identity::{add_trusts_to, approve_policies, limit_approvals};
-use crate::operations::level::check_condition_keys;
+use crate::operations::level::check_policy_level;
 use crate::operations::prelude::*;
 use crate::params::{parse_record_marker, record_marker};
 
@@ -49,7 +49,7 @@ impl WriteOperation for CreateRole {
         if txn.reads.guard(record).is_some() {
             return Err(Refusal::NameTaken { name }.into());
         }
-        check_actions_known(txn, &self.role)?;
+        check_role_level(txn, &self.role)?;
         txn.require_room_for_role()?;
         txn.put_role(self.role.to_stored());
         Ok(WriteOutcome::empty(txn.now_ms))
@@ -113,7 +113,7 @@ impl WriteOperation for UpdateRole {
         if self.has_description {
             info.description.clone_from(&change.description);
         }
-        check_actions_known(txn, &self.change)?;
+        check_role_level(txn, &self.change)?;
         if info.policies != old.info().policies {
             approve_policies(txn, &info, &self.approvals)?;
         }
@@ -232,18 +232,6 @@ fn find_changeable_role(txn: &mut TxnBuilder<'_>, name: &str) -> Result<Arc<Role
     }
 }
 
-/// Refuses an action from above the domain's feature level. An older node could not parse the role,
-/// and would fail each request of the role's holders.
-fn check_actions_known(txn: &mut TxnBuilder<'_>, role: &Role) -> Result<(), Abort> {
-    for owner in role.identity_policies() {
-        check_condition_keys(txn, owner.policy)?;
-    }
-    let level = txn.reads.feature_level()?;
-    let is_new = |action: &&Action| action.feature_level() > level;
-    let new: Vec<_> =
-        Action::ALL.iter().filter(is_new).map(|action| action.policy_name()).collect();
-    match role.identity_policies().find_map(|owner| owner.policy.find_action_needing(&new)) {
-        Some(action) => Err(Refusal::ActionTooEarly { given: truncated(action) }.into()),
-        None => Ok(()),
-    }
+fn check_role_level(txn: &mut TxnBuilder<'_>, role: &Role) -> Result<(), Abort> {
+    role.identity_policies().try_for_each(|owner| check_policy_level(txn, owner.policy))
 }
