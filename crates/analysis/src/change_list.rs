@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_audit::accounts::caller_account;
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::is_annotation;
-use conclave_audit::parameters::{MATERIAL_STORED, Step, parameter};
+use conclave_audit::parameters::{MATERIAL_STORED, STORED_KEY_ID, Step, parameter};
+use conclave_kms::stored_keys::StoredKeyId;
 use conclave_pki::{PrincipalName, lineage::parse_serial};
 use conclave_policy::AccountId;
 use conclave_proto::audit::{Entry, Outcome};
@@ -31,6 +32,8 @@ struct LostChange {
     command: Option<String>,
     /// The id of the key, if the change has made the key or a version.
     new_material: Option<String>,
+    /// The stored key, if a caller has created or changed it.
+    stored_key: Option<StoredKeyId>,
 }
 
 impl ChangeList {
@@ -49,6 +52,7 @@ impl ChangeList {
             details: details.join(" "),
             command: revoke_command(entry),
             new_material: key_with_new_material(entry),
+            stored_key: changed_stored_key(entry),
         };
         self.by_action.entry(entry.action.clone()).or_default().push(change);
     }
@@ -56,11 +60,23 @@ impl ChangeList {
     /// Drops the creations, rotations and imports that the key journal brings back. `saved` has, for
     /// each key id, the times at which the saved key and its versions were made.
     pub fn drop_saved(&mut self, saved: &BTreeMap<String, BTreeSet<u64>>) {
+        self.drop_if(|change| {
+            let times_ms = change.new_material.as_ref().and_then(|key| saved.get(key));
+            times_ms.is_some_and(|times_ms| times_ms.contains(&change.time_ms))
+        });
+    }
+
+    /// Likewise for stored keys. `saved` has the time of the last saved change of each.
+    pub fn drop_saved_stored_keys(&mut self, saved: &BTreeMap<StoredKeyId, u64>) {
+        self.drop_if(|change| {
+            let until_ms = change.stored_key.and_then(|id| saved.get(&id));
+            until_ms.is_some_and(|until_ms| change.time_ms <= *until_ms)
+        });
+    }
+
+    fn drop_if(&mut self, is_saved: impl Fn(&LostChange) -> bool) {
         for changes in self.by_action.values_mut() {
-            changes.retain(|change| {
-                let times_ms = change.new_material.as_ref().and_then(|key| saved.get(key));
-                !times_ms.is_some_and(|times_ms| times_ms.contains(&change.time_ms))
-            });
+            changes.retain(|change| !is_saved(change));
         }
         self.by_action.retain(|_, changes| !changes.is_empty());
     }
@@ -151,6 +167,16 @@ fn key_with_new_material(entry: &Entry) -> Option<String> {
     makes_material.then(|| id.to_owned())
 }
 
+fn changed_stored_key(entry: &Entry) -> Option<StoredKeyId> {
+    use AuditAction as A;
+    match AuditAction::of(entry)? {
+        A::CreateStoredKey | A::UpdateStoredKey | A::DestroyStoredKey => {
+            StoredKeyId::parse(parameter(entry, STORED_KEY_ID)?)
+        }
+        _ => None,
+    }
+}
+
 /// The command that repeats the revocation in `entry`. People paste the command into a shell, so
 /// only a checked name and a checked serial go into it.
 fn revoke_command(entry: &Entry) -> Option<String> {
@@ -211,6 +237,12 @@ fn effect(action: &str, has_multi_region_key: bool) -> &'static str {
         | A::DeleteExpiredKeyMaterial => " (the keys come back)",
         A::SetBackupJournal => " (the old mode comes back; run `conclave backup journal set`)",
         A::RestoreKey => " (these versions return only if the journal still has them)",
+        A::CreateStoredKey => " (data under these stored keys can never be decrypted)",
+        A::UpdateStoredKey => " (the old names, states and attributes come back)",
+        A::DestroyStoredKey | A::DeleteStoredKey | A::DeleteStoredKeysOfDestroyedKey => {
+            " (the stored keys come back)"
+        }
+        A::RestoreStoredKey => " (these stored keys return only if the journal still has them)",
         A::AddLink => " (run `conclave link add` again)",
         A::RemoveLink => " (the link comes back as suspended; run `conclave link remove` again)",
         A::SuspendLink | A::UpdateLink => " (every link is suspended until `conclave link add`)",

@@ -153,6 +153,7 @@ define_actions! {
     SaveKeys: CopiesKeys;
     ReleaseKeys: Operates;
     RestoreKey: MovesKey;
+    RestoreStoredKey: ChangesKey;
     AddLink: ChangesCustody;
     SuspendLink: ChangesCustody;
     RemoveLink: ChangesCustody;
@@ -221,6 +222,13 @@ define_actions! {
     DeriveSharedSecret: Decrypts;
     Encapsulate: UsesKey;
     Decapsulate: Decrypts;
+    CreateStoredKey: ChangesKey;
+    GetStoredKey: Decrypts;
+    ListStoredKeys: Reads;
+    UpdateStoredKey: ChangesKey;
+    DestroyStoredKey: ChangesKey;
+    DeleteStoredKey: ChangesKey;
+    DeleteStoredKeysOfDestroyedKey: ChangesKey;
     CreateAlias: ChangesRights;
     UpdateAlias: ChangesRights;
     DeleteAlias: ChangesRights;

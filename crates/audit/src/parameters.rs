@@ -24,6 +24,12 @@ pub const MATERIAL_STORED: &str = "MaterialStored";
 pub const CREATED: &str = "Created";
 /// The number of versions of a key that have come from the key journal.
 pub const VERSIONS_RESTORED: &str = "VersionsRestored";
+/// The id of a stored key. The resource of the entry is its parent.
+pub const STORED_KEY_ID: &str = "StoredKeyId";
+/// The ids of several stored keys, joined by commas.
+pub const STORED_KEY_IDS: &str = "StoredKeyIds";
+/// The name of a stored key, before any change.
+pub const STORED_KEY_NAME: &str = "StoredKeyName";
 /// `true` in the removal of a stolen node.
 pub const COMPROMISED: &str = "compromised";
 /// `true` in the steps of a promotion that has lost no committed entry.

@@ -80,8 +80,19 @@ pub mod journal {
     pub use crate::model::journal::{JournalMode, JournalSettings};
     pub use crate::model::refusal::journal::JournalRefusal;
     pub use crate::operations::journal::{
-        EntryError, OBJECT_KEYS_MAX, RestoreKey, SavedKey, UnsavedKeys, entry_key, read_unsaved,
+        EntryError, LostName, OBJECT_KEYS_MAX, OTHER_VALUE, RestoreKey, RestoreStoredKey, SavedKey,
+        SavedStoredKey, StoredKeyPreview, StoredKeySummary, UnsavedKeys, entry_key,
+        entry_stored_key, read_unsaved, reencrypt_entry,
     };
+}
+
+/// Stored keys: data keys that the domain keeps for a caller, encrypted under a key.
+pub mod stored_keys {
+    pub use crate::model::refusal::stored_key::StoredKeyRefusal;
+    pub use crate::model::stored_key::{
+        STORED_KEYS_MAX, StoredKeyId, UNDELETE_DAYS, state_name, type_name,
+    };
+    pub use crate::operations::stored_keys::CONTEXT_NAME;
 }
 
 /// Workload identity: issuers of tokens, the trusts of roles, and temporary credentials.

@@ -8,6 +8,7 @@ pub const KMS_ACTIONS: &[&str] = &[
     "kms:CreateCustomKeyStore",
     "kms:CreateGrant",
     "kms:CreateKey",
+    "kms:CreateStoredKey",
     "kms:Decapsulate",
     "kms:Decrypt",
     "kms:DeleteAlias",
@@ -16,6 +17,7 @@ pub const KMS_ACTIONS: &[&str] = &[
     "kms:DeriveSharedSecret",
     "kms:DescribeCustomKeyStores",
     "kms:DescribeKey",
+    "kms:DestroyStoredKey",
     "kms:DisableKey",
     "kms:DisableKeyRotation",
     "kms:DisconnectCustomKeyStore",
@@ -35,6 +37,7 @@ pub const KMS_ACTIONS: &[&str] = &[
     "kms:GetKeyTombstone",
     "kms:GetParametersForImport",
     "kms:GetPublicKey",
+    "kms:GetStoredKey",
     "kms:ImportKeyMaterial",
     "kms:ListAliases",
     "kms:ListGrants",
@@ -43,6 +46,7 @@ pub const KMS_ACTIONS: &[&str] = &[
     "kms:ListKeys",
     "kms:ListResourceTags",
     "kms:ListRetirableGrants",
+    "kms:ListStoredKeys",
     "kms:PutKeyPolicy",
     "kms:ReEncryptFrom",
     "kms:ReEncryptTo",
@@ -59,6 +63,7 @@ pub const KMS_ACTIONS: &[&str] = &[
     "kms:UpdateCustomKeyStore",
     "kms:UpdateKeyDescription",
     "kms:UpdatePrimaryRegion",
+    "kms:UpdateStoredKey",
     "kms:Verify",
     "kms:VerifyMac",
 ];
@@ -160,6 +165,11 @@ pub(crate) const OTHER_ALIAS_ACTIONS: &[&str] = &[
     "kms:Sign",
     "kms:Verify",
     "kms:VerifyMac",
+    "kms:CreateStoredKey",
+    "kms:GetStoredKey",
+    "kms:ListStoredKeys",
+    "kms:UpdateStoredKey",
+    "kms:DestroyStoredKey",
 ];
 
 const ACTIONS_WITHOUT_KEY: &[&str] = &[

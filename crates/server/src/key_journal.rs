@@ -5,10 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_backup::Manifest;
-use conclave_kms::KeyId;
-use conclave_kms::journal::{
-    JournalMode, entry_key, read_backlog, read_confirmed_object, read_settings,
-};
+use conclave_kms::journal::{JournalMode, read_backlog, read_confirmed_object, read_settings};
 use conclave_proto::record::{Backups, JournalBase, JournalEntry, VerifiedBackup};
 use conclave_proto::v1::JournalStatus;
 use conclave_seal::OperatorKeyRecord;
@@ -46,15 +43,17 @@ pub(crate) struct JournalProgress {
 pub(crate) struct RestoreOutcome {
     /// The keys that were created, or have gained versions.
     pub(crate) restored_keys: u64,
-    /// The first skipped keys, each with the reason.
+    /// The stored keys that were created or changed.
+    pub(crate) restored_stored_keys: u64,
+    /// The first skipped keys and stored keys, each with the reason.
     pub(crate) skipped_keys: Vec<String>,
     /// The first keys that came back without an alias, each with the alias.
     pub(crate) lost_aliases: Vec<String>,
 }
 
-/// All saved states of one key.
-pub(crate) struct KeyStates<'a> {
-    pub(crate) id: KeyId,
+/// All saved states of one key or stored key.
+pub(crate) struct KeyStates<'a, Id> {
+    pub(crate) id: Id,
     /// Oldest first.
     pub(crate) entries: Vec<&'a JournalEntry>,
     /// The position of the last state among the entries of all keys.
@@ -131,11 +130,15 @@ pub(crate) fn read_journal_status(view: &impl View) -> Option<JournalStatus> {
     })
 }
 
-/// Groups `entries`, which are oldest first. The key with the newest state comes last.
-pub(crate) fn group_by_key(entries: &[JournalEntry]) -> Vec<KeyStates<'_>> {
+/// Groups those of `entries`, which are oldest first, that `id_of` gives an id. The key with the
+/// newest state comes last.
+pub(crate) fn group_by_key<Id: Copy + Ord>(
+    entries: &[JournalEntry],
+    id_of: fn(&JournalEntry) -> Option<Id>,
+) -> Vec<KeyStates<'_, Id>> {
     let mut keys = BTreeMap::new();
     for (position, entry) in entries.iter().enumerate() {
-        let Some(id) = entry_key(entry) else { continue };
+        let Some(id) = id_of(entry) else { continue };
         let states =
             keys.entry(id).or_insert(KeyStates { id, entries: Vec::new(), last_position: 0 });
         states.entries.push(entry);

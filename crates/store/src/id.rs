@@ -51,7 +51,7 @@ pub enum Kind {
     ClientHold = 15,
     /// The renewals and revocations that descend from one certificate.
     CertificateFamily = 16,
-    /// Marks a key with material that the key journal lacks.
+    /// Marks a key or a stored key that has changed since the key journal saved it.
     Unsaved = 17,
     /// The key for deriving record ids from names.
     IndexKey = 32,
@@ -99,11 +99,15 @@ pub enum Kind {
     Account = 88,
     /// The names and quotas of all these accounts, a singleton.
     AccountIndex = 89,
+    /// A data key that the domain keeps for a caller, a child of the key that encrypts it.
+    StoredKey = 90,
+    /// Leads from a name to a stored key, a child of the same key.
+    StoredKeyName = 91,
 }
 
 impl Kind {
     /// All kinds, in ascending order.
-    pub const ALL: [Kind; 40] = [
+    pub const ALL: [Kind; 42] = [
         Kind::Domain,
         Kind::Members,
         Kind::Admissions,
@@ -144,6 +148,8 @@ impl Kind {
         Kind::Services,
         Kind::Account,
         Kind::AccountIndex,
+        Kind::StoredKey,
+        Kind::StoredKeyName,
     ];
 
     /// Whether records of this kind are stored unencrypted.

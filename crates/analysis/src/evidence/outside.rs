@@ -70,7 +70,7 @@ impl Exposures {
         let columns = ["KEY", "WAY", "FIRST", "LAST", "PRINCIPALS", "LAST ENTRY"];
         Table::new("Material outside the cluster", columns, rows).with_notes(&[
             "This table covers the whole log, and not only the period. The chapter Residency has every node that has held the keys.",
-            "Operator shares open a backup or a copy of a disk anywhere, without an entry. Data keys leave the cluster by design, and count as uses.",
+            "Operator shares open a backup or a copy of a disk anywhere, without an entry. Data keys and stored keys leave the cluster by design, and count as uses.",
         ])
     }
 }

@@ -4,6 +4,7 @@ use conclave_analysis::access::Model;
 use conclave_analysis::change_list::{ChangeList, is_change};
 use conclave_analysis::usage::{UnusualKind, unusual_use};
 use conclave_audit::action::{AuditAction, Class};
+use conclave_kms::stored_keys::StoredKeyId;
 use conclave_proto::audit::Entry;
 use conclave_test_domain::TestDomain;
 
@@ -61,6 +62,26 @@ fn the_undone_changes_leave_out_what_the_journal_brings_back() {
     let left: Vec<_> = left.into_iter().map(|(action, _)| action).collect();
     assert_eq!(left, ["CreateKey, 1", "DisableKey, 1", "RotateKeyOnDemand, 1"]);
     assert!(text.contains(&key_arn("lost")), "{text}");
+}
+
+#[test]
+fn the_undone_changes_of_a_stored_key_begin_after_its_last_save() {
+    let saved = StoredKeyId::new([1; 16]);
+    let mut changes = ChangeList::default();
+    for (time_ms, action, id) in [
+        (1, "CreateStoredKey", saved),
+        (1, "CreateStoredKey", StoredKeyId::new([2; 16])),
+        (2, "UpdateStoredKey", saved),
+        (3, "DestroyStoredKey", saved),
+    ] {
+        let id = id.to_string();
+        let entry = event(0, action, &[&key_arn("k")], &[("StoredKeyId", id.as_str())]);
+        changes.add(&Entry { time_ms, ..entry });
+    }
+    changes.drop_saved_stored_keys(&[(saved, 2)].into());
+    let left: Vec<_> = changes.to_json().iter().map(|change| change["action"].clone()).collect();
+    assert_eq!(left, ["CreateStoredKey", "DestroyStoredKey"]);
+    assert!(changes.to_text().contains("StoredKeyId=0202"), "{}", changes.to_text());
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::model::refusal::integration::IntegrationRefusal;
 use crate::model::refusal::invalid::Invalid;
 use crate::model::refusal::journal::JournalRefusal;
 use crate::model::refusal::link::LinkRefusal;
+use crate::model::refusal::stored_key::StoredKeyRefusal;
 
 /// The reason why an operation ends without a response.
 pub(crate) enum Abort {
@@ -42,6 +43,12 @@ impl From<LinkRefusal> for Abort {
 
 impl From<JournalRefusal> for Abort {
     fn from(refusal: JournalRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<StoredKeyRefusal> for Abort {
+    fn from(refusal: StoredKeyRefusal) -> Self {
         Self::Refused(refusal.into())
     }
 }

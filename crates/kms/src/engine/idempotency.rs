@@ -37,8 +37,8 @@ pub(crate) struct WriteOutcome {
     pub(crate) now_ms: u64,
     /// The created or changed key, at the time of the mutation.
     pub(crate) key: Option<KeySummary>,
-    /// The id of a key material, a grant or an access key, or the share epoch at which a procedure
-    /// began. Empty for other mutations.
+    /// The id of a key material, a grant, an access key or a stored key, the index of an attribute,
+    /// or the share epoch at which a procedure began. Empty for other mutations.
     pub(crate) item_id: Vec<u8>,
     /// For RotateDomainKey, the number of the new domain key (the key that encrypts the records).
     pub(crate) epoch: u32,
@@ -49,7 +49,7 @@ pub(crate) struct WriteOutcome {
     /// The data of a warning in the response: a bit for each unknown name in a grant or a key
     /// policy, or the number of a principal's temporary roles.
     pub(crate) warning: u64,
-    /// Whether a new key waits for the key journal.
+    /// Whether a new key or stored key waits for the key journal.
     pub(crate) is_unsaved: bool,
 }
 

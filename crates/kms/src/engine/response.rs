@@ -50,7 +50,7 @@ pub struct RestoredKey {
     pub has_unfit_material: bool,
 }
 
-/// How a RestoreKey has changed its key.
+/// How a RestoreKey or a RestoreStoredKey has changed its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreEffect {
     /// The backup lacked the key.
@@ -104,6 +104,12 @@ macro_rules! define_response {
             ManagedKeyCreated(KeyId),
             /// The result of a RestoreKey.
             RestoredKey(Box<RestoredKey>),
+            /// The result of a RestoreStoredKey. `Destroyed` means that the parent is destroyed.
+            RestoredStoredKey {
+                effect: RestoreEffect,
+                /// Whether the journal has another value under the same id, which is skipped.
+                has_other_value: bool,
+            },
             /// The result of an encryption for AWS's external key store.
             XksEncrypt {
                 parts: XksCiphertext,

@@ -23,3 +23,4 @@ pub(crate) mod refusal;
 pub(crate) mod replication;
 pub(crate) mod residency;
 pub(crate) mod spec;
+pub(crate) mod stored_key;

@@ -7,9 +7,6 @@ use crate::model::material::MaterialId;
 use crate::model::replication::KeyCopy;
 use crate::operations::prelude::*;
 
-/// The state that responses show for a key that waits for the journal.
-pub(crate) const CREATING: &str = "Creating";
-
 /// The properties of a key that are fixed at creation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyProperties {

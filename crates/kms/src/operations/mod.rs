@@ -34,6 +34,7 @@ mod scheduled;
 pub(crate) mod search;
 mod services;
 pub(crate) mod signing;
+pub(crate) mod stored_keys;
 mod table;
 mod tags;
 mod unsupported;

@@ -5,7 +5,7 @@ use super::access::{approvals, mfa, principals, roles, settings};
 use super::{
     accounts, admin, aliases, certificates, encryption, grants, identity, import, journal,
     key_agreement, keys, links, policies, replication, residency, rotation, search, services,
-    signing, tags, unsupported,
+    signing, stored_keys, tags, unsupported,
 };
 use crate::engine::request::Request;
 use crate::model::refusal::Refusal;

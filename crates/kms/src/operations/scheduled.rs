@@ -9,9 +9,12 @@
 //! 3. The server decides and commits the request like a client's request. `perform` checks again
 //!    that the action is due, since a CancelKeyDeletion, for example, may have committed meanwhile.
 //!
-//! A key can have more grants than one transaction can delete. The `due` record of a destroyed key
-//! therefore stays until later `DeleteGrants` actions have deleted all grants.
+//! A key can have more stored keys and grants than one transaction can delete. The `due` record of a
+//! destroyed key therefore stays until later actions have deleted them all.
+//!
+//! A destroyed stored key has a `due` record of its own, for its final deletion.
 
+use conclave_audit::parameters::STORED_KEY_IDS;
 use conclave_crypto::Secret;
 use conclave_proto::record;
 use conclave_store::{ChildSet, Kind, RecordId};
@@ -23,13 +26,17 @@ use crate::engine::request::{Request, RequestKind};
 use crate::model::material::Material;
 use crate::model::period::after_days;
 use crate::model::records::{Rotation, new_version};
+use crate::model::stored_key::StoredKeyId;
 use crate::operations::import::delete_expired_material;
 use crate::operations::policies::annotate_replaced_policy;
 use crate::operations::prelude::*;
 use crate::operations::replication::{announce_destruction, check_changeable, save_key};
+use crate::operations::stored_keys::{describe_stored_key, join_ids};
 
 /// The maximum number of grants deleted per transaction, to stay below the store's limit on writes.
 const GRANTS_PER_TXN_MAX: usize = 50;
+/// Likewise for stored keys, each of which takes two writes.
+const STORED_KEYS_PER_TXN_MAX: usize = 30;
 
 #[derive(Debug)]
 struct ScheduledAction {
@@ -49,6 +56,10 @@ enum ScheduledActionKind {
     Destroy,
     /// Deletes the grants of a destroyed key.
     DeleteGrants,
+    /// Deletes the stored keys of a destroyed key.
+    DeleteStoredKeys,
+    /// Deletes a destroyed stored key.
+    DeleteStoredKey(StoredKeyId),
 }
 
 impl Request {
@@ -69,18 +80,31 @@ impl Request {
             return Ok(None);
         }
         let Some(key) = txn.reads.scheduled_key(due)? else { return Ok(None) };
-        let (kind, account) = match txn.reads.key(key)? {
-            Some(key) => (find_due_action(&mut txn, &key, passed_ms)?, key.account),
-            None => (Some(ScheduledActionKind::DeleteGrants), former_account(&mut txn, key)?),
+        let record = txn.reads.key(key)?;
+        let kind = match (txn.reads.scheduled_stored_key(due)?, &record) {
+            (Some(id), _) => Some(ScheduledActionKind::DeleteStoredKey(id)),
+            (None, Some(record)) => find_due_action(&mut txn, record, passed_ms)?,
+            (None, None) if txn.reads.unguarded_count_stored_keys(key) > 0 => {
+                Some(ScheduledActionKind::DeleteStoredKeys)
+            }
+            (None, None) => Some(ScheduledActionKind::DeleteGrants),
         };
         let Some(kind) = kind else { return Ok(None) };
-        // The recovery may have undone a CancelKeyDeletion, which the operators have yet to repeat.
-        if kind == ScheduledActionKind::Destroy && txn.reads.are_clients_held() {
-            return Ok(None);
-        }
+        let account = match record {
+            Some(record) => record.account,
+            None => former_account(&mut txn, key)?,
+        };
         let arn = txn.domain_of(account).key_arn(key);
         let operation = ScheduledAction { key, arn, due, kind, passed_ms };
-        Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(operation)))))
+        let request = Self::internal(RequestKind::Scheduled(Box::new(operation)));
+        let must_wait = request.ends_waiting_period() && txn.reads.are_clients_held();
+        Ok((!must_wait).then_some(request))
+    }
+
+    /// Whether the request deletes a key or a stored key that could be brought back until now. It
+    /// waits after a recovery, which may have undone the call that brought it back.
+    pub fn ends_waiting_period(&self) -> bool {
+        matches!(self.action(), Action::DestroyKey | Action::DeleteStoredKey)
     }
 }
 
@@ -136,6 +160,8 @@ impl Operation for ScheduledAction {
             ScheduledActionKind::Expire => Action::DeleteExpiredKeyMaterial,
             ScheduledActionKind::Destroy => Action::DestroyKey,
             ScheduledActionKind::DeleteGrants => Action::DeleteGrantsOfDestroyedKey,
+            ScheduledActionKind::DeleteStoredKeys => Action::DeleteStoredKeysOfDestroyedKey,
+            ScheduledActionKind::DeleteStoredKey(_) => Action::DeleteStoredKey,
         }
     }
 
@@ -155,6 +181,16 @@ impl ReadOperation for ScheduledAction {
         let key = txn.reads.key(self.key)?;
         match (self.kind, key.as_deref()) {
             (ScheduledActionKind::DeleteGrants, None) => delete_grants(txn, self.key, self.due)?,
+            (ScheduledActionKind::DeleteStoredKeys, None) => {
+                delete_stored_keys(txn, self.key, self.due)?;
+            }
+            (ScheduledActionKind::DeleteStoredKey(id), _) => {
+                let due_ms = self.due.due_at().map(|at| at.0);
+                let stored = txn.reads.stored_key(id)?.filter(|it| it.deletion_ms() == due_ms);
+                let stored = stored.ok_or_else(not_due)?;
+                describe_stored_key(txn, &stored);
+                txn.delete_stored_key(&stored);
+            }
             (kind, Some(key)) if Some(kind) == find_due_action(txn, key, self.passed_ms)? => {
                 match kind {
                     ScheduledActionKind::Rotate => rotate(txn, key)?,
@@ -163,9 +199,8 @@ impl ReadOperation for ScheduledAction {
                         delete_expired_material(&mut stored, self.passed_ms);
                         save_key(txn, key, &mut stored)?;
                     }
-                    ScheduledActionKind::Destroy | ScheduledActionKind::DeleteGrants => {
-                        destroy(txn, key, self.due)?
-                    }
+                    ScheduledActionKind::Destroy => destroy(txn, key, self.due)?,
+                    _ => return Err(not_due()),
                 }
             }
             _ => return Err(not_due()),
@@ -187,7 +222,7 @@ fn rotate(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
 }
 
 /// Deletes the key, the aliases and the policy, and writes a tombstone, the lasting record of the
-/// destruction. Later transactions delete the grants.
+/// destruction. Later transactions delete the stored keys and the grants.
 fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(), Abort> {
     if let Some(copies) = &key.copies {
         for copy in copies.other_copies().filter(|_| copies.is_primary()) {
@@ -218,9 +253,30 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
     };
     let tombstone = Secret::from_vec(tombstone.encode_to_vec());
     txn.put(tombstone_record_id(key.id), &tombstone);
-    if txn.reads.children(ChildSet::new(record, Kind::Grant), 1).is_empty() {
+    // A key that is pending deletion gets no stored key, so the guard on the key suffices.
+    if !has_grants(txn, key.id) && txn.reads.unguarded_count_stored_keys(key.id) == 0 {
         txn.delete(due);
     }
+    Ok(())
+}
+
+fn has_grants(txn: &mut TxnBuilder<'_>, key: KeyId) -> bool {
+    !txn.reads.children(ChildSet::new(key_record_id(key), Kind::Grant), 1).is_empty()
+}
+
+/// Deletes a batch of stored keys. Their values have been unreadable since the end of the key.
+fn delete_stored_keys(txn: &mut TxnBuilder<'_>, key: KeyId, due: RecordId) -> Result<(), Abort> {
+    let mut page = txn.reads.unguarded_stored_keys(key, None, STORED_KEYS_PER_TXN_MAX + 1);
+    if page.len() <= STORED_KEYS_PER_TXN_MAX && !has_grants(txn, key) {
+        txn.delete(due);
+    }
+    page.truncate(STORED_KEYS_PER_TXN_MAX);
+    for id in &page {
+        if let Some(stored) = txn.reads.stored_key(*id)? {
+            txn.delete_stored_key(&stored);
+        }
+    }
+    txn.add_parameter(STORED_KEY_IDS, join_ids(&page));
     Ok(())
 }
 

@@ -124,6 +124,7 @@ macro_rules! operation_table {
             /// Unsaved keys become usable, because the mode is no longer `require`.
             conclave ReleaseKeys: internal, scope Domain, roles [];
             conclave RestoreKey: internal, scope Domain, roles [];
+            conclave RestoreStoredKey: internal, scope Domain, roles [];
 
             // Links to other domains.
             conclave AddLink: write(links::AddLink::parse), scope Domain, roles [Operator], since Links;
@@ -238,6 +239,23 @@ macro_rules! operation_table {
                 scope Shared, roles [KeyUser], costly, key_use 12;
             kms Encapsulate: read(key_agreement::Encapsulate::parse), scope Shared, roles [KeyUser], costly, key_use 13;
             kms Decapsulate: read(key_agreement::Decapsulate::parse), scope Shared, roles [KeyUser], costly, key_use 14;
+
+            // Stored keys. They stay within the account of their parent, even if the parent is shared.
+            /// Also needs Encrypt on the parent.
+            kms CreateStoredKey: write(stored_keys::CreateStoredKey::parse),
+                scope Account, roles [], key_use 15, since StoredKeys;
+            /// Also needs Decrypt on the parent.
+            kms GetStoredKey: read(stored_keys::GetStoredKey::parse),
+                scope Account, roles [], key_use 16, since StoredKeys;
+            kms ListStoredKeys: list(stored_keys::ListStoredKeys::parse),
+                scope Account, roles [KeyAdministrator, Auditor], since StoredKeys;
+            kms UpdateStoredKey: write(stored_keys::UpdateStoredKey::parse),
+                scope Account, roles [], since StoredKeys;
+            kms DestroyStoredKey: write(stored_keys::DestroyStoredKey::parse),
+                scope Account, roles [], since StoredKeys;
+            /// The end of a destroyed stored key. Only the scheduler performs this action and the next.
+            kms DeleteStoredKey: internal, scope Domain, roles [];
+            kms DeleteStoredKeysOfDestroyedKey: internal, scope Domain, roles [];
 
             // Aliases, tags and descriptions.
             kms CreateAlias: write(aliases::CreateAlias::parse), scope Account, roles [KeyAdministrator];

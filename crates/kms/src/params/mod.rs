@@ -13,6 +13,7 @@ mod payload;
 mod policy;
 mod principal;
 mod region;
+pub(crate) mod stored_key;
 #[cfg(test)]
 mod tests;
 mod unsupported;

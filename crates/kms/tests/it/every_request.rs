@@ -6,6 +6,7 @@ use conclave_proto::v1;
 
 use crate::common::certificates::{new_request, sign_ca};
 use crate::common::{create_alias, decrypt, encrypt, tags, update_alias};
+use crate::stored_keys::fixtures as stored_keys;
 
 /// Builds a request for every action. `key` is a key id, and `alias` is used wherever aliases are
 /// allowed.
@@ -275,6 +276,13 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
     for export in [false, true] {
         requests.push(Request::from(ReadAudit { export, parameters: Vec::new() }));
     }
+    add![
+        stored_keys::create(&key, "new"),
+        stored_keys::get(&key, &id()),
+        stored_keys::list(&key),
+        stored_keys::rename(&key, &id(), "", "new"),
+        stored_keys::destroy(&key, &id()),
+    ];
     requests
 }
 

@@ -30,5 +30,6 @@ mod retries;
 mod scheduled;
 mod sharing;
 mod small_entries;
+mod stored_keys;
 mod unknown_fields;
 mod wycheproof;

@@ -124,7 +124,7 @@ pub(crate) async fn recover_with_shares(
     };
     // A large journal takes longer than a client waits. The restore then goes on by itself.
     let restoring_keys = !wait_for_restore(hosted, began + OPEN_ALONE_TIMEOUT).await;
-    let RestoreOutcome { restored_keys, skipped_keys, lost_aliases } =
+    let RestoreOutcome { restored_keys, restored_stored_keys, skipped_keys, lost_aliases } =
         hosted.journal.restore_outcome();
     let state = hosted.state().as_str().to_owned();
     let clients_held = hosted.clients_held_since_ms().is_some();
@@ -135,6 +135,7 @@ pub(crate) async fn recover_with_shares(
         clients_held,
         restoring_keys,
         restored_keys,
+        restored_stored_keys,
         skipped_keys,
         lost_aliases,
     })

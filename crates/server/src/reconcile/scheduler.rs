@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use conclave_api::error::RequestError;
 use conclave_input::time::DAY_MS;
-use conclave_kms::{Action, Caller, Request};
+use conclave_kms::{Caller, Request};
 use conclave_proto::seal::Approval;
 use conclave_store::{Kind, RecordId, View};
 use prost::Message;
@@ -29,8 +29,8 @@ use crate::node::domain_host::DomainHost;
 /// Precise enough, because due dates are set days ahead.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a recovered domain destroys no key: the shortest waiting period of a deletion. The
-/// recovery may have lost a CancelKeyDeletion, and the old date may have passed.
+/// How long a recovered domain deletes no key and no stored key: the shortest waiting period of a
+/// deletion. The recovery may have lost a cancellation, and the old date may have passed.
 const RECOVERY_GRACE_MS: u64 = 7 * DAY_MS;
 
 /// Runs the actions in order, until no action is due or this node is no longer an open leader.
@@ -96,7 +96,7 @@ async fn run_action(
     let Some(request) = scheduled_request(hosted, &caller, due, passed_ms)? else {
         return Ok(None);
     };
-    if request.action() == Action::DestroyKey && is_recently_recovered(hosted, passed_ms) {
+    if request.ends_waiting_period() && is_recently_recovered(hosted, passed_ms) {
         return Ok(None);
     }
     let counters = &node.request_counters;

@@ -5,7 +5,7 @@
 //! 2. Decrypt each key. After a rotation of the domain key, and in another history, that takes the
 //!    keyring of a newer backup.
 //! 3. Encrypt the key under the source's domain key, so that the recovered node needs nothing else.
-//! 4. Work out what each key adds, for the statement to the operators.
+//! 4. Work out what each key and each stored key adds, for the statement to the operators.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,9 @@ use conclave_backup::{
 };
 use conclave_crypto::SystemEntropy;
 use conclave_kms::journal::{
-    RestoreEffect, RestoreKey, SavedKey, read_backlog, read_confirmed_object, read_settings,
+    RestoreEffect, RestoreKey, RestoreStoredKey, SavedKey, SavedStoredKey, StoredKeyPreview,
+    entry_key, entry_stored_key, read_backlog, read_confirmed_object, read_settings,
+    reencrypt_entry,
 };
 use conclave_pki::RegionName;
 use conclave_proto::record::{JournalEntry, LogRange, StagedKeys, Unsaved};
@@ -94,11 +96,11 @@ pub(super) async fn collect_saved_keys(
         let entries = std::mem::take(&mut object.keys);
         let mut is_complete = true;
         for entry in &entries {
-            let Some(key) = keyrings.decrypt(entry, &object).await else {
+            let Some(entry) = keyrings.reencrypt(entry, &object).await else {
                 is_complete = false;
                 continue;
             };
-            staged.keys.push(key.encrypt(&keyring, &mut SystemEntropy));
+            staged.keys.push(entry);
             staged.feature_level = staged.feature_level.max(object.feature_level);
             saved_ms.push(object.time_ms);
         }
@@ -168,13 +170,18 @@ struct Keyrings<'a> {
 }
 
 impl Keyrings<'_> {
-    /// Two histories use the same numbers for different domain keys, so only a trial tells which
-    /// keyring fits.
-    async fn decrypt(&mut self, entry: &JournalEntry, object: &JournalObject) -> Option<SavedKey> {
+    /// The entry under the source's domain key. Two histories use the same numbers for different
+    /// domain keys, so only a trial tells which keyring opens the entry.
+    async fn reencrypt(
+        &mut self,
+        entry: &JournalEntry,
+        object: &JournalObject,
+    ) -> Option<JournalEntry> {
         loop {
             for keyring in self.newer.iter().rev().chain([self.source]) {
-                if let Ok(key) = SavedKey::decrypt(entry, keyring) {
-                    return Some(key);
+                if let Ok(entry) = reencrypt_entry(entry, keyring, self.source, &mut SystemEntropy)
+                {
+                    return Some(entry);
                 }
             }
             let id = self.next_backup(object).await?;
@@ -205,7 +212,7 @@ impl Keyrings<'_> {
     }
 }
 
-/// Decides each `RestoreKey` as the recovered node will, without a commit.
+/// Decides each `RestoreKey` and `RestoreStoredKey` as the recovered node will, without a commit.
 struct Preview<'a> {
     opened: &'a OpenedSource,
     keyring: &'a Keyring,
@@ -223,12 +230,14 @@ impl Preview<'_> {
         let is_kept = |kind| !matches!(kind, Kind::Grant | Kind::KeyPolicy | Kind::Alias);
         let records = read_keeping(&self.opened.locked.source, is_kept).await?.keys;
         let regions = self.regions()?;
-        let unreadable = || RecoverError::NotInitialized("readable keys");
-        for states in group_by_key(entries) {
+        let mut stored_keys =
+            StoredKeyPreview::new(&records, self.keyring, self.stored_key_requests(entries)?);
+        for states in group_by_key(entries, entry_key) {
             let saved = states.entries.iter().map(|entry| SavedKey::decrypt(entry, self.keyring));
             let saved: Result<Vec<_>, _> = saved.collect();
             let restore = saved.ok().and_then(RestoreKey::new).ok_or_else(unreadable)?;
             let key_id = states.id.to_string();
+            stored_keys.add_key(&restore, regions.as_deref()).map_err(|_| unreadable())?;
             let preview = restore.preview(&records, self.keyring, regions.as_deref());
             let restored = match preview.map_err(|_| unreadable())? {
                 Ok(restored) => restored,
@@ -258,7 +267,24 @@ impl Preview<'_> {
                 saved_ms: saved_ms[states.last_position],
             });
         }
+        summary.stored_keys = stored_keys.finish().map_err(|_| unreadable())?;
+        for (id, reason) in &summary.stored_keys.skipped {
+            summary.skipped.push(SkippedKey { key_id: id.to_string(), reason: reason.clone() });
+        }
         Ok(())
+    }
+
+    fn stored_key_requests(
+        &self,
+        entries: &[JournalEntry],
+    ) -> Result<Vec<RestoreStoredKey>, RecoverError> {
+        let mut requests = Vec::new();
+        for states in group_by_key(entries, entry_stored_key) {
+            let saved = states.entries.iter().map(|it| SavedStoredKey::decrypt(it, self.keyring));
+            let saved: Result<Vec<_>, _> = saved.collect();
+            requests.push(saved.ok().and_then(RestoreStoredKey::new).ok_or_else(unreadable)?);
+        }
+        Ok(requests)
     }
 
     /// The allowed regions after the recovery. `None`: every region.
@@ -270,4 +296,8 @@ impl Preview<'_> {
             None => placement.to_record().regions,
         }))
     }
+}
+
+fn unreadable() -> RecoverError {
+    RecoverError::NotInitialized("readable keys")
 }

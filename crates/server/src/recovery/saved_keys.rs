@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_backup::JournalProblem;
-use conclave_kms::journal::JournalMode;
+use conclave_kms::journal::{JournalMode, StoredKeySummary};
 use conclave_proto::record::StagedKeys;
 use conclave_replica::recovery::RecoveryError;
 
@@ -30,7 +30,9 @@ pub struct JournalSummary {
     pub change_times_ms: BTreeMap<String, BTreeSet<u64>>,
     /// The ids of the accounts that come back with their keys, but without principals.
     pub missing_accounts: BTreeSet<String>,
-    /// The keys that the recovery cannot add.
+    /// The stored keys that come back or change.
+    pub stored_keys: StoredKeySummary,
+    /// The keys and stored keys that the recovery cannot add.
     pub skipped: Vec<SkippedKey>,
     /// The objects that cannot be used.
     pub problems: Vec<JournalProblem>,
@@ -66,7 +68,7 @@ pub struct KeySummary {
 /// A key whose saved material stays in the repository.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedKey {
-    /// The id, as in the key's ARN.
+    /// The id, as in the key's ARN, or the id of a stored key.
     pub key_id: String,
     /// Text for operators.
     pub reason: String,

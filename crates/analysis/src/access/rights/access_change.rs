@@ -84,7 +84,10 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::VerifyMac
         | A::DeriveSharedSecret
         | A::Encapsulate
-        | A::Decapsulate => AccessChange::AlreadyCovered,
+        | A::Decapsulate
+        // Each also needs Encrypt or Decrypt.
+        | A::CreateStoredKey
+        | A::GetStoredKey => AccessChange::AlreadyCovered,
 
         A::AddNodes
         | A::ChangeSeal
@@ -141,11 +144,14 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::GetParametersForImport
         | A::DeleteImportedKeyMaterial
         | A::UpdateKeyDescription
+        | A::UpdateStoredKey
+        | A::DestroyStoredKey
         // Actions of the nodes themselves.
         | A::UpdateLink
         | A::SaveKeys
         | A::ReleaseKeys
         | A::RestoreKey
+        | A::RestoreStoredKey
         | A::ConfirmIssuerKeys
         | A::RecordCertificateUses
         | A::PruneCertificates
@@ -153,6 +159,8 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::DeleteExpiredKeyMaterial
         | A::DestroyKey
         | A::DeleteGrantsOfDestroyedKey
+        | A::DeleteStoredKey
+        | A::DeleteStoredKeysOfDestroyedKey
         | A::SynchronizeMultiRegionKey
         // Reads.
         | A::GetCallerIdentity
@@ -184,6 +192,7 @@ pub(super) fn classify(action: Action) -> AccessChange {
         | A::ListRetirableGrants
         | A::ListAliases
         | A::ListResourceTags
+        | A::ListStoredKeys
         // Not supported.
         | A::CreateCustomKeyStore
         | A::DescribeCustomKeyStores

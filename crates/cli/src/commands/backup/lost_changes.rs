@@ -131,9 +131,10 @@ impl LostChanges {
         }
     }
 
-    /// Drops the creations, rotations and imports that the key journal brings back.
+    /// Drops the creations, rotations, imports and changes of stored keys that the key journal brings back.
     pub(super) fn drop_saved(&mut self, journal: &JournalSummary) {
         self.changes.drop_saved(&journal.change_times_ms);
+        self.changes.drop_saved_stored_keys(&journal.stored_keys.changed_until_ms);
     }
 
     fn known_until(&self) -> String {

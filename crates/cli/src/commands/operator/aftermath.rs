@@ -41,8 +41,12 @@ pub(super) fn describe_key_restore(recovered: &RecoveredNode) -> String {
         0 => String::new(),
         count => format!("\nKeys that the journal has created or extended: {count}\n"),
     };
+    if recovered.restored_stored_keys > 0 {
+        let count = recovered.restored_stored_keys;
+        text += &format!("\nStored keys that the journal has created or changed: {count}\n");
+    }
     if !recovered.skipped_keys.is_empty() {
-        text += "\nThese keys of the journal were skipped; `conclave audit list --action RestoreKey` has all:\n";
+        text += "\nThese keys of the journal were skipped; the audit entries RestoreKey and RestoreStoredKey have all:\n";
     }
     for skipped in &recovered.skipped_keys {
         text += &format!("  {}\n", printable(skipped));

@@ -162,6 +162,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                 "clients_held": clients_held,
                 "restoring_keys": restoring_keys,
                 "restored_keys": restored_keys,
+                "restored_stored_keys": reply.value.restored_stored_keys,
                 "skipped_keys": skipped_keys,
                 "lost_aliases": reply.value.lost_aliases,
             });

@@ -3,7 +3,7 @@
 
 use clap::Args;
 use conclave_backup::{Location, Repository};
-use conclave_kms::journal::JournalMode;
+use conclave_kms::journal::{JournalMode, LostName, StoredKeySummary};
 use conclave_server::recovery::{JournalOptions, JournalSummary, RecoveryOptions, SourceSummary};
 use serde_json::{Value, json};
 
@@ -102,6 +102,7 @@ fn describe(journal: &JournalSummary) -> String {
         lines.push("Restored versions only decrypt, and these keys cannot rotate by themselves. Import their material again, or add their links:".into());
         add_list(&mut lines, undone);
     }
+    describe_stored_keys(&mut lines, &journal.stored_keys);
     if !journal.missing_accounts.is_empty() {
         lines.push("These accounts come back without principals. Run `conclave account add-operator` for each:".into());
         add_list(&mut lines, journal.missing_accounts.iter().cloned().collect());
@@ -153,6 +154,27 @@ fn describe_gains(journal: &JournalSummary) -> String {
     }
 }
 
+fn describe_stored_keys(lines: &mut Vec<String>, stored: &StoredKeySummary) {
+    if stored.created + stored.changed > 0 {
+        let created = count(stored.created, "new stored key");
+        let changed = count(stored.changed, "changed stored key");
+        lines.push(format!("The journal also has {created} and {changed}."));
+    }
+    if !stored.lost_names.is_empty() {
+        lines.push(
+            "Two stored keys have had each of these names, and the newer one gets it:".into(),
+        );
+        let line = |LostName { name, loser, winner }: &LostName| {
+            format!("{name}: {winner}, instead of {loser}")
+        };
+        add_list(lines, stored.lost_names.iter().map(line).collect());
+    }
+    if !stored.unreadable.is_empty() {
+        lines.push("WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:".into());
+        add_list(lines, stored.unreadable.iter().map(ToString::to_string).collect());
+    }
+}
+
 fn add_list(lines: &mut Vec<String>, items: Vec<String>) {
     lines.extend(items.iter().take(SHOWN_MAX).map(|item| format!("  {item}")));
     if items.len() > SHOWN_MAX {
@@ -189,12 +211,23 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
     let problems = journal.problems.iter().map(
         |it| json!({ "object": it.object, "fault": it.fault.code(), "detail": it.to_string() }),
     );
+    let stored = &journal.stored_keys;
+    let lost_names = stored.lost_names.iter().map(|LostName { name, loser, winner }| {
+        json!({ "name": name, "lost_by": loser.to_string(), "kept_by": winner.to_string() })
+    });
+    let stored_keys = json!({
+        "new": stored.created,
+        "changed": stored.changed,
+        "lost_names": Vec::from_iter(lost_names),
+        "unreadable": Vec::from_iter(stored.unreadable.iter().map(ToString::to_string)),
+    });
     json!({
         "mode": journal.mode.name(),
         "new_keys": new_keys(journal),
         "new_versions": new_versions(journal),
         "last_saved": journal.last_ms.map(utc),
         "keys": Vec::from_iter(keys),
+        "stored_keys": stored_keys,
         "missing_accounts": journal.missing_accounts,
         "skipped": Vec::from_iter(skipped),
         "problems": Vec::from_iter(problems),
@@ -208,6 +241,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
 #[cfg(test)]
 mod tests {
     use conclave_backup::JournalFault;
+    use conclave_kms::stored_keys::StoredKeyId;
     use conclave_server::recovery::{KeySummary, SkippedKey};
 
     use super::*;
@@ -223,11 +257,19 @@ mod tests {
             versions,
             saved_ms: 951_782_400_000,
         };
+        let id = |byte| StoredKeyId::new([byte; 16]);
         let journal = JournalSummary {
             mode: JournalMode::Follow,
             missing_accounts: ["402817755310".to_owned()].into(),
             keys: vec![key(true, 3), key(false, 2), key(false, 4)],
             skipped: vec![SkippedKey { key_id: "b".to_owned(), reason: "kept out".to_owned() }],
+            stored_keys: StoredKeySummary {
+                created: 2,
+                changed: 1,
+                lost_names: vec![LostName { name: "disk".into(), loser: id(1), winner: id(2) }],
+                unreadable: vec![id(3)],
+                ..StoredKeySummary::default()
+            },
             problems: vec![JournalFault::Altered("the name is invalid").of("keys/x.keys")],
             ..JournalSummary::default()
         };
@@ -236,6 +278,11 @@ mod tests {
             "\njournal:  1 new key and 6 new versions, the last from 2000-02-29T00:00:00Z\n\
              The new keys come back disabled. Check their policies, and enable them.\n\
              Each of these keys that is symmetric and has generated material also rotates, because restored versions only decrypt.\n\
+             The journal also has 2 new stored keys and 1 changed stored key.\n\
+             Two stored keys have had each of these names, and the newer one gets it:\n  \
+             disk: 02020202020202020202020202020202, instead of 01010101010101010101010101010101\n\
+             WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:\n  \
+             03030303030303030303030303030303\n\
              These accounts come back without principals. Run `conclave account add-operator` for each:\n  \
              402817755310\n\
              The journal's mode will be `follow`. If it was changed later, repeat `conclave backup journal set`.\n\

@@ -18,6 +18,10 @@ further accounts | #, each => kms/src/model/account ACCOUNTS_MAX
 each with # principals => kms/src/model/account ACCOUNT_PRINCIPALS_MAX
 principals and # roles => kms/src/model/account ACCOUNT_ROLES_MAX
 a managed key | # => kms/src SERVICES_MAX
+stored keys of a key | #, => kms/src/model/stored_key STORED_KEYS_MAX
+a stored key | # bytes => kms/src/params/payload.rs PLAINTEXT_BYTES_MAX
+a name of # bytes => kms/src/params/stored_key.rs STORED_NAME_BYTES_MAX
+and # of attributes => kms/src/model/stored_key ATTRIBUTES_BYTES_MAX
 a key from Vault | # => kms/src/model/spec.rs VERSIONS_MAX
 an old ciphertext of # => kms/src TRANSIT_CIPHERTEXT_BYTES_MAX
 a change of workload identity | # => cli/src/commands/operator IDENTITY_CHANGE_BYTES_MAX
@@ -210,7 +214,8 @@ share text | # => seal/src/operator/share.rs = "conclave-operator-share-#:";
 #[test]
 fn every_figure_in_the_limits_equals_its_constant() {
     let rest = compare_numbers("reference/limits.md", LIMITS);
-    let no_limits = Regex::new(r"HTTP[/ ][\d.]+|IPv6|PKCS#11|UTF-\d+|base64|\[decision [^)]*").unwrap();
+    let no_limits =
+        Regex::new(r"HTTP[/ ][\d.]+|IPv6|PKCS#11|UTF-\d+|base64|\[decision [^)]*").unwrap();
     let rest = no_limits.replace_all(&rest, "");
     assert!(!rest.contains(|c: char| c.is_ascii_digit()), "a figure is not in `LIMITS`: {rest}");
 }

@@ -145,7 +145,7 @@ mod tests {
 
     use super::*;
     use crate::model::key_ref::KeyId;
-    use crate::model::records::StoredKey;
+    use crate::model::records::EditableKey;
 
     const STAMP: Stamp = Stamp { key: GuardDigest([0; 16]), aliases: None, policy: None };
 
@@ -154,7 +154,7 @@ mod tests {
     }
 
     fn outline(alias_bytes: usize, policy: Option<Arc<SharedPolicy>>) -> Arc<KeyOutline> {
-        let stored = StoredKey::new(record::Key {
+        let stored = EditableKey::new(record::Key {
             state: record::KeyState::Enabled as i32,
             spec: record::KeySpec::SymmetricDefault as i32,
             usage: record::KeyUsage::EncryptDecrypt as i32,

@@ -8,7 +8,7 @@ use crate::model::access::KeyFacts;
 use crate::model::aws_enum::AwsEnum;
 use crate::model::key_ref::KeyId;
 use crate::model::key_state::{CREATING, KeyState, UPDATING};
-use crate::model::records::{RecordError, StoredKey, tag_pairs};
+use crate::model::records::{EditableKey, RecordError, tag_pairs};
 use crate::model::replication::Replication;
 use crate::model::spec::{KeySpec, KeyUsage};
 
@@ -46,7 +46,7 @@ pub(crate) struct SharedPolicy {
 impl KeyOutline {
     pub(crate) fn new(
         id: KeyId,
-        stored: &StoredKey,
+        stored: &EditableKey,
         aliases: Vec<String>,
         policy: Option<Arc<SharedPolicy>>,
     ) -> Result<Self, RecordError> {

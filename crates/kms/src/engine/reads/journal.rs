@@ -8,13 +8,12 @@ use prost::Message;
 use super::{DOMAIN, Reads};
 use crate::engine::plan::DecideError;
 use crate::model::journal::{JournalMode, JournalSettings};
-use crate::model::key_ref::KeyId;
 use crate::model::records::RecordError;
 
 /// The markers that [`read_backlog`] reads. Their order is random, so they are a fair sample.
 const BACKLOG_SAMPLE_MAX: usize = 2_000;
 
-/// The keys with unsaved material.
+/// The keys with unsaved material, and the stored keys with unsaved changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
     /// The number of marked keys.
@@ -92,21 +91,21 @@ impl Reads<'_> {
         read_marker(self.view, record)
     }
 
-    /// A new marker for `key`, as old as its present marker. Needs no guard, because the new nonce
-    /// makes every earlier save of the key conflict.
+    /// A new marker for the record `marked`, as old as its present marker. Needs no guard, because
+    /// the new nonce makes every earlier save of the record conflict.
     pub(crate) fn unguarded_next_marker(
         &self,
-        key: KeyId,
+        marked: RecordId,
         now_ms: u64,
         entropy: &mut dyn Entropy,
     ) -> Result<record::Unsaved, DecideError> {
         let mut nonce = [0; 8];
         entropy.fill(&mut nonce);
-        let present = read_marker(self.view, marker_record_id(key))?;
+        let present = read_marker(self.view, marker_record_id(marked))?;
         Ok(record::Unsaved {
             nonce: u64::from_be_bytes(nonce),
             since_ms: present.map_or(now_ms, |marker| marker.since_ms),
-            kind: Kind::Key.byte().into(),
+            kind: marked.kind().byte().into(),
             blocks_use: false,
         })
     }
@@ -125,8 +124,8 @@ pub(crate) fn confirmed_object_record_id() -> RecordId {
     RecordId::numbered(Kind::Backups, 4)
 }
 
-pub(crate) fn marker_record_id(key: KeyId) -> RecordId {
-    RecordId::new(Kind::Unsaved, *key.bytes())
+pub(crate) fn marker_record_id(marked: RecordId) -> RecordId {
+    RecordId::new(Kind::Unsaved, *marked.id())
 }
 
 pub(crate) fn marker_write(record: RecordId, marker: &record::Unsaved) -> Write {

@@ -30,6 +30,7 @@ mod outlines;
 mod owners;
 mod residency;
 mod services;
+pub(crate) mod stored_keys;
 mod transit;
 
 pub use migrated_grants::migrated_grant_suffix;

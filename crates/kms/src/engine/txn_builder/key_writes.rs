@@ -1,7 +1,7 @@
 //! The only way to write a key. The records that follow from the key change in the same txn.
 
 use conclave_proto::record;
-use conclave_store::{Write, newest_key_version};
+use conclave_store::{RecordId, Write, newest_key_version};
 
 use super::TxnBuilder;
 use crate::engine::plan::DecideError;
@@ -45,18 +45,27 @@ impl TxnBuilder<'_> {
         Ok(Write::put(record, blob))
     }
 
-    /// Records that the backups so far, and the journal, lack material of the key. The mode is
-    /// guarded even if it is off, so no version commits unmarked after the journal has started.
+    /// Records that the backups so far, and the journal, lack material of the key.
     fn mark_new_material(&mut self, id: KeyId, key: &EditableKey) -> Result<(), DecideError> {
         if !key.is_canary {
             self.replace_write(newest_key_version::write(self.reads.unguarded_applied()));
         }
+        self.mark_unsaved(key_record_id(id), key.awaits_journal())
+    }
+
+    /// Gives the record `marked` a new marker. The mode is guarded even if it is off, so nothing
+    /// commits unmarked after the journal has started.
+    pub(super) fn mark_unsaved(
+        &mut self,
+        marked: RecordId,
+        blocks_use: bool,
+    ) -> Result<(), DecideError> {
         if self.reads.journal_mode()? == JournalMode::Off {
             return Ok(());
         }
-        let record = marker_record_id(id);
-        let mut marker = self.reads.unguarded_next_marker(id, self.now_ms, self.entropy)?;
-        marker.blocks_use = key.awaits_journal();
+        let record = marker_record_id(marked);
+        let mut marker = self.reads.unguarded_next_marker(marked, self.now_ms, self.entropy)?;
+        marker.blocks_use = blocks_use;
         // The save of one version can start the next rotation.
         if self.writes.contains(&Write::delete(record)) {
             marker.since_ms = self.now_ms;
@@ -66,7 +75,7 @@ impl TxnBuilder<'_> {
     }
 
     /// A txn may write a record only once.
-    fn replace_write(&mut self, write: Write) {
+    pub(super) fn replace_write(&mut self, write: Write) {
         self.writes.retain(|earlier| earlier.record != write.record);
         self.writes.push(write);
     }
@@ -87,7 +96,7 @@ impl TxnBuilder<'_> {
         if let Some(at_ms) = is_due {
             let record = scheduled_action_record_id(at_ms, id);
             self.reads.guard(record);
-            let due = record::ScheduledAction { key_id: id.bytes().to_vec() };
+            let due = record::ScheduledAction { key_id: id.bytes().to_vec(), ..Default::default() };
             self.put_message(record, &due);
         }
     }

@@ -12,6 +12,7 @@
 //! - The encrypted audit entry.
 
 mod key_writes;
+mod stored_key_writes;
 
 use std::sync::Arc;
 

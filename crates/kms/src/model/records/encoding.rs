@@ -36,6 +36,8 @@ pub enum RecordError {
     /// Material is missing or malformed, or the versions are out of order.
     #[error("the backing keys are damaged")]
     BackingKeys,
+    #[error("an attribute occurs twice")]
+    Attributes,
     #[error("the list of copies is damaged")]
     Copies,
     #[error("key spec {found} is unknown to this version")]

@@ -13,6 +13,7 @@ pub(crate) mod invalid;
 pub(crate) mod journal;
 pub(crate) mod link;
 pub(crate) mod residency;
+pub(crate) mod stored_key;
 
 use conclave_pki::issuing::IssuingError;
 use conclave_policy::PolicyError;
@@ -27,6 +28,7 @@ use self::invalid::{Invalid, InvalidTags, MaterialError};
 use self::journal::JournalRefusal;
 use self::link::LinkRefusal;
 use self::residency::ResidencyRefusal;
+use self::stored_key::StoredKeyRefusal;
 use crate::model::access_key::{ACCESS_KEYS_MAX, AccessKeyId};
 use crate::model::action::Action;
 
@@ -47,6 +49,8 @@ pub enum Refusal {
     Link(#[from] LinkRefusal),
     #[error(transparent)]
     Journal(#[from] JournalRefusal),
+    #[error(transparent)]
+    StoredKey(#[from] StoredKeyRefusal),
     #[error(transparent)]
     Identity(#[from] IdentityRefusal),
     #[error(transparent)]
@@ -326,6 +330,7 @@ impl Refusal {
             Self::Integration(refusal) => refusal.exception(),
             Self::Link(refusal) => refusal.exception(),
             Self::Journal(refusal) => refusal.exception(),
+            Self::StoredKey(refusal) => refusal.exception(),
             Self::Identity(refusal) => refusal.exception(),
             Self::Certificate(refusal) => refusal.exception(),
             Self::AliasReserved => Exception::NotAuthorized,
@@ -433,6 +438,7 @@ impl Refusal {
             }
             Self::ClientsHeld => RefusalCause::ClientsHeld,
             Self::Journal(refusal) => return refusal.cause(),
+            Self::StoredKey(refusal) => return refusal.cause(),
             Self::Replayed { cause, .. } => return *cause,
             _ => return None,
         })

@@ -10,7 +10,7 @@ mod generate_random;
 mod re_encrypt;
 
 pub(crate) use decrypt::Decrypt;
-pub(crate) use encrypt::Encrypt;
+pub(crate) use encrypt::{Encrypt, EncryptParams, encrypt};
 pub(crate) use generate_data_key::GenerateDataKey;
 pub(crate) use generate_data_key_pair::GenerateDataKeyPair;
 pub(crate) use generate_data_key_pair_without_plaintext::GenerateDataKeyPairWithoutPlaintext;

@@ -4,17 +4,11 @@
 use conclave_proto::record;
 use conclave_store::{RecordId, View};
 
-use crate::engine::reads::journal::{marker_set, marker_write, read_settings};
+use super::marked_record::{COST_PER_TXN_MAX, MarkedRecord, RELEASE_COST, describe_marked};
+use crate::engine::reads::journal::{marker_set, marker_write, read_marker, read_settings};
 use crate::engine::request::{Request, RequestKind};
 use crate::model::journal::JournalMode;
 use crate::operations::prelude::*;
-use crate::operations::replication::save_key;
-
-/// The guards, and likewise the writes, that the keys of one txn may take. The ids of that many
-/// keys also fit into one audit parameter.
-pub(super) const COST_PER_TXN_MAX: usize = 48;
-/// The marker, the key, and its old and new scheduled action.
-const RELEASE_COST: usize = 4;
 
 #[derive(Debug)]
 struct ReleaseKeys {
@@ -26,17 +20,19 @@ impl Request {
     /// waits.
     ///
     /// # Errors
-    /// [`DecideError`] if the mode cannot be read.
+    /// [`DecideError`] if the mode or a marker cannot be read.
     pub fn release_keys(view: &dyn View) -> Result<Option<Self>, DecideError> {
-        let mut markers = view.children(&marker_set(true), None, COST_PER_TXN_MAX / RELEASE_COST);
-        if markers.is_empty() || read_settings(view)?.mode == JournalMode::Require {
+        let blocked = view.children(&marker_set(true), None, COST_PER_TXN_MAX / RELEASE_COST);
+        if blocked.is_empty() || read_settings(view)?.mode == JournalMode::Require {
             return Ok(None);
         }
         let mut cost = 0;
-        markers.retain(|marker| {
-            cost += release_cost(marked_key(*marker));
-            cost <= COST_PER_TXN_MAX
-        });
+        let mut markers = Vec::new();
+        for record in blocked {
+            let marked = read_marker(view, record)?.and_then(|it| MarkedRecord::of(record, &it));
+            cost += marked.map_or(RELEASE_COST, MarkedRecord::release_cost);
+            markers.extend((cost <= COST_PER_TXN_MAX).then_some(record));
+        }
         Ok(Some(Self::internal(RequestKind::Scheduled(Box::new(ReleaseKeys { markers })))))
     }
 }
@@ -61,33 +57,12 @@ impl ReadOperation for ReleaseKeys {
             };
             let marker = record::Unsaved { blocks_use: false, ..marker };
             txn.write_all(&[marker_write(record, &marker)]);
-            release_key(txn, marked_key(record))?;
-            released.push(marked_key(record));
+            if let Some(marked) = MarkedRecord::of(record, &marker) {
+                marked.release(txn)?;
+                released.push(marked);
+            }
         }
-        describe_keys(txn, &released);
+        describe_marked(txn, &released);
         Ok(Response::Done)
     }
-}
-
-pub(super) fn marked_key(marker: RecordId) -> KeyId {
-    KeyId::new(*marker.id())
-}
-
-/// A key with copies may also read a link and write a task for each copy.
-pub(super) fn release_cost(key: KeyId) -> usize {
-    if key.is_multi_region() { COST_PER_TXN_MAX } else { RELEASE_COST }
-}
-
-/// Makes the key's unsaved versions usable, unless the key is destroyed.
-pub(super) fn release_key(txn: &mut TxnBuilder<'_>, id: KeyId) -> Result<(), DecideError> {
-    let Some(key) = txn.reads.key(id)?.filter(|key| key.awaits_journal()) else { return Ok(()) };
-    let mut stored = key.to_stored();
-    stored.release(txn.now_ms);
-    save_key(txn, &key, &mut stored)
-}
-
-/// The keys are no resources of the entry, which would then show them to the auditors of each one.
-pub(super) fn describe_keys(txn: &mut TxnBuilder<'_>, keys: &[KeyId]) {
-    let ids: Vec<_> = keys.iter().map(KeyId::to_string).collect();
-    txn.add_parameter("KeyIds", ids.join(","));
 }

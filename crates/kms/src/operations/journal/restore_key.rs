@@ -71,6 +71,31 @@ impl RestoreKey {
         keyring: &Keyring,
         regions: Option<&[String]>,
     ) -> Result<Result<RestoredKey, Refusal>, DecideError> {
+        Ok(self.plan_offline(view, keyring, regions)?.map(|planned| planned.result))
+    }
+
+    pub(super) fn id(&self) -> KeyId {
+        self.newest.id()
+    }
+
+    /// The key that the request would leave. `None` if it is skipped or destroyed.
+    pub(super) fn preview_record(
+        &self,
+        view: &dyn View,
+        keyring: &Keyring,
+        regions: Option<&[String]>,
+    ) -> Result<Option<KeyRecord>, DecideError> {
+        let merged = self.plan_offline(view, keyring, regions)?.ok().and_then(|it| it.merged);
+        let key = merged.map(|merged| KeyRecord::decode(&merged.encode())).transpose();
+        key.map_err(|source| DecideError::Record { record: key_record_id(self.id()), source })
+    }
+
+    fn plan_offline(
+        &self,
+        view: &dyn View,
+        keyring: &Keyring,
+        regions: Option<&[String]>,
+    ) -> Result<Result<PlannedRestore, Refusal>, DecideError> {
         let cache = Cache::new();
         // Only the ids of named records depend on the account.
         let mut reads = Reads::new(view, keyring, &cache, "");
@@ -78,7 +103,7 @@ impl RestoreKey {
             Some(regions) => regions.iter().cloned().collect(),
             None => reads.allowed_regions()?,
         };
-        Ok(self.plan(&mut reads, &regions)?.map(|planned| planned.result))
+        self.plan(&mut reads, &regions)
     }
 
     fn plan(

@@ -3,23 +3,26 @@
 //! The request names each marker as it was when the object's records were read. A key with further
 //! material since then has another marker, and stays marked.
 
+use std::collections::BTreeSet;
+
 use conclave_proto::record::{Backups, ConfirmedObject, JournalEntry, JournalRecord};
 use conclave_store::{ChildSet, GuardDigest, Kind, RecordId, View, Write};
 use prost::Message;
 
-use super::release_keys::{COST_PER_TXN_MAX, describe_keys, marked_key, release_cost, release_key};
-use crate::engine::reads::journal::{confirmed_object_record_id, read_marker};
+use super::marked_record::{COST_PER_TXN_MAX, MarkedRecord, describe_marked};
+use crate::engine::reads::journal::{confirmed_object_record_id, marker_record_id, read_marker};
+use crate::engine::reads::stored_keys::stored_key_record_id;
 use crate::engine::reads::{ALIASES_MAX, key_policy_record_id, key_record_id};
 use crate::engine::request::{Request, RequestKind};
 use crate::operations::prelude::*;
 
-/// The limit on the keys in one journal object.
+/// The limit on the markers that one journal object covers.
 pub const OBJECT_KEYS_MAX: usize = 1_000;
 
 /// The content of the next journal object, from one view.
 #[derive(Debug, Default)]
 pub struct UnsavedKeys {
-    /// An entry for each marked key that is not destroyed.
+    /// An entry for each marked key or stored key that still exists.
     pub entries: Vec<JournalEntry>,
     /// The last marker, if more may follow. Continue after it, so that every key gets its turn.
     pub next: Option<RecordId>,
@@ -29,6 +32,7 @@ pub struct UnsavedKeys {
 #[derive(Debug, Clone, Copy)]
 struct SavedMarker {
     record: RecordId,
+    marked: MarkedRecord,
     digest: Option<GuardDigest>,
     blocks_use: bool,
 }
@@ -52,19 +56,21 @@ pub fn read_unsaved(
 ) -> Result<UnsavedKeys, DecideError> {
     let mut unsaved = UnsavedKeys::default();
     let mut bytes = 0;
+    let mut entered = BTreeSet::new();
     let page = view.list(Kind::Unsaved, after, OBJECT_KEYS_MAX);
     unsaved.next = page.get(OBJECT_KEYS_MAX - 1).copied();
     for record in page {
         let marker = read_marker(view, record)?.ok_or(DecideError::Vanished { record })?;
-        // A newer version may mark other records, and then saves them itself.
-        if marker.kind != u32::from(Kind::Key.byte()) {
-            continue;
-        }
+        let Some(marked) = MarkedRecord::of(record, &marker) else { continue };
         let digest = view.guard(&record);
-        unsaved.markers.push(SavedMarker { record, digest, blocks_use: marker.blocks_use });
-        if let Some(entry) = read_entry(view, marked_key(record))? {
-            bytes += entry.encoded_len();
-            unsaved.entries.push(entry);
+        unsaved.markers.push(SavedMarker { record, marked, digest, blocks_use: marker.blocks_use });
+        for needed in records_to_save(view, marked) {
+            if entered.insert(needed)
+                && let Some(entry) = read_entry(view, needed)?
+            {
+                bytes += entry.encoded_len();
+                unsaved.entries.push(entry);
+            }
         }
         if bytes >= bytes_max {
             unsaved.next = Some(record);
@@ -87,7 +93,7 @@ impl UnsavedKeys {
         let mut groups: Vec<Vec<SavedMarker>> = Vec::new();
         let mut room = 0;
         for marker in &self.markers {
-            let cost = if marker.blocks_use { release_cost(marked_key(marker.record)) } else { 1 };
+            let cost = if marker.blocks_use { marker.marked.release_cost() } else { 1 };
             match groups.last_mut() {
                 Some(group) if cost <= room => group.push(*marker),
                 _ => {
@@ -126,11 +132,11 @@ impl ReadOperation for SaveKeys {
             }
             txn.delete(marker.record);
             if marker.blocks_use {
-                release_key(txn, marked_key(marker.record))?;
+                marker.marked.release(txn)?;
             }
-            saved.push(marked_key(marker.record));
+            saved.push(marker.marked);
         }
-        describe_keys(txn, &saved);
+        describe_marked(txn, &saved);
         Ok(Response::Done)
     }
 }
@@ -151,16 +157,32 @@ impl SaveKeys {
     }
 }
 
-/// `None` for a destroyed key.
-fn read_entry(view: &dyn View, key: KeyId) -> Result<Option<JournalEntry>, DecideError> {
-    let record = key_record_id(key);
+/// A stored key brings a marked parent along, so that no object has a value before the journal has
+/// the version that decrypts it.
+fn records_to_save(view: &dyn View, marked: MarkedRecord) -> Vec<RecordId> {
+    match marked {
+        MarkedRecord::Key(id) => vec![key_record_id(id)],
+        MarkedRecord::StoredKey(id) => {
+            let record = stored_key_record_id(id);
+            let is_marked = |parent: &RecordId| view.digest(&marker_record_id(*parent)).is_some();
+            view.parent(&record).filter(is_marked).into_iter().chain([record]).collect()
+        }
+    }
+}
+
+/// The entry of a key or a stored key. `None` if the record is gone.
+fn read_entry(view: &dyn View, record: RecordId) -> Result<Option<JournalEntry>, DecideError> {
     if view.digest(&record).is_none() {
         return Ok(None);
     }
-    let aliases = view.children(&ChildSet::new(record, Kind::Alias), None, ALIASES_MAX as usize);
-    let account = view.parent(&record).filter(|parent| parent.kind() == Kind::Account);
+    let mut ids = vec![record];
+    if record.kind() == Kind::Key {
+        ids.push(key_policy_record_id(KeyId::new(*record.id())));
+        ids.extend(view.children(&ChildSet::new(record, Kind::Alias), None, ALIASES_MAX as usize));
+        ids.extend(view.parent(&record).filter(|parent| parent.kind() == Kind::Account));
+    }
     let mut records = Vec::new();
-    for id in [record, key_policy_record_id(key)].into_iter().chain(aliases).chain(account) {
+    for id in ids {
         if let Some(blob) = view.blob(&id)? {
             records.push(JournalRecord { id: id.to_bytes().to_vec(), blob: blob.to_vec() });
         }

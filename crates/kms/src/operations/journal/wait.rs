@@ -7,6 +7,7 @@ use crate::engine::context::RequestContext;
 use crate::engine::reads::journal::read_settings;
 use crate::model::journal::JournalMode;
 use crate::model::key_ref::KeyName;
+use crate::model::stored_key::StoredKeyId;
 use crate::operations::prelude::*;
 use crate::operations::replication::FollowUp;
 
@@ -16,6 +17,7 @@ impl Response {
         let is_required =
             |view: V| read_settings(&view).is_ok_and(|it| it.mode == JournalMode::Require);
         matches!(self, Self::SetBackupJournal(_))
+            || matches!(self, Self::CreateStoredKey(created) if created.unsaved)
             || self.generated_key().is_some() && is_required(view())
     }
 
@@ -53,6 +55,12 @@ fn is_waiting(txn: &mut TxnBuilder<'_>, response: &mut Response) -> Result<bool,
     if let Response::SetBackupJournal(_) = response {
         let is_lowered = txn.reads.journal_mode()? != JournalMode::Require;
         return Ok(is_lowered && txn.reads.unguarded_has_blocked_keys());
+    }
+    if let Response::CreateStoredKey(created) = response {
+        let id = StoredKeyId::parse(&created.stored_key_id);
+        let stored = id.map(|id| txn.reads.stored_key(id)).transpose()?.flatten();
+        created.unsaved = stored.is_none_or(|stored| stored.is_unsaved);
+        return Ok(created.unsaved);
     }
     let Some(id) = response.generated_key() else { return Ok(false) };
     let Some(key) = txn.reads.key(id)? else { return Ok(false) };

@@ -1,10 +1,10 @@
 //! The shared part of all operations that change a key's state or version.
 
+use crate::model::key_state::CREATING;
 use crate::model::key_state::next_state;
 use crate::model::material::Material;
 use crate::model::records::{EditableKey, Rotation, new_version};
 use crate::model::spec::VERSIONS_MAX;
-use crate::operations::metadata::CREATING;
 use crate::operations::prelude::*;
 use crate::operations::replication::{
     check_changeable, check_not_updating, find_binding_rules, save_key,

@@ -110,6 +110,11 @@ const TABLE: &[(&str, &str)] = &[
     ("DeriveSharedSecret", "u"),
     ("Encapsulate", "u"),
     ("Decapsulate", "u"),
+    ("CreateStoredKey", ""),
+    ("GetStoredKey", ""),
+    ("ListStoredKeys", "ax"),
+    ("UpdateStoredKey", ""),
+    ("DestroyStoredKey", ""),
     ("GetKeyPolicy", "ax"),
     ("PutKeyPolicy", "a"),
     ("ListKeyPolicies", "ax"),
@@ -171,6 +176,9 @@ fn role_by_action() {
         Action::DeleteExpiredKeyMaterial,
         Action::DestroyKey,
         Action::DeleteGrantsOfDestroyedKey,
+        Action::RestoreStoredKey,
+        Action::DeleteStoredKey,
+        Action::DeleteStoredKeysOfDestroyedKey,
     ];
     let requested = Action::ALL.iter().filter(|action| !internal.contains(action));
     assert_eq!(names, requested.map(|action| action.name()).collect());

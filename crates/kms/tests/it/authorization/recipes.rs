@@ -192,8 +192,9 @@ fn each_key_policy_denies_what_its_guide_promises() {
     let mut service = new_service();
     let probes = Probe::of_each_kind(&mut service);
     let mut tried = Actions::new();
-    // `kms:Get*` matches this action too, which changes nothing.
-    let mut reads = Actions::from(["kms:GetParametersForImport".to_owned()]);
+    // `kms:Get*` matches these actions too. The first changes nothing, and the second needs Decrypt.
+    let mut reads =
+        Actions::from_iter(strings(&["kms:GetParametersForImport", "kms:GetStoredKey"]));
     for probe in &probes {
         tried.extend(probe.allowed(&mut service, "all"));
         reads.extend(probe.allowed(&mut service, "aud"));
@@ -236,6 +237,8 @@ fn each_role_reaches_only_its_key_and_cannot_manage_it() {
         Probe::new(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt, "alias/own");
     let mut permitted = uses();
     permitted.extend(strings(&["kms:DescribeKey", "kms:GetPublicKey"]));
+    let names = Action::ALL.iter().map(|action| action.policy_name());
+    permitted.extend(names.filter(|name| name.contains("StoredKey")));
     let mut working = 0;
     for (number, (page, policy)) in recipes().into_iter().enumerate() {
         // That guide leaves the choice of the keys to the key policies.

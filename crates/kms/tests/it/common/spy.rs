@@ -1,6 +1,6 @@
 //! Observes what a decision reads.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -14,16 +14,23 @@ pub(crate) struct Spy<'a> {
     store: &'a MemoryStore,
     pub(crate) read: RefCell<BTreeSet<RecordId>>,
     blobs: RefCell<Vec<Kind>>,
+    /// The number of ids that listings have returned.
+    pub(crate) listed: Cell<usize>,
 }
 
 impl<'a> Spy<'a> {
     pub(crate) fn new(store: &'a MemoryStore) -> Self {
-        Self { store, read: RefCell::default(), blobs: RefCell::default() }
+        Self { store, read: RefCell::default(), blobs: RefCell::default(), listed: Cell::new(0) }
     }
 
     /// How often the contents of records of these kinds were read.
     pub(crate) fn count_blobs(&self, kinds: &[Kind]) -> usize {
         self.blobs.borrow().iter().filter(|kind| kinds.contains(kind)).count()
+    }
+
+    fn count_listed(&self, ids: Vec<RecordId>) -> Vec<RecordId> {
+        self.listed.set(self.listed.get() + ids.len());
+        ids
     }
 }
 
@@ -38,10 +45,10 @@ impl View for Spy<'_> {
         self.store.blob(id)
     }
     fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.store.list(kind, after, limit)
+        self.count_listed(self.store.list(kind, after, limit))
     }
     fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.store.children(set, after, limit)
+        self.count_listed(self.store.children(set, after, limit))
     }
     fn parent(&self, id: &RecordId) -> Option<RecordId> {
         self.store.parent(id)

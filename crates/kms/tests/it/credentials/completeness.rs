@@ -106,6 +106,8 @@ fn kinds_checked_against(record: Kind) -> &'static [CredentialKind] {
         | Kind::Residency
         | Kind::Account
         | Kind::AccountIndex
+        | Kind::StoredKey
+        | Kind::StoredKeyName
         | Kind::SyncTask => &[],
     }
 }

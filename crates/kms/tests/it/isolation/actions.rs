@@ -97,6 +97,8 @@ fn no_action_reaches_a_foreign_key_unless_both_sides_name_each_other_and_it_is_s
                 }
                 walked.insert(action.name());
                 let is_use = conclave_audit::action::Class::of(action.name()).is_key_use();
+                // Stored keys stay in their account.
+                let is_use = is_use && action != Action::GetStoredKey;
                 let is_allowed = is_mutual && (is_use || lists(SHARED, action));
                 if action == Action::ListAliases {
                     // The key only filters the caller's own aliases.

@@ -68,7 +68,7 @@ fn create_principal(name: String, role: &str) -> v1::CreatePrincipalRequest {
 /// A domain with three accounts, each with the same staff.
 fn three_teams() -> Service {
     let mut service = Service::new();
-    service.store.write(vec![feature_level::raise_to(Feature::Accounts.level())]);
+    service.store.write(vec![feature_level::raise_to(Feature::StoredKeys.level())]);
     service.must("olga", create_principal("otto".to_owned(), "operator"));
     for team in [PAY, SHOP] {
         let request = v1::CreateAccountRequest {

@@ -5,6 +5,7 @@ use conclave_kms::{Refusal, Request, Response};
 
 use super::*;
 use crate::common::{create_alias, decrypt, encrypt, pairs, tags, update_alias};
+use crate::stored_keys::fixtures as stored_keys;
 
 /// Where an account may name the other account.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +22,7 @@ pub(super) struct RevealedIds {
     /// Ids and tokens.
     grants: Vec<[String; 2]>,
     access_keys: Vec<String>,
+    stored_keys: Vec<String>,
     markers: Vec<String>,
 }
 
@@ -44,6 +46,9 @@ impl RevealedIds {
             }
             Response::CreateAccessKey(it) => {
                 return self.access_keys.push(it.access_key_id.clone());
+            }
+            Response::CreateStoredKey(it) => {
+                return self.stored_keys.push(it.stored_key_id.clone());
             }
             Response::ListKeys(it) => &it.next_marker,
             Response::SearchKeys(it) => &it.next_marker,
@@ -79,11 +84,12 @@ impl Mover<'_> {
     }
 
     pub(super) fn request(&mut self) -> Result<Request, Refusal> {
-        match self.below(10) {
+        match self.below(11) {
             0..3 => self.about_keys(),
             3..5 => self.about_data(),
             5..7 => self.about_names_and_grants(),
             7..9 => self.about_people(),
+            9 => self.about_stored_keys(),
             _ => self.listing(),
         }
     }
@@ -142,6 +148,20 @@ impl Mover<'_> {
                 ..Default::default()
             }
             .try_into(),
+        }
+    }
+
+    fn about_stored_keys(&mut self) -> Result<Request, Refusal> {
+        let parent = self.key_or_alias();
+        let id = self.pick_known(&self.known.stored_keys).unwrap_or_default();
+        let name = self.pick(&["", "a", "b"]);
+        match self.below(8) {
+            0..3 => stored_keys::create(&parent, name).try_into(),
+            3 => stored_keys::get(&parent, &id).try_into(),
+            4 => stored_keys::locate(&parent, name).try_into(),
+            5 => stored_keys::rename(&parent, &id, "", name).try_into(),
+            6 => stored_keys::undelete(&parent, &id, None).try_into(),
+            _ => stored_keys::destroy(&parent, &id).try_into(),
         }
     }
 

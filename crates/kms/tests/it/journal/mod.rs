@@ -7,6 +7,7 @@ mod markers;
 mod replicas;
 mod require;
 mod restore;
+mod stored_keys;
 
 use std::collections::BTreeMap;
 

@@ -15,7 +15,7 @@ fn assert_unsaved(result: CallResult, exception: &str) {
     assert!(refusal.message().contains("conclave backup journal status"), "{refusal}");
 }
 
-fn is_waiting(service: &mut Service, response: &mut Response) -> bool {
+pub(super) fn is_waiting(service: &mut Service, response: &mut Response) -> bool {
     assert!(response.awaits_journal(|| service.store.clone()));
     let store = service.store.clone();
     let progress = response.follow_journal(&mut service.ctx(&store, &Caller::node("node-1")));

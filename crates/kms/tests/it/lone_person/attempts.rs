@@ -19,6 +19,7 @@ use crate::common::{Service, decrypt, encrypt, pairs};
 use crate::every_request::every_request;
 use crate::import_helpers::{AES, ImportParams, parameters_request, round_trip};
 use crate::replication::world::{self, schedule_deletion, strings};
+use crate::stored_keys::fixtures::{self as stored_keys, KEEPER, allow_stored_keys};
 
 /// A request, with what the oracle must know beyond its action.
 pub(super) struct Attempt {
@@ -120,6 +121,7 @@ impl Attempts {
                 attempts.all.push(Attempt { request, meaning: Meaning::Plain }.into());
             }
         }
+        attempts.add_stored_keys(domain, keys);
         attempts
     }
 
@@ -300,6 +302,17 @@ impl Attempts {
             shared_secret_ciphertext_blob: secret_and_ciphertext[32..].to_vec(),
             ..Default::default()
         });
+    }
+
+    /// The policy of the parent allows everything to everybody.
+    fn add_stored_keys(&mut self, service: &mut Service, keys: &Keys) {
+        let parent = &keys.open[0];
+        service.add_role_holder("olga", KEEPER, &allow_stored_keys());
+        let id = service.store_key(stored_keys::create(parent, "disk"));
+        self.add(stored_keys::create(parent, "own"));
+        self.add(stored_keys::get(parent, &id));
+        self.add(stored_keys::rename(parent, &id, "disk", ""));
+        self.add(stored_keys::destroy(parent, &id));
     }
 
     fn add_key_changes(&mut self, service: &mut Service, keys: &Keys) {

@@ -33,7 +33,7 @@ const SEQUENCES: u64 = 240;
 const SEQUENCES_FOR_FAULT: u64 = 2_000;
 
 /// The actions that only a node can send.
-const OF_NODES: [Action; 13] = [
+const OF_NODES: [Action; 16] = [
     Action::SaveKeys,
     Action::ReleaseKeys,
     Action::RestoreKey,
@@ -47,6 +47,17 @@ const OF_NODES: [Action; 13] = [
     Action::DestroyKey,
     Action::DeleteGrantsOfDestroyedKey,
     Action::SynchronizeMultiRegionKey,
+    Action::RestoreStoredKey,
+    Action::DeleteStoredKey,
+    Action::DeleteStoredKeysOfDestroyedKey,
+];
+
+/// The actions that no built-in role allows, so that a success is a violation.
+const OF_STORED_ROLES: [Action; 4] = [
+    Action::CreateStoredKey,
+    Action::GetStoredKey,
+    Action::UpdateStoredKey,
+    Action::DestroyStoredKey,
 ];
 
 /// The actions that pass authorization, but cannot succeed in a single domain.
@@ -93,6 +104,7 @@ fn one_person_gets_no_further_right_counts_once_and_keeps_no_removed_right() {
         let reached = match action {
             // No trust covers the person's subject, so a success is a violation.
             Action::AssumeRoleWithWebIdentity => &sent,
+            _ if OF_STORED_ROLES.contains(action) => &sent,
             _ if ONLY_AUTHORIZED.contains(action) => &authorized,
             _ => &succeeded,
         };

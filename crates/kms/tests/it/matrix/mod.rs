@@ -13,6 +13,7 @@ use crate::common::{self, PRINCIPALS, Service, create_alias, decrypt, encrypt, u
 use crate::import_helpers::{
     self, AES, ImportParams, import, material, refusal_text, round_trip, send,
 };
+use crate::stored_keys::fixtures::{self as stored_keys, KEEPER};
 use conclave_input::time::DAY_MS;
 use conclave_kms::{AwsEnum, KeySpec, KeyUsage, Refusal, Request};
 use conclave_proto::v1;
@@ -55,6 +56,8 @@ struct Key {
     grant: v1::CreateGrantResponse,
     /// Imports the key's own material again.
     import: v1::ImportKeyMaterialRequest,
+    /// The id of a stored key. Empty unless the key is for encryption.
+    stored: String,
 }
 
 fn spec(usage: KeyUsage) -> KeySpec {
@@ -99,7 +102,11 @@ impl Key {
             round_trip(service, spec(usage), usage, &id, None).unwrap()
         };
         let grant = send(service, "ada", create_grant(&id)).unwrap();
-        Self { usage, external, id, alias, output, grant, import: request }
+        let stored = match usage {
+            KeyUsage::EncryptDecrypt => service.store_key(stored_keys::create(&id, "")),
+            _ => String::new(),
+        };
+        Self { usage, external, id, alias, output, grant, import: request, stored }
     }
 
     /// Moves the key from Enabled to `state`.
@@ -232,6 +239,11 @@ fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
             shared_secret_ciphertext_blob: output[32..].to_vec(),
             encapsulation_algorithm: "ML_KEM".to_owned()
         }),
+        "CreateStoredKey" => stored_keys::create(&key_id, "").try_into(),
+        "GetStoredKey" => stored_keys::get(&key_id, &key.stored).try_into(),
+        "ListStoredKeys" => stored_keys::list(&key_id).try_into(),
+        "UpdateStoredKey" => stored_keys::rename(&key_id, &key.stored, "", "new").try_into(),
+        "DestroyStoredKey" => stored_keys::destroy(&key_id, &key.stored).try_into(),
         "GetKeyPolicy" => about!(GetKeyPolicyRequest),
         "PutKeyPolicy" => about!(PutKeyPolicyRequest { policy: POLICY.to_owned() }),
         "ListKeyPolicies" => about!(ListKeyPoliciesRequest),
@@ -270,8 +282,7 @@ fn outcome(service: &mut Service, row: &str, key: &Key, other: &Key) -> String {
     let request = request(row, key, other).unwrap();
     let roles = request.action().roles();
     let may = |(_, of): &&(&str, &str)| roles.iter().any(|role| role.name() == *of);
-    let (who, _) = PRINCIPALS.iter().find(may).unwrap();
-    let caller = service.caller(who);
+    let caller = service.caller(PRINCIPALS.iter().find(may).map_or(KEEPER, |(who, _)| who));
     let Err(refusal) = service.call_as(&caller, &request).reply else { return OK.to_owned() };
     refusal_text(&refusal)
         .replace(&format!("arn:aws:kms:eu:{}:key/{}", common::ACCOUNT, key.id), "KEY")
@@ -280,7 +291,7 @@ fn outcome(service: &mut Service, row: &str, key: &Key, other: &Key) -> String {
 
 #[test]
 fn every_operation_in_every_state() {
-    let mut service = Service::new();
+    let mut service = Service::new().with_keeper();
     let mut keys = Vec::new();
     for external in [false, true] {
         keys.extend(KeyUsage::ALL.iter().map(|usage| Key::create(&mut service, *usage, external)));

@@ -71,6 +71,13 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("Encapsulate", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
     ("Decapsulate", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
 
+    // AWS has no stored keys. Only their values depend on the state of the parent.
+    ("CreateStoredKey", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
+    ("GetStoredKey", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
+    ("ListStoredKeys", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
+    ("UpdateStoredKey", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
+    ("DestroyStoredKey", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
+
     ("GetKeyPolicy", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     // A policy that blocks CancelKeyDeletion must remain changeable.
     ("PutKeyPolicy", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),

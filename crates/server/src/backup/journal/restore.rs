@@ -5,21 +5,27 @@
 //! 2. The txn of the recovery copies the hash into the records. That txn also ends the validity of
 //!    the old root key, so from then on only the records can vouch for the file.
 //! 3. While the hash is there, the node refuses requests, retires no domain key and runs no
-//!    scheduled action. It rotates the domain key, and commits one `RestoreKey` for each key.
+//!    scheduled action. It rotates the domain key, and commits one `RestoreKey` for each key, and
+//!    then one `RestoreStoredKey` for each stored key.
 //! 4. A last txn removes the hash, and notes which objects the domain now covers.
 //!
-//! `RestoreKey` is idempotent, so after a crash the node simply repeats step 3.
+//! Both requests are idempotent, so after a crash the node simply repeats step 3.
 
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use conclave_api::error::{RequestError, precondition, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::Step;
 use conclave_backup::{JournalCoverage, read_restores, write_restores};
-use conclave_kms::journal::{RestoreEffect, RestoreKey, SavedKey};
+use conclave_kms::journal::{
+    EntryError, OTHER_VALUE, RestoreEffect, RestoreKey, RestoreStoredKey, SavedKey, SavedStoredKey,
+    entry_key, entry_stored_key,
+};
 use conclave_kms::{Request, Response};
 use conclave_proto::record::{JournalEntry, JournalRestores, StagedKeys};
 use conclave_proto::seal::Recovered;
+use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DOMAIN_KEYS_MAX, DomainKeyEpochs};
 use conclave_store::Write;
 use tokio::time::sleep;
@@ -105,61 +111,117 @@ async fn restore_keys(host: &DomainHost) -> Result<(), RequestError> {
     let staged = read_saved_keys(hosted, &pending_sha256)?;
     // The lost nodes know the old domain key, so it must not encrypt the restored or new material.
     rotate_domain_key_while(hosted, can_rotate_due_key, Instant::now() + COMMIT_TIMEOUT).await?;
-    let mut outcome = RestoreOutcome::default();
-    let mut skipped = 0;
-    // The newest keys come first, so that an alias that was moved goes to its last key.
-    let mut all_keys = group_by_key(&staged.keys);
-    all_keys.reverse();
-    for keys in all_keys.chunks(CONCURRENT_TXNS) {
-        let mut requests = Vec::new();
-        for key in keys {
-            requests.push(build_request(hosted, &key.entries)?);
-        }
-        for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
-            let reason = match committed.reply {
-                Ok(Response::RestoredKey(restored)) => {
-                    let has_gained =
-                        matches!(restored.effect, RestoreEffect::Created | RestoreEffect::Extended);
-                    outcome.restored_keys += u64::from(has_gained);
-                    for alias in &restored.taken_aliases {
-                        warn!(key = %key.id, alias, "a key of the journal comes back without this alias");
-                        if outcome.lost_aliases.len() < NAMED_MAX {
-                            outcome.lost_aliases.push(format!("{}: {alias}", key.id));
-                        }
-                    }
-                    restored.has_unfit_material.then(|| UNFIT_MATERIAL.to_owned())
-                }
-                Ok(_) => return Err(unavailable("RestoreKey has an unexpected response")),
-                Err(refusal) => Some(refusal.to_string()),
-            };
-            if let Some(reason) = reason {
-                warn!(key = %key.id, reason, "a key of the journal is skipped");
-                skipped += 1;
-                if skipped <= NAMED_MAX {
-                    outcome.skipped_keys.push(format!("{}: {reason}", key.id));
-                }
-            }
-        }
-    }
+    let mut tally = RestoreTally::default();
+    add_keys(host, &staged.keys, &mut tally).await?;
+    add_stored_keys(host, &staged.keys, &mut tally).await?;
+    let RestoreTally { outcome, skipped } = tally;
     let mut coverage = JournalCoverage::from(covered);
     // A later restore must read the skipped keys again.
     if skipped == 0 {
         coverage.extend(staged.objects);
     }
     let restored = outcome.restored_keys;
+    let stored = outcome.restored_stored_keys;
     hosted.journal.set_restore_outcome(outcome);
-    let parameters = vec![
+    let mut parameters = vec![
         Step::End.to_parameter(),
         ("restoredKeys", restored.to_string()),
         ("skippedKeys", skipped.to_string()),
     ];
+    parameters.extend((stored > 0).then(|| ("restoredStoredKeys", stored.to_string())));
     let action = AuditAction::RestoreKey.name();
     let event = SystemEvent { action, parameters, ..SystemEvent::default() };
     let ended = JournalRestores { covered: coverage.into_ranges(), pending_sha256: Vec::new() };
     let writes = [write_restores(ended)];
     let revision = commit_event_without_retry(hosted, &event, &writes, Guards::new()).await?;
-    info!(restored, skipped, "the keys of the journal are restored");
+    info!(restored, stored, skipped, "the keys of the journal are restored");
     wait_applied(hosted, revision.log_index.0, Instant::now() + COMMIT_TIMEOUT).await
+}
+
+async fn add_keys(
+    host: &DomainHost,
+    entries: &[JournalEntry],
+    tally: &mut RestoreTally,
+) -> Result<(), RequestError> {
+    // The newest keys come first, so that an alias that was moved goes to its last key.
+    let mut all_keys = group_by_key(entries, entry_key);
+    all_keys.reverse();
+    for keys in all_keys.chunks(CONCURRENT_TXNS) {
+        let mut requests = Vec::new();
+        for key in keys {
+            let saved = decrypt_all(&host.hosted, &key.entries, SavedKey::decrypt)?;
+            requests.push(Request::from(RestoreKey::new(saved).ok_or_else(mixed_states)?));
+        }
+        for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
+            match committed.reply {
+                Ok(Response::RestoredKey(restored)) => {
+                    tally.outcome.restored_keys += u64::from(has_gained(restored.effect));
+                    for alias in &restored.taken_aliases {
+                        warn!(key = %key.id, alias, "a key of the journal comes back without this alias");
+                        if tally.outcome.lost_aliases.len() < NAMED_MAX {
+                            tally.outcome.lost_aliases.push(format!("{}: {alias}", key.id));
+                        }
+                    }
+                    if restored.has_unfit_material {
+                        tally.skip(key.id, UNFIT_MATERIAL);
+                    }
+                }
+                Ok(_) => return Err(unavailable("RestoreKey has an unexpected response")),
+                Err(refusal) => tally.skip(key.id, &refusal.to_string()),
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn add_stored_keys(
+    host: &DomainHost,
+    entries: &[JournalEntry],
+    tally: &mut RestoreTally,
+) -> Result<(), RequestError> {
+    let all_keys = group_by_key(entries, entry_stored_key);
+    for keys in all_keys.chunks(CONCURRENT_TXNS) {
+        let mut requests = Vec::new();
+        for key in keys {
+            let saved = decrypt_all(&host.hosted, &key.entries, SavedStoredKey::decrypt)?;
+            requests.push(Request::from(RestoreStoredKey::new(saved).ok_or_else(mixed_states)?));
+        }
+        for (key, committed) in keys.iter().zip(commit_together(host, &requests).await?) {
+            match committed.reply {
+                Ok(Response::RestoredStoredKey { effect, has_other_value }) => {
+                    tally.outcome.restored_stored_keys += u64::from(has_gained(effect));
+                    if has_other_value {
+                        tally.skip(key.id, OTHER_VALUE);
+                    }
+                }
+                Ok(_) => return Err(unavailable("RestoreStoredKey has an unexpected response")),
+                Err(refusal) => tally.skip(key.id, &refusal.to_string()),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The outcome so far.
+#[derive(Default)]
+struct RestoreTally {
+    outcome: RestoreOutcome,
+    /// The number of all skipped keys, of which the outcome names only the first.
+    skipped: usize,
+}
+
+impl RestoreTally {
+    fn skip(&mut self, id: impl Display, reason: &str) {
+        warn!(key = %id, reason, "a key of the journal is skipped");
+        self.skipped += 1;
+        if self.skipped <= NAMED_MAX {
+            self.outcome.skipped_keys.push(format!("{id}: {reason}"));
+        }
+    }
+}
+
+fn has_gained(effect: RestoreEffect) -> bool {
+    matches!(effect, RestoreEffect::Created | RestoreEffect::Extended)
 }
 
 /// With too many domain keys, the rotation waits for a retirement, which waits for the restore.
@@ -169,21 +231,20 @@ fn can_rotate_due_key(hosted: &HostedDomain) -> bool {
 }
 
 /// The offline step has encrypted the entries itself, so each must decrypt.
-fn build_request(
+fn decrypt_all<Saved>(
     hosted: &HostedDomain,
     entries: &[&JournalEntry],
-) -> Result<Request, RequestError> {
+    decrypt: fn(&JournalEntry, &Keyring) -> Result<Saved, EntryError>,
+) -> Result<Vec<Saved>, RequestError> {
     hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        let mut saved = Vec::new();
-        for entry in entries {
-            let key = SavedKey::decrypt(entry, keyring);
-            saved.push(key.map_err(|error| precondition(error.to_string()))?);
-        }
-        let restore =
-            RestoreKey::new(saved).ok_or_else(|| precondition("the saved keys differ"))?;
-        Ok(Request::from(restore))
+        let saved = entries.iter().map(|entry| decrypt(entry, keyring));
+        saved.collect::<Result<_, _>>().map_err(|error| precondition(error.to_string()))
     })
+}
+
+fn mixed_states() -> RequestError {
+    precondition("the saved keys differ")
 }
 
 fn read_saved_keys(hosted: &HostedDomain, sha256: &[u8]) -> Result<StagedKeys, RequestError> {

@@ -157,6 +157,17 @@ pub(super) fn create_role(site: &Site, name: &str) {
     site.run(&format!("role create {name} --policy role.json"));
 }
 
+/// Creates a stored key with the name `disk` under `key`, and returns its id.
+pub(super) fn new_stored_key(site: &mut Site, key: &str) -> String {
+    let name = site.new_client();
+    let statement = json!({ "Effect": "Allow", "Action": "kms:CreateStoredKey", "Resource": "*" });
+    site.write("role.json", json!({ "Version": "2012-10-17", "Statement": statement }).to_string());
+    site.run(&format!("role create {name} --policy role.json"));
+    site.run(&format!("principal set-roles {name} --role {name} --role key-user"));
+    let created = site.attempt_as(&name, &format!("stored-key create {key} --name disk"));
+    created.unwrap().split_whitespace().last().unwrap().to_owned()
+}
+
 /// Creates a key in `from`, and replicates it to the domain `to`. Returns the key's id.
 pub(super) fn replicate(from: &Cluster, to: &str) -> Result<String, String> {
     let key = attempt_at(from, "key create --multi-region --output json")?;

@@ -183,6 +183,16 @@ pub(super) fn row(kind: Kind) -> Row {
             let line = format!("principal create {}.kim --role key-user", new_account(site));
             is_refused("operator".to_owned(), &line, "belong to the account")
         }),
+        Kind::StoredKey => Row::new("stored keys", after_theft(REPLACE_KEYS), |site| {
+            let key = site.new_key();
+            let id = new_stored_key(site, &key);
+            succeeds(format!("stored-key describe {key} --id {id}"))
+        }),
+        Kind::StoredKeyName => Row::new("the names of stored keys", ALWAYS, |site| {
+            let key = site.new_key();
+            let id = new_stored_key(site, &key);
+            prints(&format!("stored-key describe {key} --name disk"), id)
+        }),
         Kind::Services => Row::new("services with a managed key", ALWAYS, |site| {
             site.run("service register s3 --principal key-user");
             site.write("plain", "hello");

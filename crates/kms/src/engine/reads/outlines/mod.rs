@@ -15,7 +15,7 @@ use super::{
 use crate::engine::catalog::{Allowance, KeyOutline, SharedPolicy, Stamp};
 use crate::engine::plan::DecideError;
 use crate::model::key_ref::KeyId;
-use crate::model::records::{AliasRecord, KeyRecord, RecordError, StoredKey};
+use crate::model::records::{AliasRecord, EditableKey, KeyRecord, RecordError};
 
 impl Reads<'_> {
     /// The outline of a key in this view, from the catalog or else from the records.
@@ -101,7 +101,7 @@ impl Reads<'_> {
         }
         aliases.sort();
         let policy = stamp.policy.map(|_| self.shared_policy(id, allowance)).transpose()?;
-        let stored = StoredKey::decode(&self.decrypt(record, allowance)?);
+        let stored = EditableKey::decode(&self.decrypt(record, allowance)?);
         let outline = stored.and_then(|stored| KeyOutline::new(id, &stored, aliases, policy));
         let outline = Arc::new(outline.map_err(unusable(record))?);
         self.cache.catalog.write().put(record, stamp, &outline);

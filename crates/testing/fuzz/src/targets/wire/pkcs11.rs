@@ -84,7 +84,8 @@ impl Cluster for RefusingCluster {
     ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
         if operation != "GetPublicKey" {
             let name = "DisabledException".to_owned();
-            return ready(Err(CallError::Refused { name, message: String::new(), cause: None })).boxed();
+            return ready(Err(CallError::Refused { name, message: String::new(), cause: None }))
+                .boxed();
         }
         let request = v1::GetPublicKeyRequest::decode(request.as_slice());
         let key_id = request.expect("the agent's own message").key_id;
