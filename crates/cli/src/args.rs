@@ -130,6 +130,9 @@ pub(crate) enum Command {
     /// Manage grants, which allow a principal or role to use one key.
     #[command(subcommand)]
     Grant(commands::grant::GrantCommand),
+    /// Manage stored keys: the data keys that the domain keeps for KMIP clients.
+    #[command(subcommand)]
+    StoredKey(commands::stored_key::StoredKeyCommand),
     /// Manage the aliases of keys.
     #[command(subcommand)]
     Alias(commands::alias::AliasCommand),

@@ -255,6 +255,12 @@ fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
         (Some(RefusalCause::UnknownPrincipal), _) => "See `conclave principal list`.",
         (Some(RefusalCause::UnknownAlias), _) => "See `conclave alias list`.",
         (Some(RefusalCause::UnknownGrant), _) => "See `conclave grant list KEY`.",
+        (Some(RefusalCause::UnknownStoredKey), _) => {
+            "See `conclave stored-key list KEY --destroyed`."
+        }
+        (Some(RefusalCause::StoredKeyState), _) => {
+            "See `conclave stored-key describe`. `destroy --deactivate` also takes an active one."
+        }
         (Some(RefusalCause::UnknownKeyMaterial), _) => "See `conclave key rotation list KEY`.",
         (Some(RefusalCause::UnknownKey), _) => "See `conclave key list`.",
         (Some(RefusalCause::UnusableMaterial), _) => return None,

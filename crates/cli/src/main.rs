@@ -111,6 +111,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Drill(command) => commands::drill::run(app, command).await,
         Command::Key(command) => commands::key::run(app, command).await,
         Command::Grant(command) => commands::grant::run(app, command).await,
+        Command::StoredKey(command) => commands::stored_key::run(app, command).await,
         Command::Service(command) => commands::service::run(app, command).await,
         Command::Alias(command) => commands::alias::run(app, command).await,
         Command::Encrypt(args) => commands::crypto::encrypt::run(app, args).await,

@@ -96,4 +96,5 @@ paged_requests! {
     ListResidencyViolationsRequest, list_residency_violations, ResidencyViolation, |it| it.violations, 0;
     ListRetirableGrantsRequest, list_retirable_grants, GrantListEntry, |it| it.grants, it.read_index;
     ListRolesRequest, list_roles, RoleInfo, |it| it.roles, 0;
+    ListStoredKeysRequest, list_stored_keys, StoredKeyMetadata, |it| it.stored_keys, 0;
 }

@@ -31,4 +31,5 @@ pub(crate) mod residency;
 pub(crate) mod service;
 pub(crate) mod standby;
 pub(crate) mod status;
+pub(crate) mod stored_key;
 pub(crate) mod upgrade;

@@ -25,6 +25,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "key",
             "alias",
             "grant",
+            "stored-key",
             "service",
             "encrypt",
             "decrypt",

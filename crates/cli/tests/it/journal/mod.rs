@@ -12,3 +12,4 @@ mod kills;
 mod outage;
 mod promotion;
 mod site;
+mod stored_keys;

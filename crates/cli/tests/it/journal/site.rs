@@ -157,7 +157,8 @@ impl Site {
         versions.into_iter().collect()
     }
 
-    fn for_each<I, T>(
+    /// Runs `work` for several items at once, and returns the results in order.
+    pub fn for_each<I, T>(
         &self,
         items: impl IntoIterator<Item = I>,
         work: impl AsyncFn(&Client, I) -> T,

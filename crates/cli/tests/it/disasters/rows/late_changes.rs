@@ -28,6 +28,12 @@ pub(super) fn rows() -> Vec<Row> {
             site.attempt_as(RENEWING, "certificate renew").unwrap();
             succeeds_as(RENEWING.to_owned(), "access-key list")
         }),
+        Row::new("a new stored key in the key journal", ALWAYS, |site| {
+            let key = site.new_key();
+            let id = new_stored_key(site, &key);
+            site.wait_for_journal().unwrap();
+            prints(&format!("stored-key describe {key} --name disk"), id)
+        }),
         // Last, because the re-encryption under its new domain key would end the others' approvals.
         Row::new("a new key in the key journal", after_recovery(ENABLE_KEY), is_journaled),
     ];
