@@ -377,3 +377,20 @@ fn a_route_has_the_names_of_the_audit_log_and_the_end_of_its_role() {
     model.known.roles = false;
     assert_eq!(who_can(&model, &key).rights, [], "an unread role is not guessed");
 }
+
+#[test]
+fn a_note_names_those_who_have_both_actions_for_stored_keys() {
+    let domain = TestDomain::default();
+    for (name, actions) in
+        [("both", json!(["kms:Get*", "kms:Decrypt"])), ("getter", json!("kms:Get*"))]
+    {
+        let statement = json!({ "Effect": "Allow", "Action": actions, "Resource": "*" });
+        create_role(&domain, name, policy(statement));
+        domain.create_principal(name, &[name]);
+    }
+    let model = read_model(&domain);
+    let metadata = create_key(&domain, v1::CreateKeyRequest::default());
+    let key = finish_key(&domain, metadata, default_key_policy(&model.domain));
+    let notes = who_can(&model, &key).notes;
+    assert!(notes.last().unwrap().ends_with("stored keys: both."), "{notes:?}");
+}

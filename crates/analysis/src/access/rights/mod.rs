@@ -12,10 +12,11 @@ mod of_principal;
 mod one_call;
 mod question;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::subject::{split_subject_name, subject_name};
 use conclave_policy::Principal;
+use conclave_proto::Feature;
 use conclave_proto::v1::{KeyMetadata, PrincipalInfo};
 use serde::Serialize;
 
@@ -113,13 +114,15 @@ pub fn who_can(model: &Model, key: &Key) -> Rights {
     });
     let reachable = find_one_call_away(model, key, &uses, &candidates);
     let administrators = Vec::from_iter(reachable.administrators);
+    let mut notes = notes(model, key, &administrators);
+    notes.extend(stored_keys_note(model, key, &candidates));
     Rights {
         key: key.metadata.arn.clone(),
         uses,
         rights: rights.collect(),
         after_one_call: reachable.rights,
         complete: model.known == Kinds::ALL && key.knows_grants && model.open_tokens.is_some(),
-        notes: notes(model, key, &administrators),
+        notes,
         administrators,
     }
 }
@@ -281,6 +284,26 @@ fn notes(model: &Model, key: &Key, administrators: &[String]) -> Vec<String> {
     ];
     let notes = notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
     notes.chain(transit_notes(model.feature_level, &key.metadata.aliases)).collect()
+}
+
+/// Reading a stored key takes two actions, and the routes show only Decrypt.
+fn stored_keys_note(model: &Model, key: &Key, candidates: &[Candidate]) -> Option<String> {
+    let can_be_parent = key.metadata.key_spec == "SYMMETRIC_DEFAULT" && !key.metadata.multi_region;
+    if !can_be_parent || !Feature::StoredKeys.is_in(model.feature_level) {
+        return None;
+    }
+    let questions = Scene::of_key(model, key).ask_all(&["GetStoredKey", "Decrypt"]);
+    let principals = candidates.iter().map(|candidate| &candidate.principal);
+    let readers: BTreeSet<_> = principals
+        .filter(|principal| questions.iter().all(|it| !it.routes(principal, 0).is_empty()))
+        .map(|principal| principal.name.as_str())
+        .collect();
+    (!readers.is_empty()).then(|| {
+        format!(
+            "These principals also have GetStoredKey, and so may read the key's stored keys: {}.",
+            Vec::from_iter(readers).join(", ")
+        )
+    })
 }
 
 /// The principals that the key names, and that its account does not have.
