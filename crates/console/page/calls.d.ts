@@ -12,6 +12,7 @@ export interface Results {
   "keys/show": KeyDetails;
   "keys/grants": Page<Grant>;
   "keys/versions": { period_days: number | null; next_ms: number | null; versions: Version[] };
+  "keys/stored": { items: StoredKey[]; has_more: boolean };
   "keys/use": { rows: UsageRow[]; entries: number; cut_at_ms: number | null; notes: string[] };
   "keys/rights": { rights: Right[]; after_one_call: ReachableRight[]; notes: string[] };
   "keys/create": Key & { warnings: string[] };
@@ -218,6 +219,7 @@ export interface Grant {
 }
 
 export type Version = { id: string | null; state: string | null; rotated_ms: number | null; cause: string | null };
+export type StoredKey = { id: string; name: string; type: string; state: string; created_ms: number };
 export type UsageRow = {
   day: string;
   principal: string;

@@ -13,6 +13,7 @@ mod drills;
 mod keys;
 mod overview;
 mod policies;
+mod stored_keys;
 mod table;
 
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub(crate) async fn respond(
         "keys/versions" => keys::show::versions(call, parse(body)?).boxed(),
         "keys/rights" => keys::show::rights(call, parse(body)?).boxed(),
         "keys/grants" => keys::grants::page(call, parse(body)?).boxed(),
+        "keys/stored" => stored_keys::list(call, parse(body)?).boxed(),
         "keys/use" => audit::key_use(call, parse(body)?).boxed(),
         "principals" => listings::principals(call, parse(body)?).boxed(),
         "principals/show" => principal::show(call, parse(body)?).boxed(),

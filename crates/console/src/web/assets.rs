@@ -51,6 +51,7 @@ const FILES: &[(&str, &str)] = embed![
     "/views/overview/findings.mjs",
     "/views/overview/node.mjs",
     "/views/policy.mjs",
+    "/views/stored-keys.mjs",
 ];
 
 /// The media type and the content of the file at `path`.

@@ -55,7 +55,10 @@ def check_rights(cluster, dev, key):
     listings = ["links", "keys/list", "principals", "roles", "certificates", "audit/list", "drills/list", "backups"]
     reads = [
         *((name, {}) for name in listings),
-        *((name, target) for name in ["keys/show", "keys/versions", "keys/rights", "keys/grants", "policies/show"]),
+        *(
+            (name, target)
+            for name in ["keys/show", "keys/versions", "keys/stored", "keys/rights", "keys/grants", "policies/show"]
+        ),
         ("keys/use", {"arn": key["arn"], "since_ms": 0, "all": True}),
         *((name, {"name": "dev"}) for name in ["principals/show", "principals/keys"]),
         *((name, {}) for name in ["accounts", "services/list"]),

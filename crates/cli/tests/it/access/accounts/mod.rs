@@ -217,7 +217,14 @@ fn collect_pages(person: &Person<'_>, arn: &str) -> String {
         "audit/list",
         "policies/review",
     ];
-    let of_key = ["keys/show", "keys/versions", "keys/rights", "keys/grants", "policies/show"];
+    let of_key = [
+        "keys/show",
+        "keys/versions",
+        "keys/stored",
+        "keys/rights",
+        "keys/grants",
+        "policies/show",
+    ];
     health
         + &listings.map(|name| console.call(name, &json!({}))).concat()
         + &of_key.map(|name| console.call(name, &json!({ "key": arn }))).concat()
