@@ -52,7 +52,10 @@ pub use outbound::{
     Outbound, OutboundError, OutboundLimits, OutboundResponse, OutboundSetupError, is_loopback,
 };
 pub use permits::Quota;
-pub use plain::{Accept, ByteStream, HttpHandler, PlainLimits, accept_until, drain, serve_plain};
+pub use plain::{
+    ACCEPT_PAUSE, Accept, ByteStream, DRAIN_TIMEOUT, HttpHandler, PlainLimits, accept_until, drain,
+    serve_plain,
+};
 pub use profile::{API_PROFILE, PEER_PROFILE, Profile, SIGV4_PROFILE};
 pub use proxy::{
     HEADER_BYTES_MAX, Network, NetworkError, ProxyHeader, ProxyHeaderError, ProxyReader,

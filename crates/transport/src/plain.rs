@@ -23,9 +23,9 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 /// The pause after a failed accept. Most likely, the file descriptors are exhausted.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(250);
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(250);
 /// How long running requests may take after a signal.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The limits of one [`serve_plain`].
 #[derive(Clone, Copy, Debug)]

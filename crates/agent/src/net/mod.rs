@@ -1,5 +1,6 @@
 //! Ports, sockets and HTTP connections, for all protocols.
 
+mod certificate;
 mod connections;
 mod listener;
 mod port;
@@ -7,6 +8,7 @@ mod socket_file;
 
 pub(crate) use conclave_transport::HttpHandler;
 
+pub(crate) use self::certificate::{describe_expiry, load_certificate};
 pub(crate) use self::connections::serve_http;
 pub(crate) use self::listener::Listener;
 pub use self::port::ReservedPort;

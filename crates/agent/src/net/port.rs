@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use conclave_input::time::now_ms;
-use tokio::net::TcpSocket;
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::listener::Listener;
 use super::socket_file::BACKLOG;
@@ -43,10 +43,16 @@ impl ReservedPort {
 
     /// Starts to accept connections.
     pub(crate) fn open(self) -> Result<Listener, SetupError> {
+        let (listener, address) = self.listen()?;
+        Ok(Listener::Port(listener, address))
+    }
+
+    /// Like [`Self::open`], for a protocol that needs the addresses of its clients.
+    pub(crate) fn listen(self) -> Result<(TcpListener, SocketAddr), SetupError> {
         let Self { socket, address, .. } = self;
         // The connections inherit the option, so that their remains do not block the next start.
         let listener = socket.set_reuseaddr(true).and_then(|()| socket.listen(BACKLOG));
-        Ok(Listener::Port(listener.map_err(|error| listen_error(address, &error))?, address))
+        Ok((listener.map_err(|error| listen_error(address, &error))?, address))
     }
 
     /// Opens the port, and returns the Unix time of the oldest signature that the agent may accept.

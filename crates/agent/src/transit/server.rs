@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use conclave_input::time::now_ms;
 use conclave_pki::ServerCertificate;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -21,7 +20,9 @@ use super::engine::Engine;
 use super::token::Token;
 use super::wire::{Reply, Result, TransitError, invalid};
 use crate::error::SetupError;
-use crate::net::{HttpHandler, Listener, ReservedPort, serve_http};
+use crate::net::{
+    HttpHandler, Listener, ReservedPort, describe_expiry, load_certificate, serve_http,
+};
 use crate::private_file;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -40,14 +41,7 @@ pub enum Address {
 impl Address {
     fn load_certificate(&self) -> Result<Option<ServerCertificate>, SetupError> {
         let Self::Tls { cert, key, .. } = self else { return Ok(None) };
-        let unusable = |error| {
-            SetupError::Invalid(format!(
-                "cannot serve TLS with {} and {}: {error}",
-                cert.display(),
-                key.display()
-            ))
-        };
-        ServerCertificate::load(cert, key).map(Some).map_err(unusable)
+        load_certificate(cert, key).map(Some)
     }
 }
 
@@ -136,12 +130,7 @@ impl Credentials {
             Ok(certificate) => drop(self.certificate.send_replace(certificate)),
             Err(error) => problems.push(format!("keeps the previous certificate: {error}")),
         }
-        let now = (now_ms() / 1000).cast_signed();
-        if let Some(certificate) = &*self.certificate.borrow()
-            && now > certificate.expiry.renew_after
-        {
-            let state =
-                if now > certificate.expiry.not_after { "has expired" } else { "expires soon" };
+        if let Some(state) = self.certificate.borrow().as_ref().and_then(describe_expiry) {
             problems.push(format!(
                 "has a certificate that {state}; replace the file of --transit-tls-cert"
             ));
