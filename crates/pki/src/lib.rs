@@ -58,4 +58,5 @@ pub use tls::config::{
     sigv4_server_config,
 };
 pub use tls::expired::watch_for_expired;
+pub use tls::pinned::{PinError, PinnedKey};
 pub use tls::verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

@@ -23,6 +23,7 @@ use zeroize::Zeroizing;
 
 pub use self::error::{MaterialError, TlsFileKind};
 pub use self::parse::parse_certified_key;
+pub(crate) use self::parse::read_certificates;
 use self::parse::{certificates, certified_key, own_identity, private_key};
 use crate::{
     dates::{day, unix_secs},

@@ -1,11 +1,14 @@
 //! Parses certificate files and key files, and recognizes the usual mix-ups of these files.
 
+use std::path::Path;
+
 use conclave_input::pem_text;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
 use super::error::{MaterialError, TlsFileKind};
 use crate::{
+    files,
     identity::{self, Identity, peer_identity},
     path::mask_certificate,
     pem_content::PemContent,
@@ -18,6 +21,13 @@ use crate::{
 /// If a text is malformed, or the key does not belong to the first certificate.
 pub fn parse_certified_key(cert: &[u8], key: &[u8]) -> Result<CertifiedKey, MaterialError> {
     certified_key(certificates(cert, TlsFileKind::Certificate)?, private_key(key)?)
+}
+
+/// Reads a file of certificates, which has at least one.
+pub(crate) fn read_certificates(
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, MaterialError> {
+    certificates(&files::read(path)?, TlsFileKind::Certificate)
 }
 
 /// The certificates of a file: at least one.

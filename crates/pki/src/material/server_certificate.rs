@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use rustls::sign::SingleCertAndKey;
 
-use super::{MaterialError, TlsFileKind, certificates, certified_key, expiry_of, private_key};
+use super::{MaterialError, certified_key, expiry_of, private_key, read_certificates};
 use crate::expiry::Expiry;
 use crate::files;
 use crate::provider::provider;
@@ -26,7 +26,7 @@ impl ServerCertificate {
     /// # Errors
     /// If a file is unreadable or malformed, or the key is not the certificate's.
     pub fn load(cert: &Path, key: &Path) -> Result<Self, MaterialError> {
-        let chain = certificates(&files::read(cert)?, TlsFileKind::Certificate)?;
+        let chain = read_certificates(cert)?;
         let key = private_key(&files::read_private(key)?)?;
         let mut expiry = expiry_of(&chain[0])?;
         for issuer in &chain[1..] {

@@ -2,4 +2,5 @@
 
 pub(crate) mod config;
 pub(crate) mod expired;
+pub(crate) mod pinned;
 pub(crate) mod verify;
