@@ -2,7 +2,7 @@
 
 use conclave_client::{Client, ClientError, ItemRequest, ItemResponse};
 use conclave_kms::Exception;
-use conclave_proto::v1;
+use conclave_proto::{RefusalCause, v1};
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use prost::Message;
@@ -71,6 +71,8 @@ pub enum CallError {
     Refused {
         /// The name in AWS KMS, such as `NotFoundException`.
         name: String,
+        /// Tells apart the refusals with one name.
+        cause: Option<RefusalCause>,
         /// May be empty.
         message: String,
     },
@@ -84,6 +86,10 @@ impl CallError {
         matches!(self, Self::Refused { name, .. } if name == exception.name())
     }
 
+    pub(crate) fn has_cause(&self, wanted: RefusalCause) -> bool {
+        matches!(self, Self::Refused { cause, .. } if *cause == Some(wanted))
+    }
+
     pub(crate) fn malformed() -> Self {
         Self::Unavailable(
             "a message is malformed; check that the nodes and the agent have the same version"
@@ -95,11 +101,17 @@ impl CallError {
 impl From<ClientError> for CallError {
     fn from(error: ClientError) -> Self {
         match error {
-            ClientError::Refused(refusal) => {
-                Self::Refused { name: refusal.name, message: refusal.message }
-            }
+            ClientError::Refused(refusal) => Self::Refused {
+                cause: refusal.cause(),
+                name: refusal.name,
+                message: refusal.message,
+            },
             ClientError::PlaintextTooLarge { .. } | ClientError::RequestTooLarge { .. } => {
-                Self::Refused { name: error.name().to_owned(), message: error.to_string() }
+                Self::Refused {
+                    name: error.name().to_owned(),
+                    cause: None,
+                    message: error.to_string(),
+                }
             }
             _ => Self::Unavailable(error.to_string()),
         }
@@ -156,6 +168,11 @@ operations! {
     Verify verify VerifyRequest VerifyResponse;
     GenerateMac generate_mac GenerateMacRequest GenerateMacResponse;
     VerifyMac verify_mac VerifyMacRequest VerifyMacResponse;
+    CreateStoredKey create_stored_key CreateStoredKeyRequest CreateStoredKeyResponse;
+    GetStoredKey get_stored_key GetStoredKeyRequest GetStoredKeyResponse;
+    ListStoredKeys list_stored_keys ListStoredKeysRequest ListStoredKeysResponse;
+    UpdateStoredKey update_stored_key UpdateStoredKeyRequest UpdateStoredKeyResponse;
+    DestroyStoredKey destroy_stored_key DestroyStoredKeyRequest DestroyStoredKeyResponse;
     CreateKey create_key CreateKeyRequest CreateKeyResponse;
     DescribeKey describe_key DescribeKeyRequest DescribeKeyResponse;
     GetPublicKey get_public_key GetPublicKeyRequest GetPublicKeyResponse;

@@ -3,6 +3,7 @@
 //! The agent has no keys and no rights of its own. Every request becomes calls to the cluster under
 //! the agent's client certificate, so policies, guards and the audit log apply unchanged. File
 //! permissions decide who may call the agent: of a Unix socket, or of a file with a local secret.
+//! KMIP's clients prove a pinned public key instead.
 //!
 //! A protocol that the agent translates sees only the trait [`Cluster`], so its tests need no node.
 
@@ -10,6 +11,7 @@ pub mod aws;
 mod cluster;
 mod ecdsa_signature;
 mod error;
+pub mod kmip;
 pub mod kubernetes;
 mod net;
 pub mod pkcs11;

@@ -105,6 +105,7 @@ impl Cluster for TestCluster {
                 .and_then(|request| self.domain.run(self.principal, &request));
             response.and_then(codec.encode).map_err(|error| CallError::Refused {
                 name: error.name.unwrap().to_owned(),
+                cause: error.cause,
                 message: error.message,
             })
         })

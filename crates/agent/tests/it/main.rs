@@ -1,11 +1,11 @@
-//! The protocols over a domain in memory. `scripts/integrations` has the tests with sockets and real
-//! clients.
+//! The protocols over a domain in memory. `scripts/integrations` has the tests with real clients.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
 mod encryption;
 mod import;
 mod keys;
+mod kmip;
 mod kubernetes;
 mod pkcs11;
 mod signing;

@@ -75,7 +75,11 @@ pub(crate) async fn inherit(
     // A statement for this key alone, above all a Deny, would not hold for the copy.
     if policy.contains(&current.key_id) {
         let message = "the key policy names the key's own id, and so does not fit a new version; write \"Resource\": \"*\"".to_owned();
-        return Err(CallError::Refused { name: Exception::Validation.name().to_owned(), message });
+        return Err(CallError::Refused {
+            name: Exception::Validation.name().to_owned(),
+            cause: None,
+            message,
+        });
     }
     let mut tags = current.tags.clone();
     tags.retain(|tag| ![PREVIOUS_TAG, SOURCE_TAG].contains(&tag.tag_key.as_str()));

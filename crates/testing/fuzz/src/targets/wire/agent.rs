@@ -191,6 +191,7 @@ fn describe(request: &[u8]) -> Result<Vec<u8>, CallError> {
         _ => {
             return Err(CallError::Refused {
                 name: "NotFoundException".to_owned(),
+                cause: None,
                 message: String::new(),
             });
         }
