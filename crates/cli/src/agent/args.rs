@@ -8,6 +8,7 @@ use clap::{ArgGroup, Args, ValueEnum};
 use conclave_agent::kubernetes::ProviderKey;
 use conclave_agent::transit::{Address, Mount};
 
+use super::kmip_args::KmipArgs;
 use super::pkcs11::Pkcs11Args;
 use crate::time::count_of;
 use crate::tls_files::{Issuers, RenewalPolicy};
@@ -50,6 +51,9 @@ pub(crate) struct AgentArgs {
 
     #[command(flatten)]
     pub(super) pkcs11: Pkcs11Args,
+
+    #[command(flatten)]
+    pub(super) kmip: KmipArgs,
 
     /// An address such as 127.0.0.1:8200. Any other than a loopback address needs TLS.
     #[arg(long, value_name = "IP:PORT", groups = ["address", "transit"], help_heading = TRANSIT)]

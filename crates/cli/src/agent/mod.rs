@@ -2,11 +2,12 @@
 
 mod args;
 mod domains;
+mod kmip_args;
 mod pkcs11;
 
 use std::time::Duration;
 
-use conclave_agent::{ReservedPort, aws, kubernetes, transit};
+use conclave_agent::{ReservedPort, aws, kmip, kubernetes, transit};
 use futures::FutureExt;
 use futures::future::join_all;
 use serde_json::json;
@@ -46,6 +47,12 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
         let socket = Socket::open(path, args.allow_group)?;
         endpoints.push((Some("pkcs11"), socket.endpoint()));
         servers.push(serve(socket, tokens, &log, stop.clone()).boxed_local());
+    }
+    if let Some(settings) = args.kmip.settings() {
+        let engine = kmip::Engine::new(domains.default_cluster()?, settings.parent);
+        let entrance = kmip::Entrance::open(settings.address, settings.paths)?;
+        endpoints.push((Some("kmip"), entrance.endpoint()));
+        servers.push(kmip::serve(entrance, engine, &log, stop.clone()).boxed_local());
     }
     if let Some((address, token_file)) = args.transit_address().zip(args.transit_token_file) {
         let engine = transit::Engine::new(domains.default_cluster()?, args.transit_mount);
