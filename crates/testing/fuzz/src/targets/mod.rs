@@ -39,6 +39,7 @@ pub const TARGETS: &[Target] = &[
     wire::pkcs11::PKCS11_REQUEST,
     wire::pkcs11::PKCS11_RESPONSE,
     wire::xks::XKS_CALL,
+    wire::kmip::KMIP_REQUEST,
     wire::agent::TRANSIT_REQUEST,
     wire::agent::TRANSIT_EXPORT,
     wire::agent::KUBERNETES_SEED,

@@ -71,6 +71,7 @@ each![
     pkcs11_request,
     pkcs11_response,
     xks_call,
+    kmip_request,
     transit_request,
     transit_export,
     kubernetes_seed,

@@ -4,6 +4,7 @@ pub(super) mod agent;
 pub(super) mod batch;
 pub(super) mod console;
 pub(super) mod identity;
+pub(super) mod kmip;
 pub(super) mod kms;
 pub(super) mod pkcs11;
 pub(super) mod proxy_header;
