@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 from dataclasses import dataclass
 from pathlib import Path
@@ -65,6 +66,19 @@ class Cluster:
         endpoint = f"--endpoints https://{node.api}"
         run(f"conclave operator unseal {endpoint} {' '.join(f'--share-file {file}' for file in self.shares[:3])}")
         server.wait_until(lambda: _status(endpoint).get("has_quorum"))
+
+    def wipe_and_restore(self, location: str, backup: str) -> None:
+        """Kills all nodes and deletes their data. The first node then serves alone, from the backup with this id."""
+        for node in self.nodes:
+            self.kill(node)
+            shutil.rmtree(node.config.parent / "data")
+        node = self.nodes[0]
+        shares = " ".join(f"--share-file {file}" for file in self.shares[:3])
+        run(f"conclave backup restore {location} --backup {backup} --config {node.config} --yes {shares}")
+        server = Server(node.name, f"conclave server --config {node.config}")
+        node.pid = server.process.pid
+        server.wait_until(node.listens)
+        run(f"conclave recover finish --endpoints https://{node.api} {shares}")
 
     def create_principal(self, name: str, *roles: str, statements: object = None) -> dict[str, str]:
         """Returns the variables to act as the principal. With `statements`, the principal gets a role of its name."""

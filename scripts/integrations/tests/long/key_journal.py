@@ -2,14 +2,13 @@
 
 import json
 import os
-import shutil
 from typing import Any
 
 import boto3
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
 from integrations.harness.cluster import Cluster, conclave, start_aws_agent
-from integrations.harness.processes import Server, attempt, ok, run, wait_for
+from integrations.harness.processes import attempt, ok, run, wait_for
 from integrations.tests.support import backup_store
 from integrations.tests.support.backup_store import LOCATION, BackupStore, wait_until_saved
 
@@ -86,7 +85,8 @@ def main() -> None:
     ok("after the backup, boto3 has created, imported and rotated keys, and the journal has saved them")
 
     late = outlast_outage(store, cluster, app, old)
-    restore(cluster, backup)
+    run(f"conclave backup verify {LOCATION}")
+    cluster.wipe_and_restore(LOCATION, backup)
 
     new = [generated, imported, pair, late]
     assert app.state(old) == "Enabled"
@@ -126,15 +126,3 @@ def outlast_outage(store: BackupStore, cluster: Cluster, app: Application, old: 
     wait_for("the end of the problem", lambda: not find_problem())
     ok("the rotation and the new key complete when the store returns")
     return key
-
-
-def restore(cluster: Cluster, backup: str) -> None:
-    for node in cluster.nodes:
-        cluster.kill(node)
-        shutil.rmtree(node.config.parent / "data")
-    node = cluster.nodes[0]
-    shares = " ".join(f"--share-file {file}" for file in cluster.shares[:3])
-    run(f"conclave backup verify {LOCATION}")
-    run(f"conclave backup restore {LOCATION} --backup {backup} --config {node.config} --yes {shares}")
-    Server(node.name, f"conclave server --config {node.config}").wait_until(node.listens)
-    run(f"conclave recover finish --endpoints https://{node.api} {shares}")
