@@ -34,17 +34,25 @@ LIBRARIES = {
     "boto3-of-debian-12": ("boto3", "1.26.27"),
     "boto3-oldest": ("boto3", "1.28.0"),
     "aws-encryption-sdk": ("aws-encryption-sdk", "4.0.7"),
+    "pykmip": ("pykmip", "0.11.0"),
+    "pymongo": ("pymongo", "4.20.3"),
 }
 # pip would give an old boto3 the newest botocore that fits.
 BOTOCORE = {"1.26.27": "botocore==1.29.27", "1.28.0": "botocore==1.31.0"}
-# The parts of the AWS Encryption SDK, whose versions scripts/aws-clients pins. The lanes have the other dependencies.
-ENCRYPTION_SDK_PARTS = ("aws-cryptograph", "attrs=", "DafnyRuntimePython=", "pytz=", "wrapt=")
+# The dependencies of a library whose versions scripts/aws-clients pins. The lanes have the other dependencies.
+SHARED_PINS = {
+    "aws-encryption-sdk": ("aws-cryptograph", "attrs=", "DafnyRuntimePython=", "pytz=", "wrapt="),
+    "pymongo": ("anyio=", "dnspython=", "h11=", "httpcore=", "httpx=", "packaging=", "pymongocrypt="),
+}
+# The only dependency of PyKMIP that the lanes lack.
+SQLALCHEMY = "sqlalchemy==2.1.10"
 DEBIAN = {
     "chromium": ["chromium", "fonts-inter", "fonts-dejavu-core"],
     "jarsigner": ["default-jdk-headless"],
     "libp11": ["libengine-pkcs11-openssl"],
     "p11tool": ["gnutls-bin"],
     "pkcs11-tool": ["opensc"],
+    "radosgw": ["radosgw", "ceph-mon", "ceph-osd"],
     "ssh-keygen": ["openssh-client"],
 }
 # The files of packages that have no program.
@@ -122,12 +130,14 @@ def _unpack_from_wheel(requirement: str, binary: Path) -> None:
 
 
 def _install_library(package: str, version: str, folder: Path) -> None:
-    if package in ("playwright", "boto3", "aws-encryption-sdk"):
+    if package in ("playwright", "boto3", "pykmip", *SHARED_PINS):
         pip = "-m pip install --quiet --disable-pip-version-check --only-binary :all: --target"
         pins = [BOTOCORE[version]] if package == "boto3" else []
-        if package == "aws-encryption-sdk":
+        if package == "pykmip":
+            pins = ["--no-deps", SQLALCHEMY]
+        if package in SHARED_PINS:
             pinned = (REPOSITORY / "crates/cli/tests/aws/requirements.txt").read_text().split()
-            pins = ["--no-deps", *(pin for pin in pinned if pin.startswith(ENCRYPTION_SDK_PARTS))]
+            pins = ["--no-deps", *(pin for pin in pinned if pin.startswith(SHARED_PINS[package]))]
         subprocess.run([sys.executable, *pip.split(), str(folder), f"{package}=={version}", *pins], check=True)
     elif shutil.which("npm"):
         npm = "npm install --silent --no-audit --no-fund --ignore-scripts --prefix"

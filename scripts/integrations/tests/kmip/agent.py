@@ -1,0 +1,37 @@
+"""An agent for KMIP, with the names and files of the guide."""
+
+import sys
+from pathlib import Path
+
+from integrations.harness.cluster import conclave, start_agent
+from integrations.harness.processes import run
+
+from lib.harness.kmip import ACTIONS
+
+PAGE = "docs/integrations/kmip.md"
+# The sections of the guide that all its clients need.
+SETUP = ("Create the parent and the principal", "Create the certificates", "Start the agent", "Create a stored key")
+PORT = 5696
+PARENT = "alias/kmip"
+
+
+def start_kmip_agent(cluster, env=None):
+    """Creates the parent, the principal and the certificates. Returns the variables to act as the principal."""
+    statement = {"Effect": "Allow", "Action": ACTIONS, "Resource": conclave(f"key create --alias {PARENT}")["arn"]}
+    principal = cluster.create_principal("kmip", statements=statement)
+    for name in ("kmip-server", "kmip-client"):
+        key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
+        run(f"openssl req -x509 {key} -subj /CN={name} -addext subjectAltName=IP:127.0.0.1 -out {name}.pem")
+    files = "--kmip-tls-cert kmip-server.pem --kmip-tls-key kmip-server.key --kmip-client kmip-client.pem"
+    start_agent(f"--kmip-listen 127.0.0.1:{PORT} --kmip-key {PARENT} {files}", PORT, principal | (env or {}))
+    return principal
+
+
+def add_library(name):
+    """Lets the lane import a library of its `NEEDS`, and returns its folder.
+
+    The runner imports a lane before it installs the library, so the lane can only import the library in a function.
+    """
+    folder = str(Path("bin", name).resolve())
+    sys.path.append(folder)
+    return folder
