@@ -87,12 +87,13 @@ fn peer_methods(set: &FileDescriptorSet) -> String {
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     // The AWS API has no operation on roles, residency, links, certificates or stored keys, and no
     // batches.
-    let own = ["_roles.proto", "_residency.proto", "_links.proto", "_stored_keys.proto"];
+    let own = ["_roles.proto", "_residency.proto", "_links.proto"];
     let is_own = |name: &str| own.iter().any(|end| name.ends_with(end));
     let has_json = |name: &str| name.starts_with("conclave/v1/kms") && !is_own(name);
     let files = set.file.iter().filter(|file| has_json(file.name()));
     let messages = files.flat_map(|file| &file.message_type);
-    for message in messages.filter(|message| !message.name().starts_with("Batch")) {
+    let is_own_message = |name: &str| name.starts_with("Batch") || name.contains("StoredKey");
+    for message in messages.filter(|message| !is_own_message(message.name())) {
         let path = format!(".conclave.v1.{}", message.name());
         builder = builder
             .type_attribute(&path, "#[derive(serde::Serialize, serde::Deserialize)]")
