@@ -18,6 +18,8 @@ use crate::kmip::wire::{Fields, Item, Reason, Result, Tag, Value, Version};
 
 /// The largest page of the cluster.
 const PAGE_LEN: i32 = 1_000;
+/// Enough to narrow any search, and below the limit of the cluster.
+const TEXT_FILTERS_MAX: usize = 16;
 /// The bit of the Storage Status Mask for all objects, because none is archived.
 const ONLINE: i32 = 1;
 
@@ -82,7 +84,7 @@ fn narrow(attributes: &[Attribute]) -> Result<v1::ListStoredKeysRequest> {
             (Access::Derived | Access::Transition, _) => {}
             (_, value) => {
                 request.include_attributes = true;
-                if matches!(value, Value::Text(_)) {
+                if matches!(value, Value::Text(_)) && request.attributes.len() < TEXT_FILTERS_MAX {
                     request.attributes.push(attribute.to_stored());
                 }
             }

@@ -155,6 +155,7 @@ async fn locate_compares_by_the_rules_of_the_standard() {
         vec![date(200), date(50)],
         vec![attribute("Cryptographic Parameters", vec![gcm])],
         vec![policy.clone(), custom],
+        vec![policy.clone(); 100],
         vec![attribute("State", 1_u32), attribute("Object Type", 2_u32)],
         vec![attribute("Cryptographic Length", 256_i32)],
         vec![attribute("Unique Identifier", wanted.value.clone())],
