@@ -104,7 +104,7 @@ def give_access_offline(tab, arn):
     (machine / "pki").symlink_to(Path("demo/pki").resolve())
     service = Service(machine, read_lines(tab, "Lines for the service"))
     assert service.call() == arn
-    tab.press("Take batch away")
+    tab.press("Take away the role batch")
     tab.confirm()
     tab.see("lacks the role")
     tab.see("none of these rights at present")
