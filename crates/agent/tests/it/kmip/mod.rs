@@ -6,5 +6,6 @@ mod client;
 mod codec;
 mod encryption;
 mod failures;
+mod formats;
 mod objects;
 mod port;
