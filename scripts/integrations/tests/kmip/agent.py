@@ -19,12 +19,17 @@ def start_kmip_agent(cluster, env=None):
     """Creates the parent, the principal and the certificates. Returns the variables to act as the principal."""
     statement = {"Effect": "Allow", "Action": ACTIONS, "Resource": conclave(f"key create --alias {PARENT}")["arn"]}
     principal = cluster.create_principal("kmip", statements=statement)
-    for name in ("kmip-server", "kmip-client"):
-        key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
-        run(f"openssl req -x509 {key} -subj /CN={name} -addext subjectAltName=IP:127.0.0.1 -out {name}.pem")
+    create_certificate("kmip-server")
+    create_certificate("kmip-client")
     files = "--kmip-tls-cert kmip-server.pem --kmip-tls-key kmip-server.key --kmip-client kmip-client.pem"
     start_agent(f"--kmip-listen 127.0.0.1:{PORT} --kmip-key {PARENT} {files}", PORT, principal | (env or {}))
     return principal
+
+
+def create_certificate(name):
+    """Writes NAME.pem, which is self-signed, and NAME.key."""
+    key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
+    run(f"openssl req -x509 {key} -subj /CN={name} -addext subjectAltName=IP:127.0.0.1 -out {name}.pem")
 
 
 def add_library(name):
