@@ -75,7 +75,7 @@ pub(crate) enum Command {
     Dev(DevArgs),
     /// Run one node.
     Server(ServerArgs),
-    /// Serve the protocols of other software, with the client certificate.
+    /// Serve AWS KMS, Kubernetes, transit, PKCS#11 and KMIP, with the client certificate.
     Agent(AgentArgs),
     /// Serve the web console.
     Console(commands::console::ConsoleArgs),
