@@ -35,8 +35,8 @@ class Attempt:
     other_account: str | None = DENIED
 
 
-def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[str, list[Attempt]]:
-    """Has an entry for each row of crates/console/src/api/table.rs."""
+def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> list[tuple[str, Attempt]]:
+    """Has an entry for each row of crates/console/src/api/table.rs. Needs an issuing CA with the rule of two people."""
     arn = key["arn"]
     stored = dev.call("policies/show", key=arn)
     Path("loans.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": ENCRYPT}))
@@ -53,8 +53,9 @@ def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[s
     token = {"name": "next", "roles": ["key-user"], "replace": False, "lifetime_seconds": 3600}
     grant = {"key": arn, "grantee": "loans", "operations": ["Encrypt"]}
     grant_id = dev.call("keys/grant", **grant)["id"]
+    dev.call("keys/create", alias="movable")
     plan = {"kind": "leader", "target": "", "seconds": 3}
-    return {
+    table = {
         "keys/create": [Attempt({"tags": ["team=loans"], "rotation_days": 90}, other_account=IN_OWN_ACCOUNT)],
         "keys/set-rotation": [Attempt({"key": arn, "days": days}) for days in (90, None)],
         "keys/tag": [Attempt({"key": arn, "tags": ["team=loans"]})],
@@ -62,7 +63,7 @@ def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[s
         "keys/set-description": [Attempt({"key": arn, "description": "loans"})],
         "keys/alias": [
             Attempt({"key": arn, "alias": "loans", "change": "create"}),
-            Attempt({"key": arn, "alias": "app-00", "change": "move"}, f"move to {arn[:8]}"),
+            Attempt({"key": arn, "alias": "movable", "change": "move"}, f"move to {arn[:8]}"),
             Attempt(
                 {"key": arn, "alias": "payments", "change": "delete"}, "remove alias/payments", other_account=NOT_FOUND
             ),
@@ -111,15 +112,13 @@ def list_attempts(cluster: Cluster, dev: Session, key: dict[str, Any]) -> dict[s
         "drills/start": [Attempt({"plan": plan}, "drill leader")],
         "drills/abort": [Attempt()],
     }
+    assert set(table) == set(dev.call("session")["actions"]) and all(table.values()), "each action needs an Attempt"
+    return [(name, attempt) for name, entries in table.items() for attempt in entries]
 
 
 def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
-    """Needs an issuing CA with the rule of two people."""
-    table = list_attempts(cluster, dev, key)
-    assert set(table) == set(dev.call("session")["actions"]) and all(table.values()), "each action needs an Attempt"
-    attempts = [(name, attempt) for name, entries in table.items() for attempt in entries]
-    auditor_files = cluster.create_principal("ida", "auditor")
-    auditor = Session(start_console(auditor_files))
+    attempts = list_attempts(cluster, dev, key)
+    auditor = Session(start_console(cluster.create_principal("ida", "auditor")))
     neighbour = Session(start_console(OTHER_ACCOUNT))
     foreign_page = copy.copy(dev)
     foreign_page.headers = dev.headers | {"Origin": "https://other.example"}
@@ -128,14 +127,11 @@ def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
     for name, attempt in attempts:
         assert_ends_with(foreign_page, name, attempt, "Forbidden")
         assert_ends_with(auditor, name, attempt, attempt.without_right)
-        command = auditor.call("command", action=name, parameters=attempt.parameters)
-        script = f'conclave() {{ command conclave --output json "$@"; }}\n{command}'
-        refused(in_shell(script), attempt.without_right, auditor_files)
         if attempt.other_account is not IN_OWN_ACCOUNT:
             assert_ends_with(neighbour, name, attempt, attempt.other_account)
     assert not list_changes(start), list_changes(start)
     assert not neighbour.call("approvals/open"), "another account has opened an approval request"
-    ok("each action is refused from a foreign origin, without its right (as is its command), and for another account")
+    ok("each action is refused from a foreign origin, without its right, and for another account")
 
     for name, attempt in attempts:
         if attempt.other_account is IN_OWN_ACCOUNT:
@@ -144,6 +140,15 @@ def check_actions(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
             changes = list_changes(start)
             assert changes and FIRST_ACCOUNT not in str([it["resources"] for it in changes]), (name, changes)
     ok("what another account creates stays in that account")
+
+
+def check_commands_without_right(cluster: Cluster, dev: Session, key: dict[str, Any]) -> None:
+    auditor = cluster.create_principal("ida", "auditor")
+    for name, attempt in list_attempts(cluster, dev, key):
+        command = dev.call("command", action=name, parameters=attempt.parameters)
+        script = f'conclave() {{ command conclave --output json "$@"; }}\n{command}'
+        refused(in_shell(script), attempt.without_right, auditor)
+    ok("without the right, the command of each action ends with the same error as the action")
 
 
 def assert_ends_with(session: Session, name: str, attempt: Attempt, error: str | None) -> None:

@@ -91,13 +91,17 @@ def check_listing(cluster: Cluster, dev: Session, payments: dict[str, Any]) -> N
 
 
 def check_changes(dev: Session) -> None:
+    change_key(dev, dev.call, "by-console")
+    ok("each change of a key takes effect")
+    check_failures(dev)
+
+
+def check_changes_by_command(dev: Session) -> None:
     def run_command(action: str, confirm: str = "", **parameters: Any) -> None:
         run(in_shell(dev.call("command", action=action, parameters=parameters)))
 
-    change_key(dev, dev.call, "by-console")
     change_key(dev, run_command, "by-command")
-    ok("each change of a key takes effect, in the console and with its equivalent command")
-    check_failures(dev)
+    ok("the command of each change of a key has the same effect")
 
 
 def change_key(dev: Session, perform: Callable[..., object], alias: str) -> None:

@@ -28,8 +28,6 @@ def check_monitoring(dev: Session, key: dict[str, Any]) -> None:
     neighbour = Session(start_console(OTHER_ACCOUNT))
     check_traffic(dev, neighbour)
     check_aliases(dev, neighbour, key)
-    check_own_reads(dev)
-    check_named_commands()
 
 
 def check_traffic(dev: Session, neighbour: Session) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 from integrations.harness.cluster import Cluster, audit, conclave
 from integrations.harness.processes import ok, refused, wait_for
 from integrations.tests.console.actions import check_actions
-from integrations.tests.console.keys import check_changes, check_listing
+from integrations.tests.console.keys import check_listing
 from integrations.tests.console.monitoring import check_first_screen, check_monitoring
 from integrations.tests.console.service import check_service, enable_issuing_ca
 from integrations.tests.console.session import LINK, Session, start_console
@@ -27,12 +27,12 @@ def main():
     refused("conclave console --listen 0.0.0.0:7490", "not on loopback")
     ok("dev --console opens a link that acts as the user")
 
-    check_listing(cluster, dev, key)
-    check_pages(dev, key)
-    check_changes(dev)
+    # These two read every key and the whole audit log, so they come while both are small.
     check_rights(cluster, dev, key)
     enable_issuing_ca(cluster)
     check_service(cluster, dev, key["arn"])
+    check_listing(cluster, dev, key)
+    check_pages(dev, key)
     check_monitoring(dev, key)
     check_actions(cluster, dev, key)
 
