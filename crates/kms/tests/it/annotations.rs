@@ -199,7 +199,9 @@ fn no_mutation_is_read_only_and_every_use_of_a_key_is() {
         let entry = Entry { action: action.name().to_owned(), ..Entry::default() };
         let is_read_only = event(entry)["readOnly"] == true;
         assert!(!(kind == "write" && is_read_only), "{action:?}");
-        assert!(is_read_only || !flags.contains("key_use"), "{action:?}");
+        // The only mutation that also uses a key.
+        let is_mere_use = flags.contains("key_use") && action != Action::CreateStoredKey;
+        assert!(is_read_only || !is_mere_use, "{action:?}");
         changing_reads
             .extend((matches!(kind, "read" | "list") && !is_read_only).then(|| action.name()));
     }
