@@ -66,8 +66,13 @@ rgw crypt require ssl = false
 
 
 def start_gateway():
-    """Returns a client that never retries, so that it hides no failure of the gateway."""
-    Server("radosgw", "radosgw -d").wait_until(lambda: listens(GATEWAY_PORT))
+    gateway = Server("radosgw", "radosgw -d")
+    gateway.wait_until(lambda: listens(GATEWAY_PORT))
+    return gateway
+
+
+def create_client():
+    """The client never retries, so that it hides no failure of the gateway."""
     # Ceph 16 lacks the checksums that boto3 adds by default.
     config = Config(
         retries={"total_max_attempts": 1},

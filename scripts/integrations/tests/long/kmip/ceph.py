@@ -1,14 +1,15 @@
 """SSE-KMS in Ceph, from the guide: a disabled parent, a rotation, a lost leader, and the loss of all disks."""
 
 import os
+import signal
 from pathlib import Path
 
 from botocore.exceptions import ClientError
-from integrations.harness.cluster import Cluster, audit, conclave
+from integrations.harness.cluster import Cluster, audit, conclave, start_agent
 from integrations.harness.guide import Guide
-from integrations.harness.processes import ok, run, wait_for
+from integrations.harness.processes import listens, ok, run, wait_for
 from integrations.tests.kmip import ceph
-from integrations.tests.kmip.agent import PAGE, PARENT, SETUP
+from integrations.tests.kmip.agent import PAGE, PARENT, PORT, SETUP, create_certificate
 from integrations.tests.support.backup_store import wait_until_saved
 
 NEEDS = ["radosgw"]
@@ -21,7 +22,7 @@ class Bucket:
     """Remembers the content of each object."""
 
     def __init__(self):
-        self.s3 = ceph.start_gateway()
+        self.s3 = ceph.create_client()
         self.s3.create_bucket(Bucket=BUCKET)
         self.contents = {}
 
@@ -46,6 +47,7 @@ def main():
         guide.leave_to("scripts/packaging/tests/lifecycle", "Run the agent as a service")
         guide.replace("/etc/ceph", str(Path.cwd()))
         guide.follow(*SETUP, "Encrypt objects in Ceph")
+    gateway = ceph.start_gateway()
     bucket = Bucket()
 
     bucket.write("clear")
@@ -74,6 +76,7 @@ def main():
     ok(f"after a rotation of the parent and the loss of the leader {leader.name}, Ceph's first read succeeds")
 
     check_restore(cluster, bucket, backups)
+    check_restart(guide, gateway, bucket)
 
 
 def check_restore(cluster, bucket, backups):
@@ -95,6 +98,18 @@ def check_restore(cluster, bucket, backups):
     bucket.write("restored", "late")
     bucket.read("restored")
     ok("after the loss of all disks, Ceph reads an object whose key is newer than the restored backup")
+
+
+def check_restart(guide, gateway, bucket):
+    guide.shell("kill %1")
+    wait_for("the end of the agent", lambda: not listens(PORT))
+    create_certificate("untrusted")
+    files = "--kmip-tls-cert untrusted.pem --kmip-tls-key untrusted.key --kmip-client kmip-client.pem"
+    start_agent(f"--kmip-listen 127.0.0.1:{PORT} --kmip-key {PARENT} {files}", PORT, AS_KMIP)
+    gateway.stop(signal.SIGKILL)
+    ceph.start_gateway()
+    bucket.read("late")
+    ok("a restarted gateway reads through a restarted agent, even if `ca path` lacks the agent's certificate")
 
 
 def count_fetches():
