@@ -267,7 +267,8 @@ impl Preview<'_> {
                 saved_ms: saved_ms[states.last_position],
             });
         }
-        summary.stored_keys = stored_keys.finish().map_err(|_| unreadable())?;
+        let source_ms = self.opened.summary.time_ms;
+        summary.stored_keys = stored_keys.finish(source_ms).map_err(|_| unreadable())?;
         for (id, reason) in &summary.stored_keys.skipped {
             summary.skipped.push(SkippedKey { key_id: id.to_string(), reason: reason.clone() });
         }

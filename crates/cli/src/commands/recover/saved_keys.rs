@@ -169,6 +169,10 @@ fn describe_stored_keys(lines: &mut Vec<String>, stored: &StoredKeySummary) {
         };
         add_list(lines, stored.lost_names.iter().map(line).collect());
     }
+    if !stored.maybe_deleted.is_empty() {
+        lines.push("WARNING: These old stored keys come back, although they may have been deleted on purpose. If so, run `conclave stored-key destroy` again:".into());
+        add_list(lines, stored.maybe_deleted.iter().map(ToString::to_string).collect());
+    }
     if !stored.unreadable.is_empty() {
         lines.push("WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:".into());
         add_list(lines, stored.unreadable.iter().map(ToString::to_string).collect());
@@ -219,6 +223,7 @@ pub(crate) fn to_json(journal: &JournalSummary) -> Value {
         "new": stored.created,
         "changed": stored.changed,
         "lost_names": Vec::from_iter(lost_names),
+        "maybe_deleted": Vec::from_iter(stored.maybe_deleted.iter().map(ToString::to_string)),
         "unreadable": Vec::from_iter(stored.unreadable.iter().map(ToString::to_string)),
     });
     json!({
@@ -267,6 +272,7 @@ mod tests {
                 created: 2,
                 changed: 1,
                 lost_names: vec![LostName { name: "disk".into(), loser: id(1), winner: id(2) }],
+                maybe_deleted: vec![id(4)],
                 unreadable: vec![id(3)],
                 ..StoredKeySummary::default()
             },
@@ -281,6 +287,8 @@ mod tests {
              The journal also has 2 new stored keys and 1 changed stored key.\n\
              Two stored keys have had each of these names, and the newer one gets it:\n  \
              disk: 02020202020202020202020202020202, instead of 01010101010101010101010101010101\n\
+             WARNING: These old stored keys come back, although they may have been deleted on purpose. If so, run `conclave stored-key destroy` again:\n  \
+             04040404040404040404040404040404\n\
              WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:\n  \
              03030303030303030303030303030303\n\
              These accounts come back without principals. Run `conclave account add-operator` for each:\n  \

@@ -13,7 +13,7 @@ use super::restore_stored_key::{RestoreStoredKey, name_rank};
 use crate::engine::cache::Cache;
 use crate::engine::reads::Reads;
 use crate::engine::response::RestoreEffect;
-use crate::model::stored_key::{StoredKeyId, StoredKeyRecord};
+use crate::model::stored_key::{StoredKeyId, StoredKeyRecord, deletion_ms_after};
 use crate::operations::prelude::*;
 use crate::operations::stored_keys::decrypt_value;
 
@@ -41,6 +41,9 @@ pub struct StoredKeySummary {
     /// The stored keys that come back although no version of their parent decrypts them. They keep
     /// their names, so that no client takes them for missing and creates another key.
     pub unreadable: Vec<StoredKeyId>,
+    /// The stored keys that become readable although the backup's history may have deleted them. A
+    /// deletion leaves no tombstone, so it looks like a stored key that an earlier restore left out.
+    pub maybe_deleted: Vec<StoredKeyId>,
     /// The stored keys that end up without their name.
     pub lost_names: Vec<LostName>,
     /// The stored keys that stay in the repository, each with the reason.
@@ -82,11 +85,12 @@ impl<'a> StoredKeyPreview<'a> {
         Ok(())
     }
 
-    /// Judges the stored keys, after all saved keys were added.
+    /// Judges the stored keys, after all saved keys were added. `backup_ms` is the cluster time of
+    /// the backup.
     ///
     /// # Errors
     /// [`DecideError`] if a record cannot be read.
-    pub fn finish(self) -> Result<StoredKeySummary, DecideError> {
+    pub fn finish(self, backup_ms: u64) -> Result<StoredKeySummary, DecideError> {
         let cache = Cache::new();
         let mut reads = Reads::new(self.view, self.keyring, &cache, "");
         let mut summary = StoredKeySummary::default();
@@ -106,6 +110,12 @@ impl<'a> StoredKeyPreview<'a> {
             };
             summary.created += usize::from(restore.effect() == RestoreEffect::Created);
             summary.changed += usize::from(restore.effect() == RestoreEffect::Extended);
+            if restore.effect() == RestoreEffect::Created
+                && !restore.merged.is_destroyed()
+                && deletion_ms_after(dates.created_ms) <= backup_ms
+            {
+                summary.maybe_deleted.push(id);
+            }
             if restore.has_other_value {
                 summary.skipped.insert(id, OTHER_VALUE.to_owned());
             } else {

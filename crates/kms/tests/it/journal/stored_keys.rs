@@ -50,6 +50,7 @@ fn restore(
     backup: &MemoryStore,
     entries: &[JournalEntry],
 ) -> StoredKeySummary {
+    let backup_ms = service.now_ms;
     service.now_ms += 1_000;
     let Service { keyring, entropy, .. } = service;
     let staged = entries.iter().map(|it| reencrypt_entry(it, keyring, keyring, entropy).unwrap());
@@ -60,7 +61,7 @@ fn restore(
     for key in service.restore_requests(&keys) {
         preview.add_key(&key, None).unwrap();
     }
-    let summary = preview.finish().unwrap();
+    let summary = preview.finish(backup_ms).unwrap();
 
     service.restore_keys(backup, &keys);
     let with_keys = service.store.clone();
@@ -332,6 +333,30 @@ fn the_statement_names_what_a_lost_object_or_a_destroyed_parent_leaves() {
     assert_eq!(service.stored_ids(locate(&rotated, "disk")), [unreadable.as_str()]);
     let refused = service.call(KEEPER, get(&rotated, &unreadable));
     assert_eq!(refused.verdict(), "KMSInvalidStateException");
+}
+
+/// Only an object of an abandoned history can be that old, because a backup covers its own.
+#[test]
+fn the_statement_names_a_deleted_stored_key_that_an_old_object_brings_back() {
+    let (mut service, parent) = with_parent("follow");
+    let [deleted, kept] = ["a", "b"].map(|name| service.store_key(create(&parent, name)));
+    let mut entries = service.save_keys();
+    service.must(KEEPER, destroy(&parent, &deleted));
+    let destruction = service.save_keys();
+    service.now_ms += 30 * DAY_MS;
+    service.run_due_actions(service.now_ms);
+    let backup = service.store.clone();
+    service.store_key(create(&parent, "c"));
+    entries.extend(service.save_keys());
+
+    let summary = restore(&mut service, &backup, &entries);
+    assert_eq!((summary.created, summary.maybe_deleted), (2, vec![parse_id(&deleted)]));
+    assert_eq!(service.stored_ids(locate(&parent, "b")), [kept]);
+
+    // With its destruction, it stays hidden from clients.
+    entries.extend(destruction);
+    assert!(restore(&mut service, &backup, &entries).maybe_deleted.is_empty());
+    assert!(service.stored_ids(locate(&parent, "a")).is_empty());
 }
 
 #[test]
