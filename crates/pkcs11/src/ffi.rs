@@ -5,7 +5,7 @@
 //! alignment nor the size of a count, and never turns the host's memory into a reference, because
 //! an input may overlap an output.
 
-use std::ffi::c_void;
+use std::ffi::{c_int, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +25,12 @@ const SOCKET_VARIABLE: &str = "CONCLAVE_PKCS11_SOCKET";
 const TEMPLATE_LEN_MAX: usize = 256;
 /// The largest value in a search is a certificate.
 const CRITERION_BYTES_MAX: usize = 64 * 1024;
+
+// The crate libc lacks these two for Linux.
+const PTHREAD_CANCEL_DISABLE: c_int = 1;
+unsafe extern "C" {
+    safe fn pthread_setcancelstate(state: c_int, previous: &mut c_int) -> c_int;
+}
 
 static FUNCTIONS: CK_FUNCTION_LIST = CK_FUNCTION_LIST {
     C_Initialize: Some(initialize),
@@ -320,8 +326,13 @@ unsafe fn perform(
     }
 }
 
+/// Also defers `pthread_cancel`, which would abort the host if it unwound a call that waits.
 fn catch(call: impl FnOnce() -> Result<(), CK_RV>) -> CK_RV {
-    match catch_unwind(AssertUnwindSafe(call)) {
+    let mut cancel_state = PTHREAD_CANCEL_DISABLE;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &mut cancel_state);
+    let result = catch_unwind(AssertUnwindSafe(call));
+    pthread_setcancelstate(cancel_state, &mut 0);
+    match result {
         Ok(Ok(())) => CKR_OK,
         Ok(Err(code)) => code,
         Err(_) => CKR_GENERAL_ERROR,

@@ -9,6 +9,7 @@ import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from ctypes import addressof, byref, c_ulong, create_string_buffer
+from pathlib import Path
 
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
@@ -62,6 +63,9 @@ def check(rounds: int) -> None:
     ok("a disable applies at once, and after a restart of the agent each session and slot has its old key or none")
 
     meet_a_broken_agent(library)
+    in_child(lambda: cancel_a_waiting_thread(library))
+    in_child(lambda: unload_and_fork(library))
+    ok("the program may cancel a thread during a call, and may fork after it has unloaded the library")
 
 
 def public_key(session: Session):
@@ -227,3 +231,24 @@ def meet_a_broken_agent(library: Library) -> None:
     stand_in.join(DEADLINE_SECS)
     assert not stand_in.is_alive(), "the library has not used the socket of the variable"
     ok("a broken agent gives no token, and no SIGPIPE ends the program")
+
+
+def cancel_a_waiting_thread(library: Library) -> None:
+    """C_Initialize has the signature of a thread's function, and asks the agent for its tokens."""
+    listener = socket.create_server("silent.sock", family=socket.AF_UNIX)
+    os.environ["CONCLAVE_PKCS11_SOCKET"] = "silent.sock"
+    thread, result = c_ulong(), c_ulong()
+    assert p11.LIBC.pthread_create(byref(thread), None, library.functions["Initialize"], None) == 0
+    with listener.accept()[0] as connection:
+        connection.recv(100)
+        assert p11.LIBC.pthread_cancel(thread) == 0
+        # The library has to read once more.
+        connection.sendall(b"\1\0\0\0\x08")
+    assert p11.LIBC.pthread_join(thread, byref(result)) == 0
+    assert result.value == Result.OK
+
+
+def unload_and_fork(library: Library) -> None:
+    library.unload()
+    assert p11.LIBRARY not in Path("/proc/self/maps").read_text()
+    in_child(lambda: None)

@@ -40,6 +40,7 @@ UNAVAILABLE = c_ulong(-1).value
 # The constants CKM_SHA… and CKG_MGF1_SHA… of each hash function.
 HASHES = {"sha1": (0x220, 1), "sha256": (0x250, 2), "sha384": (0x260, 3), "sha512": (0x270, 4)}
 BUFFER_BYTES = 4096
+LIBC = ctypes.CDLL(None)
 
 
 class Result(IntEnum):
@@ -93,16 +94,21 @@ def result_of(action: Callable[..., object], *arguments: object) -> int:
 class Library:
     def __init__(self) -> None:
         address = c_void_p()
-        assert ctypes.CDLL(f"bin/{LIBRARY}").C_GetFunctionList(byref(address)) == Result.OK
+        self._file = ctypes.CDLL(f"bin/{LIBRARY}")
+        assert self._file.C_GetFunctionList(byref(address)) == Result.OK
         # The version comes first, in a field of the size of a pointer.
         entries = list((c_void_p * (1 + FUNCTION_COUNT)).from_address(address.value))[1:]
         assert all(entries), "the function list has a null pointer"
-        self._functions = {name: ctypes.CFUNCTYPE(c_ulong)(entries[index]) for name, index in FUNCTIONS.items()}
+        self.functions = {name: ctypes.CFUNCTYPE(c_ulong)(entries[index]) for name, index in FUNCTIONS.items()}
         self.call("Initialize", None)
 
     def call(self, function: str, *arguments: Any) -> None:
-        if code := self._functions[function](*(c_ulong(it) if isinstance(it, int) else it for it in arguments)):
+        if code := self.functions[function](*(c_ulong(it) if isinstance(it, int) else it for it in arguments)):
             raise Pkcs11Error(function, code)
+
+    def unload(self) -> None:
+        self.call("Finalize", None)
+        assert LIBC.dlclose(c_void_p(self._file._handle)) == 0
 
     def slots(self) -> dict[str, int]:
         """The slot of each token's label."""
