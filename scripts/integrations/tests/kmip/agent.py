@@ -1,10 +1,12 @@
 """An agent for KMIP, with the names and files of the guide."""
 
+import socket
+import ssl
 import sys
 from pathlib import Path
 
 from integrations.harness.cluster import conclave, start_agent
-from integrations.harness.processes import run
+from integrations.harness.processes import DEADLINE_SECS, run
 
 from lib.harness.kmip import ACTIONS
 
@@ -30,6 +32,13 @@ def create_certificate(name):
     """Writes NAME.pem, which is self-signed, and NAME.key."""
     key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
     run(f"openssl req -x509 {key} -subj /CN={name} -addext subjectAltName=IP:127.0.0.1 -out {name}.pem")
+
+
+def connect(client="kmip-client"):
+    """Returns a TLS socket to the agent, with the certificate of this name."""
+    tls = ssl.create_default_context(cafile="kmip-server.pem")
+    tls.load_cert_chain(f"{client}.pem", f"{client}.key")
+    return tls.wrap_socket(socket.create_connection(("127.0.0.1", PORT), DEADLINE_SECS), server_hostname="127.0.0.1")
 
 
 def add_library(name):

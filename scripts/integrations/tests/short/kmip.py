@@ -1,11 +1,11 @@
 """KMIP's Get through the agent and three nodes, as Ceph sends it for every read. The long tier has real clients."""
 
-import socket
 import ssl
+from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit, conclave
-from integrations.harness.processes import DEADLINE_SECS, ok, run
-from integrations.tests.kmip.agent import PARENT, PORT, create_certificate, start_kmip_agent
+from integrations.harness.processes import attempt, ok, refused, run
+from integrations.tests.kmip.agent import PARENT, connect, create_certificate, start_kmip_agent
 
 from lib.harness.kmip import encode_get
 
@@ -42,13 +42,32 @@ def main() -> None:
     assert get(uid) == value
     ok("a disabled parent cuts the client off, and the value outlives a rotation and the leader")
 
+    check_messages(principal, uid)
+
+
+def check_messages(principal: dict[str, str], uid: str) -> None:
+    warnings = [line for line in Path("agent.log").read_text().splitlines() if PARENT in line]
+    assert len(warnings) == 1 and "name the parent by arn:" in warnings[0], warnings
+    files = "--kmip-tls-cert kmip-server.pem --kmip-tls-key kmip-server.key --kmip-client kmip-client.pem"
+    agent = f"conclave agent --kmip-listen 127.0.0.1:0 {files} --kmip-key alias/absent"
+    refused(agent, "cannot serve KMIP with alias/absent: NotFoundException", principal)
+    ok("an alias as the parent gets a warning, and a missing parent stops the agent")
+
+    undelete = f"conclave stored-key undelete {PARENT} --id {uid}"
+    assert "--deactivate" not in refused(undelete, "nothing to bring back", principal)
+    conclave(f"stored-key destroy {PARENT} --id {uid} --deactivate", principal)
+    refused(f"conclave stored-key describe {PARENT} --name invoices --output json", '"NotFoundException"')
+    refused(f"conclave stored-key create {PARENT} --name ''", "the value is empty", principal)
+    conclave(f"stored-key create {PARENT} --name invoices", principal)
+    refused(undelete, "--new-name", principal)
+    deletion = attempt(f"conclave key schedule-deletion {PARENT} --days 7")
+    assert deletion.returncode == 0 and "deleted with 1 stored key;" in deletion.stderr, deletion
+    ok("refusals name the next step, and a deletion counts the stored keys")
+
 
 def get(uid: str, client: str = "kmip-client") -> bytes | int:
     """Returns the bytes of an AES-256 key, or the result reason."""
-    tls = ssl.create_default_context(cafile="kmip-server.pem")
-    tls.load_cert_chain(f"{client}.pem", f"{client}.key")
-    connection = socket.create_connection(("127.0.0.1", PORT), DEADLINE_SECS)
-    with tls.wrap_socket(connection, server_hostname="127.0.0.1") as stream, stream.makefile("rb") as reader:
+    with connect(client) as stream, stream.makefile("rb") as reader:
         stream.sendall(encode_get(uid))
         if not (header := reader.read(8)):
             raise ConnectionError("the agent has closed the connection")
