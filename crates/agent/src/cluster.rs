@@ -86,6 +86,13 @@ impl CallError {
         matches!(self, Self::Refused { name, .. } if name == exception.name())
     }
 
+    /// Whether the key does not exist, or does not offer the operation.
+    pub(crate) fn is_wrong_key(&self) -> bool {
+        [Exception::NotFound, Exception::InvalidArn, Exception::UnsupportedOperation]
+            .into_iter()
+            .any(|exception| self.is(exception))
+    }
+
     pub(crate) fn has_cause(&self, wanted: RefusalCause) -> bool {
         matches!(self, Self::Refused { cause, .. } if *cause == Some(wanted))
     }

@@ -26,6 +26,12 @@ pub(crate) enum CliError {
     /// An unknown outcome, with a next step that differs from the usual one.
     #[error("{0}")]
     Unfinished(Box<ClientError>, &'static str),
+    /// An error whose next step depends on the command.
+    #[error("{0}")]
+    Hinted(Box<CliError>, &'static str),
+    /// A search of the service has found nothing.
+    #[error("{0}")]
+    NotFound(String),
     /// A command of many requests has lost the cluster, and is safe to repeat.
     #[error("{0}")]
     Unreachable(String),
@@ -141,11 +147,13 @@ impl CliError {
     /// The exit code, as documented in `--help`.
     fn exit_code(&self) -> u8 {
         match self {
+            Self::Hinted(error, _) => error.exit_code(),
             Self::Envelope(EnvelopeError::Read(_) | EnvelopeError::Write(_)) => 2,
             Self::Client(ClientError::Refused(_) | ClientError::PlaintextTooLarge { .. })
             | Self::Envelope(_)
             | Self::Server(_)
             | Self::Protocol(_)
+            | Self::NotFound(_)
             | Self::NotDone(_) => 1,
             Self::Client(ClientError::Unreachable { .. })
             | Self::Unreachable(_)
@@ -165,6 +173,8 @@ impl CliError {
         match self {
             Self::Client(error) => error.name(),
             Self::Unfinished(error, _) => error.name(),
+            Self::Hinted(error, _) => error.name(),
+            Self::NotFound(_) => Exception::NotFound.name(),
             Self::File { .. }
             | Self::PkiFile(_)
             | Self::Stdout(_)
@@ -188,6 +198,7 @@ impl CliError {
     fn message(&self) -> String {
         match self {
             Self::Client(ClientError::Refused(refusal)) => refusal.message.clone(),
+            Self::Hinted(error, _) => error.message(),
             _ => self.to_string(),
         }
     }
@@ -196,7 +207,9 @@ impl CliError {
     fn hint(&self) -> Option<String> {
         match self {
             Self::Client(ClientError::Refused(error)) => service_hint(error).map(str::to_owned),
-            Self::Unfinished(_, next_step) => Some((*next_step).to_owned()),
+            Self::Unfinished(_, next_step) | Self::Hinted(_, next_step) => {
+                Some((*next_step).to_owned())
+            }
             Self::Client(error @ ClientError::Unreachable { .. }) => match error.cause() {
                 // The nodes have answered, and their message has the next step.
                 Some(RefusalCause::ClientsHeld | RefusalCause::RecoveryPending) => None,
@@ -219,6 +232,7 @@ impl CliError {
         match self {
             Self::Client(error) => error.request_id().map(|id| id.as_str()),
             Self::Unfinished(error, _) => error.request_id().map(|id| id.as_str()),
+            Self::Hinted(error, _) => error.request_id(),
             _ => None,
         }
     }

@@ -10,6 +10,7 @@ use super::parent::Parent;
 use super::wire::codes::Operation;
 use super::wire::{Failure, Item, Reason, Request, Response, Version};
 use crate::cluster::Cluster;
+use crate::error::SetupError;
 
 /// Answers KMIP requests with the stored keys of one parent.
 pub struct Engine {
@@ -28,6 +29,12 @@ impl Engine {
     /// `parent` is the id, the ARN or an alias of a symmetric key.
     pub fn new(cluster: Arc<dyn Cluster>, parent: String) -> Self {
         Self { parent: Parent::new(cluster, parent) }
+    }
+
+    /// Fails for a parent that is missing or unsuitable. One that is disabled, forbidden or out of
+    /// reach only yields a line for the log, because the agent's other protocols must not depend on it.
+    pub async fn check_parent(&self) -> Result<Vec<String>, SetupError> {
+        self.parent.check().await
     }
 
     /// Answers any bytes with a response, in the version of the request if it has one.

@@ -5,12 +5,14 @@
 
 use std::sync::{Arc, OnceLock};
 
+use conclave_kms::stored_keys::CONTEXT_NAME;
 use conclave_proto::v1::update_stored_key_request::Change;
 use conclave_proto::{Exception, RefusalCause, v1};
 use zeroize::Zeroizing;
 
 use super::wire::{Failure, Reason};
 use crate::cluster::{CallError, Cluster};
+use crate::error::SetupError;
 
 /// The key whose stored keys the agent serves.
 pub(super) struct Parent {
@@ -28,9 +30,62 @@ pub(super) struct FetchedKey {
     pub(super) value: Zeroizing<Vec<u8>>,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum ProbeError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("{0} cannot have stored keys; give an ordinary symmetric key")]
+    Unsuitable(&'static str),
+}
+
 impl Parent {
     pub(super) fn new(cluster: Arc<dyn Cluster>, name: String) -> Self {
         Self { cluster, name, arn: OnceLock::new() }
+    }
+
+    /// Fails if the operator has to name another key, and otherwise returns the warnings.
+    pub(super) async fn check(&self) -> Result<Vec<String>, SetupError> {
+        let name = &self.name;
+        let mut warnings = Vec::new();
+        match self.probe().await {
+            Ok(()) => {}
+            Err(error) if error.is_mistake() => {
+                return Err(SetupError::Invalid(format!("cannot serve KMIP with {name}: {error}")));
+            }
+            Err(error) => warnings.push(format!(
+                "warning: kmip: calls may fail, because {name} cannot be used now: {error}"
+            )),
+        }
+        if self.is_alias() {
+            let arn = self.arn.get().map_or("its id", String::as_str);
+            warnings.push(format!(
+                "warning: kmip: if {name} moves, a restarted agent finds no stored key; name the parent by {arn}"
+            ));
+        }
+        Ok(warnings)
+    }
+
+    /// Changes nothing, and needs no right beyond those of KMIP's operations.
+    async fn probe(&self) -> Result<(), ProbeError> {
+        let key_id = self.resolve().await?.to_owned();
+        if key_id.contains(":key/mrk-") {
+            return Err(ProbeError::Unsuitable("a multi-region key"));
+        }
+        let request = v1::EncryptRequest {
+            key_id,
+            plaintext: vec![0],
+            // The context that the policies see for CreateStoredKey.
+            encryption_context: [(CONTEXT_NAME.to_owned(), "new".to_owned())].into(),
+            dry_run: true,
+            ..Default::default()
+        };
+        match self.cluster.call(request).await {
+            Err(error) if error.is(Exception::InvalidKeyUsage) => {
+                Err(ProbeError::Unsuitable("an asymmetric key or an HMAC key"))
+            }
+            Err(error) if !error.is(Exception::DryRun) => Err(error.into()),
+            _ => Ok(()),
+        }
     }
 
     pub(super) async fn create(
@@ -84,18 +139,34 @@ impl Parent {
         self.cluster.call(request).await.map(drop)
     }
 
+    fn is_alias(&self) -> bool {
+        self.name.contains("alias/")
+    }
+
     async fn key_id(&self) -> Result<String, CallError> {
-        if !self.name.contains("alias/") {
-            return Ok(self.name.clone());
-        }
+        Ok(if self.is_alias() { self.resolve().await? } else { &self.name }.to_owned())
+    }
+
+    /// Returns the ARN.
+    async fn resolve(&self) -> Result<&str, CallError> {
         if let Some(arn) = self.arn.get() {
-            return Ok(arn.clone());
+            return Ok(arn);
         }
         // A listing names the parent, and needs no right beyond those of KMIP's operations.
         let key_id = self.name.clone();
         let request = v1::ListStoredKeysRequest { key_id, limit: Some(1), ..Default::default() };
         let arn = self.cluster.call(request).await?.key_id;
-        Ok(self.arn.get_or_init(|| arn).clone())
+        Ok(self.arn.get_or_init(|| arn))
+    }
+}
+
+impl ProbeError {
+    /// Whether the operator has to change the agent's flags.
+    fn is_mistake(&self) -> bool {
+        match self {
+            Self::Call(error) => error.is_wrong_key(),
+            Self::Unsuitable(_) => true,
+        }
     }
 }
 

@@ -42,6 +42,8 @@ struct LoadedKey {
 enum LookupError {
     #[error(transparent)]
     Call(#[from] CallError),
+    #[error("the key has no public key; give an asymmetric key")]
+    NoPublicKey,
     #[error("no mechanism fits {0}; give an RSA key, or an ECC key with the usage SIGN_VERIFY")]
     Unsuitable(String),
     #[error(
@@ -172,7 +174,12 @@ impl ServedKey {
     async fn look_up(&self, cluster: &dyn Cluster) -> Result<(), LookupError> {
         let request =
             v1::GetPublicKeyRequest { key_id: self.option.key.clone(), ..Default::default() };
-        let response = cluster.call(request).await?;
+        let response = match cluster.call(request).await {
+            Err(error) if error.is(Exception::UnsupportedOperation) => {
+                return Err(LookupError::NoPublicKey);
+            }
+            result => result?,
+        };
         if let Some(key) = self.loaded.get() {
             let is_same = key.public.arn == response.key_id;
             return if is_same { Ok(()) } else { Err(LookupError::Moved(response.key_id)) };
@@ -194,12 +201,8 @@ impl LookupError {
     /// Whether the operator has to change the agent's flags.
     fn is_mistake(&self) -> bool {
         match self {
-            Self::Call(error) => {
-                [Exception::NotFound, Exception::InvalidArn, Exception::UnsupportedOperation]
-                    .into_iter()
-                    .any(|exception| error.is(exception))
-            }
-            Self::Unsuitable(_) | Self::ForeignChain | Self::Moved(_) => true,
+            Self::Call(error) => error.is_wrong_key(),
+            Self::NoPublicKey | Self::Unsuitable(_) | Self::ForeignChain | Self::Moved(_) => true,
         }
     }
 }

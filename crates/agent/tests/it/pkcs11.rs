@@ -173,7 +173,7 @@ async fn a_mistake_in_the_flags_keeps_the_agent_from_starting() {
     let long = "alias/the-release-key-of-the-first-team";
     let cases = [
         (vec![option("alias/missing")], "NotFoundException"),
-        (vec![option(&create_key(&cluster, "", ""))], "UnsupportedOperationException"),
+        (vec![option(&create_key(&cluster, "", ""))], "give an asymmetric key"),
         (vec![option(&create_key(&cluster, "ECC_NIST_P256", "KEY_AGREEMENT"))], "no mechanism"),
         (vec![option(long), option(&format!("{long}-2"))], "would both have the token"),
         (vec![option("alias/ca"); 65], "at most 64 keys"),

@@ -50,6 +50,7 @@ pub(crate) async fn run(app: &App, args: AgentArgs) -> Result<(), CliError> {
     }
     if let Some(settings) = args.kmip.settings() {
         let engine = kmip::Engine::new(domains.default_cluster()?, settings.parent);
+        engine.check_parent().await?.iter().for_each(|warning| log(warning));
         let entrance = kmip::Entrance::open(settings.address, settings.paths)?;
         endpoints.push((Some("kmip"), entrance.endpoint()));
         servers.push(kmip::serve(entrance, engine, &log, stop.clone()).boxed_local());

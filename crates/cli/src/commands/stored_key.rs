@@ -2,23 +2,25 @@
 //! reads a value.
 
 use clap::{Args, Subcommand};
-use conclave_client::Client;
+use conclave_client::{Client, ClientError};
 use conclave_inspect::all_pages;
+use conclave_kms::access::BuiltInRole;
 use conclave_kms::stored_keys::{state_name, type_name};
-use conclave_proto::RefusalCause;
 use conclave_proto::record::{StoredKeyKind, StoredKeyState, StoredKeyType};
 use conclave_proto::v1::update_stored_key_request::Change;
 use conclave_proto::v1::{
     CreateStoredKeyRequest, CreateStoredKeyResponse, DestroyStoredKeyRequest,
-    ListStoredKeysRequest, StoredKeyMetadata, StoredKeyUndeletion, UpdateStoredKeyRequest,
+    GetCallerIdentityRequest, KeyChange, ListStoredKeysRequest, StatusRequest, StoredKeyMetadata,
+    StoredKeyUndeletion, UpdateStoredKeyRequest,
 };
+use conclave_proto::{Exception, Feature, RefusalCause};
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
     error::CliError,
     key_arg::KeyArg,
-    output::{lines, or_dash, table, with_meta},
+    output::{Format, lines, or_dash, table, with_meta},
     time::utc,
 };
 
@@ -72,7 +74,7 @@ pub(crate) struct CreateArgs {
     #[command(flatten)]
     key: KeyArg,
     /// The name by which a client finds the stored key.
-    #[arg(long)]
+    #[arg(long, value_parser = parse_non_empty)]
     name: Option<String>,
     /// The length: 128, 192 or 256.
     #[arg(long, default_value_t = 256)]
@@ -93,7 +95,7 @@ pub(crate) struct StoredKeyArg {
     name: Option<String>,
 }
 
-/// An empty filter would match every stored key.
+/// An empty filter would match every stored key, and an empty name would stand for none.
 fn parse_non_empty(text: &str) -> Result<String, &'static str> {
     if text.is_empty() { Err("the value is empty") } else { Ok(text.to_owned()) }
 }
@@ -123,13 +125,70 @@ pub(crate) async fn run(app: &App, command: StoredKeyCommand) -> Result<(), CliE
         StoredKeyCommand::Undelete { key, id, new_name } => {
             let change = Some(Change::Undelete(StoredKeyUndeletion { name: new_name }));
             let request = UpdateStoredKeyRequest { key_id: key.name(), stored_key_id: id, change };
-            let reply = app.wait("undeleting", client.update_stored_key(request)).await?;
+            let reply = app.wait("undeleting", client.update_stored_key(request)).await;
+            let reply = reply.map_err(explain_undelete)?;
             let id = &reply.value.stored_key_id;
             app.show(&with_meta(json!({ "stored_key_id": id }), &reply), |out| {
                 writeln!(out, "the stored key {id} is back")
             })
         }
     }
+}
+
+fn explain_undelete(error: ClientError) -> CliError {
+    let hint = if error.cause() == Some(RefusalCause::StoredKeyState) {
+        "There is nothing to bring back; see `conclave stored-key list KEY --destroyed`."
+    } else if error.name() == Exception::AlreadyExists.name() {
+        "Give the stored key a free name with --new-name."
+    } else {
+        return error.into();
+    };
+    CliError::Hinted(Box::new(error.into()), hint)
+}
+
+/// Tells a person what the scheduled deletion of `parent` takes along. The deletion has succeeded,
+/// so a failure here is no failure of the command.
+pub(super) async fn warn_of_deletion(app: &App, parent: &KeyChange) {
+    if app.output() != Format::Table || parent.key_id.starts_with("mrk-") {
+        return;
+    }
+    let Ok(client) = app.client_without_request_id() else { return };
+    if let Ok(Some(lost)) = app.wait("counting stored keys", describe_loss(&client, parent)).await {
+        let id = &parent.key_id;
+        app.print_warning(&format!(
+            "warning: the key will be deleted with {lost}; see `conclave stored-key list {id}`"
+        ));
+    }
+}
+
+/// `None` if `parent` has no stored keys.
+async fn describe_loss(client: &Client, parent: &KeyChange) -> Result<Option<String>, ClientError> {
+    const UNCOUNTED: &str = "any stored keys that it has";
+    let level = client.status(StatusRequest { local_only: true }).await?.value.feature_level;
+    if Feature::StoredKeys.require(level).is_err() {
+        return Ok(None);
+    }
+    // Only the built-in roles are known to allow the listing. A try could log a denial.
+    let caller = client.get_caller_identity(GetCallerIdentityRequest {}).await?.value;
+    let roles = caller.principal.unwrap_or_default().roles;
+    let listers = [BuiltInRole::KeyAdministrator, BuiltInRole::Auditor].map(BuiltInRole::name);
+    if !roles.iter().any(|role| listers.contains(&role.as_str())) {
+        return Ok(Some(UNCOUNTED.to_owned()));
+    }
+    let request = ListStoredKeysRequest {
+        key_id: parent.arn.clone(),
+        limit: Some(PAGE_MAX),
+        ..ListStoredKeysRequest::default()
+    };
+    let page = client.list_stored_keys(request).await.map(|reply| reply.value);
+    Ok(match page.map(|page| (page.stored_keys.len(), page.truncated)) {
+        Ok((0, false)) => None,
+        Ok((0, true)) | Err(_) => Some(UNCOUNTED.to_owned()),
+        Ok((count, is_partial)) => {
+            let bound = if is_partial { "at least " } else { "" };
+            Some(format!("{bound}{count} stored key{}", if count == 1 { "" } else { "s" }))
+        }
+    })
 }
 
 async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliError> {
@@ -202,7 +261,7 @@ async fn find(
     };
     let mut page = app.wait("searching", client.list_stored_keys(request)).await?.value;
     page.stored_keys.pop().ok_or_else(|| {
-        CliError::NotDone(format!(
+        CliError::NotFound(format!(
             "{} has no such stored key; see `conclave stored-key list KEY --destroyed`",
             page.key_id
         ))

@@ -28,7 +28,7 @@ import { grantsCard } from "./keys/grants.mjs";
 import { aliasesCard, descriptionButton, tagsCard } from "./keys/labels.mjs";
 import { replicasCard } from "./keys/replicas.mjs";
 import { versionsCard } from "./keys/versions.mjs";
-import { storedKeysCard } from "./stored-keys.mjs";
+import { storedKeysCard, storedKeysLoss } from "./stored-keys.mjs";
 
 /** @import { Key, KeyDetails, Results } from "../calls.d.ts" */
 /** @import { CallOptions } from "../server.mjs" */
@@ -282,6 +282,7 @@ function changeButtons(visit, key) {
         phrase: isDangerous ? `${change} ${key.id.slice(0, 8)}` : undefined,
         body: [
           h("p", {}, effect),
+          change === "delete" && storedKeysLoss(visit, key),
           h("p.note", {}, mono(key.arn)),
           change === "delete" &&
             field(

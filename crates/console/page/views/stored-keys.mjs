@@ -1,12 +1,45 @@
 // The stored keys on the page of their parent.
 
 import { call } from "../server.mjs";
-import { utc } from "../ui/format.mjs";
+import { h } from "../ui/dom.mjs";
+import { count, utc } from "../ui/format.mjs";
 import { panel } from "../ui/panel.mjs";
-import { badge, card, foldedTable, mono, notes } from "../ui/widgets.mjs";
+import { badge, card, foldedTable, mono, notes, notice } from "../ui/widgets.mjs";
 
 /** @import { Key } from "../calls.d.ts" */
 /** @import { Visit } from "../ui/visit.mjs" */
+
+/**
+ * The keys whose card has loaded. A second listing of any other key might log a second denial.
+ * @type {WeakSet<Key>}
+ */
+const listed = new WeakSet();
+
+/** @param {Key} key */
+function canBeParent(key) {
+  return key.spec === "SYMMETRIC_DEFAULT" && !key.id.startsWith("mrk-");
+}
+
+/**
+ * What the deletion of a key takes along.
+ * @param {Visit} visit
+ * @param {Key} key
+ */
+export function storedKeysLoss(visit, key) {
+  if (!canBeParent(key)) return null;
+  const uncounted = h("p", {}, "Any stored keys are deleted with the key.");
+  if (!listed.has(key)) return uncounted;
+  call("keys/stored", { key: key.id }, { signal: visit.signal }).then(
+    ({ items, has_more }) => {
+      const lost = `${has_more ? "at least " : ""}${count(items.length, "stored key")}`;
+      if (items.length > 0) uncounted.replaceWith(notice("warn", `The key will be deleted with ${lost}`));
+      else if (!has_more) uncounted.remove();
+    },
+    // The sentence without a number stays.
+    () => {},
+  );
+  return uncounted;
+}
 
 /**
  * Nothing for a key that cannot be a parent.
@@ -14,9 +47,10 @@ import { badge, card, foldedTable, mono, notes } from "../ui/widgets.mjs";
  * @param {Key} key
  */
 export function storedKeysCard(visit, key) {
-  if (key.spec !== "SYMMETRIC_DEFAULT" || key.id.startsWith("mrk-")) return null;
+  if (!canBeParent(key)) return null;
   const body = panel(visit, async (options) => {
     const { items, has_more } = await call("keys/stored", { key: key.id }, options);
+    listed.add(key);
     return [
       foldedTable(
         items,

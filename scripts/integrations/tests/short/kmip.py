@@ -50,7 +50,8 @@ def check_messages(principal: dict[str, str], uid: str) -> None:
     assert len(warnings) == 1 and "name the parent by arn:" in warnings[0], warnings
     files = "--kmip-tls-cert kmip-server.pem --kmip-tls-key kmip-server.key --kmip-client kmip-client.pem"
     agent = f"conclave agent --kmip-listen 127.0.0.1:0 {files} --kmip-key alias/absent"
-    refused(agent, "cannot serve KMIP with alias/absent: NotFoundException", principal)
+    # The agent's own principal would get a denial, because it may not learn which other keys exist.
+    refused(agent, "cannot serve KMIP with alias/absent: NotFoundException")
     ok("an alias as the parent gets a warning, and a missing parent stops the agent")
 
     undelete = f"conclave stored-key undelete {PARENT} --id {uid}"

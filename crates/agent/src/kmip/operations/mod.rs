@@ -12,7 +12,7 @@ mod query;
 
 pub(super) use self::context::Context;
 use self::context::Placeholder;
-use super::wire::codes::Operation;
+use super::wire::codes::{Operation, operation_name};
 use super::wire::{BatchItem, Item, Reason, Result};
 
 pub(super) async fn run(context: &mut Context<'_>, item: &BatchItem<'_>) -> Result<Vec<Item>> {
@@ -20,8 +20,9 @@ pub(super) async fn run(context: &mut Context<'_>, item: &BatchItem<'_>) -> Resu
     let result = match operation.filter(|operation| operation.since() <= context.version) {
         Some(operation) => dispatch(context, operation, item).await,
         None => Err(Reason::OperationNotSupported.because(format!(
-            "the agent has no operation {:#04X} in KMIP 1.{}",
-            item.operation_code, context.version as u8
+            "the agent has no operation {} in KMIP 1.{}",
+            operation_name(item.operation_code),
+            context.version as u8
         ))),
     };
     // After a failed Create, the next item must not act on an object that an earlier item has named.

@@ -48,6 +48,44 @@ impl Operation {
     }
 }
 
+/// The name of an operation of KMIP 1.4, served or not. Any other has only its code.
+pub(in crate::kmip) fn operation_name(code: u32) -> String {
+    if let Some(served) = Operation::from_code(code) {
+        return format!("{served:?}");
+    }
+    let name = match code {
+        0x02 => "CreateKeyPair",
+        0x04 => "ReKey",
+        0x05 => "DeriveKey",
+        0x06 => "Certify",
+        0x07 => "ReCertify",
+        0x09 => "Check",
+        0x10 => "ObtainLease",
+        0x11 => "GetUsageAllocation",
+        0x15 => "Archive",
+        0x16 => "Recover",
+        0x17 => "Validate",
+        0x19 => "Cancel",
+        0x1A => "Poll",
+        0x1B => "Notify",
+        0x1C => "Put",
+        0x1D => "ReKeyKeyPair",
+        0x21 => "Sign",
+        0x22 => "SignatureVerify",
+        0x23 => "MAC",
+        0x24 => "MACVerify",
+        0x25 => "RNGRetrieve",
+        0x26 => "RNGSeed",
+        0x27 => "Hash",
+        0x28 => "CreateSplitKey",
+        0x29 => "JoinSplitKey",
+        0x2A => "Import",
+        0x2B => "Export",
+        _ => return format!("{code:#04X}"),
+    };
+    name.to_owned()
+}
+
 pub(in crate::kmip) mod object_type {
     pub(in crate::kmip) const SYMMETRIC_KEY: u32 = 2;
     pub(in crate::kmip) const SECRET_DATA: u32 = 7;

@@ -38,6 +38,8 @@ async fn items_run_in_order_and_share_the_placeholder() {
         let continued = kmip.batch(option(1), vec![locate("b"), second, bare(DESTROY)]).await;
         assert_eq!(reasons(continued), [None, its_reason, Some(last_reason)]);
     }
+    let log = kmip.log.lock().join("\n");
+    assert!(log.contains("the agent has no operation ReKey in KMIP 1.4"), "{log}");
     assert_eq!(kmip.locate(vec![name("b")]).await.len(), 1);
     assert_eq!(kmip.call(DESTROY, Vec::new()).await, Err(MISSING_DATA));
 }

@@ -49,6 +49,40 @@ async fn neither_an_outage_nor_a_missing_parent_is_item_not_found() {
 }
 
 #[tokio::test]
+async fn only_a_missing_or_unsuitable_parent_stops_the_start() {
+    let kmip = Kmip::new();
+    let create = |spec: &str, usage: &str, multi_region| {
+        let (key_spec, key_usage) = (spec.to_owned(), usage.to_owned());
+        let request =
+            v1::CreateKeyRequest { key_spec, key_usage, multi_region, ..Default::default() };
+        kmip.cluster.create_key(request)
+    };
+    for (parent, problem) in [
+        ("alias/absent".to_owned(), "NotFoundException"),
+        ("44444444-4444-4444-8444-444444444444".to_owned(), "NotFoundException"),
+        (create("ECC_NIST_P256", "SIGN_VERIFY", false), "give an ordinary symmetric key"),
+        (create("HMAC_256", "GENERATE_VERIFY_MAC", false), "give an ordinary symmetric key"),
+        (create("", "", true), "a multi-region key cannot"),
+    ] {
+        let error = Engine::new(kmip.cluster.clone(), parent).check_parent().await.unwrap_err();
+        assert!(error.to_string().contains(problem), "{error}");
+    }
+    assert_eq!(kmip.engine.check_parent().await.unwrap(), [""; 0]);
+    assert!(kmip.locate(Vec::new()).await.is_empty());
+
+    let assert_warns = async |problem: &str| {
+        let warnings = kmip.engine.check_parent().await.unwrap();
+        assert!(matches!(&warnings[..], [line] if line.contains(problem)), "{warnings:?}");
+    };
+    kmip.cluster.disable(&kmip.parent);
+    assert_warns("DisabledException").await;
+    kmip.cluster.deny(&kmip.parent, "kms:Encrypt");
+    assert_warns("AccessDeniedException").await;
+    kmip.cluster.budget.set(0);
+    assert_warns("calls may fail").await;
+}
+
+#[tokio::test]
 async fn get_finds_neither_a_kms_key_nor_the_object_of_another_parent() {
     let kmip = Kmip::new();
     let other = Kmip::under_new_parent(kmip.cluster.clone());

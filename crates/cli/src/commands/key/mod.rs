@@ -180,8 +180,12 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
                 key_id,
                 pending_window_in_days: Some(days),
             });
-            let reply = app.wait("scheduling", call).await?;
-            show_change(app, &reply.map(|response| response.key))
+            let reply = app.wait("scheduling", call).await?.map(|response| response.key);
+            show_change(app, &reply)?;
+            if let Some(parent) = &reply.value {
+                super::stored_key::warn_of_deletion(app, parent).await;
+            }
+            Ok(())
         }
         KeyCommand::CancelDeletion(key) => {
             let key_id = key.resolve(app, &client).await?;
