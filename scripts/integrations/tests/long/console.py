@@ -41,6 +41,7 @@ def main():
         lack_rights(open_tab(start_console(app)), key)
         stay_open(tab, key)
         check_key_pages(open_tab(start_console()), "billing", amy)
+        count_stored_keys(open_tab(start_console()), cluster)
         tab.press("Sign out")
         tab.see("Your session has ended")
         assert "payments" not in tab.text()
@@ -94,6 +95,17 @@ def manage_key(tab, app):
     assert "billing" in tab.find("region", "Who can use this key").inner_text()
     ok("deletion and rotation work, and the page shows versions, use and rights")
     return key
+
+
+def count_stored_keys(tab, cluster):
+    parent = conclave("key create --alias parent")
+    statement = {"Effect": "Allow", "Action": ["kms:CreateStoredKey", "kms:Encrypt"], "Resource": parent["arn"]}
+    conclave("stored-key create parent --name invoices", cluster.create_principal("kmip", statements=statement))
+    tab.visit(f"keys/show?key={parent['key_id']}")
+    tab.see("invoices")
+    tab.press("Schedule deletion")
+    tab.see("The key will be deleted with 1 stored key")
+    ok("the dialog of a deletion counts the stored keys")
 
 
 def edit_policy_and_explain(tab, key, app):
