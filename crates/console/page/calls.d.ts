@@ -5,7 +5,7 @@ export interface Results {
   command: string;
   csv: string;
   health: Health;
-  "nodes/commands": Record<"drain" | "undrain" | "replace" | "remove", string>;
+  "nodes/commands": Record<"drain" | "undrain" | "replace" | "remove" | "seal", string>;
   links: Link[];
   "policies/review": { problems: Problem[]; gap: string | null };
   "keys/list": Page<ListedKey> & { total: number | null; notes: string[]; command: string | null };
@@ -26,7 +26,13 @@ export interface Results {
   "keys/revoke-grant": null;
   "keys/replicate": { state: string; warnings: string[] };
   principals: Page<Principal>;
-  "principals/show": { principal: Principal | null; certificates: Certificate[] | null; has_let_in: string[] };
+  "principals/show": {
+    principal: Principal | null;
+    certificates: Certificate[] | null;
+    has_let_in: string[];
+    /** Null if the domain can make a token instead. */
+    offline_steps: Step[] | null;
+  };
   "principals/keys": Page<UsableKey> & { examined: number; unread: number; further_named: number; is_listed: boolean };
   "principals/create": null;
   "principals/set-roles": null;
@@ -53,6 +59,7 @@ export interface Results {
     policies: string[];
     effects: KeyEffect[] | null;
     can_enrol: boolean;
+    holders: string[];
     steps: Step[];
     issuers: string[];
     trusts: Trust[];

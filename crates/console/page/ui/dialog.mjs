@@ -1,5 +1,6 @@
 // Modal forms. The browser traps the focus, closes on Escape, and returns the focus afterwards.
 
+import { CallError } from "../server.mjs";
 import { h, replace } from "./dom.mjs";
 import { errorNotice } from "./panel.mjs";
 import { button, field, form, input } from "./widgets.mjs";
@@ -20,12 +21,14 @@ export function openDialog({ title, body, footer, action, phrase, submit }) {
   const send = /** @type {HTMLButtonElement} */ (h(phrase ? "button.danger" : "button.primary", {}, action));
   const [typed, problem] = [input("confirm"), h("div")];
   let isSending = false;
+  let showsRefusal = false;
   const refresh = () => {
     send.disabled = isSending || typed.value.trim() !== (phrase ?? "");
   };
   const run = async (/** @type {Record<string, string>} */ values) => {
     if (!action || !submit) return;
     isSending = true;
+    showsRefusal = false;
     refresh();
     replace(problem, h("p.note", {}, "Waiting for the cluster…"));
     try {
@@ -33,6 +36,7 @@ export function openDialog({ title, body, footer, action, phrase, submit }) {
       dialog.close();
     } catch (error) {
       replace(problem, errorNotice(error));
+      showsRefusal = !outlastsEdits(error);
       // Closing the dialog does not take back a change, so the person must still see the outcome.
       if (!dialog.open && document.querySelector(".content")) document.body.appendChild(dialog).showModal();
     }
@@ -56,10 +60,21 @@ export function openDialog({ title, body, footer, action, phrase, submit }) {
       action && send,
     ),
   );
+  element.addEventListener("input", () => showsRefusal && replace(problem));
   dialog.append(element);
   refresh();
   document.body.appendChild(dialog).showModal();
   return element;
+}
+
+/**
+ * Whether an error tells of something that an edit of the form does not undo: an approval request, or a change that
+ * may have happened.
+ * @param {unknown} error
+ */
+function outlastsEdits(error) {
+  const unknown = ["OutcomeUnknown", "ConsoleUnreachable"];
+  return error instanceof CallError && (Boolean(error.approvalId) || unknown.includes(error.name));
 }
 
 /** @param {string} text */

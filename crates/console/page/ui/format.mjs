@@ -1,6 +1,7 @@
 // Numbers and times. All times are in UTC, as in the audit log.
 
 export const DAY_MS = 86_400_000;
+const ALIASES_SHOWN = 3;
 
 /** @param {number | null} ms 0 and null give an empty text */
 export function utc(ms) {
@@ -40,6 +41,15 @@ export function number(value) {
  */
 export function count(value, noun) {
   return `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
+}
+
+/**
+ * The first few aliases of a key, and the number of the others. Empty without an alias.
+ * @param {string[]} aliases
+ */
+export function aliasList(aliases) {
+  const further = aliases.length - ALIASES_SHOWN;
+  return aliases.slice(0, ALIASES_SHOWN).join(", ") + (further > 0 ? ` +${further}` : "");
 }
 
 /**

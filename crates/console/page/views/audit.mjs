@@ -80,7 +80,7 @@ export async function entryList(visit, options, filters) {
   const names = await readKeyNames(items, options);
   const reader = { session: visit.session, isFurtherAccount: await isFurtherAccount(visit), names };
   const resources = (/** @type {Entry} */ entry) =>
-    entry.resources.map((resource, index) => [index > 0 && ", ", resourceLink(names, resource)]);
+    entry.resources.map((resource, index) => [index > 0 && ", ", resourceLink(names, resource, entry)]);
   const dated = items.map((entry) => ({ ...entry, time: new Date(entry.time_ms).toISOString() }));
   return [
     ownReadsNote(filters, hidden),
@@ -156,7 +156,10 @@ function reason(reader, entry) {
   if (!check) {
     const { names } = reader;
     const named = entry.resources.filter((resource) => names.known.has(resource));
-    const withAliases = named.reduce((text, arn) => text.replaceAll(arn, nameOf(names, arn)), entry.reason);
+    const withAliases = named.reduce(
+      (text, arn) => text.replaceAll(arn, nameOf(names, arn, entry.resources)),
+      entry.reason,
+    );
     return h("p.note", {}, withAliases);
   }
   // An explanation keeps its ARNs, because people copy its advice into policies.

@@ -38,7 +38,7 @@ export function entryView(visit) {
  */
 function request(names, entry) {
   const resources = entry.resources.map((resource) => [
-    h("p", {}, resourceLink(names, resource)),
+    h("p", {}, resourceLink(names, resource, entry)),
     resource.startsWith("arn:") && h("p.note", {}, mono(resource)),
   ]);
   return facts({

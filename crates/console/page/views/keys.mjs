@@ -21,6 +21,7 @@ import {
   table,
 } from "../ui/widgets.mjs";
 import { createKey } from "./keys/create.mjs";
+import { readPairs } from "./keys/forms.mjs";
 
 /** @import { ListedKey } from "../calls.d.ts" */
 
@@ -74,7 +75,7 @@ export function keysView(visit) {
   const list = panel(visit, async (options) => {
     const query = {
       states: state ? [state] : [],
-      tags: tag ? [tag] : [],
+      tags: readPairs(tag),
       ...findQuery(USES, used),
       ...findQuery(ORDERS, sort),
     };

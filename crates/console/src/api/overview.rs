@@ -31,6 +31,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 #[serde(deny_unknown_fields)]
 pub(super) struct NodeRequest {
     name: String,
+    /// HOST:PORT for clients, or empty if unknown.
+    #[serde(default)]
+    api: String,
 }
 
 pub(super) async fn health(call: Call) -> CallResult {
@@ -78,11 +81,14 @@ pub(super) async fn health(call: Call) -> CallResult {
 
 /// The commands that change a node, which the console leaves to operators. Makes no call to the
 /// cluster.
-pub(super) fn node_commands(call: &Call, NodeRequest { name }: &NodeRequest) -> CallResult {
+pub(super) fn node_commands(call: &Call, NodeRequest { name, api }: &NodeRequest) -> CallResult {
     let text = |subcommand, argument: &str| {
         Command::new(subcommand).argument(argument).to_text(&call.domain.name)
     };
+    let endpoint = format!("https://{}", if api.is_empty() { "HOST:PORT" } else { api });
+    let seal = Command::new("operator seal").option("endpoints", &endpoint);
     Ok(json!({
+        "seal": seal.to_text(&call.domain.name),
         "drain": text("node drain", name),
         "undrain": text("node undrain", name),
         "replace": text("node replace", &format!("{name}=HOST:PORT")),

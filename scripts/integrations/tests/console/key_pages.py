@@ -78,6 +78,7 @@ def create_and_change(tab: Tab, grantee: str) -> None:
     tab.see("An alias consists of")
     assert_no_markup(tab)
     tab.fill("Alias", "cards")
+    assert "An alias consists of" not in get_dialog(tab).inner_text()
     get_dialog(tab).get_by_text("conclave key create --alias cards").wait_for()
     tab.photograph("create-key-in-full")
     finish(tab, "The key is created.")
@@ -109,6 +110,18 @@ def create_and_change(tab: Tab, grantee: str) -> None:
     assert key["aliases"] == ["alias/cards", "alias/cards-next"]
     ok("tags, the description, the rotation and aliases change on the key's page")
 
+    assert tab.page.locator("h1").inner_text() == "alias/cards, alias/cards-next"
+    tab.visit("audit?resource=alias/cards&action=CreateAlias")
+    rows = tab.page.locator("tbody tr").all_inner_texts()
+    named = [sorted(re.findall(r"alias/[\w-]+", row)) for row in rows]
+    assert ["alias/cards", "alias/cards-next", "alias/cards-old"] in named, rows
+    run("conclave alias create alias/cards-new cards")
+    tab.visit("audit?resource=alias/cards&action=CreateAlias")
+    newest = tab.page.locator("tbody tr").first.inner_text()
+    assert sorted(re.findall(r"alias/[\w-]+", newest)) == ["alias/cards", "alias/cards-new", "alias/cards-next"], newest
+    tab.visit(f"keys/show?key={key['key_id']}")
+    ok("titles and audit rows have all aliases of a key, and none twice")
+
     open_dialog(tab, "Create a grant", {"Grantee": grantee})
     tab.find("checkbox", "Decrypt").check()
     assert not tab.find("checkbox", "Sign").count()
@@ -135,6 +148,9 @@ def click_again(tab: Tab) -> None:
     open_dialog(tab, "Create key")
     tab.press("Create")
     tab.see("The console does not answer")
+    for text in ["An edit", ""]:
+        tab.fill("Description", text)
+    assert "The console does not answer" in get_dialog(tab).inner_text()
     assert count_keys() == before + 1
     tab.find("button", "Create").evaluate("(button) => { button.click(); button.click(); }")
     tab.see("Who can use this key")
@@ -166,7 +182,7 @@ def browse_list(tab: Tab) -> None:
     assert aliases == sorted(aliases) and conclave("audit status")["size"] - size <= LIST_ENTRIES_MAX
     ok(f"the first page is sorted, has the total, and adds at most {LIST_ENTRIES_MAX} audit entries")
 
-    tab.fill("Has the tag", "team=shop")
+    tab.fill("Has the tag", "team = shop")
     for label, choice in [("State", "Enabled"), ("Last use", "not-30d"), ("Order", "newest")]:
         tab.find("combobox", label).select_option(choice)
     first = follow(lambda: tab.press("Find"))

@@ -298,7 +298,11 @@ def stay_open(tab, key):
         assert set(tab.calls) == {"health"}, tab.calls
         assert [it["action"] for it in audit("--principal dev") if it["index"] >= size] == ["ListAudit"], name
     ok("no open page writes an audit entry")
+    tab.visit("overview/node?name=n1")
+    tab.see(f"conclave operator seal --endpoints https://{conclave('status')['nodes'][0]['api']}")
+    tab.see("has answered in the last 15 min, or since its last start")
     tab.visit("overview")
+    tab.see("All accounts in the last 15 min")
     tab.press("Check the policies too")
     tab.see("No defect in the policies")
 

@@ -19,8 +19,13 @@ const USUAL_ACTIONS = ["Encrypt", "Decrypt", "GenerateDataKey"];
 export function giveView(visit) {
   /** @type {Map<string, KeyChoice>} */
   const keys = new Map();
-  const actions = new Set(USUAL_ACTIONS);
-  const name = input("name", { placeholder: "billing" });
+  const actions = new Set(visit.query.get("actions")?.split(",").filter(Boolean) ?? USUAL_ACTIONS);
+  const name = input("name", { placeholder: "billing", value: visit.query.get("name") ?? "" });
+  const keepInAddress = () => {
+    const query = new URLSearchParams({ name: name.value, actions: [...actions].join(",") });
+    for (const arn of keys.keys()) query.append("key", arn);
+    history.replaceState(null, "", `#/${visit.path}?${query}`);
+  };
   const [choices, effect] = [h("div.stack"), h("div")];
   let version = new AbortController();
   // An effect never stands beside another choice.
@@ -34,6 +39,7 @@ export function giveView(visit) {
     const toggle = (/** @type {string} */ action, /** @type {boolean} */ isOn) => {
       if (isOn) actions.add(action);
       else actions.delete(action);
+      keepInAddress();
       dropEffect();
     };
     const boxes = listOffered().map((action) => checkbox(action, actions.has(action), (isOn) => toggle(action, isOn)));
@@ -50,7 +56,14 @@ export function giveView(visit) {
       panel(untilEdit, (options) => preview(visit, request, options)),
     );
   };
-  name.oninput = dropEffect;
+  name.oninput = () => {
+    keepInAddress();
+    dropEffect();
+  };
+  const followKeys = () => {
+    keepInAddress();
+    showActions();
+  };
   showActions();
   return [
     heading("Give a service access", "The service gets a role of its own, for exactly these keys and actions."),
@@ -59,7 +72,7 @@ export function giveView(visit) {
       field("Name of the service", name),
       notes("Use a-z, 0-9, dots, dashes and underscores. The name appears in the audit log, and stays taken for ever."),
     ]),
-    card("2. Keys", keyPicker(visit, keys, showActions)),
+    card("2. Keys", keyPicker(visit, keys, followKeys)),
     card("3. Actions", choices),
     card("4. Effect", [h("div.row", {}, button("Show the effect", showEffect, "primary")), effect]),
   ];
@@ -96,10 +109,12 @@ function keyPicker(visit, chosen, onChange) {
       checkbox(keyName(key), chosen.has(key.arn), (isOn) => choose(key, isOn)),
       pairs(key.tags),
     );
-  const find = (/** @type {string} */ search, /** @type {boolean} */ choosesResult) => {
+  const find = (/** @type {string[]} */ searches, /** @type {boolean} */ choosesResult) => {
     const earlier = new Map(chosen);
     const results = panel(visit, async (options) => {
-      const { items, notes: gaps } = await call("services/keys", { search }, options);
+      const pages = await Promise.all(searches.map((search) => call("services/keys", { search }, options)));
+      const items = pages.flatMap((page, index) => page.items.map((key) => withMatchesFirst(key, searches[index])));
+      const gaps = pages.flatMap((page) => page.notes);
       if (choosesResult) for (const key of items) choose(key, true);
       return [
         items.filter((key) => !earlier.has(key.arn)).map(row),
@@ -110,18 +125,28 @@ function keyPicker(visit, chosen, onChange) {
     });
     replace(list, h("div.stack", {}, [...earlier.values()].map(row), results));
   };
-  const linked = visit.query.get("key");
-  find(linked ?? "", linked !== null);
+  const linked = visit.query.getAll("key");
+  find(linked.length > 0 ? linked : [""], linked.length > 0);
   return [
     form(
       "filters",
-      ({ search }) => find(search, false),
+      ({ search }) => find([search], false),
       field("Part of an alias, or a whole id or ARN", input("search", { type: "search" })),
       h("button", {}, "Find"),
     ),
     list,
     notes("An ARN works even if you may not list keys, and for a key of another account."),
   ];
+}
+
+/**
+ * A name shows only a few aliases, and must show the one that the person has looked for.
+ * @param {KeyChoice} key
+ * @param {string} search
+ */
+function withMatchesFirst(key, search) {
+  const rank = (/** @type {string} */ alias) => (alias.toLowerCase().includes(search.toLowerCase()) ? 0 : 1);
+  return { ...key, aliases: key.aliases.toSorted((a, b) => rank(a) - rank(b)) };
 }
 
 /**
@@ -133,7 +158,14 @@ async function preview(visit, request, options) {
   const { name } = request;
   const found = await call("services/preview", request, options);
   if (!found) {
-    return notice("info", `The service ${name} exists`, link("Continue with it", "access/service", { name }));
+    return notice(
+      "warn",
+      `The service ${name} exists, so your choice is not added to it`,
+      h("p", {}, "To add the keys, choose “Edit the policy” on its page. Put these under Resource:"),
+      h("pre", { tabindex: 0 }, request.rights.keys.map((arn) => JSON.stringify(arn)).join(",\n")),
+      h("p", {}, `Put any missing action under Action: ${request.rights.actions.map((it) => `kms:${it}`).join(", ")}.`),
+      h("p", {}, link("Continue with it", "access/service", { name })),
+    );
   }
   const create = () =>
     openAction(visit, {

@@ -2,7 +2,7 @@
 
 import { call } from "../../server.mjs";
 import { h } from "../../ui/dom.mjs";
-import { shortResource, utc } from "../../ui/format.mjs";
+import { aliasList, shortResource, utc } from "../../ui/format.mjs";
 import { go } from "../../ui/visit.mjs";
 import { badge, button, commandBlock, link, notice, table } from "../../ui/widgets.mjs";
 import { TOKEN_SECONDS, tokenButton } from "./changes.mjs";
@@ -13,7 +13,7 @@ import { TOKEN_SECONDS, tokenButton } from "./changes.mjs";
 
 /** @param {{ arn: string, aliases: string[] }} key */
 export function keyName(key) {
-  return key.aliases[0] ?? shortResource(key.arn);
+  return aliasList(key.aliases) || shortResource(key.arn);
 }
 
 /** @param {{ arn: string, aliases: string[], state: string }} key */
@@ -26,14 +26,17 @@ export function keyCell(key) {
   );
 }
 
-/** @param {ActionRight[]} rights */
-export function actionsCell(rights) {
+/**
+ * @param {ActionRight[]} rights
+ * @param {boolean} isUnheld whether nobody has the rights at present
+ */
+export function actionsCell(rights, isUnheld = false) {
   const groups = Map.groupBy(rights, ({ access, conditions }) => JSON.stringify([access, conditions]));
   return [...groups.values()].map((group) =>
     h(
       "div.wrap",
       {},
-      badge(group[0].access),
+      isUnheld ? badge(`would be ${group[0].access}`, "plain") : badge(group[0].access),
       " ",
       group.map((right) => right.action).join(", "),
       group[0].conditions.map((condition, index) => h("p.note", {}, index > 0 && "or ", condition)),
@@ -41,11 +44,14 @@ export function actionsCell(rights) {
   );
 }
 
-/** @param {KeyEffect[]} effects */
-export function effectTable(effects) {
+/**
+ * @param {KeyEffect[]} effects
+ * @param {boolean} isUnheld whether the role exists, but nobody holds it
+ */
+export function effectTable(effects, isUnheld = false) {
   const outcome = (/** @type {KeyEffect} */ key) => {
     if (key.unread) return [badge("unknown", "warn"), h("p.note.wrap", {}, key.unread)];
-    return key.actions.length ? actionsCell(key.actions) : badge("no chosen action fits this key", "warn");
+    return key.actions.length ? actionsCell(key.actions, isUnheld) : badge("no chosen action fits this key", "warn");
   };
   return [
     table(effects, { Key: keyCell, "For a holder of the role": outcome }, "No keys."),

@@ -21,7 +21,7 @@ import {
 } from "../../ui/widgets.mjs";
 import { entryList } from "../audit.mjs";
 import { removeButton, revokeButton, roleButton } from "./changes.mjs";
-import { actionsCell, isOpenToken, keyCell, tokenStep } from "./parts.mjs";
+import { actionsCell, isOpenToken, keyCell, stepList, tokenStep } from "./parts.mjs";
 
 /** @import { Certificate, Principal } from "../../calls.d.ts" */
 /** @import { CallOptions } from "../../server.mjs" */
@@ -50,13 +50,14 @@ export function principalView(visit) {
  * @param {CallOptions} options
  */
 async function cards(visit, name, options) {
-  const { principal, certificates, has_let_in } = await call("principals/show", { name }, options);
+  const { principal, certificates, has_let_in, offline_steps } = await call("principals/show", { name }, options);
   const credentials = certificates
     ? [
         card("Certificates", certificateTable(visit, certificates, has_let_in)),
         card("Open tokens", [
           tokenTable(visit, certificates),
           principal &&
+            !offline_steps &&
             !principal.roles.includes("operator") && [
               notes("If the certificate is revoked or lost, a new token keeps the name. Enrol into a new directory."),
               panel(visit, (inner) =>
@@ -64,6 +65,12 @@ async function cards(visit, name, options) {
               ),
             ],
         ]),
+        offline_steps &&
+          card("New credentials", [
+            h("p", {}, "Without an issuing CA there are no tokens, so the offline CA signs a new certificate."),
+            stepList(offline_steps),
+            notes("Work in a new directory. The old certificates keep working until you revoke them."),
+          ]),
       ]
     : card("Certificates", notes("You lack the right to list certificates and tokens."));
   if (!principal) {

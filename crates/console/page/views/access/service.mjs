@@ -73,11 +73,15 @@ export function serviceView(visit) {
 }
 
 /** @param {Service} service */
-function rights({ name, effects, policies, principal, trusts: present }) {
-  const isHeld = principal?.roles.includes(name) || present.length > 0;
+function rights({ name, effects, policies, holders, trusts: present }) {
+  const isUnheld = holders.length + present.length === 0;
+  const isOnlyForOthers = holders.length > 0 && !holders.includes(name);
   return [
-    !isHeld && notice("info", "The service does not hold the role", "So it has none of these rights at present."),
-    effects ? effectTable(effects) : notes("The policy was edited, so see who can use a key on that key's page."),
+    isUnheld && notice("warn", "Nobody has this access now", "The role has no holder, and trusts no workload."),
+    isOnlyForOthers && notice("info", `The role is held not by ${name}, but by`, chips(holders)),
+    effects
+      ? effectTable(effects, isUnheld)
+      : notes("The policy was edited, so see who can use a key on that key's page."),
     notes(policies.length > 1 && "The role has further policies, which can cover other keys."),
     h(
       "div.row",
@@ -186,7 +190,10 @@ function removal(visit, { name, principal, has_let_in }) {
       },
     });
   return [
-    notes("You can give a role back later. A removal or a deletion is final, and only a removal also ends grants."),
+    notes(
+      "If you take the role away, you can give it back later. Removing the principal and deleting the role are final.",
+      "Grants to the principal on single keys keep working, unless you remove the principal.",
+    ),
     h(
       "div.row",
       {},

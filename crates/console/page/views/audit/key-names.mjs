@@ -2,7 +2,7 @@
 
 import { call } from "../../server.mjs";
 import { h } from "../../ui/dom.mjs";
-import { shortResource } from "../../ui/format.mjs";
+import { aliasList, shortResource } from "../../ui/format.mjs";
 import { link, mono } from "../../ui/widgets.mjs";
 
 /** @import { Entry } from "../../calls.d.ts" */
@@ -52,12 +52,15 @@ export async function readKeyNames(entries, options) {
 }
 
 /**
- * The first alias of a key, or else the short form of the resource.
+ * The aliases of a key, or else the short form of the resource.
  * @param {KeyNames} names
  * @param {string} resource
+ * @param {string[]} beside the resources that appear next to this one, whose names are left out
  */
-export function nameOf(names, resource) {
-  return names.known.get(resource)?.aliases[0] ?? shortResource(resource);
+export function nameOf(names, resource, beside = []) {
+  const shown = beside.map(shortResource);
+  const aliases = names.known.get(resource)?.aliases ?? [];
+  return aliasList(aliases.filter((alias) => !shown.includes(alias))) || shortResource(resource);
 }
 
 /**
@@ -72,9 +75,10 @@ export function openableKey(names, resource) {
 /**
  * @param {KeyNames} names
  * @param {string} resource
+ * @param {Entry} entry which has the resource
  */
-export function resourceLink(names, resource) {
+export function resourceLink(names, resource, entry) {
   const key = openableKey(names, resource);
-  const name = mono(nameOf(names, resource));
+  const name = mono(nameOf(names, resource, entry.resources));
   return h("span", { title: resource }, key ? link(name, "keys/show", { key }) : name);
 }

@@ -3,6 +3,7 @@
 import { call } from "../../server.mjs";
 import { openDialog } from "../../ui/dialog.mjs";
 import { h, replace } from "../../ui/dom.mjs";
+import { aliasList } from "../../ui/format.mjs";
 import { panel } from "../../ui/panel.mjs";
 import { go } from "../../ui/visit.mjs";
 import { button, field, input, notes, notice, prose } from "../../ui/widgets.mjs";
@@ -15,7 +16,7 @@ const CHECK_DELAY_MS = 300;
 
 /** @param {Key} key */
 export function nameOf(key) {
-  return key.aliases[0] ?? key.id;
+  return aliasList(key.aliases) || key.id;
 }
 
 /**

@@ -60,7 +60,7 @@ export function eventList({ events, events_since_ms }) {
 }
 
 /** @param {Traffic} traffic */
-function trafficCharts({ periods, total, period_ms, from_ms }) {
+function trafficCharts({ periods, total, period_ms }) {
   /** @param {(figures: Figures) => Record<string, number>} read */
   const bars = (read) =>
     periods.map((period, index) => ({
@@ -95,7 +95,8 @@ function trafficCharts({ periods, total, period_ms, from_ms }) {
       }),
     ),
     notes(
-      `All accounts since ${clock(from_ms)} UTC, in bars of ${duration(period_ms)}; the shaded bar is still running. ` +
+      `All accounts in the last ${duration(periods.length * period_ms)}, in bars of ${duration(period_ms)}; ` +
+        "the shaded bar is still running. " +
         "A refused request is the caller's fault, and a failed one the cluster's. " +
         "The latency is an estimate, and leaves out the way to the client.",
     ),

@@ -2,7 +2,7 @@
 
 import { watchHealth } from "../../health.mjs";
 import { call } from "../../server.mjs";
-import { h, update } from "../../ui/dom.mjs";
+import { h, replace, update } from "../../ui/dom.mjs";
 import { duration, latency, number, utc } from "../../ui/format.mjs";
 import { panel } from "../../ui/panel.mjs";
 import { badge, card, commandList, facts, heading, link, mono, notes, notice } from "../../ui/widgets.mjs";
@@ -18,8 +18,9 @@ const GIB = 2 ** 30;
 export function nodeView(visit) {
   const name = visit.query.get("name") ?? "";
   const content = h("div.stack", { "aria-busy": "true" });
-  const commands = commandCard(visit, name);
-  commands.hidden = true;
+  const commands = h("div", { hidden: true });
+  /** @type {string | undefined} */
+  let shownApi;
   watchHealth(visit.domain, visit.signal, (seen) => {
     content.ariaBusy = null;
     if (seen instanceof Error) {
@@ -28,6 +29,10 @@ export function nodeView(visit) {
     }
     const node = seen.nodes.find((it) => it.name === name);
     commands.hidden = !node || seen.is_further_account;
+    if (node && !commands.hidden && node.api !== shownApi) {
+      shownApi = node.api;
+      replace(commands, commandCard(visit, node));
+    }
     update(content, node ? nodeCards(node, seen) : notice("warn", "The domain has no node of this name"));
   });
   return [heading(`Node ${name}`, link("All nodes", "overview")), content, commands];
@@ -102,11 +107,12 @@ function storageFacts(node) {
 function activityCards(name, activity) {
   const { traffic, events } = activity;
   const figures = new Map(Object.entries(traffic?.nodes ?? {})).get(name);
+  const spanMs = traffic && traffic.periods.length * traffic.period_ms;
   const sums =
     traffic && figures
       ? [
           facts(Object.fromEntries(Object.entries(FIGURES).map(([label, show]) => [label, show(figures)]))),
-          notes(`What this node has answered since ${utc(traffic.from_ms)} UTC, or since its last start.`),
+          notes(`What this node has answered in the last ${duration(spanMs)}, or since its last start.`),
         ]
       : h("p.empty", {}, "The node reports no traffic.");
   return h(
@@ -119,18 +125,18 @@ function activityCards(name, activity) {
 
 /**
  * @param {Visit} visit
- * @param {string} name
+ * @param {Member} node
  */
-function commandCard(visit, name) {
+function commandCard(visit, { name, api }) {
   const list = panel(visit, async (options) => {
-    const { drain, undrain, replace, remove } = await call("nodes/commands", { name }, options);
+    const commands = await call("nodes/commands", { name, api }, options);
     return commandList({
-      "Take it out of service": drain,
-      "Put it back into service": undrain,
-      "Seal it": "conclave operator seal --endpoints https://HOST:PORT",
+      "Take it out of service": commands.drain,
+      "Put it back into service": commands.undrain,
+      "Seal it": commands.seal,
       "Unseal it, with operator shares": "conclave operator unseal --all",
-      "Replace it after the loss of its disk, with operator shares": replace,
-      "Remove it": remove,
+      "Replace it after the loss of its disk, with operator shares": commands.replace,
+      "Remove it": commands.remove,
     });
   });
   return card("Only on the command line", list);

@@ -1,15 +1,18 @@
 //! Shows, creates, changes and removes one principal.
 
 use conclave_analysis::enrolments::Enrolments;
+use conclave_client::{Client, ClientError};
 use conclave_inspect::calls::{ACCESS_DENIED, except};
 use conclave_inspect::enrolments::{fetch_inventory_if_any, fetch_principals};
 use conclave_proto::v1::{
-    CreatePrincipalRequest, DeletePrincipalRequest, SetPrincipalRolesRequest,
+    CreatePrincipalRequest, DeletePrincipalRequest, GetIssuingCaRequest, SetPrincipalRolesRequest,
 };
+use conclave_proto::{CaState, Exception};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::listings::{certificate_json, principal_json};
+use super::steps::certify_offline;
 use crate::api::{action::Action, call::Call};
 use crate::{command::Command, error::CallError, web::response::CallResult};
 
@@ -49,13 +52,26 @@ pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) 
         let own = inventory.iter().filter(|it| it.kind == "client" && it.name == name);
         own.map(certificate_json).collect::<Value>()
     });
+    let principal = principals.iter().find(|it| it.name == name);
+    let is_offline =
+        principal.is_some() && inventory.is_some() && lacks_issuing_ca(call.client()).await?;
     let enrolments = Enrolments::new(&principals, &inventory.unwrap_or_default());
     let has_let_in: Vec<_> = enrolments.with_consent_of(&name).map(|it| &it.name).collect();
     Ok(json!({
-        "principal": principals.iter().find(|it| it.name == name).map(principal_json),
+        "principal": principal.map(principal_json),
         "certificates": certificates,
         "has_let_in": has_let_in,
+        "offline_steps": is_offline.then(|| certify_offline(&name, &call.domain)),
     }))
+}
+
+/// False if the person may not know.
+async fn lacks_issuing_ca(client: &Client) -> Result<bool, ClientError> {
+    match except(ACCESS_DENIED, client.get_issuing_ca(GetIssuingCaRequest {}).await) {
+        Ok(reply) => Ok(reply.is_some_and(|it| !it.value.is_in(CaState::Active))),
+        Err(error) if error.name() == Exception::UnsupportedOperation.name() => Ok(true),
+        Err(error) => Err(error),
+    }
 }
 
 impl Action for CreateRequest {

@@ -157,6 +157,11 @@ pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) 
     let can_enrol = ca.is_some_and(|reply| reply.value.is_in(CaState::Active));
     let enrols = model.principals.get(&name).map_or(can_enrol, |it| it.enrolment.is_some());
     let trusts: Value = model.trusts.get(&name).into_iter().flatten().map(trust_json).collect();
+    let holds_role = |it: &&v1::PrincipalInfo| {
+        it.roles.contains(&name) || it.temporary_roles.iter().any(|held| held.role == name)
+    };
+    let holders: Vec<_> =
+        model.principals.values().filter(holds_role).map(|it| it.name.clone()).collect();
     let domain = model.domain.clone();
     let effects = match ServiceRights::of_role(&role) {
         Some(rights) => Some(find_effects(client, model, &name, &rights).await?),
@@ -169,6 +174,7 @@ pub(in crate::api) async fn show(call: Call, NameRequest { name }: NameRequest) 
         "policies": role.policies.keys().collect::<Vec<_>>(),
         "effects": effects,
         "can_enrol": can_enrol,
+        "holders": holders,
         "steps": if enrols { steps.with_token() } else { steps.with_offline_ca(&call.domain) },
         "issuers": issuers.iter().map(|issuer| &issuer.name).collect::<Vec<_>>(),
         "trusts": trusts,

@@ -53,25 +53,8 @@ impl ServiceSteps<'_> {
     }
 
     pub(super) fn with_offline_ca(&self, domain: &Domain) -> Vec<Step> {
-        let dir = self.path("");
         let file = |extension: &str| self.path(&format!("/{}.{extension}", self.name));
-        let request = Step {
-            label: "On the service's machine, create a key and a request",
-            lines: format!(
-                "mkdir -p {dir} && conclave pki request {} --dir {dir}",
-                quote(self.name)
-            ),
-        };
-        let issue = Step {
-            label: "Next to the CA's directory pki, sign the request. Copy the two .pem files back",
-            lines: format!(
-                "conclave pki issue client {} --dir pki --request {} --out {dir} --days {}\n\
-                 cp pki/ca.pem {dir}",
-                quote(self.name),
-                file("csr"),
-                choose_certificate_days(domain),
-            ),
-        };
+        let [request, issue] = certify_offline(self.name, domain);
         // A team console knows only the SigV4 listeners.
         let endpoints: Vec<_> = match domain.certificate {
             Some(_) => domain.client.endpoints().map(ToString::to_string).collect(),
@@ -146,6 +129,25 @@ impl ServiceSteps<'_> {
     fn path(&self, suffix: &str) -> String {
         quote(&format!("{}{suffix}", self.name))
     }
+}
+
+/// The lines that get the principal `name` a certificate of the offline CA.
+pub(super) fn certify_offline(name: &str, domain: &Domain) -> [Step; 2] {
+    let dir = quote(name);
+    let request = Step {
+        label: "On the machine that needs the certificate, create a key and a request",
+        lines: format!("mkdir -p {dir} && conclave pki request {dir} --dir {dir}"),
+    };
+    let issue = Step {
+        label: "Next to the CA's directory pki, sign the request. Copy the two .pem files back",
+        lines: format!(
+            "conclave pki issue client {dir} --dir pki --request {} --out {dir} --days {}\n\
+             cp pki/ca.pem {dir}",
+            quote(&format!("{name}/{name}.csr")),
+            choose_certificate_days(domain),
+        ),
+    };
+    [request, issue]
 }
 
 /// `pki issue` refuses a certificate that would outlive its CA, and the CA of `conclave dev` lasts

@@ -39,6 +39,7 @@ def main():
         show_principal_and_accounts(auditor)
         revoke(lead, service)
         trust(lead, cluster)
+        choose_more_keys(lead)
         notice_key_policy(lead, arn)
 
 
@@ -55,6 +56,10 @@ def assert_markup_is_text(tab):
 def read_lines(tab, card):
     tab.settle()
     return tab.find("region", card).get_by_role("group").locator("pre").all_text_contents()
+
+
+def read_badges(tab):
+    return tab.find("region", "What the role allows").locator("table .badge").all_text_contents()
 
 
 def create_key(tab):
@@ -107,12 +112,18 @@ def give_access_offline(tab, arn):
     tab.press("Take away the role batch")
     tab.confirm()
     tab.see("lacks the role")
-    tab.see("none of these rights at present")
+    tab.see("Nobody has this access now")
+    assert read_badges(tab) == ["would be allowed"] and not tab.page.locator("table .badge.good").count()
+    tab.see("Grants to the principal on single keys keep working, unless you remove the principal.")
+    photograph(tab, "service-unheld")
     service.assert_refused("AccessDeniedException")
     tab.press("Give it the role batch")
     tab.confirm()
     tab.see("holds the role")
     assert service.call() == arn
+    assert read_badges(tab) == ["allowed"] and "Nobody has this access" not in tab.text()
+    renew_offline(tab, arn)
+    tab.visit("access/service?name=batch")
     tab.press("Remove the principal")
     tab.confirm()
     tab.see("The principal is removed.")
@@ -125,6 +136,48 @@ def give_access_offline(tab, arn):
     ask_for_effect(tab, "batch")
     tab.see("was removed, and its name stays taken")
     ok("without an issuing CA, a service gets access with a certificate of the offline CA, and loses it")
+
+
+def renew_offline(tab, arn):
+    tab.visit("access/principal?name=batch")
+    assert not tab.find("button", "Replace the credentials").count()
+    photograph(tab, "principal-offline")
+    machine = Path("new-machine")
+    machine.mkdir()
+    (machine / "pki").symlink_to(Path("demo/pki").resolve())
+    for lines in read_lines(tab, "New credentials"):
+        run(f"bash -ec {shlex.quote(f'cd {machine}; {lines}')}")
+    files = {"CONCLAVE_CLIENT_CERT": f"{machine}/batch/batch.pem", "CONCLAVE_CLIENT_KEY": f"{machine}/batch/batch.key"}
+    run(f"conclave encrypt --key {arn} --output json", files, "text")
+    ok("without an issuing CA, a principal's page offers no token, but lines that make a working certificate")
+
+
+def choose_more_keys(tab):
+    arn = conclave("key create --alias cards")["arn"]
+    for alias in ["aaa", "bbb", "zzz"]:
+        run(f"conclave alias create alias/{alias} cards")
+    name = "alias/aaa, alias/bbb, alias/cards +1"
+    create_role(tab, "shipping")
+    tab.visit("access")
+    tab.press("Give a service access")
+    tab.find("checkbox", name).check()
+    tab.fill("Name of the service", "shipping")
+    tab.find("checkbox", "alias/loans").check()
+    tab.find("checkbox", "Decrypt").uncheck()
+    tab.page.reload()
+    tab.settle()
+    assert tab.find("textbox", "Name of the service").input_value() == "shipping"
+    chosen = tab.page.locator("label:has(:checked)").all_text_contents()
+    assert chosen == [name, "alias/loans", "Encrypt", "GenerateDataKey"], chosen
+    tab.press("Show the effect")
+    tab.see("The service shipping exists, so your choice is not added to it")
+    assert f'"{arn}"' in tab.text() and "kms:Encrypt, kms:GenerateDataKey." in tab.text()
+    photograph(tab, "give-existing")
+    tab.visit("access/give")
+    tab.fill("Part of an alias, or a whole id or ARN", "zzz")
+    tab.press("Find")
+    tab.find("checkbox", "alias/zzz, alias/aaa, alias/bbb +1").wait_for()
+    ok("a key shows several aliases, a choice survives a reload, and an existing service says how to add keys")
 
 
 def ask_for_token(tab):
@@ -204,6 +257,7 @@ def show_principal_and_accounts(tab):
 
 def revoke(tab, service):
     tab.visit("access/principal?name=loans")
+    assert tab.find("button", "Replace the credentials").count() and not tab.find("region", "New credentials").count()
     tab.press("Revoke")
     tab.fill("Reason, for the audit log", "it's in a build log")
     tab.see("--reason 'it'\\''s in a build log'")
