@@ -100,6 +100,11 @@ impl Action {
         [self.row().prefix, ":", name].concat()
     }
 
+    /// Whether the action concerns keys, and not people, rights or the domain.
+    pub(crate) fn is_about_keys(self) -> bool {
+        self.row().prefix == "kms"
+    }
+
     /// The accounts that may perform the action.
     pub fn scope(self) -> Scope {
         self.row().scope

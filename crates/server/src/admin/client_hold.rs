@@ -8,7 +8,8 @@
 //!   the hold costs other domains one lookup.
 //! - The refusal stores no reply, so a retry with the same request id succeeds after the hold.
 //! - Only the role `operator` passes. Letting key administrators pass would also admit one whose
-//!   removal was undone. The operator shares are at hand, and give any missing role.
+//!   removal was undone. The operator shares are at hand, and give any missing role. The operators of
+//!   a further account pass for everything but keys.
 //! - A hold raises the feature level only on request. An older node must not join a held domain,
 //!   but the raise ends the way back and can change the meaning of a `Deny`.
 

@@ -55,7 +55,8 @@ pub(crate) fn authorize(
 ) -> Result<(), Abort> {
     let subject = Subject::read(txn)?;
     // An unknown principal is held too, because the recovery may have lost its record.
-    if txn.reads.are_clients_held() && !subject.as_ref().is_some_and(is_operator) {
+    let passes = |subject| passes_hold(subject, request.action());
+    if txn.reads.are_clients_held() && !subject.as_ref().is_some_and(passes) {
         txn.entry.decided_by = vec!["clients:held".to_owned()];
         return Err(Refusal::ClientsHeld.into());
     }
@@ -139,9 +140,10 @@ pub(crate) fn acts_as(txn: &mut TxnBuilder<'_>, arn: &str) -> Result<bool, Decid
     Ok(is_named && !txn.reads.are_clients_held())
 }
 
-/// Whether the subject operates the domain. Every account has a role of that name.
-fn is_operator(subject: &Subject) -> bool {
-    subject.account.is_first()
+/// The operators of a further account must repeat their own revocations. They reach no key, because
+/// the recovery may have undone the end of its sharing.
+fn passes_hold(subject: &Subject, action: Action) -> bool {
+    (subject.account.is_first() || !action.is_about_keys())
         && !subject.is_session
         && subject.role_names.iter().any(|role| role == BuiltInRole::Operator.name())
 }

@@ -86,7 +86,7 @@ fn a_further_account_has_no_multi_region_or_managed_keys() {
 }
 
 #[test]
-fn the_operators_of_a_further_account_neither_run_a_procedure_nor_pass_a_hold() {
+fn the_operators_of_a_further_account_run_no_procedure() {
     let mut service = teams();
     let step = || AdminStep {
         action: AdminAction::DrainNode,
@@ -102,10 +102,31 @@ fn the_operators_of_a_further_account_neither_run_a_procedure_nor_pass_a_hold() 
         let first = service.caller("olga");
         assert_eq!(outcome(service.call_as(&first, &request)), "ok");
     }
+}
+
+#[test]
+fn under_a_hold_the_operators_of_a_further_account_repair_its_rights_but_reach_no_key() {
+    let mut service = teams();
+    let key = TeamKey::create(&mut service, "pay.ada");
+    let roles = vec!["operator".to_owned(), "key-user".to_owned()];
+    service.must("pay.olga", v1::SetPrincipalRolesRequest { name: "pay.uma".into(), roles });
+    service.must("pay.uma", encrypt(&key.id, b"x"));
     service.store.write(vec![Write::put(RecordId::singleton(Kind::ClientHold), vec![8, 1])]);
-    let held = service.call("pay.olga", v1::GetCallerIdentityRequest {});
+
+    let held = service.call("pay.uma", encrypt(&key.id, b"x"));
     assert_eq!(held.reply.unwrap_err(), Refusal::ClientsHeld);
-    service.must("olga", v1::GetCallerIdentityRequest {});
+    let held = service.call("pay.ada", v1::GetCallerIdentityRequest {});
+    assert_eq!(held.reply.unwrap_err(), Refusal::ClientsHeld);
+    service.must("pay.olga", v1::DeletePrincipalRequest { name: "pay.ada".into() });
+    let step = AdminStep {
+        action: AdminAction::DrainNode,
+        resources: Vec::new(),
+        parameters: Vec::new(),
+        guards: Default::default(),
+        writes: Vec::new(),
+    };
+    let team = service.caller("pay.olga");
+    assert_eq!(outcome(service.call_as(&team, &Request::from(step))), DENIED);
 }
 
 #[test]
