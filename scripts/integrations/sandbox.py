@@ -5,11 +5,13 @@ The lane is the first process of a PID namespace, so the kernel ends all servers
 
 import fcntl
 import importlib
+import json
 import os
 import socket
 import struct
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 LANE_SECS_MAX = 1800
@@ -50,6 +52,17 @@ def run(unshare: list[str], module: str, folder: Path, programs: dict[str, Path]
     }
     command = [*unshare, sys.executable, "-Pu", "-m", __name__, module]
     subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, timeout=LANE_SECS_MAX, check=True)
+
+
+def run_benchmark(module: str, settings: dict[str, object], programs: dict[str, Path]) -> None:
+    """Runs `module` like a lane, in a temporary folder with the file settings.json. Exits if it fails."""
+    unshare = find_unshare_command() or sys.exit("The benchmark needs root or user namespaces.")
+    with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
+        Path(folder, "settings.json").write_text(json.dumps(settings))
+        try:
+            run(unshare, module, Path(folder), programs)
+        except subprocess.CalledProcessError as error:
+            sys.exit(error.returncode)
 
 
 def _enter(module: str) -> None:

@@ -10,9 +10,7 @@ import argparse
 import json
 import os
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -60,13 +58,7 @@ def launch():
         parser.error(f"give at least {10 * QUIET_KEY_ENTRIES} keys, and one round")
     programs = {name: counterparts.install(name, Path(os.environ["COUNTERPARTS"])) for name in browser.PROGRAMS}
     programs["conclave"] = Path(os.environ["CONCLAVE_BIN"])
-    unshare = sandbox.find_unshare_command() or sys.exit("The benchmark needs root or user namespaces.")
-    with tempfile.TemporaryDirectory(prefix="console-") as folder:
-        Path(folder, "settings.json").write_text(json.dumps(settings))
-        try:
-            sandbox.run(unshare, __spec__.name, Path(folder), programs)
-        except subprocess.CalledProcessError as error:
-            sys.exit(error.returncode)
+    sandbox.run_benchmark(__spec__.name, settings, programs)
 
 
 def main():

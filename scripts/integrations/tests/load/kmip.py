@@ -13,9 +13,6 @@ import socket
 import ssl
 import statistics
 import struct
-import subprocess
-import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -138,13 +135,7 @@ def launch():
     are_clients_valid = all(1 <= clients <= 128 for clients in settings.clients)
     if not (are_clients_valid and 1 <= settings.seconds <= 10 and 1 <= settings.rounds <= 10):
         parser.error("give 1 to 128 clients, 1 to 10 seconds, and 1 to 10 rounds")
-    unshare = sandbox.find_unshare_command() or sys.exit("The benchmark needs root or user namespaces.")
-    with tempfile.TemporaryDirectory(prefix="kmip-") as folder:
-        Path(folder, "settings.json").write_text(json.dumps(vars(settings)))
-        try:
-            sandbox.run(unshare, __spec__.name, Path(folder), {"conclave": Path(os.environ["CONCLAVE_BIN"])})
-        except subprocess.CalledProcessError as error:
-            sys.exit(error.returncode)
+    sandbox.run_benchmark(__spec__.name, vars(settings), {"conclave": Path(os.environ["CONCLAVE_BIN"])})
 
 
 def main():

@@ -9,9 +9,6 @@ import json
 import math
 import os
 import statistics
-import subprocess
-import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -50,13 +47,7 @@ def launch() -> None:
         "conclave": Path(os.environ["CONCLAVE_BIN"]),
         p11.LIBRARY: counterparts.install(p11.LIBRARY, Path(os.environ["COUNTERPARTS"])),
     }
-    unshare = sandbox.find_unshare_command() or sys.exit("The benchmark needs root or user namespaces.")
-    with tempfile.TemporaryDirectory(prefix="pkcs11-") as folder:
-        Path(folder, "settings.json").write_text(json.dumps(settings))
-        try:
-            sandbox.run(unshare, __spec__.name, Path(folder), programs)
-        except subprocess.CalledProcessError as error:
-            sys.exit(error.returncode)
+    sandbox.run_benchmark(__spec__.name, settings, programs)
 
 
 def main() -> None:

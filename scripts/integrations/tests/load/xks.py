@@ -13,9 +13,7 @@ import re
 import selectors
 import socket
 import ssl
-import subprocess
 import sys
-import tempfile
 import time
 import uuid
 from collections import Counter
@@ -54,13 +52,7 @@ def launch():
     settings = parser.parse_args()
     if not (1 <= settings.seconds <= SECONDS_MAX and 2 <= settings.rate * settings.seconds <= CALLS_MAX):
         parser.error(f"a run has 1 to {SECONDS_MAX} seconds, and 2 to {CALLS_MAX} calls")
-    unshare = sandbox.find_unshare_command() or sys.exit("The benchmark needs root or user namespaces.")
-    with tempfile.TemporaryDirectory(prefix="xks-") as folder:
-        Path(folder, "settings.json").write_text(json.dumps(vars(settings)))
-        try:
-            sandbox.run(unshare, __spec__.name, Path(folder), {"conclave": Path(os.environ["CONCLAVE_BIN"])})
-        except subprocess.CalledProcessError as error:
-            sys.exit(error.returncode)
+    sandbox.run_benchmark(__spec__.name, vars(settings), {"conclave": Path(os.environ["CONCLAVE_BIN"])})
 
 
 def main():
