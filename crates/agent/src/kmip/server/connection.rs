@@ -39,6 +39,8 @@ pub(super) struct Service {
     pub(super) failures: Warnings,
     /// About everybody else. A queue of their own keeps these from displacing the others.
     pub(super) refusals: Warnings,
+    /// About the agent's own limits, which it reaches just when the other queues are full.
+    pub(super) overload: Warnings,
     free_connections: Semaphore,
     pub(super) is_stopping: watch::Sender<bool>,
 }
@@ -58,6 +60,7 @@ impl Service {
             credentials,
             failures: Warnings::new(100, Duration::from_millis(100)),
             refusals: Warnings::new(3, Duration::from_secs(1)),
+            overload: Warnings::new(3, Duration::from_secs(1)),
             free_connections: Semaphore::new(CONNECTIONS_MAX),
             is_stopping: watch::Sender::new(false),
         }
@@ -90,7 +93,7 @@ impl Connection {
     pub(super) async fn run(mut self) {
         let service = Arc::clone(&self.service);
         let Ok(_permit) = service.free_connections.try_acquire() else {
-            service.failures.push(format!(
+            service.overload.push(format!(
                 "refused {}: the clients have {CONNECTIONS_MAX} open connections; start another agent",
                 self.peer
             ));

@@ -55,12 +55,14 @@ pub async fn serve(
         () = service.credentials.reload_forever(log) => {}
         () = service.failures.report_forever(log) => {}
         () = service.refusals.report_forever(log) => {}
+        () = service.overload.report_forever(log) => {}
     }
     service.is_stopping.send_replace(true);
     let draining = async { while connections.join_next().await.is_some() {} };
     let _ = timeout(DRAIN_TIMEOUT, draining).await;
     service.failures.flush(log);
     service.refusals.flush(log);
+    service.overload.flush(log);
 }
 
 async fn accept_forever(
@@ -92,7 +94,7 @@ async fn accept_forever(
                     }
                 }
                 Err(error) => {
-                    service.refusals.push(format!("cannot accept a connection: {error}"));
+                    service.overload.push(format!("cannot accept a connection: {error}"));
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
