@@ -36,6 +36,8 @@ class Node:
     has_hsm: bool = False
     # Further sections of the configuration.
     sections: str = ""
+    # The command that runs the binary, such as a profiler.
+    launcher: Sequence[str] = ()
 
     def configure(self, snapshot_entries: int = 20_000) -> None:
         (self.folder / "conclave.toml").write_text(
@@ -121,6 +123,7 @@ class Cluster:
         for node in nodes:
             (node.folder / "start-code").unlink(missing_ok=True)
             argv = [
+                *node.launcher,
                 str(self._base.binary),
                 "server",
                 "--die-with-parent",

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import shutil
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -25,6 +26,13 @@ def softhsm_module() -> Path:
 
 def softhsm_util() -> Path:
     return _find("usr/bin/softhsm2-util")
+
+
+def install_program(program: str, package: str) -> None:
+    """Installs a program that does not run from an unpacked package. Without root, the error has the command."""
+    script = '. scripts/lib/tools.sh; install_packages "$0"'
+    if not shutil.which(program) and subprocess.run(["bash", "-ec", script, package], cwd=ROOT, check=False).returncode:
+        raise HarnessError(f"cannot install the Debian package {package}")
 
 
 @cache
