@@ -1,0 +1,1 @@
+"""Counts the instructions of an operation with callgrind, for scripts/benchmarks/instructions."""
