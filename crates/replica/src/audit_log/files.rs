@@ -206,6 +206,9 @@ impl AuditLog {
         self.appended.append_hash(ChainEnd::after(entry).hash);
         if self.appended.size.is_multiple_of(ANCHOR_INTERVAL) {
             self.anchor_end();
+            if let Some(last) = self.segments.last_mut() {
+                last.note_subtree(&self.appended);
+            }
         }
         Ok(())
     }

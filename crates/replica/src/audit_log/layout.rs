@@ -1,6 +1,7 @@
 //! Positions in the audit log, which is a hash chain of *chain entries* in numbered files
 //! (*segments*).
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use conclave_audit::{Hash, Head, segment};
@@ -10,7 +11,7 @@ use conclave_store::AuditStart;
 use prost::Message;
 
 /// The distance between two chain entries whose file offsets are kept in memory.
-const MARK_INTERVAL: u64 = 64;
+pub(super) const MARK_INTERVAL: u64 = 64;
 
 /// The maximum number of chain entries between two anchors. An anchor is a trusted chain hash, and
 /// takes 40 bytes of memory.
@@ -35,6 +36,11 @@ pub(super) struct Segment {
     /// file begin with the boundary, and the anchors of a full file end with the file. Empty if the
     /// file was not read since the start.
     pub(super) anchors: Vec<ChainEnd>,
+    /// Inner hashes of the Merkle tree: for a multiple of [`ANCHOR_INTERVAL`], the root of the
+    /// largest perfect subtree that ends there. Any of them may be unknown.
+    pub(super) subtrees: BTreeMap<u64, Hash>,
+    /// Whether the marks and the anchors come from a saved outline, so that a scrub is still due.
+    pub(super) is_outlined: bool,
 }
 
 impl Segment {
@@ -48,6 +54,8 @@ impl Segment {
             marks: Vec::new(),
             before: None,
             anchors: Vec::new(),
+            subtrees: BTreeMap::new(),
+            is_outlined: false,
         }
     }
 
@@ -59,12 +67,30 @@ impl Segment {
 
     /// Whether this process has written or verified every entry.
     pub(super) fn is_verified(&self) -> bool {
+        self.is_anchored() && !self.is_outlined
+    }
+
+    /// Whether a read can verify any entry, without a scrub of the file.
+    pub(super) fn is_anchored(&self) -> bool {
         self.anchors.first().is_some_and(|anchor| anchor.size == self.first)
     }
 
-    /// The number of entries before the first anchor.
+    /// The anchor from which this process has written or verified the entries.
+    pub(super) fn verified_from(&self) -> Option<ChainEnd> {
+        self.anchors.first().copied().filter(|_| !self.is_outlined)
+    }
+
     pub(super) fn unverified_entries(&self) -> u64 {
-        self.anchors.first().map_or(self.end, |anchor| anchor.size) - self.first
+        self.verified_from().map_or(self.end, |anchor| anchor.size) - self.first
+    }
+
+    /// Keeps the newest subtree of a trusted chain that ends at a multiple of [`ANCHOR_INTERVAL`].
+    pub(super) fn note_subtree(&mut self, head: &Head) {
+        if head.size.is_multiple_of(ANCHOR_INTERVAL)
+            && let Some(root) = head.frontier().last()
+        {
+            self.subtrees.insert(head.size, *root);
+        }
     }
 
     pub(super) fn start(&self) -> Option<ChainPosition> {

@@ -8,8 +8,9 @@
 //!
 //! A start reads only the truncated file, so a long audit log causes no delay. `scrub` verifies the
 //! older files afterwards. `boundaries` remembers the chain before each segment, so that each file
-//! can be verified alone. `conclave_audit::segment` defines the file format, and the store decides
-//! where a new segment begins.
+//! can be verified alone, and `outline` does the same for the blocks within a segment.
+//! `conclave_audit::segment` defines the file format, and the store decides where a new segment
+//! begins.
 //!
 //! A *gap* is a range of entries that this node has yet to fetch. The snapshot names the gaps, and
 //! any other missing segment is damage. `fill` closes a gap from its end, one segment at a time.
@@ -25,6 +26,7 @@ mod fill;
 mod gap;
 mod layout;
 mod offline;
+mod outline;
 mod read;
 mod scan;
 mod scrub;
@@ -42,4 +44,5 @@ pub(crate) use self::fill::{FetchedSegment, explain_gap, open_gaps};
 pub(crate) use self::gap::{Gap, PublishedStatus};
 pub(crate) use self::layout::{ChainEnd, ChainPosition};
 pub(crate) use self::offline::read_chain;
+pub(crate) use self::outline::OutlineFiles;
 pub(crate) use self::scrub::Scrub;

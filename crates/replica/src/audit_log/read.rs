@@ -67,7 +67,8 @@ impl AuditLog {
             let mark = from.checked_sub(1).and_then(|mark| segment.marks.get(mark));
             let (index, offset) = mark.copied().unwrap_or(whole);
             let until = segment.marks.iter().find(|(index, _)| *index >= end);
-            let bytes = until.map_or(segment.bytes, |(_, offset)| *offset) - offset;
+            // The marks of an outline may lie beyond the end of a file that was cut off.
+            let bytes = until.map_or(segment.bytes, |(_, offset)| *offset).saturating_sub(offset);
             let path = segment_path(&self.dir, segment.number);
             parts.push(FileRange { path, index, offset, bytes });
         }

@@ -167,6 +167,7 @@ pub(super) fn scan(
         if let Some(head) = head.as_deref_mut().filter(|head| head.size == segment.end) {
             at = Some(ChainEnd::of(head));
             head.append_hash(next.hash);
+            segment.note_subtree(head);
         }
         if let Some(before) = at {
             check_chain_entry(&before.hash, segment.end, &frame.chain_entry)

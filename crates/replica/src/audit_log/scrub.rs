@@ -53,10 +53,10 @@ impl AuditLog {
         self.scrub_around(unbounded.or_else(unverified)?)
     }
 
-    /// Plans the scrub of the oldest unverified segment with one of the entries `first..end`.
+    /// Plans the scrub of the oldest segment that a read of the entries `first..end` cannot verify.
     pub(crate) fn scrub_for(&self, first: u64, end: u64) -> Option<Scrub> {
         let mut overlapping = self.overlapping(first, end);
-        self.scrub_around(overlapping.find(|at| !self.segments[*at].is_verified())?)
+        self.scrub_around(overlapping.find(|at| !self.segments[*at].is_anchored())?)
     }
 
     fn scrub_around(&self, at: usize) -> Option<Scrub> {
@@ -67,10 +67,10 @@ impl AuditLog {
             let gap = self.gaps.iter().find(|gap| gap.after.head.size == end);
             let next = self.segments.get(at + 1).and_then(|next| next.before.as_ref());
             // The start has read the newest file, and has taken its first hash on trust.
-            let inside = segment.anchors.first().copied();
+            let inside = segment.verified_from();
             let inside = inside.or(gap.map(|gap| ChainEnd::of(&gap.after.head)));
             let end = inside.map_or(end, |inside| inside.size);
-            let bytes = if segment.anchors.is_empty() { bytes } else { 0 };
+            let bytes = if segment.verified_from().is_none() { bytes } else { 0 };
             files.push(PlannedFile { number, first, end, is_full: inside.is_none(), bytes });
             trusted = inside.or(next.map(ChainEnd::of));
             if trusted.is_some() {
@@ -104,8 +104,10 @@ impl AuditLog {
             }
             self.boundaries_revision += u64::from(segment.before.is_none());
             segment.before = scanned.before;
-            if segment.anchors.is_empty() {
+            if segment.verified_from().is_none() {
                 (segment.marks, segment.anchors) = (scanned.marks, scanned.anchors);
+                segment.subtrees = scanned.subtrees;
+                segment.is_outlined = false;
             } else {
                 segment.anchors.splice(..0, scanned.anchors.first().copied());
             }

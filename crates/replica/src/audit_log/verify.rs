@@ -3,8 +3,8 @@
 //!
 //! The audit log is a hash chain, and the node keeps an *anchor* (a trusted chain hash) in memory
 //! at intervals. A read is widened to the anchors on both sides, and the entries must lead from the
-//! first anchor to the second. After a start, older files have no anchors until a *scrub* has
-//! verified the files.
+//! first anchor to the second. After a start, an older file has no anchors until its *outline* is
+//! loaded, or a *scrub* has verified the file.
 
 use std::ops::Range;
 
@@ -40,7 +40,7 @@ impl AuditLog {
         let (mut from, mut to) = (self.written, self.written);
         if let (Some(oldest), Some(newest)) = (segments.first(), segments.last()) {
             let before = oldest.anchors.iter().rfind(|anchor| anchor.size <= first);
-            let is_anchored = segments[1..].iter().all(|segment| segment.is_verified());
+            let is_anchored = segments[1..].iter().all(|segment| segment.is_anchored());
             from = *before.filter(|_| is_anchored).ok_or(AuditLogError::Unchecked)?;
             let after = newest.anchors.iter().find(|anchor| anchor.size >= end);
             to = *after.filter(|anchor| anchor.size <= self.written.size).unwrap_or(&self.written);

@@ -125,6 +125,11 @@ pub(crate) fn boundaries_mac(key: Option<&Key>, boundaries: &[u8]) -> MacTag {
     key.map_or_else(|| sha256(&parts), |key| hmac_sha256(key, &parts))
 }
 
+/// The MAC of the outline of the audit segment between the encoded `boundaries`.
+pub(crate) fn outline_mac(key: &Key, boundaries: &[u8], outline: &[u8]) -> MacTag {
+    hmac_sha256(key, &[b"conclave/audit-outline/v1", &sha256(&[boundaries]), outline])
+}
+
 /// The MAC of the rollback detector's file.
 pub(crate) fn peer_positions_mac(key: &Key, positions: &[u8]) -> MacTag {
     hmac_sha256(key, &[b"conclave/witness/v1", positions])

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 
 pub(crate) use self::mac::{
-    DiskMac, MacTag, TAG_BYTES, boundaries_mac, log_mac, partial_snapshot_mac, peer_positions_mac,
-    snapshot_mac,
+    DiskMac, MacTag, TAG_BYTES, boundaries_mac, log_mac, outline_mac, partial_snapshot_mac,
+    peer_positions_mac, snapshot_mac,
 };
 
 /// The end of each error about damaged or missing files.

@@ -1,6 +1,6 @@
 //! Verifies the older files of the audit log, and stops a replica whose audit log is damaged.
 //!
-//! Nothing waits for this work: a read verifies its own file first. So the scrub is slow, unless
+//! Nothing waits for this work: a read verifies its own entries. So the scrub is slow, unless
 //! the node lacks the *boundaries* (the chain before each segment), or a survey needs the result.
 
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
+use super::outlines::OutlineWriter;
 use crate::audit_log::{AuditLogError, BoundaryFile, Scrub};
 use crate::core::{Core, SavedBoundaries, stop_replica};
 use crate::disk::{OnFile, is_transient};
@@ -25,7 +26,7 @@ const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until Raft stops.
 pub(crate) async fn keep_history_verified(core: Arc<Core>) {
-    tokio::join!(scrub_all(&core), watch_files(&core));
+    tokio::join!(scrub_all(&core), watch_files(&core), save_outlines(&core));
 }
 
 /// Stops the replica if `error` means that the audit log is damaged.
@@ -135,6 +136,21 @@ async fn wait_for_turn(core: &Core, scrub: &Scrub) {
     };
     while Instant::now() < due && !is_urgent() && !core.is_stopped() {
         sleep(HURRY_INTERVAL.min(due.saturating_duration_since(Instant::now()))).await;
+    }
+}
+
+async fn save_outlines(core: &Arc<Core>) {
+    let mut writer = OutlineWriter::default();
+    while !core.is_stopped() {
+        sleep(SAVE_INTERVAL).await;
+        let core = core.clone();
+        let round = run_blocking(move || {
+            if !core.is_stopped() {
+                writer.run_round(&core);
+            }
+            writer
+        });
+        writer = round.await.unwrap_or_default();
     }
 }
 

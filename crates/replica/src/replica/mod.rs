@@ -40,11 +40,11 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::audit_log::{AuditLogError, BoundaryFile};
+use crate::audit_log::{AuditLogError, BoundaryFile, CHAIN_ENTRIES_PER_READ_MAX};
 use crate::core::{Core, stop_replica};
 use crate::counters::Counters;
 use crate::disk::FileError;
-use crate::history::{save_boundaries, stop_if_damaged};
+use crate::history::{load_outlines, save_boundaries, stop_if_damaged};
 use crate::leader::{LeaderCallError, Unavailable};
 use crate::proposer::{ProposeError, Proposer, QuotaGuard, TxnOutcome};
 use crate::readiness::Readiness;
@@ -277,6 +277,7 @@ impl Replica {
     /// [`CHAIN_ENTRIES_PER_READ_MAX`](crate::CHAIN_ENTRIES_PER_READ_MAX). Verifies the entries from
     /// the disk against hashes in memory.
     pub fn chain_entries(&self, first: u64, end: u64) -> Result<Vec<ChainEntry>, AuditLogError> {
+        load_outlines(&self.core, first..end.min(first.saturating_add(CHAIN_ENTRIES_PER_READ_MAX)));
         self.core
             .applied
             .chain_entries(first, end)

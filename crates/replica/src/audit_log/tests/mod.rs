@@ -1,6 +1,7 @@
 //! Tests of truncation, segment changes, reads and damage detection.
 
 mod gaps;
+mod outlines;
 
 use std::fs::{self, File};
 use std::path::Path;
