@@ -2,7 +2,7 @@
 //! append-only.
 //!
 //! The leaves are the hashes of the chain entries. An inclusion proof needs the frontier before the
-//! leaf and all later leaves, so a proof is built while an export is read.
+//! leaf, and either all later leaves, as in an export, or the frontiers before a few of them.
 
 use conclave_crypto::sha256;
 
@@ -96,6 +96,46 @@ impl ProofBuilder {
         };
         (0..u64::BITS).filter_map(sibling).collect()
     }
+}
+
+/// A leaf, with the tree of the earlier leaves.
+#[derive(Debug, Clone)]
+pub struct Leaf {
+    /// The frontier of the earlier leaves.
+    pub frontier: Vec<Hash>,
+    /// The content of the leaf.
+    pub data: Hash,
+}
+
+/// The inclusion proof of leaf `index` in a tree of `size` leaves, where `index` is below `size`.
+/// Reads that leaf, and at most one later leaf for each level of the tree.
+///
+/// # Errors
+/// Fails with the first error of `read_leaf`.
+pub fn inclusion_proof<E>(
+    index: u64,
+    size: u64,
+    mut read_leaf: impl FnMut(u64) -> Result<Leaf, E>,
+) -> Result<Vec<Hash>, E> {
+    let mut left = read_leaf(index)?.frontier;
+    let mut proof = Vec::new();
+    for level in 0..u64::BITS {
+        if (index >> level) & 1 == 1 {
+            proof.extend(left.pop());
+            continue;
+        }
+        let first = ((index >> level) + 1) << level;
+        if first < size {
+            // The frontier before the sibling's last leaf ends with the rest of the sibling.
+            let last = size.min(first + (1 << level)) - 1;
+            let Leaf { frontier, data } = read_leaf(last)?;
+            let earlier = first.count_ones() as usize;
+            let mut sibling = Frontier(frontier.into_iter().skip(earlier).collect());
+            sibling.push(last - first, &data);
+            proof.push(sibling.root());
+        }
+    }
+    Ok(proof)
 }
 
 /// The root to which `proof` leads from leaf `index` in a tree of `size` leaves (RFC 9162, section

@@ -4,7 +4,7 @@ use crate::common::{audit_key, exported, head, note};
 use conclave_audit::Hash;
 use conclave_audit::export::DecryptedEntry;
 use conclave_audit::receipt::{Receipt, ReceiptError};
-use conclave_audit::tree::{Frontier, ProofBuilder, root_from_proof};
+use conclave_audit::tree::{Frontier, Leaf, ProofBuilder, inclusion_proof, root_from_proof};
 
 fn tree(leaves: &[Hash]) -> Frontier {
     let mut tree = Frontier::default();
@@ -52,6 +52,25 @@ fn proofs_are_those_of_rfc_6962() {
             let root = |index| root_from_proof(index, size.into(), leaf, &proof);
             assert_eq!(root(index as u64), Some(tree(&leaves).root()));
             assert_ne!(root(index as u64 + 1), Some(tree(&leaves).root()));
+        }
+    }
+}
+
+#[test]
+fn a_proof_from_frontiers_reads_at_most_one_leaf_for_each_level() {
+    let leaves: Vec<Hash> = (0..35).map(|leaf| [leaf; 32]).collect();
+    let trees: Vec<_> = (0..leaves.len()).map(|size| tree(&leaves[..size])).collect();
+    for size in 1..=leaves.len() {
+        for index in 0..size {
+            let mut reads = 0;
+            let found = inclusion_proof(index as u64, size as u64, |at| {
+                let at = at as usize;
+                assert!((index..size).contains(&at), "an earlier leaf may be archived");
+                reads += 1;
+                Ok::<_, ()>(Leaf { frontier: trees[at].nodes().to_vec(), data: leaves[at] })
+            });
+            assert_eq!(found, Ok(proof(index, &leaves[..size])), "{index} of {size}");
+            assert!(reads <= 1 + size.next_power_of_two().ilog2(), "{index} of {size}");
         }
     }
 }

@@ -32,6 +32,7 @@ mod scan;
 mod scrub;
 #[cfg(test)]
 mod tests;
+mod tree;
 mod verify;
 
 pub use self::error::AuditLogError;
@@ -46,3 +47,4 @@ pub(crate) use self::layout::{ChainEnd, ChainPosition};
 pub(crate) use self::offline::read_chain;
 pub(crate) use self::outline::OutlineFiles;
 pub(crate) use self::scrub::Scrub;
+pub(crate) use self::tree::read_leaf;

@@ -1,20 +1,42 @@
-//! The methods of [`Replica`] that tell who has the complete audit history.
+//! The methods of [`Replica`] that tell who has the complete audit history, and prove its entries.
 
 use std::time::Instant;
 
+use conclave_audit::Hash;
+use conclave_audit::tree::inclusion_proof;
 use conclave_store::AuditStart;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::Replica;
-use crate::audit_log::HistoryStatus;
-use crate::history::{HistorySurvey, survey_history};
+use crate::audit_log::{AuditLogError, HistoryStatus, read_leaf};
+use crate::history::{HistorySurvey, load_outlines, stop_if_damaged, survey_history};
 use crate::types::RaftId;
 
 impl Replica {
     /// The older audit entries that this node has yet to fetch or to verify.
     pub fn history(&self) -> HistoryStatus {
         self.core.applied.history()
+    }
+
+    /// The proof that the entry `index` is in the Merkle tree of the first `size` audit entries.
+    /// Reads at most one block for each level of the tree. Blocks.
+    ///
+    /// # Errors
+    /// Like [`Self::chain_entries`] for `index..size`.
+    pub fn inclusion_proof(&self, index: u64, size: u64) -> Result<Vec<Hash>, AuditLogError> {
+        let applied = &self.core.applied;
+        // Later entries belong to an unfinished snapshot install.
+        let have = applied.view().state().head().size;
+        if index >= size || size > have {
+            return Err(AuditLogError::Absent { first: index, end: size, have });
+        }
+        let proof = inclusion_proof(index, size, |at| {
+            load_outlines(&self.core, at..at + 1);
+            applied.verify_files(at, at + 1)?;
+            read_leaf(|| applied.audit_log(), at)
+        });
+        proof.inspect_err(|error| stop_if_damaged(&self.core, error))
     }
 
     /// Why the last attempt to fetch missing audit entries has failed.

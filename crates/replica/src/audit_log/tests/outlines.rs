@@ -4,9 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use conclave_audit::Head;
+use conclave_audit::tree::{inclusion_proof, root_from_proof};
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::raft::AuditOutline;
+use parking_lot::Mutex;
 use prost::Message;
 use tempfile::TempDir;
 
@@ -15,6 +17,7 @@ use crate::audit_log::error::AuditLogError;
 use crate::audit_log::files::AuditLog;
 use crate::audit_log::layout::{ChainPosition, segment_path};
 use crate::audit_log::outline::OutlineFiles;
+use crate::audit_log::tree::read_leaf;
 use crate::disk::outline_mac;
 
 /// The second segment ends at an anchor, and the others between two anchors.
@@ -131,6 +134,31 @@ fn an_outline_counts_only_under_its_key_and_for_its_segment_and_a_scrub_rebuilds
 
     node.files().remove_archived(3).unwrap();
     assert_eq!([1, 2, 3].map(|number| node.files().path(number).exists()), [false, false, true]);
+}
+
+#[test]
+fn a_proof_after_a_start_reads_less_than_a_block_for_each_leaf() {
+    let key = Key::generate(&mut SystemEntropy);
+    let node = StoppedNode::new(1, &key);
+    let mut audit_log = node.start(&key);
+    let mut scrub = audit_log.scrub_for(0, ENTRIES).unwrap();
+    audit_log.finish_scrub(scrub.run().unwrap());
+    assert!(audit_log.scrub_for(0, ENTRIES).is_none(), "only the newest segment needs a scrub");
+    let audit_log = Mutex::new(audit_log);
+    let distance = |index: u64| index - audit_log.lock().head_at_or_before(index).unwrap().size;
+
+    // The newest segment has no outline, and gets its subtrees from the first read.
+    assert_eq!(distance(ENTRIES - 1), (ENTRIES - 1) % SEGMENT_ENTRIES);
+    read_leaf(|| audit_log.lock(), ENTRIES - 1).unwrap();
+    for index in [0, 640, 1_023, 1_280, ENTRIES - 1] {
+        let proof = inclusion_proof(index, ENTRIES, |at| {
+            assert!(distance(at) < 256, "leaf {at}");
+            read_leaf(|| audit_log.lock(), at)
+        });
+        let leaf = &node.entries[index as usize].hash;
+        let root = root_from_proof(index, ENTRIES, leaf, &proof.unwrap());
+        assert_eq!(root, Some(node.heads[ENTRIES as usize].root()), "entry {index}");
+    }
 }
 
 #[test]
