@@ -101,7 +101,7 @@ function receiptCard(visit, index) {
     "div",
     {},
     notes(
-      "A receipt proves to others that this entry is in the signed log. Making one reads and verifies the whole log.",
+      "A receipt proves to others that this entry is in the signed log.",
       `On the command line: \`conclave audit receipt --index ${index} --out ${name}\``,
     ),
   );

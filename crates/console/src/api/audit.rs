@@ -8,10 +8,11 @@ use conclave_analysis::text::key_id;
 use conclave_analysis::usage::{Usage, UsageFilter};
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::parameters::Step;
-use conclave_audit::{Verifier, export::Line, receipt::Receipt};
+use conclave_audit::{Verifier, VerifierKey, export::Line, receipt::Receipt};
 use conclave_inspect::InspectError;
 use conclave_inspect::audit::{
-    ExportStream, ReceiptBuilder, Search, coverage, read_key_scope, warn_of_lost_entries,
+    ExportStream, ReceiptBuilder, Search, coverage, fetch_receipt, read_key_scope,
+    warn_of_lost_entries,
 };
 use conclave_inspect::calls::{ACCESS_DENIED, NOT_FOUND, is_alias, search_keys};
 use conclave_proto::Exception;
@@ -256,9 +257,22 @@ pub(super) async fn key_use(
     Ok(json!({ "rows": rows, "entries": entries, "cut_at_ms": cut_at_ms, "notes": notes }))
 }
 
-/// Reads the whole log, because the nodes keep no inner hashes of the Merkle tree.
 pub(super) async fn receipt(call: Call, EntryRequest { index }: EntryRequest) -> CallResult {
     let key = call.domain.audit_key.clone().map_err(CallError::not_done)?;
+    let bytes = match fetch_receipt(call.client(), index).await? {
+        Some(receipt) => receipt.encode(),
+        None => build_receipt(&call, &key, index).await?.encode(),
+    };
+    let (_, checkpoint) = Receipt::verify(&bytes, &key).map_err(unproven)?;
+    Ok(json!({
+        "receipt": String::from_utf8_lossy(&bytes),
+        "origin": checkpoint.origin.as_str(),
+        "size": checkpoint.size,
+    }))
+}
+
+/// Reads the whole log, for a node that sends no proof.
+async fn build_receipt(call: &Call, key: &VerifierKey, index: u64) -> Result<Receipt, CallError> {
     let (header, mut stream) = ExportStream::begin(call.client(), None, false).await?;
     let size = call.client().head(AuditHeadRequest::default()).await?.value.size;
     let mut verifier = Verifier::new(Some(key.clone()), Vec::new()).partial().history();
@@ -276,13 +290,7 @@ pub(super) async fn receipt(call: Call, EntryRequest { index }: EntryRequest) ->
         next = stream.next().await?;
     }
     verifier.finish().map_err(unproven)?;
-    let bytes = builder.complete.ok_or_else(|| no_entry(index))?.encode();
-    let (_, checkpoint) = Receipt::verify(&bytes, &key).map_err(unproven)?;
-    Ok(json!({
-        "receipt": String::from_utf8_lossy(&bytes),
-        "origin": checkpoint.origin.as_str(),
-        "size": checkpoint.size,
-    }))
+    builder.complete.ok_or_else(|| no_entry(index))
 }
 
 fn parse_marker(marker: &str) -> Option<(u64, u64)> {

@@ -10,7 +10,7 @@ pub use folds::{
     coverage, policy_history, read_coverage, read_listed_evidence, read_usage, role_history,
     warn_of_lost_entries,
 };
-pub use receipt::ReceiptBuilder;
+pub use receipt::{ReceiptBuilder, fetch_receipt, find_request};
 pub use scope::read_key_scope;
 pub(crate) use search::collect;
 pub use search::{Search, SearchProgress};

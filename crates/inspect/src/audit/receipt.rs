@@ -1,9 +1,57 @@
-//! Builds a receipt while an export passes.
+//! Gets a receipt from a node, or builds it while an export passes.
 
 use std::collections::BTreeSet;
 
 use conclave_audit::export::{DecryptedEntry, Line};
-use conclave_audit::{Head, receipt::Receipt, tree::ProofBuilder};
+use conclave_audit::{Hash, Head, receipt::Receipt, tree::ProofBuilder};
+use conclave_client::Client;
+use conclave_proto::Exception;
+use conclave_proto::v1::{AuditHeadRequest, ExportAuditRequest, ListAuditRequest};
+
+use super::search::collect;
+use super::stream::ExportStream;
+use crate::calls::{ACCESS_DENIED, except};
+use crate::error::InspectError;
+
+/// Asks a node for the receipt of the entry `index`. The caller must verify the receipt.
+///
+/// `None` if only a whole export can answer: the node does not know the entry, or is too old to
+/// send a proof.
+pub async fn fetch_receipt(client: &Client, index: u64) -> Result<Option<Receipt>, InspectError> {
+    let head = client.head(AuditHeadRequest::default()).await?.value;
+    if !(head.first..head.size).contains(&index) {
+        return Ok(None);
+    }
+    let request = ExportAuditRequest { first: index, follow: false, receipt: true };
+    let (header, mut stream) = ExportStream::request(client, request).await?;
+    // No proof is empty, because the log also has the entry of this call.
+    if header.proof.is_empty() || header.first != index {
+        return Ok(None);
+    }
+    let malformed = || InspectError::Protocol("the receipt is malformed");
+    let parse_hash = |bytes: &[u8]| Hash::try_from(bytes).map_err(|_| malformed());
+    let previous_hash = parse_hash(&header.previous_hash)?;
+    let proof = header.proof.iter().map(|node| parse_hash(node)).collect::<Result<_, _>>()?;
+    let entry = match stream.next().await? {
+        Some(Line::Entry(entry)) if entry.index == index => *entry,
+        _ => return Err(malformed()),
+    };
+    let Some(Line::Checkpoint(checkpoint)) = stream.next().await? else { return Err(malformed()) };
+    Ok(Some(Receipt { entry, previous_hash, proof, checkpoint }))
+}
+
+/// The indexes of the oldest entries with this request id, at most `limit`. Empty also if the node
+/// refuses the search, because a caller may be allowed only to export.
+pub async fn find_request(
+    client: &Client,
+    request_id: &str,
+    limit: u64,
+) -> Result<BTreeSet<u64>, InspectError> {
+    let request_id = request_id.to_owned();
+    let found = collect(client, ListAuditRequest { request_id, limit, ..Default::default() }).await;
+    let found = except(ACCESS_DENIED, except(Exception::Validation.name(), found))?.flatten();
+    Ok(found.unwrap_or_default().into_keys().collect())
+}
 
 /// Builds the receipt of the first matching entry, with the next checkpoint.
 #[derive(Default)]

@@ -25,7 +25,8 @@ impl ExportStream {
         follow: bool,
     ) -> Result<(Header, Self), InspectError> {
         let first = start.map_or(0, |start| start.size);
-        let (sent, stream) = Self::request(client, ExportAuditRequest { first, follow }).await?;
+        let request = ExportAuditRequest { first, follow, receipt: false };
+        let (sent, stream) = Self::request(client, request).await?;
         let header = match start {
             Some(start) if sent.previous_hash != start.hash => {
                 return Err(InspectError::Unproven(format!(

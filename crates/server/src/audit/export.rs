@@ -1,4 +1,4 @@
-//! Exports: the entries from an index on, with signed checkpoints.
+//! Exports: the entries from an index on, with signed checkpoints, or one entry with its proof.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use conclave_proto::v1::{ExportAuditRequest, ExportAuditResponse, ExportHeader};
 use conclave_store::Kind;
 use tokio::sync::mpsc;
 
-use crate::audit::read::{audit_hash_at, audit_read_failed, export_entry};
+use crate::audit::read::{audit_hash_at, audit_read_failed, export_entry, read_inclusion_proof};
 use crate::audit::reader::{AuditRead, PAGE_ENTRIES};
 use crate::execute::decide::would_succeed;
 use crate::hosted::HostedDomain;
@@ -20,17 +20,21 @@ use crate::node::Node;
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sends the entries from `first` on, and a checkpoint. With `follow`, sends later entries and
-/// checkpoints until the reader goes away or loses the permission.
+/// checkpoints until the reader goes away or loses the permission. With `receipt`, sends only one
+/// entry.
 pub(crate) async fn stream_export(
     read: &AuditRead,
     node: &Node,
-    ExportAuditRequest { first, follow }: ExportAuditRequest,
+    ExportAuditRequest { first, follow, receipt }: ExportAuditRequest,
     send: &mpsc::Sender<Result<ExportAuditResponse, RequestError>>,
 ) -> Result<(), RequestError> {
     let hosted = &read.hosted;
     let origin = Origin::new(node.cluster.as_ref(), &hosted.domain_name());
     let origin = origin.map_err(audit_read_failed)?;
     let header = export_header(read, &origin, first).await?;
+    if receipt {
+        return send_receipt(read, &origin, header, send).await;
+    }
     let mut next = header.first;
     let mut checkpoint = current_checkpoint(hosted, &origin);
     send_item(send, Some(Item::Header(header))).await?;
@@ -42,10 +46,7 @@ pub(crate) async fn stream_export(
             }
             next = end;
         }
-        let note =
-            hosted.with_keyring(|keyring| Some(checkpoint.sign(&keyring?.audit_signing_key())));
-        let note = note.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        send_item(send, Some(Item::Checkpoint(note))).await?;
+        send_item(send, Some(sign_checkpoint(hosted, &checkpoint)?)).await?;
         if !follow {
             return Ok(());
         }
@@ -62,6 +63,30 @@ pub(crate) async fn stream_export(
             send_item(send, None).await?;
         }
     }
+}
+
+/// Sends the header with an inclusion proof, the entry `header.first`, and the proof's checkpoint.
+async fn send_receipt(
+    read: &AuditRead,
+    origin: &Origin,
+    mut header: ExportHeader,
+    send: &mpsc::Sender<Result<ExportAuditResponse, RequestError>>,
+) -> Result<(), RequestError> {
+    let hosted = &read.hosted;
+    let checkpoint = current_checkpoint(hosted, origin);
+    let index = header.first;
+    if index >= checkpoint.size {
+        return Err(invalid(format!("the log has no entry {index} yet")));
+    }
+    let turn = read.take_disk_turn().await?;
+    let proof = read_inclusion_proof(hosted, index, checkpoint.size).await?;
+    drop(turn);
+    header.proof = proof.iter().map(|node| node.to_vec()).collect();
+    send_item(send, Some(Item::Header(header))).await?;
+    for chain_entry in read.page(index, index + 1).await? {
+        send_item(send, Some(Item::Entry(export_entry(hosted, &chain_entry)?))).await?;
+    }
+    send_item(send, Some(sign_checkpoint(hosted, &checkpoint)?)).await
 }
 
 /// The header of an export from entry `first` on, or from the oldest kept entry if `first` is 0.
@@ -87,12 +112,18 @@ async fn export_header(
         previous_hash: audit_hash_at(hosted, first).await?,
         frontier: frontier.map(|node| node.to_vec()).collect(),
         account: hosted.info().map(|info| info.account.clone()).unwrap_or_default(),
+        proof: Vec::new(),
     })
 }
 
 fn current_checkpoint(hosted: &HostedDomain, origin: &Origin) -> Checkpoint {
     let view = hosted.replica.view();
     Checkpoint::of(origin.clone(), view.state().head(), view.state().time().0)
+}
+
+fn sign_checkpoint(hosted: &HostedDomain, checkpoint: &Checkpoint) -> Result<Item, RequestError> {
+    let note = hosted.with_keyring(|keyring| Some(checkpoint.sign(&keyring?.audit_signing_key())));
+    note.map(Item::Checkpoint).ok_or_else(|| unavailable("this node was sealed meanwhile"))
 }
 
 async fn send_item(

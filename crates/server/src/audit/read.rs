@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use conclave_api::error::{RequestError, precondition, unavailable};
-use conclave_audit::ChainFields;
+use conclave_audit::{ChainFields, Hash};
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::v1::ExportedEntry;
-use conclave_replica::AuditLogError;
+use conclave_replica::{AuditLogError, Replica};
 use conclave_seal::keyring::DecryptedEntry;
 use tokio::sync::Semaphore;
 
@@ -42,14 +42,30 @@ pub(crate) async fn read_chain_entries(
     first: u64,
     end: u64,
 ) -> Result<Vec<ChainEntry>, RequestError> {
+    read_disk(hosted, move |replica| replica.chain_entries(first, end)).await
+}
+
+/// The inclusion proof of the entry `index` in the tree of `size` entries.
+pub(crate) async fn read_inclusion_proof(
+    hosted: &Arc<HostedDomain>,
+    index: u64,
+    size: u64,
+) -> Result<Vec<Hash>, RequestError> {
+    read_disk(hosted, move |replica| replica.inclusion_proof(index, size)).await
+}
+
+async fn read_disk<T: Send + 'static>(
+    hosted: &Arc<HostedDomain>,
+    read: impl FnOnce(&Replica) -> Result<T, AuditLogError> + Send + 'static,
+) -> Result<T, RequestError> {
     let hosted = Arc::clone(hosted);
     let permit = READ_PERMITS.acquire().await;
-    let entries = move || {
+    let blocking = move || {
         // Hold the permit until the read ends, even if the caller has given up.
         let _held = permit;
-        hosted.replica.chain_entries(first, end)
+        read(&hosted.replica)
     };
-    tokio::task::spawn_blocking(entries)
+    tokio::task::spawn_blocking(blocking)
         .await
         .map_err(|_| unavailable("reading the audit log ended unexpectedly"))?
         .map_err(|error| match error {

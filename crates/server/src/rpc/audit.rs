@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_api::caller::{CallMeta, caller_of};
-use conclave_api::error::{RequestError, unavailable};
+use conclave_api::error::{RequestError, invalid, unavailable};
 use conclave_api::grpc::metadata::{client_of, connection_of, put_revision};
 use conclave_api::grpc::{SessionCall, client_caller};
 use conclave_kms::{AdminAction, ReadAudit, Request as KmsRequest};
@@ -130,8 +130,12 @@ impl Audit for AuditApi {
         request: Request<ExportAuditRequest>,
     ) -> Result<Response<Self::ExportStream>, Status> {
         let export = *request.get_ref();
+        if export.follow && export.receipt {
+            return Err(invalid("a receipt has one entry; set either follow or receipt").into());
+        }
         let mut parameters = vec![("first".to_owned(), export.first.to_string())];
         parameters.extend(export.follow.then(|| ("follow".to_owned(), true.to_string())));
+        parameters.extend(export.receipt.then(|| ("receipt".to_owned(), true.to_string())));
         // The header has the hash of the entry before the first.
         let needed = export.first.saturating_sub(1);
         let read = self.authorize_read(&request, true, needed, parameters).await?;

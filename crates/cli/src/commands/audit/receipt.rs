@@ -1,5 +1,6 @@
 //! `conclave audit receipt` and `verify-receipt`: the proof that one operation is in the log.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -8,8 +9,9 @@ use conclave_audit::{
     export::{DecryptedEntry, Line},
     receipt::{MAX_RECEIPT, Receipt},
 };
+use conclave_client::Client;
 use conclave_input::{InputError, Limit, read_text};
-use conclave_inspect::audit::ReceiptBuilder;
+use conclave_inspect::audit::{ReceiptBuilder, fetch_receipt, find_request};
 use serde_json::json;
 
 use super::{
@@ -22,6 +24,9 @@ use crate::{
     files::{SECRET, write_output},
     output::{lines, or_dash},
 };
+
+/// The error for a request id with several entries names this many.
+const MATCHES_SHOWN_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct ReceiptArgs {
@@ -45,6 +50,44 @@ pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError
     if args.out.metadata().is_ok_and(|found| found.is_file() && found.len() > 0) {
         return Err(CliError::Usage(format!("{} exists; name a new file", args.out.display())));
     }
+    let key = app.audit_key()?;
+    let mut fetched = None;
+    if args.input.is_empty() {
+        let client = app.client_without_request_id()?;
+        fetched = app.wait("reading the log", fetch(&client, args.index, &request_id)).await?;
+    }
+    let bytes = match fetched {
+        Some(receipt) => receipt.encode(),
+        None => build_from_export(app, args, request_id).await?.encode(),
+    };
+    Receipt::verify(&bytes, &key).map_err(|error| CliError::Unproven(error.to_string()))?;
+    write_output(Some(&args.out), &bytes, SECRET)?;
+    show(app, &bytes)
+}
+
+/// Asks a node for the receipt. `None` leaves the answer to an export, so that a search is never
+/// the reason for "no such entry".
+async fn fetch(
+    client: &Client,
+    index: Option<u64>,
+    request_id: &str,
+) -> Result<Option<Receipt>, CliError> {
+    let matches = match index {
+        Some(index) => BTreeSet::from([index]),
+        None => find_request(client, request_id, MATCHES_SHOWN_MAX as u64).await?,
+    };
+    refuse_several(&matches)?;
+    let Some(index) = matches.first() else { return Ok(None) };
+    let receipt = fetch_receipt(client, *index).await?;
+    Ok(receipt.filter(|it| request_id.is_empty() || it.entry.entry.request_id == request_id))
+}
+
+/// Reads and verifies the given exports, or else the cluster's whole log.
+async fn build_from_export(
+    app: &App,
+    args: &ReceiptArgs,
+    request_id: String,
+) -> Result<Receipt, CliError> {
     let mut builder = ReceiptBuilder::new(args.index, request_id);
     let mut history = HistoryReader::partial(app)?;
     let visit = |line: &Line, before: Option<&Head>| builder.visit(line, before);
@@ -55,21 +98,24 @@ pub(super) async fn create(app: &App, args: &ReceiptArgs) -> Result<(), CliError
         history.read_files(&args.input, visit)?;
     }
     let report = history.verifier.finish()?;
-    if builder.matches.len() > 1 {
-        let indexes: Vec<_> = builder.matches.iter().take(10).collect();
-        return Err(CliError::Usage(format!(
-            "several entries have this request id; choose with --index among {indexes:?}"
-        )));
-    }
-    let receipt = builder.complete.ok_or_else(|| {
+    refuse_several(&builder.matches)?;
+    builder.complete.ok_or_else(|| {
         CliError::NotDone(format!(
             "no such entry from {} to {}; for an archived entry, give the export with --in",
             report.first,
             report.checkpoint.size.saturating_sub(1)
         ))
-    })?;
-    write_output(Some(&args.out), &receipt.encode(), SECRET)?;
-    show(app, &receipt.encode())
+    })
+}
+
+fn refuse_several(matches: &BTreeSet<u64>) -> Result<(), CliError> {
+    if matches.len() > 1 {
+        let indexes: Vec<_> = matches.iter().take(MATCHES_SHOWN_MAX).collect();
+        return Err(CliError::Usage(format!(
+            "several entries have this request id; choose with --index among {indexes:?}"
+        )));
+    }
+    Ok(())
 }
 
 pub(super) fn verify(app: &App, path: &Path) -> Result<(), CliError> {

@@ -184,7 +184,7 @@ pub(super) async fn events(app: &App, args: &EventsArgs) -> Result<(), CliError>
     let range = args.range.check()?;
     let bytes_max = args.event_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
     let (client, request) =
-        (app.client()?, ExportAuditRequest { first: range.from, follow: false });
+        (app.client()?, ExportAuditRequest { first: range.from, ..Default::default() });
     let (header, mut stream) = ExportStream::request(&client, request).await?;
     if header.first != range.from {
         return Err(CliError::NotDone(format!(

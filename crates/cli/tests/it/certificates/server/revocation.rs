@@ -124,7 +124,7 @@ async fn streams_end(cluster: &Cluster) {
     health.ready().await.unwrap();
     let path = "/grpc.health.v1.Health/Watch".parse().unwrap();
     let watch = health.server_streaming(tonic::Request::new(Bytes::new()), path, BytesCodec).await;
-    let follow = v1::ExportAuditRequest { first: 0, follow: true };
+    let follow = v1::ExportAuditRequest { follow: true, ..Default::default() };
     let export = AuditClient::new(channel).export(follow).await;
     let (mut watch, mut export) = (watch.unwrap().into_inner(), export.unwrap().into_inner());
     watch.message().await.unwrap().unwrap();

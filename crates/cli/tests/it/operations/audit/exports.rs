@@ -46,6 +46,8 @@ fn incremental_exports_form_one_history_and_a_receipt_proves_one_operation() {
     assert_eq!((&second["first"], &third["first"]), (&first["size"], &second["size"]));
     assert_fails(audit(&cluster, "auditor", "export --after 3.jsonl --out 1.jsonl"), 2, "exists");
     auditor(&cluster, "receipt --request-id the-operation --out live");
+    let newest = auditor(&cluster, "list --action ExportAudit --limit 1").to_string();
+    assert!(newest.contains("\"receipt\""), "a whole export has followed the proof: {newest}");
     assert_fails(audit(&cluster, "key-user", "receipt --index 0 --out no"), 1, "AccessDenied");
 
     assert_fails(audit(&cluster, "auditor", "receipt --index 0 --out 1.jsonl"), 2, "exists");
