@@ -101,3 +101,37 @@ pub(super) const WORDS: &[&str] = &[
     "000000000000",
     "local",
 ];
+
+/// A hash table with linear probing, whose slots hold positions in [`WORDS`]. Not a stored format.
+static WORD_SLOTS: [Option<u8>; 256] = {
+    let mut slots: [Option<u8>; 256] = [None; 256];
+    let mut position = 0;
+    while position < WORDS.len() {
+        let mut slot = first_slot(WORDS[position].as_bytes());
+        while slots[slot as usize].is_some() {
+            slot = slot.wrapping_add(1);
+        }
+        slots[slot as usize] = Some(position as u8);
+        position += 1;
+    }
+    slots
+};
+
+/// The position of `text` in [`WORDS`].
+pub(super) fn find_word(text: &[u8]) -> Option<u8> {
+    let mut slot = first_slot(text);
+    // There are fewer words than slots, so an empty slot ends the search.
+    loop {
+        let position = WORD_SLOTS[usize::from(slot)]?;
+        if WORDS[usize::from(position)].as_bytes() == text {
+            return Some(position);
+        }
+        slot = slot.wrapping_add(1);
+    }
+}
+
+const fn first_slot(text: &[u8]) -> u8 {
+    let [first, ..] = text else { return 0 };
+    let last = text[text.len() - 1];
+    (text.len() as u8).wrapping_mul(29).wrapping_add(first.wrapping_mul(7)).wrapping_add(last)
+}

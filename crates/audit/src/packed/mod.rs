@@ -15,13 +15,18 @@
 //! `tests/it/packed.rs`.
 
 mod dictionary;
+mod notation;
+#[cfg(test)]
+mod tests;
 mod text;
 
-use prost::encoding::{WireType, decode_varint, encode_key, encode_varint};
+use prost::encoding::WireType;
 
 use self::text::{TextReader, TextWriter};
 use crate::entry::MAX_ENTRY;
-use crate::wire::{Value, for_each_field, take_field};
+use crate::wire::{
+    FieldVisitor, Value, for_each_field, push_key, push_varint, take_field, take_varint,
+};
 
 /// The first byte of a packed entry. No protobuf message begins with this byte.
 const MARK: u8 = 1;
@@ -44,10 +49,9 @@ pub fn is_packed(plaintext: &[u8]) -> bool {
 /// Restores the canonical encoding. `None` if `packed` is malformed, or expands beyond
 /// [`MAX_ENTRY`].
 pub fn unpack(packed: &[u8]) -> Option<Vec<u8>> {
-    let mut rest = packed.strip_prefix(&[MARK]).filter(|_| packed.len() <= MAX_ENTRY)?;
-    let mut entry = Vec::with_capacity(4 * packed.len());
-    unpack_message(ENTRY, &mut rest, &mut TextReader::new(4 * packed.len()), &mut entry)?;
-    (rest.is_empty() && entry.len() <= MAX_ENTRY).then_some(entry)
+    let mut encoder = Encoder(Vec::with_capacity(4 * packed.len().min(MAX_ENTRY)));
+    read_entry(packed, &mut encoder)?;
+    (encoder.0.len() <= MAX_ENTRY).then_some(encoder.0)
 }
 
 /// The fields of a message in `audit.proto`, from number 1 on.
@@ -113,14 +117,14 @@ fn pack_message<'a>(
         Some(())
     })?;
     let present = counts.iter().rev().fold(0, |bits, count| bits << 1 | u64::from(*count > 0));
-    encode_varint(present, out);
+    push_varint(present, out);
     for (field, count) in layout.iter().zip(counts) {
         if field.is_repeated && *count > 0 {
-            encode_varint(u64::from(*count), out);
+            push_varint(u64::from(*count), out);
         }
         for _ in 0..*count {
             match (field.shape, take_field(&mut message)?.1) {
-                (Shape::Number, Value::Number(number)) => encode_varint(number, out),
+                (Shape::Number, Value::Number(number)) => push_varint(number, out),
                 (Shape::Text, Value::Bytes(text)) => texts.write(text, out),
                 (Shape::Message(inner), Value::Bytes(bytes)) => {
                     pack_message(inner, bytes, texts, out)?;
@@ -132,54 +136,80 @@ fn pack_message<'a>(
     Some(())
 }
 
-fn unpack_message(
+/// Visits the fields of a packed entry. Returns the total length of its texts.
+fn read_entry(packed: &[u8], visitor: &mut impl FieldVisitor) -> Option<usize> {
+    let mut rest = packed.strip_prefix(&[MARK]).filter(|_| packed.len() <= MAX_ENTRY)?;
+    let mut texts = TextReader::new(4 * packed.len());
+    read_message(ENTRY, &mut rest, &mut texts, visitor)?;
+    rest.is_empty().then_some(texts.total_len())
+}
+
+fn read_message<V: FieldVisitor>(
     layout: Layout,
     packed: &mut &[u8],
     texts: &mut TextReader,
-    out: &mut Vec<u8>,
+    visitor: &mut V,
 ) -> Option<()> {
-    let present = decode_varint(packed).ok().filter(|bits| bits >> layout.len() == 0)?;
-    for (number, field) in (1..).zip(layout) {
-        if present >> (number - 1) & 1 == 0 {
-            continue;
-        }
-        let count = if field.is_repeated { decode_varint(packed).ok()? } else { 1 };
+    let mut present = take_varint(packed)?;
+    while present != 0 {
+        let position = present.trailing_zeros();
+        present ^= 1 << position;
+        let field = layout.get(position as usize)?;
+        let number = position + 1;
+        let count = if field.is_repeated { take_varint(packed)? } else { 1 };
         // Each value takes at least a byte of `packed`, which ends a false count.
         for _ in 0..count {
-            unpack_value(number, field.shape, packed, texts, out)?;
+            match field.shape {
+                Shape::Number => visitor.visit_value(number, Value::Number(take_varint(packed)?)),
+                Shape::Text => visitor.visit_value(number, Value::Bytes(texts.read(packed)?)),
+                Shape::Message(inner) => visitor
+                    .visit_message(number, |visitor| read_message(inner, packed, texts, visitor))?,
+            }
         }
     }
     Some(())
 }
 
-fn unpack_value(
-    number: u32,
-    shape: Shape,
-    packed: &mut &[u8],
-    texts: &mut TextReader,
-    out: &mut Vec<u8>,
-) -> Option<()> {
-    match shape {
-        Shape::Number => {
-            encode_key(number, WireType::Varint, out);
-            encode_varint(decode_varint(packed).ok()?, out);
-        }
-        Shape::Text => {
-            let text = texts.read(packed)?;
-            encode_key(number, WireType::LengthDelimited, out);
-            encode_varint(text.len() as u64, out);
-            out.extend_from_slice(text);
-        }
-        Shape::Message(layout) => {
-            encode_key(number, WireType::LengthDelimited, out);
-            let start = out.len();
-            unpack_message(layout, packed, texts, out)?;
-            // The length is known only now, and belongs before the content.
-            let end = out.len();
-            encode_varint((end - start) as u64, out);
-            let length_bytes = out.len() - end;
-            out[start..].rotate_right(length_bytes);
+/// Writes the fields that it visits as protobuf.
+struct Encoder(Vec<u8>);
+
+impl FieldVisitor for Encoder {
+    fn visit_value(&mut self, number: u32, value: Value<'_>) {
+        let out = &mut self.0;
+        match value {
+            Value::Number(value) => {
+                push_key(number, WireType::Varint, out);
+                push_varint(value, out);
+            }
+            Value::Bytes(text) => {
+                push_key(number, WireType::LengthDelimited, out);
+                push_varint(text.len() as u64, out);
+                out.extend_from_slice(text);
+            }
         }
     }
-    Some(())
+
+    fn visit_message(
+        &mut self,
+        number: u32,
+        visit_fields: impl FnOnce(&mut Self) -> Option<()>,
+    ) -> Option<()> {
+        push_key(number, WireType::LengthDelimited, &mut self.0);
+        // The length belongs before the content, but is known only after it. Most take one byte.
+        let length_at = self.0.len();
+        self.0.push(0);
+        visit_fields(self)?;
+        let out = &mut self.0;
+        let end = out.len();
+        match end - length_at - 1 {
+            len @ ..0x80 => out[length_at] = len as u8,
+            len => {
+                push_varint(len as u64, out);
+                out[length_at] = out.remove(end);
+                let further_bytes = out.len() - end;
+                out[length_at + 1..].rotate_right(further_bytes);
+            }
+        }
+        Some(())
+    }
 }

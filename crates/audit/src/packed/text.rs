@@ -16,14 +16,15 @@
 //! repetitions. Only whole texts repeat. With matches of substrings, the length of a ciphertext would
 //! let a caller guess a secret part of the entry letter by letter.
 
-use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 
-use prost::encoding::{decode_varint, encode_varint};
-
-use super::dictionary::{GAPS_MAX, TEMPLATES, WORDS};
+use super::dictionary::{GAPS_MAX, TEMPLATES, WORDS, find_word};
+use super::notation::{
+    UUID_TEXT_LEN, parse_hex_byte, parse_uuid, push_address, push_decimal, push_hex, push_uuid,
+};
 use crate::entry::MAX_ENTRY;
+use crate::wire::{push_varint, take_varint};
 
 const LONG: u8 = 56;
 const HEX: u8 = 57;
@@ -36,12 +37,8 @@ const FIRST_TEMPLATE: u8 = 96;
 const FIRST_WORD: u8 = 128;
 
 const REMEMBERED_MAX: usize = (FIRST_TEMPLATE - FIRST_REPEAT) as usize;
-/// The bytes in each group of a UUID.
-const UUID_GROUPS: [usize; 5] = [4, 2, 2, 2, 6];
-const UUID_TEXT_LEN: usize = 36;
 /// The length of `[ffff:…:ffff]:65535`.
 const ADDRESS_TEXT_MAX: usize = 47;
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 const _: () = assert!(TEMPLATES.len() <= (FIRST_WORD - FIRST_TEMPLATE) as usize);
 const _: () = assert!(WORDS.len() <= 256 - FIRST_WORD as usize);
@@ -58,7 +55,9 @@ impl<'a> TextWriter<'a> {
         if let Some(code) = self.known_code(text) {
             return out.push(code);
         }
-        let mut templates = (FIRST_TEMPLATE..).zip(TEMPLATES);
+        let mut templates = (FIRST_TEMPLATE..)
+            .zip(TEMPLATES)
+            .filter(|(_, it)| it[0].as_bytes().first() == text.first());
         match templates.find_map(|(code, it)| Some((code, it.len(), split_gaps(it, text)?))) {
             Some((code, count, gaps)) => {
                 out.push(code);
@@ -77,11 +76,13 @@ impl<'a> TextWriter<'a> {
         self.remember(text);
     }
 
-    /// The code of a repetition or a word.
+    /// The code of a word or a repetition. No text is both, because words are not remembered.
     fn known_code(&self, text: &[u8]) -> Option<u8> {
+        if let Some(position) = find_word(text) {
+            return Some(FIRST_WORD + position);
+        }
         let repeated = self.remembered[..self.count].iter().position(|earlier| *earlier == text);
-        let word = || WORDS.iter().position(|word| word.as_bytes() == text);
-        repeated.map(|n| FIRST_REPEAT + n as u8).or_else(|| word().map(|n| FIRST_WORD + n as u8))
+        repeated.map(|n| FIRST_REPEAT + n as u8)
     }
 
     fn remember(&mut self, text: &'a [u8]) {
@@ -107,111 +108,134 @@ fn split_gaps<'a>(template: &[&str], text: &'a [u8]) -> Option<[&'a [u8]; GAPS_M
     Some(gaps)
 }
 
-/// Writes a text that stands for itself.
+/// Writes a text that stands for itself, in the first form that fits.
 fn write_plain(text: &[u8], out: &mut Vec<u8>) {
-    if is_uuid(text) {
-        out.push(UUID);
-        push_uuid_bytes(text, out);
-    } else if let Some((uuid, number)) = split_item_id(text) {
-        out.push(ITEM_ID);
-        push_uuid_bytes(uuid, out);
-        out.extend(number.to_be_bytes());
-    } else if (4..=510).contains(&text.len()) && is_hex(text) {
-        out.extend([HEX, (text.len() / 2) as u8]);
-        push_hex_bytes(text, out);
-    } else if let Some(address) = parse_address(text) {
-        match address.ip() {
-            IpAddr::V4(ip) => out.extend([IPV4].into_iter().chain(ip.octets())),
-            IpAddr::V6(ip) => out.extend([IPV6].into_iter().chain(ip.octets())),
-        }
-        out.extend(address.port().to_be_bytes());
-    } else {
-        match u8::try_from(text.len()) {
-            Ok(len @ ..LONG) => out.push(len),
-            _ => {
-                out.push(LONG);
-                encode_varint(text.len() as u64, out);
-            }
-        }
-        out.extend_from_slice(text);
+    let start = out.len();
+    if write_id(text, out).is_some() || write_hex(text, out).is_some() {
+        return;
     }
+    out.truncate(start);
+    if write_address(text, out).is_some() {
+        return;
+    }
+    out.truncate(start);
+    match u8::try_from(text.len()) {
+        Ok(len @ ..LONG) => out.push(len),
+        _ => {
+            out.push(LONG);
+            push_varint(text.len() as u64, out);
+        }
+    }
+    out.extend_from_slice(text);
 }
 
-fn is_hex(text: &[u8]) -> bool {
-    text.len().is_multiple_of(2) && text.iter().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
-}
-
-fn is_uuid(text: &[u8]) -> bool {
-    let groups = || text.split(|byte| *byte == b'-');
-    text.len() == UUID_TEXT_LEN
-        && groups().map(<[u8]>::len).eq(UUID_GROUPS.map(|bytes| 2 * bytes))
-        && groups().all(is_hex)
-}
-
-/// The UUID and the number, if the reader will print exactly `text` for them.
-fn split_item_id(text: &[u8]) -> Option<(&[u8], u16)> {
+/// Writes a UUID or the id of a batch's item. Writes nothing for any other text.
+fn write_id(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let (uuid, rest) = text.split_at_checked(UUID_TEXT_LEN)?;
-    let digits = rest.strip_prefix(b"-").filter(|it| matches!(it, [b'0'] | [b'1'..=b'9', ..]))?;
-    let number = str::from_utf8(digits).ok()?.parse().ok()?;
-    is_uuid(uuid).then_some((uuid, number))
+    let uuid = parse_uuid(uuid)?;
+    let number: Option<u16> = match rest {
+        [] => None,
+        // The reader prints no sign and no leading zero.
+        [b'-', b'0'] | [b'-', b'1'..=b'9', ..] => {
+            Some(str::from_utf8(&rest[1..]).ok()?.parse().ok()?)
+        }
+        _ => return None,
+    };
+    out.push(if number.is_some() { ITEM_ID } else { UUID });
+    out.extend_from_slice(&uuid);
+    if let Some(number) = number {
+        out.extend_from_slice(&number.to_be_bytes());
+    }
+    Some(())
 }
 
-/// `uuid` must pass [`is_uuid`].
-fn push_uuid_bytes(uuid: &[u8], out: &mut Vec<u8>) {
-    uuid.split(|byte| *byte == b'-').for_each(|group| push_hex_bytes(group, out));
+/// Writes hex digits as bytes. After `None`, the caller must discard the output.
+fn write_hex(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    let (pairs, []) = text.as_chunks::<2>() else { return None };
+    let len = u8::try_from(pairs.len()).ok().filter(|len| *len >= 2)?;
+    out.extend_from_slice(&[HEX, len]);
+    for digits in pairs {
+        out.push(parse_hex_byte(*digits)?);
+    }
+    Some(())
 }
 
-/// `digits` must pass [`is_hex`].
-fn push_hex_bytes(digits: &[u8], out: &mut Vec<u8>) {
-    let value = |digit: u8| if digit <= b'9' { digit - b'0' } else { digit - b'a' + 10 };
-    out.extend(digits.chunks_exact(2).map(|two| value(two[0]) << 4 | value(two[1])));
-}
-
-/// The address, if the reader will print exactly `text` for it.
-fn parse_address(text: &[u8]) -> Option<SocketAddr> {
+/// Writes an address, if the reader will print exactly `text` for it. After `None`, the caller must
+/// discard the output.
+fn write_address(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let may_match = text.len() <= ADDRESS_TEXT_MAX && matches!(text, [b'0'..=b'9' | b'[', ..]);
     let parsed: SocketAddr = may_match.then(|| str::from_utf8(text).ok()?.parse().ok())??;
-    let address = SocketAddr::new(parsed.ip(), parsed.port());
-    (address.to_string().as_bytes() == text).then_some(address)
+    let start = out.len();
+    push_address(SocketAddr::new(parsed.ip(), parsed.port()), out);
+    if out[start..] != *text {
+        return None;
+    }
+    out.truncate(start);
+    match parsed.ip() {
+        IpAddr::V4(ip) => {
+            out.push(IPV4);
+            out.extend_from_slice(&ip.octets());
+        }
+        IpAddr::V6(ip) => {
+            out.push(IPV6);
+            out.extend_from_slice(&ip.octets());
+        }
+    }
+    out.extend_from_slice(&parsed.port().to_be_bytes());
+    Some(())
 }
 
 /// Unpacks the texts of one entry.
 pub(super) struct TextReader {
-    /// All texts so far.
+    /// The texts so far, except whole words and repetitions.
     texts: Vec<u8>,
-    remembered: Vec<Range<usize>>,
+    remembered: [Range<usize>; REMEMBERED_MAX],
+    count: usize,
+    total_len: usize,
 }
 
 impl TextReader {
     pub(super) fn new(capacity: usize) -> Self {
-        Self { texts: Vec::with_capacity(capacity), remembered: Vec::with_capacity(REMEMBERED_MAX) }
+        let texts = Vec::with_capacity(capacity);
+        Self { texts, remembered: Default::default(), count: 0, total_len: 0 }
     }
 
-    /// Removes a text from `packed`. `None` if the text is malformed.
+    /// The length of all texts that [`Self::read`] has returned.
+    pub(super) fn total_len(&self) -> usize {
+        self.total_len
+    }
+
+    /// Removes a text from `packed`. `None` if the text is malformed, or if the texts together
+    /// exceed [`MAX_ENTRY`].
     pub(super) fn read(&mut self, packed: &mut &[u8]) -> Option<&[u8]> {
         let start = self.texts.len();
-        match *packed.split_off_first()? {
+        let text = match *packed.split_off_first()? {
+            code @ FIRST_WORD.. => word(code)?,
+            code @ FIRST_REPEAT..FIRST_TEMPLATE => &self.texts[self.repetition(code)?],
             code @ FIRST_TEMPLATE..FIRST_WORD => {
                 for part in *TEMPLATES.get(usize::from(code - FIRST_TEMPLATE))? {
                     self.texts.extend_from_slice(part.as_bytes());
                     self.read_gap(*packed.split_off_first()?, packed)?;
                 }
                 self.remember(start);
+                &self.texts[start..]
             }
-            code => self.read_gap(code, packed)?,
-        }
-        (self.texts.len() <= MAX_ENTRY).then(|| &self.texts[start..])
+            code => {
+                read_plain(code, packed, &mut self.texts)?;
+                self.remember(start);
+                &self.texts[start..]
+            }
+        };
+        self.total_len += text.len();
+        (self.total_len <= MAX_ENTRY).then_some(text)
     }
 
     fn read_gap(&mut self, code: u8, packed: &mut &[u8]) -> Option<()> {
         match code {
-            FIRST_WORD.. => {
-                let word = WORDS.get(usize::from(code - FIRST_WORD))?;
-                self.texts.extend_from_slice(word.as_bytes());
-            }
+            FIRST_WORD.. => self.texts.extend_from_slice(word(code)?),
             FIRST_REPEAT..FIRST_TEMPLATE => {
-                let earlier = self.remembered.get(usize::from(code - FIRST_REPEAT))?;
-                self.texts.extend_from_within(earlier.clone());
+                let earlier = self.repetition(code)?;
+                self.texts.extend_from_within(earlier);
             }
             _ => {
                 let start = self.texts.len();
@@ -222,33 +246,39 @@ impl TextReader {
         Some(())
     }
 
+    /// The place in `texts` of the text that `code` repeats.
+    fn repetition(&self, code: u8) -> Option<Range<usize>> {
+        self.remembered[..self.count].get(usize::from(code - FIRST_REPEAT)).cloned()
+    }
+
     fn remember(&mut self, start: usize) {
-        if self.remembered.len() < REMEMBERED_MAX {
-            self.remembered.push(start..self.texts.len());
+        if let Some(free) = self.remembered.get_mut(self.count) {
+            *free = start..self.texts.len();
+            self.count += 1;
         }
     }
+}
+
+fn word(code: u8) -> Option<&'static [u8]> {
+    Some(WORDS.get(usize::from(code - FIRST_WORD))?.as_bytes())
 }
 
 fn read_plain(code: u8, packed: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     match code {
         ..LONG => out.extend_from_slice(packed.split_off(..usize::from(code))?),
         LONG => {
-            let len = usize::try_from(decode_varint(packed).ok()?).ok()?;
+            let len = usize::try_from(take_varint(packed)?).ok()?;
             out.extend_from_slice(packed.split_off(..len)?);
         }
         HEX => {
             let len = usize::from(*packed.split_off_first()?);
-            push_hex_digits(packed.split_off(..len)?, out);
+            push_hex(packed.split_off(..len)?, out);
         }
-        UUID | ITEM_ID => {
-            for len in UUID_GROUPS {
-                push_hex_digits(packed.split_off(..len)?, out);
-                out.push(b'-');
-            }
-            match code {
-                UUID => out.truncate(out.len() - 1),
-                _ => write!(out, "{}", u16::from_be_bytes(take_array(packed)?)).ok()?,
-            }
+        UUID => push_uuid(&take_array(packed)?, out),
+        ITEM_ID => {
+            push_uuid(&take_array(packed)?, out);
+            out.push(b'-');
+            push_decimal(u16::from_be_bytes(take_array(packed)?), out);
         }
         IPV4 | IPV6 => {
             let ip = match code {
@@ -256,17 +286,11 @@ fn read_plain(code: u8, packed: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
                 _ => IpAddr::from(take_array::<16>(packed)?),
             };
             let port = u16::from_be_bytes(take_array(packed)?);
-            write!(out, "{}", SocketAddr::new(ip, port)).ok()?;
+            push_address(SocketAddr::new(ip, port), out);
         }
         _ => return None,
     }
     Some(())
-}
-
-fn push_hex_digits(bytes: &[u8], out: &mut Vec<u8>) {
-    for byte in bytes {
-        out.extend_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
-    }
 }
 
 fn take_array<const LEN: usize>(packed: &mut &[u8]) -> Option<[u8; LEN]> {

@@ -99,6 +99,15 @@ fn golden_dictionary() {
 }
 
 #[test]
+fn inner_messages_come_back_at_each_size_of_their_length() {
+    for len in (110..135).chain(16_365..16_390) {
+        let parameters = vec![pair("Policy", &"x".repeat(len))];
+        let canonical = encode_entry(&Entry { parameters, ..encrypt_entry() });
+        assert_eq!(pack(&canonical).and_then(|it| unpack(&it)), Some(canonical), "{len}");
+    }
+}
+
+#[test]
 fn an_opening_is_not_taken_for_a_packed_entry() {
     let opening = Opening { salt: vec![1; 32], entry: encode_entry(&encrypt_entry()) };
     assert!(!is_packed(&opening.encode_to_vec()));
