@@ -11,6 +11,7 @@ use prost::Message;
 
 use super::host::{Disk, Host, IndexError};
 use super::span::Span;
+use super::writer::hash_terms;
 
 /// A [`Host`] whose entries are not encrypted, and whose faults the caller controls.
 pub struct MemoryHost {
@@ -59,6 +60,15 @@ impl MemoryHost {
         let entry = Some(EncryptedEntry { key, commitment: Vec::new(), ciphertext: opening });
         let index = self.log.len() as u64;
         self.log.push(ChainEntry { index, time_ms, entry, hash, ..ChainEntry::default() });
+    }
+
+    /// The term hashes that the index would store for a block with these plaintexts, ascending.
+    pub fn hash_block(plaintexts: &[&[u8]]) -> Vec<u32> {
+        let mut host = Self::new(0);
+        for plaintext in plaintexts {
+            host.append_opening(plaintext.to_vec(), 0, 1);
+        }
+        hash_terms(&host, &host.log).expect("a new host is not sealed")
     }
 
     fn derive_key(&self, info: &[u8]) -> Result<Key, IndexError> {

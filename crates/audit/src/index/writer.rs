@@ -8,7 +8,7 @@ use prost::encoding::encode_varint;
 use super::host::{Host, IndexError};
 use super::run::{Address, BLOCKS_PER_TIME_PAGE, OFFSET_LEN, Run, TimeRange, encode_times};
 use super::span::Span;
-use super::terms::{Term, TermHash, TermHasher, visit_terms};
+use super::terms::{Term, TermHash, TermHasher, TermSet, visit_terms};
 
 /// A block with more distinct terms gets only [`Term::Any`]. The limit bounds the memory of a
 /// merge. Ordinary entries add one to three terms each.
@@ -38,26 +38,23 @@ pub(super) fn summarize_block(
 }
 
 /// The distinct hashes of the entries' terms, in ascending order.
-fn hash_terms(host: &dyn Host, entries: &[ChainEntry]) -> Result<Vec<TermHash>, IndexError> {
+pub(super) fn hash_terms(
+    host: &dyn Host,
+    entries: &[ChainEntry],
+) -> Result<Vec<TermHash>, IndexError> {
     let key = host.term_key()?;
-    let hasher = TermHasher(&key);
-    let mut hashes = Vec::with_capacity(8 * entries.len());
+    let mut terms = TermSet::new(&key);
     for chain_entry in entries {
         let opening = chain_entry.entry.as_ref().map(|entry| host.decrypt_opening(entry));
-        let mut add = |term: Term<'_>| hashes.push(hasher.hash(term));
+        let opening = opening.transpose()?.flatten();
         // Every search must meet an unreadable entry, and report the entry as a scan would.
-        if opening
-            .transpose()?
-            .flatten()
-            .and_then(|it| visit_terms(it.expose(), &mut add))
-            .is_none()
-        {
-            add(Term::Any);
+        if opening.and_then(|it| visit_terms(it.expose(), |term| terms.insert(term))).is_none() {
+            terms.insert(Term::Any);
         }
     }
-    hashes.sort_unstable();
-    hashes.dedup();
-    Ok(if hashes.len() > TERMS_PER_BLOCK_MAX { vec![hasher.hash(Term::Any)] } else { hashes })
+    let hashes = terms.into_hashes();
+    let has_too_many = hashes.len() > TERMS_PER_BLOCK_MAX;
+    Ok(if has_too_many { vec![TermHasher(&key).hash(Term::Any)] } else { hashes })
 }
 
 /// Writes the run of `span`. `children` are the runs of the level below in ascending order, without

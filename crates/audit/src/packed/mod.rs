@@ -54,6 +54,17 @@ pub fn unpack(packed: &[u8]) -> Option<Vec<u8>> {
     (encoder.0.len() <= MAX_ENTRY).then_some(encoder.0)
 }
 
+/// Visits the fields that [`unpack`] would encode. Fails exactly if `unpack` fails, perhaps after
+/// visiting some fields.
+pub(crate) fn visit_packed(packed: &[u8], visitor: &mut impl FieldVisitor) -> Option<()> {
+    /// Each value takes at least a byte of `packed`, and gains at most a key and a length.
+    const GROWTH_PER_BYTE_MAX: usize = 5;
+
+    let text_len = read_entry(packed, visitor)?;
+    let surely_fits = text_len + GROWTH_PER_BYTE_MAX * packed.len() <= MAX_ENTRY;
+    (surely_fits || unpack(packed).is_some()).then_some(())
+}
+
 /// The fields of a message in `audit.proto`, from number 1 on.
 type Layout = &'static [Field];
 

@@ -1,7 +1,10 @@
-//! The packed form of an entry: golden bytes, the way back, and malformed input.
+//! The packed form of an entry: golden bytes, the way back, malformed input, and the terms that the
+//! index finds in it.
 
 use conclave_audit::encode_entry;
+use conclave_audit::index::MemoryHost;
 use conclave_audit::packed::{is_packed, pack, unpack};
+use conclave_audit::parameters::{ACCOUNT, CALLER_ACCOUNT};
 use conclave_crypto::sha256;
 use conclave_proto::audit::{AccessCheck, Approval, ConditionValue, Entry, Opening, Outcome, Pair};
 use proptest::collection::vec;
@@ -136,6 +139,54 @@ fn cut_extended_and_expanding_entries_are_refused() {
     assert_eq!(repeated(4), None);
 }
 
+/// Whether the index makes every search read an entry with this plaintext.
+fn is_indexed_as_unreadable(plaintext: &[u8]) -> bool {
+    // An empty plaintext does not decrypt.
+    let mark = MemoryHost::hash_block(&[b""])[0];
+    MemoryHost::hash_block(&[plaintext]).contains(&mark)
+}
+
+#[test]
+fn the_index_marks_exactly_the_entries_that_do_not_unpack() {
+    let packed = pack(&encode_entry(&encrypt_entry())).unwrap();
+    assert!(!is_indexed_as_unreadable(&packed));
+    assert!((1..packed.len()).all(|len| is_indexed_as_unreadable(&packed[..len])));
+    // Empty resources have no text, but two bytes each in the canonical encoding.
+    for (count, is_readable) in [(32_256, true), (32_257, false)] {
+        let mut packed = vec![1, 0x80, 0x04];
+        prost::encoding::encode_varint(count, &mut packed);
+        packed.resize(packed.len() + count as usize, 0);
+        assert_eq!(unpack(&packed).is_some(), is_readable);
+        assert_eq!(is_indexed_as_unreadable(&packed), !is_readable);
+    }
+}
+
+/// The hashes of an entry's terms, each from an `Opening` that has nothing but the term's field.
+fn hash_fields_one_by_one(entry: &Entry) -> Vec<u32> {
+    let checked = entry.checks.iter().map(|check| &check.resource).filter(|it| !it.is_empty());
+    let names_account = |it: &&Pair| [ACCOUNT, CALLER_ACCOUNT].contains(&it.name.as_str());
+    let mut parts = vec![
+        Entry { request_id: entry.request_id.clone(), ..Entry::default() },
+        Entry { principal: entry.principal.clone(), ..Entry::default() },
+        Entry { principal: entry.access_key_id.clone(), ..Entry::default() },
+        Entry { action: entry.action.clone(), ..Entry::default() },
+        Entry { outcome: entry.outcome, ..Entry::default() },
+        Entry { temporary_roles: entry.temporary_roles.clone(), ..Entry::default() },
+    ];
+    for resource in entry.resources.iter().chain(checked) {
+        parts.push(Entry { resources: vec![resource.clone()], ..Entry::default() });
+    }
+    for parameter in entry.parameters.iter().filter(names_account) {
+        let parameters = vec![pair(ACCOUNT, &parameter.value)];
+        parts.push(Entry { parameters, ..Entry::default() });
+    }
+    parts.iter().flat_map(|part| MemoryHost::hash_block(&[&encode_opening(part)])).collect()
+}
+
+fn encode_opening(entry: &Entry) -> Vec<u8> {
+    Opening { salt: vec![1; 32], entry: encode_entry(entry) }.encode_to_vec()
+}
+
 /// Texts that have, or just miss, each special form.
 fn text() -> impl Strategy<Value = String> + Clone {
     let pieces = [
@@ -176,7 +227,12 @@ fn text() -> impl Strategy<Value = String> + Clone {
 }
 
 fn entry() -> impl Strategy<Value = Entry> {
-    let pairs = vec((text(), text()).prop_map(|(name, value)| Pair { name, value }), 0..12);
+    let name = prop_oneof![
+        4 => text(),
+        1 => prop::sample::select(vec![ACCOUNT, CALLER_ACCOUNT]).prop_map(str::to_owned),
+    ]
+    .boxed();
+    let pairs = vec((name, text()).prop_map(|(name, value)| Pair { name, value }), 0..12);
     let values =
         (text(), vec(text(), 0..3)).prop_map(|(key, values)| ConditionValue { key, values });
     let check = (text(), text(), vec(values, 0..3), any::<bool>(), text()).prop_map(
@@ -203,7 +259,7 @@ fn entry() -> impl Strategy<Value = Entry> {
             resources: lists[0].clone(),
             parameters: pairs[0].clone(),
             encryption_context: pairs[1].clone(),
-            outcome: Outcome::Denied.into(),
+            outcome: (time_ms % 4) as i32,
             reason: texts[8].clone(),
             decided_by: lists[1].clone(),
             access_key_id: texts[9].clone(),
@@ -223,5 +279,25 @@ proptest! {
         let canonical = encode_entry(&entry);
         let packed = pack(&canonical);
         prop_assert_eq!(packed.and_then(|it| unpack(&it)), Some(canonical));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(7),
+        ..ProptestConfig::with_cases(48)
+    })]
+
+    #[test]
+    fn a_block_in_either_form_has_the_terms_of_its_fields(entries in vec(entry(), 1..4)) {
+        let mut expected: Vec<u32> = entries.iter().flat_map(hash_fields_one_by_one).collect();
+        expected.sort_unstable();
+        expected.dedup();
+        let packed: Vec<_> = entries.iter().map(|it| pack(&encode_entry(it)).unwrap()).collect();
+        let openings: Vec<_> = entries.iter().map(encode_opening).collect();
+        for form in [packed, openings] {
+            let plaintexts: Vec<&[u8]> = form.iter().map(Vec::as_slice).collect();
+            prop_assert_eq!(&MemoryHost::hash_block(&plaintexts), &expected);
+        }
     }
 }
