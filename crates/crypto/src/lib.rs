@@ -40,7 +40,7 @@ mod symmetric;
 pub use asymmetric::{
     ber, ec, ecdh, ecdsa, ed25519, hpke, keys, ml_dsa, ml_kem, rsa, rsa_aes_wrap, signature, x_wing,
 };
-pub use symmetric::{aead, digest, foreign_aead, hkdf, hmac, key_wrap, totp};
+pub use symmetric::{aead, digest, foreign_aead, gmac, hkdf, hmac, key_wrap, totp};
 
 pub use aead::AeadError;
 pub use conclave_memory::with_wiped_stack;

@@ -3,6 +3,7 @@
 pub mod aead;
 pub mod digest;
 pub mod foreign_aead;
+pub mod gmac;
 pub mod hkdf;
 pub mod hmac;
 pub mod key_wrap;

@@ -6,8 +6,8 @@
 //! derives from the root key. So a *sealed* node, which lacks the root key, cannot check its disk,
 //! and its log writes wait in `DiskMac::wait`.
 //!
-//! The disk may change after the check. So the process keeps digests of the authenticated bytes,
-//! and compares each later read with the digests.
+//! The disk may change after the check. So the process keeps digests or keyed tags of the
+//! authenticated bytes, and compares each later read with them.
 //!
 //! An older state of the same disk has valid MACs too. The other voters detect such a rollback: see
 //! [`crate::rollback`].

@@ -74,7 +74,7 @@ pub enum Damage {
     Checksum { index: u64 },
     #[error("entry {index} cannot be read: {source}")]
     Entry { index: u64, source: CodecError },
-    /// An entry has valid checksums, but differs from its digest in memory.
+    /// An entry has valid checksums, but does not match its tag in memory.
     #[error("entry {index} changed while the node ran; find out who can write to this disk")]
     Changed { index: u64 },
     #[error("entry {found} follows {last:?}")]

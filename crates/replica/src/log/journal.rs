@@ -36,10 +36,11 @@ use super::format::sector::{
     round_up_to_page, sectors_for,
 };
 use super::format::segment::{FIRST_BATCH_SECTOR, Header};
-use super::memory::{MemoryLog, Slot};
+use super::memory::MemoryLog;
 use super::new_segment::{FILL_BYTES_MAX, create_segment};
 use super::read::OpenFiles;
 use super::replay::{ReplayError, UsedSegment, replay_log};
+use super::slot::{Slot, SlotKey};
 use crate::disk::log_mac;
 
 /// Limits the payload of a batch, and thus the duration of a sync. A single entry may be larger.
@@ -118,7 +119,8 @@ impl Journal {
         segment_bytes: u32,
         memory: &mut MemoryLog,
     ) -> Result<(Self, LogEnd), ReplayError> {
-        let replayed = replay_log(&*dir, owner, memory)?;
+        let slot_key = SlotKey::generate();
+        let replayed = replay_log(&*dir, owner, &slot_key, memory)?;
         let last = replayed.files.last_key_value();
         let (number, file) = last
             .map(|(number, file)| (*number, file.clone()))
@@ -140,7 +142,7 @@ impl Journal {
         };
         let journal = Self {
             owner,
-            files: Arc::new(OpenFiles::new(owner, replayed.files)),
+            files: Arc::new(OpenFiles::new(owner, slot_key, replayed.files)),
             allocator: Arc::new(allocator),
             used_segments: replayed.used_segments,
             active,
@@ -216,7 +218,8 @@ impl Journal {
         }
         for (index, start, bytes) in self.marks.drain(..) {
             let offset = file_offset(first, prologue.len() + start);
-            let slot = Slot::new(self.active.number, offset, &payload[start..start + bytes]);
+            let record = &payload[start..start + bytes];
+            let slot = self.files.slot_key().make_slot(self.active.number, offset, record);
             self.placed.push((index, slot));
         }
         payload.clear();

@@ -2,7 +2,7 @@
 //! of all entries. Does no I/O.
 //!
 //! An entry stays in memory at least until it is durable. Beyond [`RECENT_BYTES_MAX`], the oldest
-//! entries are evicted, and only a [`Slot`] of 44 bytes remains of each.
+//! entries are evicted, and only a [`Slot`] of 28 bytes remains of each.
 //!
 //! `LogStore` appends entries here before they are durable. After the write, the writer thread
 //! calls `set_slot` and `mark_flushed`. At a start, `replay` rebuilds everything from the log's
@@ -12,10 +12,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-use conclave_crypto::sha256;
-
-use super::format::ids::SegmentNumber;
 use super::format::record::{Bounds, LogChange, LogMeta};
+use super::slot::Slot;
 use crate::types::{Entry, LogId, Vote};
 
 /// The size of the cache of decoded entries, which keeps apply and the replication to healthy
@@ -42,36 +40,6 @@ pub(super) struct MemoryLog {
     /// Counts truncations and purges, so that a disk read can detect a concurrent removal.
     removals: u64,
     failure: Option<String>,
-}
-
-/// The position and the digest of an entry's record.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Slot {
-    /// Meaningless until the entry is durable, and so are `offset` and `sha256`.
-    pub(super) segment: SegmentNumber,
-    /// The offset in the segment file.
-    pub(super) offset: u32,
-    /// The length of the record, without sector headers.
-    pub(super) bytes: u32,
-    /// The digest of the record as this process wrote or authenticated it. The disk may return
-    /// other bytes later.
-    pub(super) sha256: [u8; 32],
-}
-
-impl Slot {
-    pub(super) fn new(segment: SegmentNumber, offset: u64, record: &[u8]) -> Self {
-        Self {
-            segment,
-            offset: offset as u32,
-            bytes: record.len() as u32,
-            sha256: sha256(&[record]),
-        }
-    }
-
-    fn unplaced(bytes: usize) -> Self {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        Self { segment: SegmentNumber(0), offset: 0, bytes, sha256: [0; 32] }
-    }
 }
 
 struct CachedEntry {

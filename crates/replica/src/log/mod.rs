@@ -12,6 +12,7 @@
 //! - `writer` and `journal`: the thread that commits, and its segment files.
 //! - `allocator`: creates segments in advance.
 //! - `memory` and `read`: recent entries from memory, older entries from the disk.
+//! - `slot`: the place of an entry on the disk, and the tag that checks a read.
 //! - `tail`: the end of the log and the age of its entries.
 //! - `replay`: checks the files at a start.
 //! - `format`: the bytes on the disk.
@@ -62,6 +63,7 @@ mod new_segment;
 mod overlay;
 mod read;
 mod replay;
+mod slot;
 mod store;
 mod tail;
 mod writer;

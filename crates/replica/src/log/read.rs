@@ -1,7 +1,7 @@
-//! Reads entries from the disk, and compares each record with its digest in memory.
+//! Reads entries from the disk, and compares each record with its tag in memory.
 //!
 //! `LogStore` reads here when an entry has left the cache. An entry is one *record* in a file of
-//! the log (a *segment*), and its `Slot` in memory has the record's place and SHA-256. The digest
+//! the log (a *segment*), and its `Slot` in memory has the record's place and tag. The tag
 //! detects an attacker who changes the file while the node runs; a checksum would not.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_crypto::sha256;
 use parking_lot::RwLock;
 
 use super::dir::SegmentFile;
@@ -17,7 +16,7 @@ use super::error::Damage;
 use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::record::decode_entry_record;
 use super::format::sector::{SECTOR, Salt, extract_payload, span};
-use super::memory::Slot;
+use super::slot::{Slot, SlotKey};
 use crate::types::Entry;
 
 /// The size limit of one read call. A single entry may be larger.
@@ -29,15 +28,21 @@ const GAP_BYTES_MAX: u32 = 16 << 10;
 #[derive(Debug)]
 pub(super) struct OpenFiles {
     owner: LogOwner,
+    slot_key: SlotKey,
     open: RwLock<BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>>,
 }
 
 impl OpenFiles {
     pub(super) fn new(
         owner: LogOwner,
+        slot_key: SlotKey,
         open: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
     ) -> Self {
-        Self { owner, open: RwLock::new(open) }
+        Self { owner, slot_key, open: RwLock::new(open) }
+    }
+
+    pub(super) fn slot_key(&self) -> &SlotKey {
+        &self.slot_key
     }
 
     pub(super) fn insert(&self, number: SegmentNumber, file: Arc<dyn SegmentFile>) {
@@ -85,7 +90,7 @@ impl OpenFiles {
             let record =
                 extract_payload(salt, bytes, first, slot.offset.into(), slot.bytes as usize);
             let record = record.ok_or_else(|| damaged(Damage::Checksum { index }))?;
-            if sha256(&[&record]) != slot.sha256 {
+            if !self.slot_key.is_unchanged(slot, &record) {
                 return Err(damaged(Damage::Changed { index }));
             }
             entries.push(decode_entry_record(index, Bytes::from(record)).map_err(damaged)?);

@@ -31,8 +31,9 @@ use super::format::sector::{
     BatchNumber, SECTOR, Salt, Sector, Written, decode_sector, file_offset, round_up_to_page,
 };
 use super::format::segment::{FIRST_BATCH_SECTOR, Header, HeaderError, SEGMENT_BYTES_MIN};
-use super::memory::{MemoryLog, Slot};
+use super::memory::MemoryLog;
 use super::new_segment::UNFINISHED;
+use super::slot::SlotKey;
 use crate::disk::MacTag;
 
 /// A segment that holds batches.
@@ -93,6 +94,7 @@ pub(super) fn segment_numbers(dir: &dyn LogDir) -> io::Result<Vec<SegmentNumber>
 pub(super) fn replay_log(
     dir: &dyn LogDir,
     owner: LogOwner,
+    slot_key: &SlotKey,
     memory: &mut MemoryLog,
 ) -> Result<ReplayedLog, ReplayError> {
     // A killed process may have renamed segments without syncing the directory.
@@ -107,6 +109,7 @@ pub(super) fn replay_log(
         }
     }
     let mut replay = Replay {
+        slot_key,
         memory,
         files: BTreeMap::new(),
         used_segments: VecDeque::new(),
@@ -192,6 +195,7 @@ fn read_segment(
 }
 
 struct Replay<'a> {
+    slot_key: &'a SlotKey,
     memory: &'a mut MemoryLog,
     files: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
     used_segments: VecDeque<UsedSegment>,
@@ -325,8 +329,8 @@ impl Replay<'_> {
                         }
                         *last_index = (*last_index).max(Some(found.index));
                     }
-                    let slot =
-                        Slot::new(segment.number, offset_in_file, &batch.payload[start..offset]);
+                    let bytes = &batch.payload[start..offset];
+                    let slot = self.slot_key.make_slot(segment.number, offset_in_file, bytes);
                     self.memory.replay(change, slot);
                 }
             }
