@@ -1,0 +1,50 @@
+//! The results of applying a command, which the replica stores or passes on.
+
+use std::sync::Arc;
+
+use conclave_proto::audit::ChainEntry;
+use conclave_proto::store as proto;
+
+use crate::{LogIndex, RecordId};
+
+/// The work that remains for the replica after a command: store the blobs, append the chain entries
+/// to the audit log's segment files, and send the outcomes to the proposing nodes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ApplyEffects {
+    /// The outcome of every txn of a batch, in order.
+    pub outcomes: Vec<proto::Outcome>,
+    /// Blobs to store or delete (`None`), in order. If a record appears twice, the later write
+    /// wins.
+    pub writes: Vec<(RecordId, Option<Arc<[u8]>>)>,
+    /// New entries of the audit chain, with their segment numbers.
+    pub chain_entries: Vec<(u64, ChainEntry)>,
+    /// Whether a chain entry started a new segment.
+    pub rolled: bool,
+    /// The result of a checkpoint command.
+    pub checkpoint: Option<StateCheckpoint>,
+    /// The result of a successful session registration.
+    pub registered: Option<RegisteredSession>,
+}
+
+/// The digests of the state at a checkpoint command. Replicas compare the digests to detect
+/// divergence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateCheckpoint {
+    /// The log index of the command.
+    pub index: LogIndex,
+    /// See [`State::state_digest`](crate::State::state_digest).
+    pub state_digest: [u8; 32],
+    /// The hash at the head of the audit chain.
+    pub head: [u8; 32],
+}
+
+/// A newly registered client session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RegisteredSession {
+    /// The session id, part of every [`TxnId`](crate::TxnId) of the session.
+    pub session: u64,
+    /// The node that owns the session.
+    pub raft_id: u64,
+    /// The nonce by which the proposer recognizes its own registration.
+    pub nonce: [u8; 16],
+}
