@@ -169,6 +169,18 @@ impl Head {
         self.size += 1;
     }
 
+    /// The change that the newest entry has made. `None` for an empty chain.
+    pub fn last_step(&self) -> Option<HeadStep> {
+        Some(HeadStep { hash: self.hash, subtree: *self.frontier().last()? })
+    }
+
+    /// Appends an entry without hashing. The head that made `step` must have been equal to this one.
+    pub fn repeat_step(&mut self, step: HeadStep) {
+        self.hash = step.hash;
+        self.frontier.repeat_push(self.size, step.subtree);
+        self.size += 1;
+    }
+
     /// Appends an existing chain entry, after verifying the index and hash.
     ///
     /// # Errors
@@ -182,6 +194,15 @@ impl Head {
     pub fn root(&self) -> Hash {
         self.frontier.root()
     }
+}
+
+/// The change that one entry makes to a [`Head`], by which a copy of that head can follow. A step
+/// has no encoding, because it is trusted only in the process that computed it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HeadStep {
+    hash: Hash,
+    /// The root of the largest perfect subtree that ends with the entry.
+    subtree: Hash,
 }
 
 /// The reason why an entry cannot be appended to the chain.

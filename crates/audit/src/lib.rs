@@ -50,8 +50,8 @@ pub mod verify;
 mod wire;
 
 pub use chain::{
-    ChainError, ChainFields, Head, HeadError, MAX_ENCRYPTED, chain_hash, check_chain_entry,
-    check_encrypted,
+    ChainError, ChainFields, Head, HeadError, HeadStep, MAX_ENCRYPTED, chain_hash,
+    check_chain_entry, check_encrypted,
 };
 pub use checkpoint::{Checkpoint, Origin};
 pub use entry::{EntryError, check_entry, commitment, decode_entry, encode_entry, new_entry};

@@ -46,6 +46,12 @@ impl Frontier {
         self.0.push(node);
     }
 
+    /// Repeats a [`Frontier::push`] without hashing. `subtree` is the last node after that push.
+    pub(crate) fn repeat_push(&mut self, size: u64, subtree: Hash) {
+        self.0.truncate(self.0.len().saturating_sub(size.trailing_ones() as usize));
+        self.0.push(subtree);
+    }
+
     /// The root of the tree. The root of an empty tree is `SHA-256("")`.
     pub fn root(&self) -> Hash {
         let folded = self.0.iter().copied().rev().reduce(|right, left| node_hash(&left, &right));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_audit::HeadStep;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store as proto;
 
@@ -16,14 +17,25 @@ pub struct ApplyEffects {
     /// Blobs to store or delete (`None`), in order. If a record appears twice, the later write
     /// wins.
     pub writes: Vec<(RecordId, Option<Arc<[u8]>>)>,
-    /// New entries of the audit chain, with their segment numbers.
-    pub chain_entries: Vec<(u64, ChainEntry)>,
+    /// New entries of the audit chain.
+    pub chain_entries: Vec<AppendedEntry>,
     /// Whether a chain entry started a new segment.
     pub rolled: bool,
     /// The result of a checkpoint command.
     pub checkpoint: Option<StateCheckpoint>,
     /// The result of a successful session registration.
     pub registered: Option<RegisteredSession>,
+}
+
+/// A new entry of the audit chain.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AppendedEntry {
+    /// The number of the segment file that gets the entry.
+    pub segment: u64,
+    /// The entry with its index and hash.
+    pub entry: ChainEntry,
+    /// The entry's change to the head of the chain, which the files need not compute again.
+    pub step: HeadStep,
 }
 
 /// The digests of the state at a checkpoint command. Replicas compare the digests to detect

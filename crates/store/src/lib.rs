@@ -45,7 +45,7 @@ pub mod view;
 pub use audit_start::AuditStart;
 pub use command::{FEATURE_LEVEL, Fatal, check_command};
 pub use digest::{BlobDigest, GuardDigest, LengthError};
-pub use effects::{ApplyEffects, RegisteredSession, StateCheckpoint};
+pub use effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};
 pub use id::{ChildSet, Kind, LogIndex, RecordId, RecordIdError, Revision, TimeMs, TxnId};
 pub use limits::MAX_GUARDS_PER_TXN;
 pub use memory::MemoryStore;

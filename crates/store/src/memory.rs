@@ -85,7 +85,7 @@ impl MemoryStore {
             };
         }
         self.chain_entries
-            .extend(applied.chain_entries.iter().map(|(_, chain_entry)| chain_entry.clone()));
+            .extend(applied.chain_entries.iter().map(|appended| appended.entry.clone()));
         Ok(applied)
     }
 

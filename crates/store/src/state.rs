@@ -34,7 +34,7 @@ use conclave_proto::store as proto;
 use prost::Message;
 
 use crate::command::{FEATURE_LEVEL, ParsedCommand, ParsedTxn, TxnContent, parse};
-use crate::effects::{ApplyEffects, RegisteredSession, StateCheckpoint};
+use crate::effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};
 use crate::limits::MAX_DECISION_SKEW_MS;
 use crate::tables::idempotency::{IdempotencyTable, StoredResponse};
 use crate::tables::records::Records;
@@ -297,10 +297,11 @@ impl State {
         for &RecordUse { record, operation } in update.uses {
             self.records.record_use(record, LastUse { time, operation, audit_index });
         }
-        let chain_entry = self.extend_chain(revision, id, update.audit);
-        let frame_bytes = FRAME_OVERHEAD + chain_entry.encoded_len();
-        effects.rolled |= self.segment.add(chain_entry.index, frame_bytes as u64);
-        effects.chain_entries.push((self.segment.number, chain_entry));
+        let entry = self.extend_chain(revision, id, update.audit);
+        let step = self.head.last_step().expect("the chain has just got an entry");
+        let frame_bytes = FRAME_OVERHEAD + entry.encoded_len();
+        effects.rolled |= self.segment.add(entry.index, frame_bytes as u64);
+        effects.chain_entries.push(AppendedEntry { segment: self.segment.number, entry, step });
     }
 
     fn extend_chain(

@@ -31,6 +31,18 @@ fn golden_hashes() {
     );
 }
 
+#[test]
+fn a_head_that_repeats_the_steps_of_another_stays_equal() {
+    let mut head = Head::genesis(&DOMAIN);
+    let mut copy = head.clone();
+    assert_eq!(head.last_step(), None);
+    for index in 0..1_100_u64 {
+        head.append_hash(sha256(&[&index.to_be_bytes()]));
+        copy.repeat_step(head.last_step().unwrap());
+        assert_eq!(copy, head);
+    }
+}
+
 /// Changing any field of a chain entry changes the hash.
 #[test]
 fn the_chain_hash_covers_every_field() {

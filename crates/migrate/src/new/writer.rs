@@ -150,11 +150,12 @@ impl DomainWriter {
         let effects = self.state.apply(self.state.applied().0 + 1, &command);
         let effects = effects.map_err(MigrateError::new_domain)?;
         self.blobs.extend(effects.writes.into_iter().filter_map(|(id, blob)| Some((id, blob?))));
-        for (number, chain_entry) in effects.chain_entries {
+        for appended in effects.chain_entries {
+            let number = appended.segment;
             let domain = self.keyring.domain().0;
-            let header = Header { number, first_index: chain_entry.index, domain };
+            let header = Header { number, first_index: appended.entry.index, domain };
             let segment = self.segments.entry(number).or_insert(encode_header(&header).to_vec());
-            segment.extend(encode_frame(&chain_entry));
+            segment.extend(encode_frame(&appended.entry));
         }
         Ok(())
     }

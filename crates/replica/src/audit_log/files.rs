@@ -3,7 +3,7 @@
 //! The audit log is a hash chain of *chain entries*, and a *segment* is one numbered file of the
 //! chain. An entry passes three stages:
 //!
-//! 1. `append` buffers the entry, when the state machine applies a Raft entry.
+//! 1. `append_applied` buffers the entry, when the state machine applies a Raft entry.
 //! 2. `write` makes the entry readable, without an fsync. After a crash, the replay of the Raft log
 //!    writes the entry again.
 //! 3. `sync` or `unsynced` makes the entry durable, before a snapshot lets Raft purge its log.
@@ -19,7 +19,7 @@ use std::thread::JoinHandle;
 use conclave_audit::segment::{self, Header};
 use conclave_audit::{DomainId, Head};
 use conclave_proto::audit::ChainEntry;
-use conclave_store::AuditStart;
+use conclave_store::{AppendedEntry, AuditStart};
 
 use super::error::AuditLogError;
 use super::gap::{Gap, HistoryStatus, PublishedStatus};
@@ -181,8 +181,24 @@ impl AuditLog {
         self.segments.iter().map(|segment| (segment.number, segment.first..segment.end)).collect()
     }
 
-    /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].
+    /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`]. Computes the
+    /// Merkle tree, so that the caller can check a received snapshot against [`AuditLog::head`].
     pub(crate) fn append(&mut self, number: u64, entry: &ChainEntry) -> Result<(), AuditLogError> {
+        self.buffer_entry(number, entry)?;
+        self.appended.append_hash(ChainEnd::after(entry).hash);
+        self.anchor_if_due();
+        Ok(())
+    }
+
+    /// Like [`AuditLog::append`], for an entry whose hashes this node's state has just computed.
+    pub(crate) fn append_applied(&mut self, applied: &AppendedEntry) -> Result<(), AuditLogError> {
+        self.buffer_entry(applied.segment, &applied.entry)?;
+        self.appended.repeat_step(applied.step);
+        self.anchor_if_due();
+        Ok(())
+    }
+
+    fn buffer_entry(&mut self, number: u64, entry: &ChainEntry) -> Result<(), AuditLogError> {
         let (current, end) = (self.next_segment - 1, self.end());
         let continues = self.segments.last().is_some_and(|it| (it.number, it.end) == (number, end));
         if entry.index != end || !(continues || number == self.next_segment) {
@@ -203,14 +219,16 @@ impl AuditLog {
         if let Some(last) = self.segments.last_mut() {
             last.add_entry(last.bytes + frame.len() as u64);
         }
-        self.appended.append_hash(ChainEnd::after(entry).hash);
+        Ok(())
+    }
+
+    fn anchor_if_due(&mut self) {
         if self.appended.size.is_multiple_of(ANCHOR_INTERVAL) {
             self.anchor_end();
             if let Some(last) = self.segments.last_mut() {
                 last.note_subtree(&self.appended);
             }
         }
-        Ok(())
     }
 
     fn buffer(&mut self, number: u64, bytes: &[u8]) {

@@ -43,7 +43,7 @@ pub async fn read_history(
                     continue;
                 };
                 let applied = state.apply(index, &decode(index, command.bytes())?)?;
-                applied.chain_entries.iter().for_each(|(_, chain_entry)| take(chain_entry));
+                applied.chain_entries.iter().for_each(|appended| take(&appended.entry));
             }
         }
     }

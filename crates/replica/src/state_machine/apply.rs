@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store::{self as proto, outcome};
-use conclave_store::{RegisteredSession, StateCheckpoint};
+use conclave_store::{AppendedEntry, RegisteredSession, StateCheckpoint};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
@@ -215,12 +215,12 @@ impl AppliedState {
             for entry in entries {
                 round.apply(&mut content, entry)?;
             }
-            for (segment, chain_entry) in &round.chain_entries {
-                audit_log.append(*segment, chain_entry)?;
+            for appended in &round.chain_entries {
+                audit_log.append_applied(appended)?;
             }
             audit_log.write()?;
             let mut recent = self.recent_entries.lock();
-            round.chain_entries.drain(..).for_each(|(_, chain_entry)| recent.push(chain_entry));
+            round.chain_entries.drain(..).for_each(|appended| recent.push(appended.entry));
             round.applied_index = content.state.applied().0;
         }
         Ok(self.publish(round, entries.len()))
@@ -318,8 +318,7 @@ pub(super) const UNPOISONED: &str =
 #[derive(Default)]
 struct ApplyRound {
     replies: Vec<ApplyReply>,
-    /// Each entry with the number of its audit segment file.
-    chain_entries: Vec<(u64, ChainEntry)>,
+    chain_entries: Vec<AppendedEntry>,
     checkpoints: Vec<StateCheckpoint>,
     registered: Vec<RegisteredSession>,
     time_ms: Option<u64>,

@@ -47,7 +47,10 @@ impl Fixture {
         let log_id = LogId::new(Leader { term: 1, node_id: 1 }, self.next);
         self.next += 1;
         let entry = Entry { log_id, payload: Payload { command, membership: None } };
-        self.applied.apply(&[entry]).unwrap().remove(0)
+        let reply = self.applied.apply(&[entry]).unwrap().remove(0);
+        let head = self.applied.view().state().head().clone();
+        assert_eq!(self.applied.audit_log().head(), &head);
+        reply
     }
 
     pub(crate) fn write(&mut self, writes: &[(u64, Option<&str>)]) {

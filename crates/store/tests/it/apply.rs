@@ -374,13 +374,13 @@ fn segments_roll_before_the_entry_that_would_not_fit() {
     let applied = state.apply(2, &batch(&[txn(1), txn(2), txn(3), large, txn(5)]));
     let shown = show(&applied);
     let segments: Vec<_> =
-        applied.unwrap().chain_entries.iter().map(|(segment, _)| *segment).collect();
+        applied.unwrap().chain_entries.iter().map(|appended| appended.segment).collect();
     assert_eq!(segments, [1, 1, 2, 3, 4], "{shown}");
     assert!(shown.ends_with("rolled"));
     let position = state.segment();
     assert_eq!((position.number, position.first), (4, 4));
     let applied = state.apply(3, &batch(&[txn(6)])).unwrap();
-    assert!(!applied.rolled && applied.chain_entries[0].0 == 4);
+    assert!(!applied.rolled && applied.chain_entries[0].segment == 4);
 }
 
 /// A session retains a limited number of outcomes. An evicted txn is rejected instead of applied

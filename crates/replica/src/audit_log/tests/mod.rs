@@ -9,7 +9,7 @@ use std::path::Path;
 use conclave_audit::{ChainFields, DomainId, Head, segment};
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
-use conclave_store::AuditStart;
+use conclave_store::{AppendedEntry, AuditStart};
 
 use crate::audit_log::boundaries::BoundaryFile;
 use crate::audit_log::error::AuditLogError;
@@ -68,6 +68,31 @@ fn written(dir: &Path, count: u64) -> (Vec<ChainEntry>, Vec<Head>) {
     write(&mut audit_log, &entries);
     assert_eq!(read(&audit_log, 0, count), entries);
     (entries, ends)
+}
+
+/// Segments end at an anchor and between two anchors, and the log starts in the middle of one.
+#[test]
+fn applied_entries_give_the_same_files_and_anchors_as_received_entries() {
+    let (entries, ends) = chain(1_100);
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [mut received, mut applied] = dirs.each_ref().map(|dir| {
+        write(&mut open(dir.path(), &ends[0]).unwrap(), &entries[..7]);
+        open(dir.path(), &ends[7]).unwrap()
+    });
+    for (entry, head) in entries.into_iter().zip(&ends[1..]).skip(7) {
+        let segment = entry.index / 384 + 1;
+        received.append(segment, &entry).unwrap();
+        let step = head.last_step().unwrap();
+        applied.append_applied(&AppendedEntry { segment, entry, step }).unwrap();
+        assert_eq!(applied.head(), head);
+    }
+    received.write().unwrap();
+    applied.write().unwrap();
+    assert_eq!(format!("{:?}", applied.segments), format!("{:?}", received.segments));
+    for number in 1..=3 {
+        let files = dirs.each_ref().map(|dir| fs::read(segment_path(dir.path(), number)).unwrap());
+        assert_eq!(files[0], files[1]);
+    }
 }
 
 /// The disk became full in the middle of an entry.

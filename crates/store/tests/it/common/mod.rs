@@ -4,8 +4,9 @@ use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_store::{
-    ApplyEffects, BatchBuilder, BlobDigest, ChildSet, FailedGuard, Fatal, GuardDigest, Kind,
-    MemoryStore, Outcome, RecordId, RecordUse, State, TxnBody, TxnId, View, Write,
+    AppendedEntry, ApplyEffects, BatchBuilder, BlobDigest, ChildSet, FailedGuard, Fatal,
+    GuardDigest, Kind, MemoryStore, Outcome, RecordId, RecordUse, State, TxnBody, TxnId, View,
+    Write,
 };
 use prost::Message;
 
@@ -166,7 +167,7 @@ pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
         let blob = blob.as_ref().map(|blob| String::from_utf8_lossy(blob).into_owned());
         lines.push(format!("{} = {}", short(*record), blob.unwrap_or("nothing".into())));
     }
-    for (segment, chain_entry) in &applied.chain_entries {
+    for AppendedEntry { segment, entry: chain_entry, .. } in &applied.chain_entries {
         lines.push(format!(
             "entry {} of {}/{} at {}.{} in segment {segment}",
             chain_entry.index,
