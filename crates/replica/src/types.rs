@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_proto::store::{self, Outcome};
+use conclave_store::{CheckedCommand, Fatal};
 use openraft::entry::RaftPayload;
 use openraft::impls::leader_id_adv::LeaderId;
 use parking_lot::Mutex;
@@ -51,15 +52,22 @@ openraft::declare_raft_types!(
 #[derive(Clone)]
 pub struct Command {
     bytes: Bytes,
-    /// Each node checks a command before the append. The decoded message waits here until the node
-    /// applies the command.
-    decoded: Arc<Mutex<Option<store::Command>>>,
+    /// Each node checks a command before the append. The result waits here until the node applies
+    /// the command.
+    checked: Arc<Mutex<Option<CheckedCommand>>>,
+}
+
+/// Why this node cannot apply a command.
+#[derive(Debug)]
+pub(crate) enum CommandError {
+    Undecodable(DecodeError),
+    Fatal(Fatal),
 }
 
 impl Command {
     /// Wraps bytes from the disk or the wire, without a check.
     pub fn from_bytes(bytes: Bytes) -> Self {
-        Self { bytes, decoded: Arc::default() }
+        Self { bytes, checked: Arc::default() }
     }
 
     /// The encoded message.
@@ -67,21 +75,31 @@ impl Command {
         &self.bytes
     }
 
-    pub(crate) fn encode(message: store::Command) -> Self {
-        let command = Self::from_bytes(message.encode_to_vec().into());
-        command.keep_decoded(message);
-        command
+    /// Encodes and checks a new command.
+    pub(crate) fn encode(message: store::Command) -> Result<Self, Fatal> {
+        let bytes = message.encode_to_vec().into();
+        let checked = CheckedCommand::parse(message)?;
+        Ok(Self { bytes, checked: Arc::new(Mutex::new(Some(checked))) })
     }
 
-    /// Takes the kept message, or decodes the bytes.
-    pub(crate) fn take_decoded(&self) -> Result<store::Command, DecodeError> {
-        let kept = self.decoded.lock().take();
-        kept.map_or_else(|| store::Command::decode(self.bytes.clone()), Ok)
+    pub(crate) fn decode(&self) -> Result<store::Command, DecodeError> {
+        store::Command::decode(self.bytes.clone())
     }
 
-    /// `message` must be the decoded form of these bytes.
-    pub(crate) fn keep_decoded(&self, message: store::Command) {
-        *self.decoded.lock() = Some(message);
+    /// Checks the bytes, and keeps the result for [`Command::take_checked`].
+    pub(crate) fn check(&self) -> Result<(), CommandError> {
+        let checked = self.take_checked()?;
+        *self.checked.lock() = Some(checked);
+        Ok(())
+    }
+
+    /// Takes the kept result, or checks the bytes.
+    pub(crate) fn take_checked(&self) -> Result<CheckedCommand, CommandError> {
+        if let Some(checked) = self.checked.lock().take() {
+            return Ok(checked);
+        }
+        let message = self.decode().map_err(CommandError::Undecodable)?;
+        CheckedCommand::parse(message).map_err(CommandError::Fatal)
     }
 }
 

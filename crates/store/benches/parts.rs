@@ -6,7 +6,7 @@
 use std::hint::black_box;
 
 use conclave_proto::store::Command;
-use conclave_store::{Kind, RecordId, State, check_command};
+use conclave_store::{CheckedCommand, Kind, RecordId, State};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 
 #[path = "../tests/it/common/mod.rs"]
@@ -79,10 +79,10 @@ fn apply(c: &mut Criterion) {
         group.bench_function(name, |b| {
             let next = || {
                 sequence += TXNS;
-                make(sequence)
+                CheckedCommand::parse(make(sequence)).unwrap()
             };
-            let run = |command: Command| {
-                let applied = state.apply(index, &command).unwrap();
+            let run = |command: CheckedCommand| {
+                let applied = state.apply_checked(index, command).unwrap();
                 index += 1;
                 applied
             };
@@ -91,7 +91,9 @@ fn apply(c: &mut Criterion) {
     }
     group.finish();
     let command = reads(1);
-    c.bench_function("check a batch of 64", |b| b.iter(|| check_command(black_box(&command))));
+    c.bench_function("check a batch of 64", |b| {
+        b.iter_batched(|| command.clone(), CheckedCommand::parse, BatchSize::SmallInput);
+    });
 }
 
 fn digest(c: &mut Criterion) {

@@ -1,5 +1,5 @@
-//! Parses a command (the payload of a Raft log entry) into checked types. `State::apply` parses the
-//! whole command before the state changes.
+//! Parses a command (the payload of a Raft log entry) into checked types, before the state
+//! changes.
 //!
 //! A command is one of:
 //!
@@ -16,8 +16,9 @@
 //! - An unknown operation or record kind is [`Fatal`]. A newer version may understand the command,
 //!   so skipping it would make the replicas diverge permanently.
 //!
-//! Leader and followers call [`check_command`] before appending, so fatal commands stay out of the
-//! log.
+//! Leader and followers call [`CheckedCommand::parse`] before appending, so fatal commands stay out
+//! of the log. Parsing also hashes the blobs and the audit entries. This needs no state, so it runs
+//! beside apply, which can use only one core.
 
 use conclave_proto::Feature;
 use conclave_proto::store as proto;
@@ -25,9 +26,11 @@ use prost::Message;
 
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
 use crate::txn::body::{CheckedEntry, TxnSizes, check_sizes, check_writes};
-use crate::txn::guard::Guard;
-use crate::txn::write::{RecordUse, WriteOpRef, WriteRef};
-use crate::{BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TxnId, feature_level};
+use crate::txn::guard::{BatchGuards, Guard};
+use crate::txn::write::{CheckedWrite, RecordUse, Write, WriteOp};
+use crate::{
+    BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TimeMs, TxnId, feature_level,
+};
 
 /// The highest feature level that this version can apply. A command's *feature level* is the
 /// version of the state machine that the command requires. See [`feature_level`].
@@ -59,42 +62,59 @@ pub enum Fatal {
     OutOfOrder { index: u64, applied: u64 },
 }
 
-/// Checks that `command` may enter the log. The txns may still conflict or be rejected.
-pub fn check_command(command: &proto::Command) -> Result<(), Fatal> {
-    parse(command).map(|_| ())
+/// A command that may enter the log. Its txns may still conflict or be rejected.
+///
+/// The type has no encoding, so every node computes the digests in it by itself.
+pub struct CheckedCommand {
+    pub(crate) time: TimeMs,
+    pub(crate) op: ParsedCommand,
 }
 
-pub(crate) enum ParsedCommand<'a> {
-    Batch(Vec<ParsedTxn<'a>>),
+impl CheckedCommand {
+    /// Checks `command`, and hashes its blobs and audit entries.
+    pub fn parse(command: proto::Command) -> Result<CheckedCommand, Fatal> {
+        require_level(command.feature_level)?;
+        let op = parse_op(command.op.ok_or(Fatal::UnknownOperation)?)?;
+        Ok(CheckedCommand { time: TimeMs(command.time_ms), op })
+    }
+}
+
+pub(crate) enum ParsedCommand {
+    Batch {
+        guards: BatchGuards,
+        txns: Vec<ParsedTxn>,
+    },
     /// The Raft id and nonce of a new session. `None` if either is malformed.
     Register(Option<(u64, [u8; 16])>),
     Checkpoint,
-    MemberChange {
-        writes: Vec<WriteRef<'a>>,
-        audit: CheckedEntry<'a>,
-    },
+    MemberChange(StateUpdate),
 }
 
-pub(crate) struct ParsedTxn<'a> {
+pub(crate) struct ParsedTxn {
     pub(crate) id: TxnId,
-    pub(crate) content: Result<TxnContent<'a>, BodyError>,
+    pub(crate) content: Result<TxnContent, BodyError>,
 }
 
-pub(crate) struct TxnContent<'a> {
+pub(crate) struct TxnContent {
     pub(crate) now_ms: u64,
-    pub(crate) guards: Vec<Guard>,
-    pub(crate) writes: Vec<WriteRef<'a>>,
-    pub(crate) uses: Vec<RecordUse>,
-    pub(crate) audit: CheckedEntry<'a>,
+    /// Positions of well-formed guards in the [`BatchGuards`].
+    pub(crate) guards: Vec<u32>,
+    pub(crate) update: StateUpdate,
     pub(crate) idempotency_key: Option<[u8; 32]>,
-    pub(crate) response: &'a [u8],
+    pub(crate) response: Vec<u8>,
 }
 
-pub(crate) fn parse(command: &proto::Command) -> Result<ParsedCommand<'_>, Fatal> {
+/// The state changes of a committed txn or of a membership change.
+pub(crate) struct StateUpdate {
+    pub(crate) writes: Vec<CheckedWrite>,
+    pub(crate) uses: Vec<RecordUse>,
+    pub(crate) audit: CheckedEntry,
+}
+
+fn parse_op(op: proto::command::Op) -> Result<ParsedCommand, Fatal> {
     use proto::command::Op as Wire;
-    require_level(command.feature_level)?;
-    Ok(match command.op.as_ref().ok_or(Fatal::UnknownOperation)? {
-        Wire::Batch(batch) => ParsedCommand::Batch(parse_batch(batch)?),
+    Ok(match op {
+        Wire::Batch(batch) => parse_batch(batch)?,
         Wire::RegisterSession(register) => match register.nonce.as_slice().try_into() {
             Ok(nonce) if register.raft_id != 0 => {
                 ParsedCommand::Register(Some((register.raft_id, nonce)))
@@ -103,7 +123,7 @@ pub(crate) fn parse(command: &proto::Command) -> Result<ParsedCommand<'_>, Fatal
         },
         Wire::Checkpoint(_) => ParsedCommand::Checkpoint,
         Wire::MemberChange(change) => match parse_member_change(change) {
-            Ok(parsed) => parsed,
+            Ok(update) => ParsedCommand::MemberChange(update),
             Err(ParseError::Fatal(fatal)) => return Err(fatal),
             Err(ParseError::Malformed(error)) => return Err(Fatal::MemberChange(error)),
         },
@@ -114,22 +134,23 @@ fn require_level(needed: u32) -> Result<(), Fatal> {
     if needed > FEATURE_LEVEL { Err(Fatal::FeatureLevel { needed }) } else { Ok(()) }
 }
 
-fn parse_batch(batch: &proto::Batch) -> Result<Vec<ParsedTxn<'_>>, Fatal> {
+fn parse_batch(batch: proto::Batch) -> Result<ParsedCommand, Fatal> {
     let guards = batch.guards.iter().map(parse_guard).collect::<Result<Vec<_>, Fatal>>()?;
+    let guards = BatchGuards::new(guards);
     let (txns, bytes) = (batch.txns.len(), batch.encoded_len());
     let fits = txns <= MAX_TXNS_PER_BATCH && bytes <= MAX_BATCH_BYTES;
-    let mut parsed = Vec::new();
-    for txn in &batch.txns {
+    let mut parsed = Vec::with_capacity(txns);
+    for txn in batch.txns {
+        let id = TxnId { session: txn.session, sequence: txn.sequence };
         let content = match parse_txn(txn, &guards) {
             Err(ParseError::Fatal(fatal)) => return Err(fatal),
             _ if !fits => Err(BodyError::Batch { txns, bytes }),
             Err(ParseError::Malformed(error)) => Err(error),
             Ok(content) => Ok(content),
         };
-        let id = TxnId { session: txn.session, sequence: txn.sequence };
         parsed.push(ParsedTxn { id, content });
     }
-    Ok(parsed)
+    Ok(ParsedCommand::Batch { guards, txns: parsed })
 }
 
 /// Returns `None` for a malformed guard. Only the txns that refer to the guard are rejected.
@@ -167,11 +188,8 @@ fn parse_child_set(set: Option<&proto::ChildSet>) -> Result<Option<ChildSet>, Fa
     fatal_if_unknown_kind(ChildSet::parse(set))
 }
 
-fn parse_txn<'a>(
-    txn: &'a proto::Txn,
-    guards: &[Option<Guard>],
-) -> Result<TxnContent<'a>, ParseError> {
-    let (writes, uses) = (parse_writes(&txn.writes), parse_uses(&txn.uses));
+fn parse_txn(txn: proto::Txn, guards: &BatchGuards) -> Result<TxnContent, ParseError> {
+    let (writes, uses) = (parse_writes(txn.writes), parse_uses(&txn.uses));
     // A fatal error takes precedence: a malformed write must not hide an unknown record kind.
     let (writes, uses) = match (writes, uses) {
         (Err(ParseError::Fatal(fatal)), _) | (_, Err(ParseError::Fatal(fatal))) => {
@@ -179,7 +197,7 @@ fn parse_txn<'a>(
         }
         (writes, uses) => (writes?, uses?),
     };
-    let audit = check_sizes(&TxnSizes {
+    check_sizes(&TxnSizes {
         guards: txn.guards.len(),
         writes: writes.len(),
         uses: uses.len(),
@@ -187,33 +205,27 @@ fn parse_txn<'a>(
         idempotency_key_bytes: txn.idempotency_key.len(),
         response_bytes: txn.response.len(),
     })?;
-    check_writes(writes.iter().copied())?;
-    // The txns of a batch share one list of guards, and refer to a guard by its position.
-    let mut txn_guards = Vec::with_capacity(txn.guards.len());
-    for &number in &txn.guards {
-        let Some(Some(guard)) = guards.get(number as usize) else {
-            return Err(BodyError::Guard { number }.into());
-        };
-        txn_guards.push(*guard);
+    check_writes(&writes)?;
+    if let Some(&number) = txn.guards.iter().find(|number| guards.get(**number).is_none()) {
+        return Err(BodyError::Guard { number }.into());
     }
+    let writes = writes.into_iter().map(CheckedWrite::new).collect();
     Ok(TxnContent {
         now_ms: txn.now_ms,
-        guards: txn_guards,
-        writes,
-        uses,
-        audit,
+        guards: txn.guards,
+        update: StateUpdate { writes, uses, audit: CheckedEntry::parse(txn.audit)? },
         idempotency_key: txn.idempotency_key.as_slice().try_into().ok(),
-        response: &txn.response,
+        response: txn.response,
     })
 }
 
-fn parse_member_change(change: &proto::MemberChange) -> Result<ParsedCommand<'_>, ParseError> {
+fn parse_member_change(change: proto::MemberChange) -> Result<StateUpdate, ParseError> {
     let bytes = change.encoded_len();
     if bytes > MAX_BATCH_BYTES {
         return Err(BodyError::TooLarge { bytes }.into());
     }
-    let writes = parse_writes(&change.writes)?;
-    let audit = check_sizes(&TxnSizes {
+    let writes = parse_writes(change.writes)?;
+    check_sizes(&TxnSizes {
         guards: 0,
         writes: writes.len(),
         uses: 0,
@@ -221,30 +233,31 @@ fn parse_member_change(change: &proto::MemberChange) -> Result<ParsedCommand<'_>
         idempotency_key_bytes: 0,
         response_bytes: 0,
     })?;
-    check_writes(writes.iter().copied())?;
-    Ok(ParsedCommand::MemberChange { writes, audit })
+    check_writes(&writes)?;
+    let writes = writes.into_iter().map(CheckedWrite::new).collect();
+    Ok(StateUpdate { writes, uses: Vec::new(), audit: CheckedEntry::parse(change.audit)? })
 }
 
 /// Continues after a malformed write, because a later write may cause a fatal error.
-fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, ParseError> {
+fn parse_writes(writes: Vec<proto::Write>) -> Result<Vec<Write>, ParseError> {
     use proto::write::Op as Wire;
     let mut parsed = Vec::with_capacity(writes.len());
     let mut malformed = None;
-    for (position, write) in writes.iter().enumerate() {
+    for (position, write) in writes.into_iter().enumerate() {
         let record = parse_record(&write.record)?;
         let parent = match write.parent.as_slice() {
             [] => Some(None),
             bytes => parse_record(bytes)?.map(Some),
         };
-        let op = match (write.op.as_ref().ok_or(Fatal::UnknownWrite)?, parent) {
-            (Wire::Put(blob), Some(parent)) => Some(WriteOpRef::Put { blob, parent }),
-            (Wire::Delete(true), Some(None)) => Some(WriteOpRef::Delete),
+        let op = match (write.op.ok_or(Fatal::UnknownWrite)?, parent) {
+            (Wire::Put(blob), Some(parent)) => Some(WriteOp::Put { blob, parent }),
+            (Wire::Delete(true), Some(None)) => Some(WriteOp::Delete),
             _ => None,
         };
         match (record, op) {
             (Some(record), Some(op)) => {
-                let write = WriteRef { record, op };
-                feature_level::written_by(write).map_or(Ok(()), require_level)?;
+                let write = Write { record, op };
+                feature_level::written_by(record, write.blob()).map_or(Ok(()), require_level)?;
                 parsed.push(write);
             }
             _ => malformed = malformed.or(Some(BodyError::Write { position })),

@@ -8,7 +8,6 @@
 use conclave_proto::record::FeatureLevel;
 use prost::Message;
 
-use crate::txn::write::{WriteOpRef, WriteRef};
 use crate::{Kind, ReadError, RecordId, View, Write};
 
 /// The record with the level. Absent at level 1.
@@ -30,13 +29,10 @@ pub fn initial_write(supported_levels: impl IntoIterator<Item = u32>) -> Option<
     supported_levels.into_iter().min().filter(|level| *level > 1).map(raise_to)
 }
 
-/// The level that `write` asks for: 0 for a deletion or a malformed blob, and `None` for a write of
-/// another record.
-pub(crate) fn written_by(write: WriteRef<'_>) -> Option<u32> {
-    (write.record == RECORD).then(|| match write.op {
-        WriteOpRef::Put { blob, .. } => decode(blob),
-        WriteOpRef::Delete => 0,
-    })
+/// The level that a write of `blob` to `record` asks for: 0 for a deletion or a malformed blob, and
+/// `None` for a write of another record.
+pub(crate) fn written_by(record: RecordId, blob: Option<&[u8]>) -> Option<u32> {
+    (record == RECORD).then(|| blob.map_or(0, decode))
 }
 
 fn decode(blob: &[u8]) -> u32 {

@@ -43,7 +43,7 @@ mod txn;
 pub mod view;
 
 pub use audit_start::AuditStart;
-pub use command::{FEATURE_LEVEL, Fatal, check_command};
+pub use command::{CheckedCommand, FEATURE_LEVEL, Fatal};
 pub use digest::{BlobDigest, GuardDigest, LengthError};
 pub use effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};
 pub use id::{ChildSet, Kind, LogIndex, RecordId, RecordIdError, Revision, TimeMs, TxnId};

@@ -1,5 +1,5 @@
-//! The replicated state, and [`State::apply`], which every replica calls for each committed command
-//! of the Raft log.
+//! The replicated state, and [`State::apply_checked`], which every replica calls for each committed
+//! command of the Raft log.
 //!
 //! The state consists of *records* (objects such as KMS keys) and the head of the *audit chain*
 //! (the audit log's hash chain). The state holds only the digest of a record's *blob* (content).
@@ -27,21 +27,22 @@
 
 use conclave_audit::segment::FRAME_OVERHEAD;
 use conclave_audit::{ChainFields, Head};
-use conclave_crypto::sha256;
 use conclave_planted_bugs::Bug;
 use conclave_proto::audit::ChainEntry;
 use conclave_proto::store as proto;
 use prost::Message;
 
-use crate::command::{FEATURE_LEVEL, ParsedCommand, ParsedTxn, TxnContent, parse};
+use crate::command::{
+    CheckedCommand, FEATURE_LEVEL, ParsedCommand, ParsedTxn, StateUpdate, TxnContent,
+};
 use crate::effects::{AppendedEntry, ApplyEffects, RegisteredSession, StateCheckpoint};
 use crate::limits::MAX_DECISION_SKEW_MS;
 use crate::tables::idempotency::{IdempotencyTable, StoredResponse};
 use crate::tables::records::Records;
 use crate::tables::sessions::{SessionTable, TxnLookup};
 use crate::txn::body::CheckedEntry;
-use crate::txn::guard::Guard;
-use crate::txn::write::{RecordUse, WriteOpRef, WriteRef};
+use crate::txn::guard::{BatchGuards, Guard};
+use crate::txn::write::{CheckedPut, RecordUse};
 use crate::{
     BlobDigest, ChildSet, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId,
     Rejection, Revision, SegmentPosition, TimeMs, TxnId, feature_level,
@@ -59,13 +60,6 @@ pub struct State {
     pub(crate) records: Records,
     pub(crate) sessions: SessionTable,
     pub(crate) idempotency_keys: IdempotencyTable,
-}
-
-/// The state changes of a committed txn or of a membership change.
-struct StateUpdate<'a> {
-    writes: &'a [WriteRef<'a>],
-    uses: &'a [RecordUse],
-    audit: &'a CheckedEntry<'a>,
 }
 
 impl State {
@@ -95,23 +89,34 @@ impl State {
         self.records.key_writes()
     }
 
-    /// Applies the log entry at `log_index`. After an error, the state is unchanged and the node
-    /// must stop.
+    /// Parses a copy of `command`, and calls [`State::apply_checked`].
     pub fn apply(
         &mut self,
         log_index: u64,
         command: &proto::Command,
     ) -> Result<ApplyEffects, Fatal> {
-        let op = parse(command)?;
+        self.apply_checked(log_index, CheckedCommand::parse(command.clone())?)
+    }
+
+    /// Applies the log entry at `log_index`. After an error, the state is unchanged and the node
+    /// must stop.
+    pub fn apply_checked(
+        &mut self,
+        log_index: u64,
+        command: CheckedCommand,
+    ) -> Result<ApplyEffects, Fatal> {
         self.advance(log_index)?;
-        self.time = self.time.max(TimeMs(command.time_ms));
+        self.time = self.time.max(command.time);
         let mut effects = ApplyEffects::default();
-        match op {
-            ParsedCommand::Batch(txns) => {
-                for (position, txn) in (0u32..).zip(&txns) {
+        match command.op {
+            ParsedCommand::Batch { guards, txns } => {
+                effects.outcomes.reserve(txns.len());
+                effects.chain_entries.reserve(txns.len());
+                for (position, txn) in (0u32..).zip(txns) {
                     let revision = Revision { log_index: self.applied, position };
-                    let outcome = self.apply_txn(revision, txn, &mut effects);
-                    effects.outcomes.push(outcome.to_proto(txn.id));
+                    let id = txn.id;
+                    let outcome = self.apply_txn(revision, txn, &guards, &mut effects);
+                    effects.outcomes.push(outcome.to_proto(id));
                 }
             }
             ParsedCommand::Register(Some((raft_id, nonce))) => {
@@ -128,16 +133,11 @@ impl State {
                 });
             }
             // Raft cannot undo a membership entry, so the leader has checked the guards beforehand.
-            ParsedCommand::MemberChange { writes, audit } => {
+            ParsedCommand::MemberChange(update) => {
                 let revision = Revision { log_index: self.applied, position: 0 };
                 // A membership change has no session, so its audit entry gets session 0.
                 let id = TxnId { session: 0, sequence: log_index };
-                self.apply_update(
-                    revision,
-                    id,
-                    &StateUpdate { writes: &writes, uses: &[], audit: &audit },
-                    &mut effects,
-                );
+                self.apply_update(revision, id, update, &mut effects);
             }
         }
         self.debug_validate();
@@ -177,13 +177,14 @@ impl State {
     fn apply_txn(
         &mut self,
         revision: Revision,
-        txn: &ParsedTxn<'_>,
+        txn: ParsedTxn,
+        guards: &BatchGuards,
         effects: &mut ApplyEffects,
     ) -> Outcome {
         // A compromised node could send a txn under the id of another node's next txn. The random
         // fingerprint keeps the real txn from getting the outcome of the forged txn.
         let fingerprint =
-            txn.content.as_ref().map_or([0; 16], |content| content.audit.fingerprint());
+            txn.content.as_ref().map_or([0; 16], |content| content.update.audit.fingerprint());
         match self.sessions.lookup(txn.id, &fingerprint) {
             TxnLookup::UnknownSession => return Outcome::Rejected(Rejection::UnknownSession),
             TxnLookup::Evicted => return Outcome::Rejected(Rejection::SequenceTooOld),
@@ -191,31 +192,20 @@ impl State {
                 if Bug::AppliedTwice.is_active() =>
             {
                 let outcome = outcome.clone();
-                if let Ok(TxnContent { writes, uses, audit, .. }) = &txn.content {
-                    self.apply_update(
-                        revision,
-                        txn.id,
-                        &StateUpdate { writes, uses, audit },
-                        effects,
-                    );
+                if let Ok(content) = txn.content {
+                    self.apply_update(revision, txn.id, content.update, effects);
                 }
                 return outcome;
             }
             TxnLookup::Duplicate(outcome) => return outcome.clone(),
             TxnLookup::New => {}
         }
-        let outcome = match &txn.content {
+        let outcome = match txn.content {
             Err(_) => Outcome::Rejected(Rejection::Malformed),
-            Ok(content) => match self.failed_precondition(content) {
+            Ok(content) => match self.failed_precondition(&content, guards) {
                 Some(outcome) => outcome,
                 None => {
-                    let TxnContent { writes, uses, audit, .. } = content;
-                    self.apply_update(
-                        revision,
-                        txn.id,
-                        &StateUpdate { writes, uses, audit },
-                        effects,
-                    );
+                    self.apply_update(revision, txn.id, content.update, effects);
                     // An empty response is not stored. The proposer leaves the response empty for
                     // a caller without any rights, so that such callers cannot fill the table.
                     if let Some(key) = content.idempotency_key
@@ -235,7 +225,7 @@ impl State {
 
     /// Checks the idempotency key, decision time and guards of a new, well-formed txn. Returns
     /// `None` if the txn can commit.
-    fn failed_precondition(&self, txn: &TxnContent<'_>) -> Option<Outcome> {
+    fn failed_precondition(&self, txn: &TxnContent, guards: &BatchGuards) -> Option<Outcome> {
         if let Some(stored) = txn.idempotency_key.and_then(|key| self.idempotency_keys.get(&key)) {
             let StoredResponse { revision, response, .. } = stored.clone();
             return Some(Outcome::AlreadyApplied { revision, response });
@@ -244,9 +234,9 @@ impl State {
         if txn.now_ms.abs_diff(self.time.0) > MAX_DECISION_SKEW_MS {
             return Some(Outcome::Conflict { log_index, on: None });
         }
-        let failed = txn.guards.iter().find(|guard| !self.guard_holds(guard));
+        let failed = guards.first_failed(&txn.guards, |guard| self.guard_holds(guard));
         let failed = failed.filter(|_| !Bug::GuardSkipped.is_active());
-        failed.map(|guard| Outcome::Conflict { log_index, on: Some(guard.as_failed()) })
+        failed.map(|guard| Outcome::Conflict { log_index, on: Some(guard) })
     }
 
     fn guard_holds(&self, guard: &Guard) -> bool {
@@ -266,27 +256,28 @@ impl State {
         &mut self,
         revision: Revision,
         id: TxnId,
-        update: &StateUpdate<'_>,
+        update: StateUpdate,
         effects: &mut ApplyEffects,
     ) {
         // The domain record holds the account number of all ARNs. The record is write-once, because
         // changing the account would lock out every principal. Only a compromised member tries.
         let is_write_once = |record: &RecordId| *record == RecordId::singleton(Kind::Domain);
-        for &WriteRef { record, op } in update.writes {
+        for write in update.writes {
+            let record = write.record;
             if is_write_once(&record) && self.records.get(&record).is_some() {
                 continue;
             }
-            match feature_level::written_by(WriteRef { record, op }) {
+            match feature_level::written_by(record, write.blob()) {
                 Some(level) if level <= self.feature_level => continue,
                 Some(level) => self.feature_level = level,
                 None => {}
             }
-            let blob = match op {
-                WriteOpRef::Put { blob, parent } => {
-                    self.records.put(record, BlobDigest::of(blob), parent);
-                    Some(blob.into())
+            let blob = match write.put {
+                Some(CheckedPut { blob, digest, parent }) => {
+                    self.records.put(record, digest, parent);
+                    Some(blob)
                 }
-                WriteOpRef::Delete => {
+                None => {
                     self.records.delete(&record);
                     None
                 }
@@ -294,7 +285,7 @@ impl State {
             effects.writes.push((record, blob));
         }
         let (time, audit_index) = (self.time, self.head.size);
-        for &RecordUse { record, operation } in update.uses {
+        for RecordUse { record, operation } in update.uses {
             self.records.record_use(record, LastUse { time, operation, audit_index });
         }
         let entry = self.extend_chain(revision, id, update.audit);
@@ -304,12 +295,7 @@ impl State {
         effects.chain_entries.push(AppendedEntry { segment: self.segment.number, entry, step });
     }
 
-    fn extend_chain(
-        &mut self,
-        revision: Revision,
-        id: TxnId,
-        audit: &CheckedEntry<'_>,
-    ) -> ChainEntry {
+    fn extend_chain(&mut self, revision: Revision, id: TxnId, audit: CheckedEntry) -> ChainEntry {
         let (index, mut time_ms) = (self.head.size, self.time.0);
         if Bug::ForkedAuditLog.is_active() && index == 300 {
             time_ms += u64::from(std::process::id());
@@ -322,7 +308,7 @@ impl State {
             position: revision.position,
             key: audit.entry.key,
             commitment: audit.commitment,
-            ciphertext_sha256: sha256(&[&audit.entry.ciphertext]),
+            ciphertext_sha256: audit.ciphertext_sha256,
         });
         ChainEntry {
             index,
@@ -331,7 +317,7 @@ impl State {
             sequence: id.sequence,
             log_index: revision.log_index.0,
             position: revision.position,
-            entry: Some(audit.entry.clone()),
+            entry: Some(audit.entry),
             hash: hash.to_vec(),
         }
     }

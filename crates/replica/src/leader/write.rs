@@ -75,9 +75,7 @@ impl Core {
         };
         let feature_level = self.applied.read(|content| content.state.feature_level());
         let command = proto::Command { feature_level, time_ms, op: Some(op) };
-        conclave_store::check_command(&command)
-            .map_err(|fatal| WriteError::Unavailable(fatal.to_string()))?;
-        Ok(Command::encode(command))
+        Command::encode(command).map_err(|fatal| WriteError::Unavailable(fatal.to_string()))
     }
 
     pub(crate) async fn handle_propose(

@@ -33,7 +33,7 @@ pub(super) async fn find_placements(
         next = last.log_id.index + 1;
         for entry in entries {
             // A malformed command stops the replica if it is ever applied.
-            let Some(Ok(command)) = entry.payload.command.map(|it| it.take_decoded()) else {
+            let Some(Ok(command)) = entry.payload.command.map(|it| it.decode()) else {
                 continue;
             };
             let blobs = placements_in(command);

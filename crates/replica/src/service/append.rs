@@ -19,7 +19,7 @@ use super::sender::{check_sender, malformed};
 use crate::codec::{self, CodecError};
 use crate::core::Core;
 use crate::network::{PeerCaller, check};
-use crate::types::{Entry, Types};
+use crate::types::{CommandError, Entry, Types};
 
 /// The limit for entries in one AppendEntries request. A leader sends far fewer.
 const ENTRIES_MAX: usize = 4096;
@@ -43,15 +43,18 @@ pub(crate) fn append_from_proto(
 /// each start.
 fn check_commands(entries: &[Entry]) -> Result<(), Status> {
     for command in entries.iter().filter_map(|entry| entry.payload.command.as_ref()) {
-        let message = command.take_decoded();
-        let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if let Err(fatal) = conclave_store::check_command(&message) {
-            // The leader sends the entry again and again.
-            static LOGGED: Once = Once::new();
-            LOGGED.call_once(|| tracing::error!(%fatal, "this node cannot follow the leader"));
-            return Err(Status::failed_precondition(fatal.to_string()));
+        match command.check() {
+            Ok(()) => {}
+            Err(CommandError::Undecodable(error)) => {
+                return Err(Status::invalid_argument(error.to_string()));
+            }
+            Err(CommandError::Fatal(fatal)) => {
+                // The leader sends the entry again and again.
+                static LOGGED: Once = Once::new();
+                LOGGED.call_once(|| tracing::error!(%fatal, "this node cannot follow the leader"));
+                return Err(Status::failed_precondition(fatal.to_string()));
+            }
         }
-        command.keep_decoded(message);
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ use crate::audit_log::{
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
-use crate::types::{ApplyReply, Entry, LogId, StoredMembership};
+use crate::types::{ApplyReply, CommandError, Entry, LogId, StoredMembership};
 
 /// About one hour of checkpoints. A checkpoint has the state digests at one log entry, which other
 /// voters request for comparison.
@@ -334,10 +334,11 @@ impl ApplyRound {
             None => content.state.apply_blank(index)?,
             Some(command) => {
                 self.bytes += command.bytes().len() as u64;
-                let command = command
-                    .take_decoded()
-                    .map_err(|source| ApplyError::Command { index, source })?;
-                let applied = content.state.apply(index, &command)?;
+                let command = command.take_checked().map_err(|error| match error {
+                    CommandError::Undecodable(source) => ApplyError::Command { index, source },
+                    CommandError::Fatal(fatal) => ApplyError::Fatal(fatal),
+                })?;
+                let applied = content.state.apply_checked(index, command)?;
                 for (record, blob) in &applied.writes {
                     content.keep_pre_image(record)?;
                     content.index.set(record, blob.as_deref(), index)?;

@@ -42,11 +42,13 @@ impl Fixture {
     }
 
     fn apply(&mut self, op: Op) -> ApplyReply {
-        let command = proto::Command { feature_level: 1, time_ms: 10, op: Some(op) };
-        let command = Some(Command::from_bytes(command.encode_to_vec().into()));
+        self.apply_command(Command::from_bytes(message(op).encode_to_vec().into()))
+    }
+
+    fn apply_command(&mut self, command: Command) -> ApplyReply {
         let log_id = LogId::new(Leader { term: 1, node_id: 1 }, self.next);
         self.next += 1;
-        let entry = Entry { log_id, payload: Payload { command, membership: None } };
+        let entry = Entry { log_id, payload: Payload { command: Some(command), membership: None } };
         let reply = self.applied.apply(&[entry]).unwrap().remove(0);
         let head = self.applied.view().state().head().clone();
         assert_eq!(self.applied.audit_log().head(), &head);
@@ -70,6 +72,21 @@ impl Fixture {
         let blob = self.applied.view().blob(&record(id))?;
         Ok(blob.map(|blob| String::from_utf8(blob.to_vec()).unwrap()))
     }
+}
+
+fn message(op: Op) -> proto::Command {
+    proto::Command { feature_level: 1, time_ms: 10, op: Some(op) }
+}
+
+/// A batch with a txn for each write.
+fn batch(writes: Vec<Write>) -> Op {
+    let mut batch = BatchBuilder::new();
+    for (number, write) in (100_u8..).zip(writes) {
+        let audit = EncryptedEntry { key: 1, commitment: vec![0; 32], ciphertext: vec![number] };
+        let body = TxnBody { writes: vec![write], ..TxnBody::new(10, audit) };
+        batch.push(TxnId { session: SESSION, sequence: number.into() }, &body).unwrap();
+    }
+    Op::Batch(batch.finish(0, [0; 32]))
 }
 
 fn record(id: u64) -> RecordId {
@@ -99,6 +116,26 @@ fn a_frozen_state_keeps_its_blobs_while_apply_goes_on() {
     assert_eq!(fixture.blob(1).unwrap().as_deref(), Some("a3"));
     assert_eq!(fixture.blob(2).unwrap().as_deref(), Some("b3"));
     assert_eq!(fixture.blob(4).unwrap().as_deref(), Some("d"));
+}
+
+/// The reads verify the digests of the blobs and the hashes of the chain.
+#[test]
+fn a_command_has_the_same_effect_on_the_leader_on_a_follower_and_from_the_disk() {
+    let writes = vec![Write::put(record(1), b"a".to_vec()), Write::put(record(2), b"b".to_vec())];
+    let on_leader = Command::encode(message(batch(writes))).unwrap();
+    let from_disk = Command::from_bytes(on_leader.bytes().clone());
+    let on_follower = Command::from_bytes(on_leader.bytes().clone());
+    on_follower.check().unwrap();
+    let taken_before = Command::encode(on_leader.decode().unwrap()).unwrap();
+    assert!(taken_before.take_checked().is_ok());
+    let effects = [on_leader, from_disk, on_follower, taken_before].map(|command| {
+        let mut fixture = Fixture::new();
+        let reply = fixture.apply_command(command);
+        assert_eq!(fixture.blob(1).unwrap().as_deref(), Some("a"));
+        assert_eq!(fixture.blob(2).unwrap().as_deref(), Some("b"));
+        (reply, fixture.applied.state_digest(), fixture.applied.chain_entries(0, 2).unwrap())
+    });
+    assert!(effects.iter().all(|effect| *effect == effects[0]));
 }
 
 #[test]

@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_audit::{ChainError, check_encrypted};
+use conclave_crypto::sha256;
 use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::store as proto;
 use prost::Message;
@@ -25,7 +26,7 @@ use crate::limits::{
     MAX_WRITES_PER_TXN,
 };
 use crate::txn::guard::Guard;
-use crate::txn::write::{RecordUse, Write, WriteOpRef, WriteRef};
+use crate::txn::write::{RecordUse, Write, WriteOp};
 use crate::{ChildSet, GuardDigest, RecordId};
 
 /// A txn that has no id yet.
@@ -88,7 +89,7 @@ impl TxnBody {
                 .map_or(0, |idempotency_key| idempotency_key.len()),
             response_bytes: self.response.len(),
         })?;
-        check_writes(self.writes.iter().map(Write::borrowed))?;
+        check_writes(&self.writes)?;
         if let Some((&set, _)) = self.quotas.iter().find(|(_, quota)| **quota == 0) {
             return Err(BodyError::ZeroQuota { set });
         }
@@ -154,7 +155,7 @@ pub fn member_change(
         response_bytes: 0,
     };
     check_sizes(&sizes)?;
-    check_writes(writes.iter().map(Write::borrowed))?;
+    check_writes(writes)?;
     let writes = writes.iter().map(Write::to_proto).collect();
     let change = proto::MemberChange { writes, audit: Some(audit) };
     let bytes = change.encoded_len();
@@ -171,7 +172,7 @@ pub(crate) struct TxnSizes<'a> {
     pub(crate) response_bytes: usize,
 }
 
-pub(crate) fn check_sizes<'a>(sizes: &TxnSizes<'a>) -> Result<CheckedEntry<'a>, BodyError> {
+pub(crate) fn check_sizes(sizes: &TxnSizes<'_>) -> Result<(), BodyError> {
     if sizes.guards > MAX_GUARDS_PER_TXN {
         return Err(BodyError::TooManyGuards { count: sizes.guards });
     }
@@ -190,15 +191,15 @@ pub(crate) fn check_sizes<'a>(sizes: &TxnSizes<'a>) -> Result<CheckedEntry<'a>, 
     if sizes.response_bytes > 0 && sizes.idempotency_key_bytes == 0 {
         return Err(BodyError::ResponseWithoutKey);
     }
-    let entry = sizes.audit.ok_or(BodyError::NoAudit)?;
-    Ok(CheckedEntry { entry, commitment: check_encrypted(entry)? })
+    check_encrypted(sizes.audit.ok_or(BodyError::NoAudit)?)?;
+    Ok(())
 }
 
 /// An encrypted audit entry with valid lengths, ready to be appended to the chain.
-#[derive(Clone, Copy)]
-pub(crate) struct CheckedEntry<'a> {
-    pub(crate) entry: &'a EncryptedEntry,
+pub(crate) struct CheckedEntry {
+    pub(crate) entry: EncryptedEntry,
     pub(crate) commitment: [u8; 32],
+    pub(crate) ciphertext_sha256: [u8; 32],
 }
 
 /// The first 16 bytes of a txn's audit commitment, the salted hash of the audit entry.
@@ -208,23 +209,31 @@ pub(crate) struct CheckedEntry<'a> {
 /// Fingerprints are unpredictable, so a duplicate must also have the same fingerprint.
 pub(crate) type Fingerprint = [u8; 16];
 
-impl CheckedEntry<'_> {
+impl CheckedEntry {
+    pub(crate) fn parse(entry: Option<EncryptedEntry>) -> Result<CheckedEntry, BodyError> {
+        let mut entry = entry.ok_or(BodyError::NoAudit)?;
+        let commitment = check_encrypted(&entry)?;
+        // The entry outlives its command, and a field that was encoded twice leaves spare capacity.
+        entry.commitment.shrink_to_fit();
+        entry.ciphertext.shrink_to_fit();
+        let ciphertext_sha256 = sha256(&[&entry.ciphertext]);
+        Ok(CheckedEntry { entry, commitment, ciphertext_sha256 })
+    }
+
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         self.commitment.first_chunk().copied().unwrap_or_default()
     }
 }
 
-pub(crate) fn check_writes<'a>(
-    writes: impl Iterator<Item = WriteRef<'a>>,
-) -> Result<(), BodyError> {
+pub(crate) fn check_writes(writes: &[Write]) -> Result<(), BodyError> {
     let mut seen = BTreeSet::new();
-    for WriteRef { record, op } in writes {
-        if let WriteOpRef::Put { blob, parent } = op {
+    for &Write { record, ref op } in writes {
+        if let WriteOp::Put { blob, parent } = op {
             let bytes = blob.len();
             if bytes > MAX_BLOB_BYTES {
                 return Err(BodyError::BlobTooLarge { record, bytes });
             }
-            if parent == Some(record) {
+            if *parent == Some(record) {
                 return Err(BodyError::OwnParent { record });
             }
         }

@@ -26,7 +26,7 @@ pub(crate) enum Guard {
 }
 
 impl Guard {
-    pub(crate) fn as_failed(&self) -> FailedGuard {
+    fn as_failed(&self) -> FailedGuard {
         match self {
             Guard::Record(record, _) => FailedGuard::Record(*record),
             Guard::SetUnchanged(set, _) => FailedGuard::SetUnchanged(*set),
@@ -62,6 +62,38 @@ impl Guard {
                 on(Condition::UseUnchanged(proto::UseUnchanged { record, audit_index }))
             }
         }
+    }
+}
+
+/// The guards of a batch. Its txns share this list, and refer to a guard by its position.
+pub(crate) struct BatchGuards {
+    /// `None` for a malformed guard.
+    guards: Vec<Option<Guard>>,
+}
+
+impl BatchGuards {
+    pub(crate) fn new(guards: Vec<Option<Guard>>) -> BatchGuards {
+        BatchGuards { guards }
+    }
+
+    /// `None` if the guard is missing or malformed.
+    pub(crate) fn get(&self, number: u32) -> Option<&Guard> {
+        self.guards.get(number as usize)?.as_ref()
+    }
+
+    /// The first guard of a well-formed txn that does not hold.
+    pub(crate) fn first_failed(
+        &self,
+        numbers: &[u32],
+        holds: impl Fn(&Guard) -> bool,
+    ) -> Option<FailedGuard> {
+        for &number in numbers {
+            let guard = self.get(number).expect("a txn with an unknown guard is malformed");
+            if !holds(guard) {
+                return Some(guard.as_failed());
+            }
+        }
+        None
     }
 }
 

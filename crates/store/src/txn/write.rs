@@ -3,9 +3,11 @@
 //! A *record* is one replicated object. A record has an id, a *blob* (the content), optionally a
 //! parent (an alias has its key as the parent), and the time of its last use.
 
+use std::sync::Arc;
+
 use conclave_proto::store as proto;
 
-use crate::RecordId;
+use crate::{BlobDigest, RecordId};
 
 /// A put or deletion of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,14 +61,6 @@ impl Write {
         }
     }
 
-    pub(crate) fn borrowed(&self) -> WriteRef<'_> {
-        let op = match &self.op {
-            WriteOp::Put { blob, parent } => WriteOpRef::Put { blob, parent: *parent },
-            WriteOp::Delete => WriteOpRef::Delete,
-        };
-        WriteRef { record: self.record, op }
-    }
-
     pub(crate) fn to_proto(&self) -> proto::Write {
         let (op, parent) = match &self.op {
             WriteOp::Put { blob, parent } => (proto::write::Op::Put(blob.clone()), *parent),
@@ -80,17 +74,30 @@ impl Write {
     }
 }
 
-/// A [`Write`] that borrows the blob.
-#[derive(Clone, Copy)]
-pub(crate) struct WriteRef<'a> {
+/// A [`Write`] within the limits, with the digest of its blob.
+pub(crate) struct CheckedWrite {
     pub(crate) record: RecordId,
-    pub(crate) op: WriteOpRef<'a>,
+    /// `None` for a deletion.
+    pub(crate) put: Option<CheckedPut>,
 }
 
-#[derive(Clone, Copy)]
-pub(crate) enum WriteOpRef<'a> {
-    Put { blob: &'a [u8], parent: Option<RecordId> },
-    Delete,
+pub(crate) struct CheckedPut {
+    pub(crate) blob: Arc<[u8]>,
+    pub(crate) digest: BlobDigest,
+    pub(crate) parent: Option<RecordId>,
+}
+
+impl CheckedWrite {
+    /// Hashes the blob of a write that has passed `check_writes`.
+    pub(crate) fn new(Write { record, op }: Write) -> CheckedWrite {
+        let WriteOp::Put { blob, parent } = op else { return CheckedWrite { record, put: None } };
+        let digest = BlobDigest::of(&blob);
+        CheckedWrite { record, put: Some(CheckedPut { blob: blob.into(), digest, parent }) }
+    }
+
+    pub(crate) fn blob(&self) -> Option<&[u8]> {
+        self.put.as_ref().map(|put| &*put.blob)
+    }
 }
 
 /// Sets the last use of a record, if the record exists when the txn commits. No guard (precondition

@@ -8,8 +8,7 @@ use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_store::limits::{MAX_OUTCOMES_PER_SESSION, MAX_TXNS_PER_BATCH};
 use conclave_store::{
-    Fatal, Kind, MemoryStore, Outcome, RecordId, Rejection, State, View, Write, check_command,
-    member_change,
+    Fatal, Kind, MemoryStore, Outcome, RecordId, Rejection, State, View, Write, member_change,
 };
 
 /// If the guards hold, the txn gets a revision, writes, and appends a chain entry.

@@ -8,7 +8,7 @@ use conclave_proto::store::guard::Condition;
 use conclave_store::limits::MAX_USES_PER_TXN;
 use conclave_store::{
     BatchBuilder, BodyError, ChildSet, Fatal, Kind, LastUse, MemoryStore, Outcome, RecordId,
-    RecordUse, Rejection, TimeMs, TxnBody, View, Write, check_command, member_change,
+    RecordUse, Rejection, TimeMs, TxnBody, View, Write, member_change,
 };
 
 /// A store whose key 1 has the grants 1 and 2, at log index 3.

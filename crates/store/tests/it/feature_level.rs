@@ -1,6 +1,6 @@
 //! The record with the feature level. `scripts/soak upgrade` raises the level with a second build.
 
-use conclave_store::{FEATURE_LEVEL, Fatal, Write, check_command, feature_level};
+use conclave_store::{FEATURE_LEVEL, Fatal, Write, feature_level};
 
 use crate::common::*;
 

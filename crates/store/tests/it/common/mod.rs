@@ -4,9 +4,9 @@ use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_store::{
-    AppendedEntry, ApplyEffects, BatchBuilder, BlobDigest, ChildSet, FailedGuard, Fatal,
-    GuardDigest, Kind, MemoryStore, Outcome, RecordId, RecordUse, State, TxnBody, TxnId, View,
-    Write,
+    AppendedEntry, ApplyEffects, BatchBuilder, BlobDigest, CheckedCommand, ChildSet, FailedGuard,
+    Fatal, GuardDigest, Kind, MemoryStore, Outcome, RecordId, RecordUse, State, TxnBody, TxnId,
+    View, Write,
 };
 use prost::Message;
 
@@ -126,6 +126,11 @@ pub fn register(raft_id: u64) -> proto::Command {
 
 pub fn checkpoint() -> proto::Command {
     command(NOW, Op::Checkpoint(proto::Checkpoint { raft_id: 1 }))
+}
+
+/// The verdict of a node before it appends `command`.
+pub fn check_command(command: &proto::Command) -> Result<(), Fatal> {
+    CheckedCommand::parse(command.clone()).map(drop)
 }
 
 /// A store with a session and, from log index 2, key 1 = "one".

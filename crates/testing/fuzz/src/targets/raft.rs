@@ -6,8 +6,8 @@ use bytes::Bytes;
 use conclave_proto::{raft, store};
 use conclave_replica::codec;
 use conclave_store::{
-    BatchBuilder, ChildSet, Kind, MemoryStore, Outcome, RecordId, RecordUse, TxnBody, TxnId, Write,
-    check_command, member_change,
+    BatchBuilder, CheckedCommand, ChildSet, Kind, MemoryStore, Outcome, RecordId, RecordUse,
+    TxnBody, TxnId, Write, member_change,
 };
 use prost::Message;
 
@@ -28,11 +28,11 @@ pub(super) const RAFT_ENTRY: Target =
 pub(super) const LOG_RECORD: Target =
     Target { name: "log_record", run: log_record, valid: log_records, smoke_cases: 36_000 };
 
-/// Applies a command twice. Applying must agree with `check_command` and leave a valid state.
+/// Applies a command twice. Applying must agree with parsing, and leave a valid state.
 fn store_command(input: &[u8]) -> bool {
     let Some(command) = decode_message::<store::Command>(input) else { return false };
     let mut store = MemoryStore::new(DOMAIN.0);
-    let allowed = check_command(&command);
+    let allowed = CheckedCommand::parse(command.clone()).map(drop);
     for _ in 0..2 {
         let applied = store.apply(&command);
         assert_eq!(allowed.is_ok(), applied.is_ok(), "{allowed:?} but {:?}", applied.is_ok());

@@ -20,7 +20,7 @@ use conclave_seal::delivery::decrypt_store_request;
 use conclave_seal::exchange::{Participants, ShareReleaser, request_share};
 use conclave_seal::start_code::{Method, SHARE_SEPARATOR, decrypt_request, encrypt_request};
 use conclave_seal::{NodeSeal, OperatorKeyRecord, OperatorShareText, OperatorSplit, RaftId};
-use conclave_store::{ChildSet, FailedGuard, Kind, Outcome, RecordId, View, check_command};
+use conclave_store::{CheckedCommand, ChildSet, FailedGuard, Kind, Outcome, RecordId, View};
 use prost::Message;
 
 use super::records::{stored, stored_share};
@@ -152,7 +152,7 @@ fn peer_request(input: &[u8]) -> bool {
                 Op::Checkpoint(checkpoint) => store::command::Op::Checkpoint(checkpoint),
             });
             let feature_level = sent.feature_level;
-            check_command(&store::Command { feature_level, time_ms: 0, op }).is_ok()
+            CheckedCommand::parse(store::Command { feature_level, time_ms: 0, op }).is_ok()
         }
         2 => {
             let Some(sent) = decode_message::<peer::ChangeMembersRequest>(bytes) else {
