@@ -139,10 +139,12 @@ fn parse_batch(batch: proto::Batch) -> Result<ParsedCommand, Fatal> {
     let guards = BatchGuards::new(guards);
     let (txns, bytes) = (batch.txns.len(), batch.encoded_len());
     let fits = txns <= MAX_TXNS_PER_BATCH && bytes <= MAX_BATCH_BYTES;
-    let mut parsed = Vec::with_capacity(txns);
+    let mut parsed: Vec<ParsedTxn> = Vec::with_capacity(txns);
     for txn in batch.txns {
         let id = TxnId { session: txn.session, sequence: txn.sequence };
-        let content = match parse_txn(txn, &guards) {
+        let previous = parsed.last().and_then(|previous| previous.content.as_ref().ok());
+        let earlier = previous.map(|content| content.update.writes.as_slice()).unwrap_or_default();
+        let content = match parse_txn(txn, &guards, earlier) {
             Err(ParseError::Fatal(fatal)) => return Err(fatal),
             _ if !fits => Err(BodyError::Batch { txns, bytes }),
             Err(ParseError::Malformed(error)) => Err(error),
@@ -188,7 +190,11 @@ fn parse_child_set(set: Option<&proto::ChildSet>) -> Result<Option<ChildSet>, Fa
     fatal_if_unknown_kind(ChildSet::parse(set))
 }
 
-fn parse_txn(txn: proto::Txn, guards: &BatchGuards) -> Result<TxnContent, ParseError> {
+fn parse_txn(
+    txn: proto::Txn,
+    guards: &BatchGuards,
+    earlier: &[CheckedWrite],
+) -> Result<TxnContent, ParseError> {
     let (writes, uses) = (parse_writes(txn.writes), parse_uses(&txn.uses));
     // A fatal error takes precedence: a malformed write must not hide an unknown record kind.
     let (writes, uses) = match (writes, uses) {
@@ -209,7 +215,7 @@ fn parse_txn(txn: proto::Txn, guards: &BatchGuards) -> Result<TxnContent, ParseE
     if let Some(&number) = txn.guards.iter().find(|number| guards.get(**number).is_none()) {
         return Err(BodyError::Guard { number }.into());
     }
-    let writes = writes.into_iter().map(CheckedWrite::new).collect();
+    let writes = writes.into_iter().map(|write| CheckedWrite::new(write, earlier)).collect();
     Ok(TxnContent {
         now_ms: txn.now_ms,
         guards: txn.guards,
@@ -234,7 +240,7 @@ fn parse_member_change(change: proto::MemberChange) -> Result<StateUpdate, Parse
         response_bytes: 0,
     })?;
     check_writes(&writes)?;
-    let writes = writes.into_iter().map(CheckedWrite::new).collect();
+    let writes = writes.into_iter().map(|write| CheckedWrite::new(write, &[])).collect();
     Ok(StateUpdate { writes, uses: Vec::new(), audit: CheckedEntry::parse(change.audit)? })
 }
 

@@ -9,7 +9,7 @@
 //! outcomes to this node's *proposer* (the task that submits this node's txns), and returns the
 //! replies for the leader's callers. Every error is fatal, because the replica would diverge.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -339,9 +339,14 @@ impl ApplyRound {
                     CommandError::Fatal(fatal) => ApplyError::Fatal(fatal),
                 })?;
                 let applied = content.state.apply_checked(index, command)?;
-                for (record, blob) in &applied.writes {
-                    content.keep_pre_image(record)?;
-                    content.index.set(record, blob.as_deref(), index)?;
+                // Txns of one batch often write the same record, and only its last blob is read.
+                let mut last_writes = BTreeMap::new();
+                for (record, blob) in applied.writes {
+                    last_writes.insert(record, blob);
+                }
+                for (record, blob) in last_writes {
+                    content.keep_pre_image(&record)?;
+                    content.index.set(&record, blob.as_deref(), index)?;
                 }
                 self.chain_entries.extend(applied.chain_entries);
                 self.checkpoints.extend(applied.checkpoint);

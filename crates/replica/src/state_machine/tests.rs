@@ -118,6 +118,29 @@ fn a_frozen_state_keeps_its_blobs_while_apply_goes_on() {
     assert_eq!(fixture.blob(4).unwrap().as_deref(), Some("d"));
 }
 
+#[test]
+fn the_last_write_of_a_batch_counts_and_a_frozen_state_keeps_the_blob_before_the_first() {
+    let mut fixture = Fixture::new();
+    fixture.write(&[(1, Some("a")), (2, Some("b")), (3, Some("c"))]);
+    let applied = fixture.applied.clone();
+    let frozen = applied.freeze();
+    let put = |id, blob: &str| Write::put(record(id), blob.into());
+    let delete = |id| Write::delete(record(id));
+    fixture.apply(batch(vec![
+        put(1, "x"),
+        put(1, "y"),
+        put(1, "y"),
+        put(2, "y"),
+        delete(2),
+        delete(3),
+        put(3, "z"),
+    ]));
+    let blobs = [1, 2, 3].map(|id| fixture.blob(id).unwrap());
+    assert_eq!(blobs, [Some("y".to_owned()), None, Some("z".to_owned())]);
+    assert!(applied.read(|content| content.index.unchecked_blob(&record(2)).unwrap().is_none()));
+    assert_eq!([1, 2, 3].map(|id| frozen.blob(&record(id)).unwrap()), [b"a", b"b", b"c"]);
+}
+
 /// The reads verify the digests of the blobs and the hashes of the chain.
 #[test]
 fn a_command_has_the_same_effect_on_the_leader_on_a_follower_and_from_the_disk() {

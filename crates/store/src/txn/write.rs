@@ -88,11 +88,19 @@ pub(crate) struct CheckedPut {
 }
 
 impl CheckedWrite {
-    /// Hashes the blob of a write that has passed `check_writes`.
-    pub(crate) fn new(Write { record, op }: Write) -> CheckedWrite {
+    /// Hashes the blob of a write that has passed `check_writes`, unless one of the `earlier` writes
+    /// puts the same blob there. Concurrent creations of keys all write an equal
+    /// [`newest_key_version`](crate::newest_key_version).
+    pub(crate) fn new(Write { record, op }: Write, earlier: &[CheckedWrite]) -> CheckedWrite {
         let WriteOp::Put { blob, parent } = op else { return CheckedWrite { record, put: None } };
-        let digest = BlobDigest::of(&blob);
-        CheckedWrite { record, put: Some(CheckedPut { blob: blob.into(), digest, parent }) }
+        let same_record = earlier.iter().find(|write| write.record == record);
+        let put = match same_record.and_then(|write| write.put.as_ref()) {
+            Some(known) if known.blob[..] == blob[..] => {
+                CheckedPut { blob: known.blob.clone(), digest: known.digest, parent }
+            }
+            _ => CheckedPut { digest: BlobDigest::of(&blob), blob: blob.into(), parent },
+        };
+        CheckedWrite { record, put: Some(put) }
     }
 
     pub(crate) fn blob(&self) -> Option<&[u8]> {

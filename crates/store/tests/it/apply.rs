@@ -363,6 +363,16 @@ fn log_entries_are_applied_in_order_and_once() {
     assert!(state.apply(2, &checkpoint()).is_ok());
 }
 
+/// Such txns share the digest of the blob, but nothing else.
+#[test]
+fn a_put_of_the_same_blob_keeps_its_own_parent_and_outcome() {
+    let mut store = store();
+    let conflicting = txn(1).misses(key(1)).puts_under(key(1), grant(1), "same");
+    store.apply(&batch(&[conflicting, txn(2).puts_under(key(2), grant(1), "same")])).unwrap();
+    assert_eq!(store.guard(&grant(1)), Some(guard_of("same")));
+    assert_eq!(store.parent(&grant(1)), Some(key(2)));
+}
+
 /// Segments roll over by size. An entry larger than the limit gets a segment of its own.
 #[test]
 fn segments_roll_before_the_entry_that_would_not_fit() {
