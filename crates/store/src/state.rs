@@ -109,13 +109,13 @@ impl State {
         self.time = self.time.max(command.time);
         let mut effects = ApplyEffects::default();
         match command.op {
-            ParsedCommand::Batch { guards, txns } => {
+            ParsedCommand::Batch { mut guards, txns } => {
                 effects.outcomes.reserve(txns.len());
                 effects.chain_entries.reserve(txns.len());
                 for (position, txn) in (0u32..).zip(txns) {
                     let revision = Revision { log_index: self.applied, position };
                     let id = txn.id;
-                    let outcome = self.apply_txn(revision, txn, &guards, &mut effects);
+                    let outcome = self.apply_txn(revision, txn, &mut guards, &mut effects);
                     effects.outcomes.push(outcome.to_proto(id));
                 }
             }
@@ -178,7 +178,7 @@ impl State {
         &mut self,
         revision: Revision,
         txn: ParsedTxn,
-        guards: &BatchGuards,
+        guards: &mut BatchGuards,
         effects: &mut ApplyEffects,
     ) -> Outcome {
         // A compromised node could send a txn under the id of another node's next txn. The random
@@ -202,7 +202,7 @@ impl State {
         }
         let outcome = match txn.content {
             Err(_) => Outcome::Rejected(Rejection::Malformed),
-            Ok(content) => match self.failed_precondition(&content, guards) {
+            Ok(content) => match self.failed_precondition(&content, guards, effects.writes.len()) {
                 Some(outcome) => outcome,
                 None => {
                     self.apply_update(revision, txn.id, content.update, effects);
@@ -224,8 +224,13 @@ impl State {
     }
 
     /// Checks the idempotency key, decision time and guards of a new, well-formed txn. Returns
-    /// `None` if the txn can commit.
-    fn failed_precondition(&self, txn: &TxnContent, guards: &BatchGuards) -> Option<Outcome> {
+    /// `None` if the txn can commit. `writes` counts the writes that the batch has applied.
+    fn failed_precondition(
+        &self,
+        txn: &TxnContent,
+        guards: &mut BatchGuards,
+        writes: usize,
+    ) -> Option<Outcome> {
         if let Some(stored) = txn.idempotency_key.and_then(|key| self.idempotency_keys.get(&key)) {
             let StoredResponse { revision, response, .. } = stored.clone();
             return Some(Outcome::AlreadyApplied { revision, response });
@@ -234,7 +239,7 @@ impl State {
         if txn.now_ms.abs_diff(self.time.0) > MAX_DECISION_SKEW_MS {
             return Some(Outcome::Conflict { log_index, on: None });
         }
-        let failed = guards.first_failed(&txn.guards, |guard| self.guard_holds(guard));
+        let failed = guards.first_failed(&txn.guards, writes, |guard| self.guard_holds(guard));
         let failed = failed.filter(|_| !Bug::GuardSkipped.is_active());
         failed.map(|guard| Outcome::Conflict { log_index, on: Some(guard) })
     }

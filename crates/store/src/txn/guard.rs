@@ -26,6 +26,13 @@ pub(crate) enum Guard {
 }
 
 impl Guard {
+    fn depends_only_on_writes(&self) -> bool {
+        match self {
+            Guard::Record(..) | Guard::SetUnchanged(..) | Guard::CountBelow(..) => true,
+            Guard::UseUnchanged(..) => false,
+        }
+    }
+
     fn as_failed(&self) -> FailedGuard {
         match self {
             Guard::Record(record, _) => FailedGuard::Record(*record),
@@ -69,11 +76,13 @@ impl Guard {
 pub(crate) struct BatchGuards {
     /// `None` for a malformed guard.
     guards: Vec<Option<Guard>>,
+    /// For each guard, the number of the batch's writes at the time when the guard last held.
+    held_at: Vec<Option<usize>>,
 }
 
 impl BatchGuards {
     pub(crate) fn new(guards: Vec<Option<Guard>>) -> BatchGuards {
-        BatchGuards { guards }
+        BatchGuards { held_at: vec![None; guards.len()], guards }
     }
 
     /// `None` if the guard is missing or malformed.
@@ -81,16 +90,24 @@ impl BatchGuards {
         self.guards.get(number as usize)?.as_ref()
     }
 
-    /// The first guard of a well-formed txn that does not hold.
+    /// The first guard of a well-formed txn that does not hold, after the batch has applied
+    /// `writes` writes. A guard that has held is evaluated again after any write.
     pub(crate) fn first_failed(
-        &self,
+        &mut self,
         numbers: &[u32],
+        writes: usize,
         holds: impl Fn(&Guard) -> bool,
     ) -> Option<FailedGuard> {
         for &number in numbers {
+            if self.held_at[number as usize] == Some(writes) {
+                continue;
+            }
             let guard = self.get(number).expect("a txn with an unknown guard is malformed");
             if !holds(guard) {
                 return Some(guard.as_failed());
+            }
+            if guard.depends_only_on_writes() {
+                self.held_at[number as usize] = Some(writes);
             }
         }
         None

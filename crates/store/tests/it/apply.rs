@@ -363,6 +363,36 @@ fn log_entries_are_applied_in_order_and_once() {
     assert!(state.apply(2, &checkpoint()).is_ok());
 }
 
+/// The first two txns of each batch have the guard too, and the second one breaks it.
+#[test]
+fn a_shared_guard_that_has_held_fails_after_a_change_in_the_same_batch() {
+    let grants = grants_of(key(1));
+    let guarded = |sequence| {
+        [
+            txn(sequence).reads(key(1), "one"),
+            txn(sequence).reads(key(1), "one"),
+            txn(sequence).lists(&store(), grants),
+            txn(sequence).quota(grants, 1),
+            txn(sequence).last_used(key(1), None),
+        ]
+    };
+    let [put, delete, list, quota, last_use] = guarded(2);
+    let changes = [
+        put.puts(key(1), "disabled"),
+        delete.deletes(key(1)),
+        list.puts_under(key(1), grant(1), "grant"),
+        quota.puts_under(key(1), grant(1), "grant"),
+        last_use.uses(key(1), 1),
+    ];
+    for ((before, change), after) in guarded(1).into_iter().zip(changes).zip(guarded(3)) {
+        let again = TestTxn { id: txn(4).id, ..after.clone() };
+        let shown = show(&store().apply(&batch(&[before, change, after, again])));
+        let outcomes: Vec<_> =
+            shown.lines().take(4).filter_map(|it| it.split(' ').nth(2)).collect();
+        assert_eq!(outcomes, ["committed", "committed", "conflict", "conflict"], "{shown}");
+    }
+}
+
 /// Such txns share the digest of the blob, but nothing else.
 #[test]
 fn a_put_of_the_same_blob_keeps_its_own_parent_and_outcome() {
