@@ -91,15 +91,21 @@ pub fn parse_header(file: &[u8]) -> Result<Header, HeaderError> {
 
 /// Encodes a chain entry as a frame.
 pub fn encode_frame(chain_entry: &ChainEntry) -> Vec<u8> {
-    let len = chain_entry.encoded_len();
-    debug_assert!(len <= MAX_PAYLOAD, "a checked chain entry fits a frame");
-    let mut frame = Vec::with_capacity(FRAME_OVERHEAD + len);
-    frame.resize(FRAME_OVERHEAD, 0);
-    chain_entry.encode_raw(&mut frame);
-    let checksum = crc32c::crc32c(&frame[FRAME_OVERHEAD..]);
-    frame[..4].copy_from_slice(&(len as u32).to_be_bytes());
-    frame[4..FRAME_OVERHEAD].copy_from_slice(&checksum.to_be_bytes());
+    let mut frame = Vec::with_capacity(FRAME_OVERHEAD + chain_entry.encoded_len());
+    append_frame(chain_entry, &mut frame);
     frame
+}
+
+/// Appends the frame of a chain entry to `out`, and returns the length of the frame.
+pub fn append_frame(chain_entry: &ChainEntry, out: &mut Vec<u8>) -> usize {
+    let start = out.len();
+    out.extend_from_slice(&[0; FRAME_OVERHEAD]);
+    chain_entry.encode_raw(out);
+    let (prefix, payload) = out[start..].split_at_mut(FRAME_OVERHEAD);
+    debug_assert!(payload.len() <= MAX_PAYLOAD, "a checked chain entry fits a frame");
+    prefix[..4].copy_from_slice(&(payload.len() as u32).to_be_bytes());
+    prefix[4..].copy_from_slice(&crc32c::crc32c(payload).to_be_bytes());
+    out.len() - start
 }
 
 /// Reads the frames of a segment in order. To follow a growing file, call [`Reader::resume`] with

@@ -2,8 +2,8 @@
 
 use crate::common;
 use conclave_audit::segment::{
-    FrameDamage, FrameError, HEADER_LEN, Header, HeaderError, MAX_PAYLOAD, Reader, encode_frame,
-    encode_header, parse_header,
+    FrameDamage, FrameError, HEADER_LEN, Header, HeaderError, MAX_PAYLOAD, Reader, append_frame,
+    encode_frame, encode_header, parse_header,
 };
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 
@@ -41,6 +41,9 @@ fn golden_bytes() {
         "0a".repeat(32)
     );
     assert_eq!(frame, format!("00000057{}{payload}", "be263124"));
+    let mut buffer = vec![0xff];
+    assert_eq!(append_frame(&chain_entry, &mut buffer), frame.len() / 2);
+    assert_eq!(hex::encode(buffer), format!("ff{frame}"));
 }
 
 /// The file's bytes, and the offset at which each frame ends.

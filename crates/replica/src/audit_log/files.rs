@@ -212,12 +212,11 @@ impl AuditLog {
             self.segments.push(Segment::after(number, &self.appended));
             self.next_segment += 1;
             self.boundaries_revision += 1;
-            self.buffer(number, &segment::encode_header(&header));
+            self.buffer(number).extend_from_slice(&segment::encode_header(&header));
         }
-        let frame = segment::encode_frame(entry);
-        self.buffer(number, &frame);
+        let frame_bytes = segment::append_frame(entry, self.buffer(number));
         if let Some(last) = self.segments.last_mut() {
-            last.add_entry(last.bytes + frame.len() as u64);
+            last.add_entry(last.bytes + frame_bytes as u64);
         }
         Ok(())
     }
@@ -231,11 +230,12 @@ impl AuditLog {
         }
     }
 
-    fn buffer(&mut self, number: u64, bytes: &[u8]) {
-        match self.pending.back_mut() {
-            Some(last) if last.number == number => last.bytes.extend_from_slice(bytes),
-            _ => self.pending.push_back(PendingWrite { number, bytes: bytes.to_vec() }),
+    /// The pending bytes of the segment `number`, which must be the newest.
+    fn buffer(&mut self, number: u64) -> &mut Vec<u8> {
+        if self.pending.back().is_none_or(|last| last.number != number) {
+            self.pending.push_back(PendingWrite { number, bytes: Vec::new() });
         }
+        &mut self.pending.back_mut().expect("the queue is not empty here").bytes
     }
 
     /// Writes the buffered entries, which makes them readable.
