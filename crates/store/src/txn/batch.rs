@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use conclave_proto::store as proto;
 
-use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
+use crate::limits::{MAX_BATCH_BYTES, MAX_GUARDS_PER_TXN, MAX_TXNS_PER_BATCH};
 use crate::txn::body::{BATCH_BYTES, GUARD_BYTES};
 use crate::txn::guard::Guard;
 use crate::{BodyError, RecordUse, TxnBody, TxnId, Write};
@@ -21,8 +21,8 @@ pub struct BatchBuilder {
     numbers: BTreeMap<Guard, u32>,
     guards: Vec<proto::Guard>,
     txns: Vec<proto::Txn>,
-    /// An upper bound of the encoded size of `guards` and `txns`.
-    bytes_max: usize,
+    /// An upper bound of the encoded size of `txns`.
+    txn_bytes_max: usize,
 }
 
 impl BatchBuilder {
@@ -34,9 +34,7 @@ impl BatchBuilder {
     /// Adds a txn. An error leaves the batch unchanged.
     pub fn push(&mut self, id: TxnId, body: &TxnBody) -> Result<(), PushError> {
         body.validate()?;
-        let new = body.all_guards().filter(|guard| !self.numbers.contains_key(guard)).count();
-        let bytes_max = self.bytes_max + body.bytes_max() + new * GUARD_BYTES;
-        if self.txns.len() == MAX_TXNS_PER_BATCH || BATCH_BYTES + bytes_max > MAX_BATCH_BYTES {
+        if self.txns.len() == MAX_TXNS_PER_BATCH || !self.has_room_for(body) {
             return Err(PushError::Full);
         }
         let guards = body.all_guards().map(|guard| self.intern_guard(guard)).collect();
@@ -54,7 +52,7 @@ impl BatchBuilder {
             response: body.response.clone(),
             uses: body.uses.iter().copied().map(RecordUse::to_proto).collect(),
         });
-        self.bytes_max = bytes_max;
+        self.txn_bytes_max += body.bytes_max();
         Ok(())
     }
 
@@ -79,6 +77,15 @@ impl BatchBuilder {
         }
     }
 
+    fn has_room_for(&self, body: &TxnBody) -> bool {
+        let bytes_max = BATCH_BYTES + self.txn_bytes_max + body.bytes_max();
+        let fits =
+            |new: usize| bytes_max + (self.guards.len() + new) * GUARD_BYTES <= MAX_BATCH_BYTES;
+        // Only a batch that is almost full needs a search for the guards that it already has.
+        fits(MAX_GUARDS_PER_TXN)
+            || fits(body.all_guards().filter(|guard| !self.numbers.contains_key(guard)).count())
+    }
+
     fn intern_guard(&mut self, guard: Guard) -> u32 {
         let guards = &mut self.guards;
         *self.numbers.entry(guard).or_insert_with(|| {
@@ -98,4 +105,32 @@ pub enum PushError {
     /// The txn is malformed, so no batch would accept it.
     #[error(transparent)]
     Invalid(#[from] BodyError),
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_proto::audit::EncryptedEntry;
+
+    use super::*;
+    use crate::{Kind, RecordId};
+
+    fn body(guarded_key: u64, ciphertext_bytes: usize) -> TxnBody {
+        let ciphertext = vec![0; ciphertext_bytes];
+        let audit = EncryptedEntry { key: 1, commitment: vec![0; 32], ciphertext };
+        let guards = BTreeMap::from([(RecordId::numbered(Kind::Key, guarded_key), None)]);
+        TxnBody { guards, ..TxnBody::new(0, audit) }
+    }
+
+    #[test]
+    fn only_a_new_guard_takes_room_in_a_batch() {
+        let id = TxnId { session: 1, sequence: 1 };
+        let large = body(1, 60_000);
+        let mut batch = BatchBuilder::new();
+        while batch.push(id, &large).is_ok() {}
+        let used = BATCH_BYTES + GUARD_BYTES + batch.len() * large.bytes_max();
+        let room = MAX_BATCH_BYTES - used - body(1, 0).bytes_max();
+        assert_eq!(batch.push(id, &body(2, room)), Err(PushError::Full));
+        assert_eq!(batch.push(id, &body(1, room + 1)), Err(PushError::Full));
+        assert_eq!(batch.push(id, &body(1, room)), Ok(()));
+    }
 }
