@@ -12,7 +12,7 @@
 use std::any::Any;
 use std::fmt;
 
-use conclave_crypto::{Entropy, sha256};
+use conclave_crypto::{Entropy, Secret, sha256};
 use conclave_policy::AccountId;
 use prost::Message;
 
@@ -94,10 +94,37 @@ pub(crate) trait WriteOperation: Operation {
 /// A parsed and validated request. Convert a protocol message with `try_from`.
 pub struct Request {
     pub(crate) kind: RequestKind,
-    /// SHA-256 of the protocol message, which binds approvals to the exact request. Secret, because
-    /// the message may contain a guessable plaintext. `None` for a request that the server builds,
-    /// such as one step of a node command. Approvals cannot allow such a request.
-    pub(crate) digest: Option<[u8; 32]>,
+    /// `None` for a request that the server builds, such as one step of a node command. Approvals
+    /// cannot allow such a request.
+    pub(crate) digest: Option<MessageDigest>,
+}
+
+/// SHA-256 of a protocol message, which binds approvals to the exact request. Secret, because the
+/// message may contain a guessable plaintext.
+pub(crate) enum MessageDigest {
+    /// The encoded message. Few requests need approvals, so most are never hashed.
+    Deferred(Secret),
+    Computed([u8; 32]),
+}
+
+impl MessageDigest {
+    /// Secret memory is scarce. With this limit, a message and its plaintext together take no more
+    /// of it than the longest plaintext.
+    const DEFERRED_BYTES_MAX: usize = 2048;
+
+    fn of(encoded: &[u8]) -> Self {
+        match encoded.len() <= Self::DEFERRED_BYTES_MAX {
+            true => Self::Deferred(Secret::copy_from(encoded)),
+            false => Self::Computed(sha256(&[encoded])),
+        }
+    }
+
+    pub(crate) fn compute(&self) -> [u8; 32] {
+        match self {
+            Self::Deferred(encoded) => sha256(&[encoded.expose()]),
+            Self::Computed(digest) => *digest,
+        }
+    }
 }
 
 impl fmt::Debug for Request {
@@ -134,16 +161,18 @@ impl Request {
         message: M,
         parse: fn(M) -> Result<O, Refusal>,
     ) -> Result<Self, Refusal> {
-        let digest = Some(sha256(&[&message.encode_to_vec()]));
-        Ok(Self { kind: RequestKind::Read(Box::new(parse(message)?)), digest })
+        let canonical = message.encode_to_vec();
+        let kind = RequestKind::Read(Box::new(parse(message)?));
+        Ok(Self { kind, digest: Some(MessageDigest::of(&canonical)) })
     }
 
     pub(crate) fn list<M: Message, O: ReadOperation + 'static>(
         message: M,
         parse: fn(M) -> Result<O, Refusal>,
     ) -> Result<Self, Refusal> {
-        let digest = Some(sha256(&[&message.encode_to_vec()]));
-        Ok(Self { kind: RequestKind::List(Box::new(parse(message)?)), digest })
+        let canonical = message.encode_to_vec();
+        let kind = RequestKind::List(Box::new(parse(message)?));
+        Ok(Self { kind, digest: Some(MessageDigest::of(&canonical)) })
     }
 
     pub(crate) fn write<M: Message, O: WriteOperation + 'static>(
@@ -154,7 +183,7 @@ impl Request {
         let operation = parse(message)?;
         let fingerprint = compute_fingerprint(operation.action(), &canonical);
         let kind = RequestKind::Write(Box::new(operation), fingerprint);
-        Ok(Self { kind, digest: Some(sha256(&[&canonical])) })
+        Ok(Self { kind, digest: Some(MessageDigest::of(&canonical)) })
     }
 
     /// The fingerprint of a mutation, or `None` for other requests.
@@ -239,6 +268,35 @@ mod tests {
     use conclave_proto::v1;
 
     use super::*;
+
+    /// The id of an open approval request derives from the digest, on nodes of all releases.
+    #[test]
+    fn the_digest_is_the_hash_of_the_whole_message() {
+        fn check<M: Message>(message: M, is_deferred: bool)
+        where
+            Request: TryFrom<M, Error = Refusal>,
+        {
+            let expected = sha256(&[&message.encode_to_vec()]);
+            let digest = Request::try_from(message).unwrap().digest.unwrap();
+            assert_eq!(digest.compute(), expected);
+            assert_eq!(matches!(digest, MessageDigest::Deferred(_)), is_deferred);
+        }
+
+        // The other bytes of the Encrypt are 12.
+        for (len, is_deferred) in [(1, true), (2036, true), (2037, false), (4096, false)] {
+            let encryption = v1::EncryptRequest {
+                key_id: "alias/a".to_owned(),
+                plaintext: vec![7; len],
+                ..Default::default()
+            };
+            check(encryption, is_deferred);
+        }
+        for (len, is_deferred) in [(0, true), (100, true), (4096, false)] {
+            let description = "d".repeat(len);
+            check(v1::CreateKeyRequest { description, ..Default::default() }, is_deferred);
+        }
+        check(v1::ListKeysRequest { limit: Some(3), ..Default::default() }, true);
+    }
 
     /// Fingerprints are stored, so nodes of all releases must compute equal values.
     #[test]

@@ -72,7 +72,7 @@ pub(super) fn evaluate(
     hashes.extend(
         request.operation().payload().map(|it| hash_parameter("PayloadSha256".to_owned(), it)),
     );
-    let (id, statement) = new_statement(txn, subject, checks, digest, hashes);
+    let (id, statement) = new_statement(txn, subject, checks, &digest.compute(), hashes);
     let is_valid = |open: &ApprovalRecord| {
         !open.is_expired(txn.now_ms)
             && open.statement.policies_digest == statement.policies_digest
