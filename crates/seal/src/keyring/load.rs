@@ -19,6 +19,7 @@ use conclave_store::{BlobDigest, Kind, ReadError, RecordId, View};
 use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
 
+use super::name_cache::NameCache;
 use super::{Keyring, RecordError, Secrets, decrypt_blob};
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber};
@@ -134,6 +135,7 @@ impl Keyring {
             domain_keys,
             secrets,
             idempotency_secret,
+            names: NameCache::default(),
             source_digests,
         }
     }

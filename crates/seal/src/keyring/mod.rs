@@ -8,12 +8,13 @@
 //!   the current key encrypts, and older keys only decrypt.
 //! - Encrypted records hold the index key, the audit keys and the audit signing key.
 //!
-//! A keyring is immutable. When the records that hold the keys (the *source records*) change,
+//! A keyring's keys never change. When the records that hold the keys (the *source records*) change,
 //! [`Keyring::reload_if_changed`] builds a new keyring, and the node swaps keyrings.
 //!
 //! - `load` reads a keyring from the records.
 //! - `entries` encrypts audit entries, and `import_token` encrypts import tokens.
 //! - `audit_index` encrypts the search index of the audit log.
+//! - `name_cache` remembers the record ids of names.
 //! - [`rotation`] and [`reencryption`] replace the domain key.
 //! - [`unknown_fields`] keeps the fields of a newer version in rewritten records.
 //!
@@ -26,6 +27,7 @@ mod entries;
 mod import_token;
 mod key_epochs;
 mod load;
+mod name_cache;
 pub mod reencryption;
 pub mod rotation;
 pub mod unknown_fields;
@@ -45,6 +47,7 @@ pub use entries::{DecryptedEntry, EntryError};
 pub use import_token::ImportTokenError;
 pub use load::KeyringError;
 
+use self::name_cache::NameCache;
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber};
 use crate::labels;
@@ -72,6 +75,7 @@ pub struct Keyring {
     domain_keys: BTreeMap<u32, Key>,
     secrets: Secrets,
     idempotency_secret: Key,
+    names: NameCache,
     /// The digests of the source records, to detect changes.
     source_digests: BTreeMap<RecordId, BlobDigest>,
 }
@@ -203,6 +207,26 @@ impl Keyring {
         let mut id = [0; 16];
         id.copy_from_slice(&tag[..16]);
         RecordId::new(kind, id)
+    }
+
+    /// Like [`Keyring::name_id`], for a name that many requests look up. A new id is kept only if
+    /// `is_in_use` accepts it, so that invented names cannot displace real ones.
+    pub fn cached_name_id(
+        &self,
+        kind: Kind,
+        account: &str,
+        name: &str,
+        is_in_use: impl FnOnce(RecordId) -> bool,
+    ) -> RecordId {
+        let message = labels::name_message(self.domain, account, kind.byte(), name);
+        if let Some(id) = self.names.get(&message) {
+            return id;
+        }
+        let id = self.name_id(kind, account, name);
+        if is_in_use(id) {
+            self.names.insert(message, id);
+        }
+        id
     }
 
     /// Derives the idempotency key that identifies retries of a mutation.

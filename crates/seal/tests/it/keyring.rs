@@ -65,6 +65,26 @@ fn a_record_opens_under_its_own_id_and_in_its_own_domain_only() {
 }
 
 #[test]
+fn a_cached_name_id_is_the_derived_id_and_only_names_in_use_are_kept() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
+    let names = [(Kind::Alias, "1", "2x"), (Kind::Alias, "12", "x"), (Kind::Role, "12", "x")];
+    for (kind, account, name) in names {
+        let derived = keyring.name_id(kind, account, name);
+        let is_hit = |is_in_use: bool| {
+            let mut is_hit = true;
+            let id = keyring.cached_name_id(kind, account, name, |id| {
+                assert_eq!(id, derived);
+                is_hit = false;
+                is_in_use
+            });
+            assert_eq!(id, derived);
+            is_hit
+        };
+        assert_eq!([false, false, true, false].map(is_hit), [false, false, false, true]);
+    }
+}
+
+#[test]
 fn name_ids_and_idempotency_keys_are_unambiguous() {
     let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = |kind, account, name| keyring.name_id(kind, account, name);

@@ -42,7 +42,7 @@ impl Reads<'_> {
 
     /// Whether a principal of this name has existed, and was deleted.
     pub(crate) fn unguarded_is_removed(&self, name: &str) -> Result<bool, DecideError> {
-        let record = self.principal_record_id(name);
+        let record = self.cached_principal_id(name);
         Ok(matches!(self.unguarded(record)?, Some((_, CachedRecord::Deleted))))
     }
 
@@ -114,7 +114,7 @@ impl Reads<'_> {
         if let Some(role) = built_in_role(name) {
             return Ok(Some(Arc::clone(role)));
         }
-        let record = self.name_id_in(account, Kind::Role, name);
+        let record = self.cached_name_id_in(account, Kind::Role, name);
         self.guard(record);
         self.unguarded_role(record)
     }
@@ -129,7 +129,7 @@ impl Reads<'_> {
         if let Some(role) = built_in_role(name) {
             return Ok(Some(Arc::clone(role)));
         }
-        let record = self.name_id_in(account, Kind::Role, name);
+        let record = self.cached_name_id_in(account, Kind::Role, name);
         self.guard_if_room(record);
         self.unguarded_role(record)
     }

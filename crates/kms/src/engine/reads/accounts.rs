@@ -95,6 +95,15 @@ impl Reads<'_> {
         RecordId::new(kind, account.place_id(*self.keyring.name_id(kind, digits, name).id()))
     }
 
+    /// Like [`Self::name_id_in`], for a record that is read next, and by many requests.
+    pub(super) fn cached_name_id_in(&self, account: Account, kind: Kind, name: &str) -> RecordId {
+        let further = account.further();
+        let digits = further.as_ref().map_or(self.first_account, AccountId::as_str);
+        let place = |derived: RecordId| RecordId::new(kind, account.place_id(*derived.id()));
+        let exists = |derived: RecordId| self.view.digest(&place(derived)).is_some();
+        place(self.keyring.cached_name_id(kind, digits, name, exists))
+    }
+
     /// Whether the caller's account has fewer than `max` keys.
     pub(crate) fn has_room_for_key(&mut self, max: u32) -> bool {
         self.has_room(ChildSet::new(self.account.parent(), Kind::Key), max)

@@ -25,7 +25,7 @@ impl Reads<'_> {
         account: Account,
         name: &AliasName,
     ) -> Result<Option<Arc<AliasRecord>>, DecideError> {
-        let record = self.name_id_in(account, Kind::Alias, name.as_str());
+        let record = self.cached_name_id_in(account, Kind::Alias, name.as_str());
         match self.read_cached(record)? {
             None => Ok(None),
             Some(CachedRecord::Alias(alias)) if alias.account == account => Ok(Some(alias)),

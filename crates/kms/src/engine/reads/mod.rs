@@ -90,7 +90,7 @@ pub(crate) struct Reads<'a> {
     count_limits: CountLimits,
     /// The audit index of the last use of each key. `None`: the key must be unused.
     use_guards: BTreeMap<RecordId, Option<u64>>,
-    /// The first principal that was read, which is the caller. Each lookup by name costs an HMAC.
+    /// The first principal that was read, which is the caller.
     first_principal: Option<Arc<PrincipalRecord>>,
 }
 
@@ -148,7 +148,7 @@ impl<'a> Reads<'a> {
         if let Some(first) = self.first_principal.as_ref().filter(|it| it.name == name) {
             return Ok(Some(Arc::clone(first)));
         }
-        let record = self.principal_record_id(name);
+        let record = self.cached_principal_id(name);
         match self.read_cached(record)? {
             None | Some(CachedRecord::Deleted) => Ok(None),
             Some(CachedRecord::Principal(principal)) if principal.name == name => {
@@ -192,6 +192,12 @@ impl<'a> Reads<'a> {
 
     pub(crate) fn principal_record_id(&self, name: &str) -> RecordId {
         self.keyring.name_id(Kind::Principal, self.first_account, name)
+    }
+
+    /// Like [`Self::principal_record_id`], for a record that is read next.
+    fn cached_principal_id(&self, name: &str) -> RecordId {
+        let exists = |record: RecordId| self.view.digest(&record).is_some();
+        self.keyring.cached_name_id(Kind::Principal, self.first_account, name, exists)
     }
 
     /// Guards a record without decoding. Returns the guard, or `None` if the record does not exist.
