@@ -40,21 +40,23 @@ impl Annotations {
 
     /// Adds the text of a policy whose digest is a parameter of the request.
     pub fn add_policy(&mut self, text: &str) {
-        self.new_policies.push(text_pair(text));
+        self.new_policies.push(text_pair(text, &policy_digest(text)));
     }
 
     /// Adds the policy that a new key gets if the request has none, as `Result.PolicySha256`.
-    pub fn add_default_policy(&mut self, text: &str) {
-        self.add_result("PolicySha256", policy_digest(text));
-        self.add_policy(text);
+    /// `digest` is the [`policy_digest`] of `text`, which the caller keeps for all new keys.
+    pub fn add_default_policy(&mut self, text: &str, digest: &str) {
+        self.add_result("PolicySha256", digest.to_owned());
+        self.new_policies.push(text_pair(text, digest));
     }
 
     /// Adds a policy that the operation replaces or deletes, as `Result.ReplacedPolicySha256`. The
     /// entry that has set the policy may be archived, or from a version without annotations.
     pub fn add_replaced_policy(&mut self, name_in_role: Option<&str>, text: &str) {
         let suffix = name_in_role.map(|name| format!(".{name}")).unwrap_or_default();
-        self.add_result(&format!("ReplacedPolicySha256{suffix}"), policy_digest(text));
-        self.replaced_policies.push(text_pair(text));
+        let digest = policy_digest(text);
+        self.replaced_policies.push(text_pair(text, &digest));
+        self.add_result(&format!("ReplacedPolicySha256{suffix}"), digest);
     }
 
     /// Adds the annotations to a valid entry, as far as they fit. The replaced texts come last,
@@ -97,8 +99,8 @@ pub fn find_policy_text<'a>(entry: &'a Entry, digest: &str) -> Option<&'a str> {
     entry.parameters.iter().find(is_text).map(|pair| pair.value.as_str())
 }
 
-fn text_pair(text: &str) -> Pair {
-    Pair { name: format!("{POLICY_TEXT_PREFIX}{}", policy_digest(text)), value: text.to_owned() }
+fn text_pair(text: &str, digest: &str) -> Pair {
+    Pair { name: [POLICY_TEXT_PREFIX, digest].concat(), value: text.to_owned() }
 }
 
 /// Keeps the parameters sorted, and each name once.

@@ -87,7 +87,9 @@ fn examples() -> Vec<Entry> {
         call("SynchronizeMultiRegionKey", &[("Created", "true"), ("PolicySha256", &digest)]);
     let bypassing = [("BypassPolicyLockoutSafetyCheck", "true"), ("PolicySha256", digest.as_str())];
     vec![
-        annotated(call("CreateKey", &create), |it| it.add_default_policy("{}")),
+        annotated(call("CreateKey", &create), |it| {
+            it.add_default_policy("{}", &policy_digest("{}"))
+        }),
         put_policy(OPEN_POLICY),
         failed(
             Outcome::Denied,

@@ -14,6 +14,7 @@
 mod key_writes;
 mod stored_key_writes;
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use conclave_audit::annotation::{Annotations, attach_user_agent};
@@ -73,6 +74,7 @@ pub(crate) struct TxnBuilder<'a> {
     /// The approvers whose approvals the request has used.
     pub(crate) approvers: Vec<record::Consent>,
     is_principal_unknown: bool,
+    idempotency_key: OnceCell<[u8; 32]>,
     /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
     /// in the request.
     resources: Vec<String>,
@@ -106,6 +108,7 @@ impl<'a> TxnBuilder<'a> {
             certificate_use: None,
             approvers: Vec::new(),
             is_principal_unknown: false,
+            idempotency_key: OnceCell::new(),
             resources: Vec::new(),
             writes: Vec::new(),
             writes_after_refusal: Vec::new(),
@@ -311,7 +314,9 @@ impl<'a> TxnBuilder<'a> {
 
     /// The idempotency key, derived from the principal and the request id.
     pub(crate) fn idempotency_key(&self) -> [u8; 32] {
-        self.caller.idempotency_key(self.keyring, self.account())
+        *self
+            .idempotency_key
+            .get_or_init(|| self.caller.idempotency_key(self.keyring, self.account()))
     }
 
     /// Builds the plan, with the encrypted audit entry. A request with a `fingerprint` is a

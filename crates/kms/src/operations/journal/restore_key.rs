@@ -184,7 +184,7 @@ impl RestoreKey {
             }
             None => {
                 let policy = txn.cache.default_key_policy(&txn.domain_of(key.account));
-                txn.annotations.add_default_policy(&policy.text);
+                txn.annotations.add_default_policy(&policy.text, policy.digest());
             }
         }
         let mut taken = Vec::new();

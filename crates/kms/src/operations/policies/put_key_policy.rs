@@ -98,7 +98,8 @@ pub(crate) fn annotate_replaced_policy(
 
 /// Adds the default policy to the audit entry of a new key without a policy of its own.
 pub(crate) fn annotate_default_policy(txn: &mut TxnBuilder<'_>) {
-    txn.annotations.add_default_policy(&txn.cache.default_key_policy(txn.domain).text);
+    let policy = txn.cache.default_key_policy(txn.domain);
+    txn.annotations.add_default_policy(&policy.text, policy.digest());
 }
 
 pub(crate) fn describe_policy(
