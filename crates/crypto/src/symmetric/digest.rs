@@ -1,21 +1,47 @@
 //! SHA-2 (FIPS 180-4), by aws-lc-rs.
 
 use aws_lc_rs::digest::{self, Context, SHA256, SHA384, SHA512};
+use zeroize::Zeroize;
 
 /// Length of a SHA-256 digest, in bytes.
 pub const DIGEST_LEN: usize = 32;
+
+/// Inputs up to this length are joined on the stack. aws-lc's incremental interface allocates, and
+/// costs more for each part than the copy.
+const JOINED_LEN_MAX: usize = 512;
 
 /// Hashes the concatenation of `parts`.
 ///
 /// There is no separator, so the caller must include the length of any variable-length part.
 pub fn sha256(parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
-    let mut context = Context::new(&SHA256);
-    for part in parts {
-        context.update(part);
-    }
+    let len: usize = parts.iter().map(|part| part.len()).sum();
+    let digest = match parts {
+        [whole] => digest::digest(&SHA256, whole),
+        _ if len <= JOINED_LEN_MAX => sha256_joined(parts),
+        _ => {
+            let mut context = Context::new(&SHA256);
+            for part in parts {
+                context.update(part);
+            }
+            context.finish()
+        }
+    };
     let mut out = [0; DIGEST_LEN];
-    out.copy_from_slice(context.finish().as_ref());
+    out.copy_from_slice(digest.as_ref());
     out
+}
+
+fn sha256_joined(parts: &[&[u8]]) -> digest::Digest {
+    let mut joined = [0_u8; JOINED_LEN_MAX];
+    let mut len = 0;
+    for part in parts {
+        joined[len..len + part.len()].copy_from_slice(part);
+        len += part.len();
+    }
+    let digest = digest::digest(&SHA256, &joined[..len]);
+    // A part may be a secret.
+    joined[..len].zeroize();
+    digest
 }
 
 /// A hash function for signatures.

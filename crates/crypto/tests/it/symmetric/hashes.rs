@@ -17,6 +17,19 @@ fn sha256_examples() {
     assert_eq!(hex::encode(sha256(&[b"a", b"", b"bc"])), abc);
 }
 
+/// A single part, short parts and long parts take different paths.
+#[test]
+fn sha256_does_not_depend_on_the_parts() {
+    let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(1100).collect();
+    for len in 0..=bytes.len() {
+        let whole = &bytes[..len];
+        let expected = conclave_crypto::Hash::Sha256.digest(whole);
+        let (head, tail) = whole.split_at(len / 3);
+        assert_eq!(sha256(&[whole]).to_vec(), expected, "{len}");
+        assert_eq!(sha256(&[head, b"", tail]).to_vec(), expected, "{len}");
+    }
+}
+
 /// Our HMAC takes 256-bit keys; the other key sizes run through extraction, which is the same
 /// function with the key as its salt.
 #[test]
