@@ -23,7 +23,9 @@ impl Secret {
     /// Copies `bytes` into secret memory and wipes the original.
     pub fn from_vec(mut bytes: Vec<u8>) -> Self {
         let secret = Self::copy_from(&bytes);
-        bytes.zeroize();
+        // A slice is wiped in bulk, but a vector byte by byte.
+        bytes.as_mut_slice().zeroize();
+        bytes.spare_capacity_mut().zeroize();
         secret
     }
 
