@@ -36,6 +36,10 @@ impl SecretBytes {
         let (start, backing) = arena::allocate(len);
         Self { start, len, backing }
     }
+
+    pub(crate) fn start(&self) -> NonNull<u8> {
+        self.start
+    }
 }
 
 impl Deref for SecretBytes {

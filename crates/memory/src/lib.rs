@@ -3,6 +3,7 @@
 //! - [`SecretBytes`] holds a secret in an arena of protected pages. The arena prefers
 //!   `memfd_secret`, which also removes the pages from the kernel's direct map. The fallbacks are
 //!   locked anonymous pages and then the heap; [`Usage`] reports the outcome.
+//! - [`SecretBox`] holds any value in that arena.
 //! - [`HEAP`] wipes all ordinary memory on free, including copies made by libraries.
 //! - [`with_wiped_stack`] wipes the copies that a piece of work has left on the stack.
 //! - [`ProcessHardening`] protects the whole process from core dumps, tracing and swapping.
@@ -18,6 +19,7 @@
 //! `conclave-crypto`.
 
 mod arena;
+mod boxed;
 mod bytes;
 mod heap;
 mod pages;
@@ -25,6 +27,7 @@ mod process;
 mod stack;
 
 pub use arena::{Usage, prepare, usage};
+pub use boxed::SecretBox;
 pub use bytes::SecretBytes;
 pub use heap::{HEAP, Heap};
 pub use pages::PageKind;

@@ -274,8 +274,9 @@ pub(crate) fn audit_aad(domain: DomainId, key_number: u32) -> Vec<u8> {
     [label, &domain.0, &key_number.to_be_bytes()].concat()
 }
 
-pub(crate) fn audit_salt(audit_key: &Key, nonce: &[u8]) -> [u8; 32] {
-    conclave_crypto::hmac_sha256(audit_key, &[b"conclave/audit-salt/v1", nonce])
+/// The input of the HMAC, under the audit key, that gives the salt of a packed entry.
+pub(crate) fn audit_salt_message(nonce: &[u8]) -> [&[u8]; 2] {
+    [b"conclave/audit-salt/v1", nonce]
 }
 
 pub(crate) fn audit_term_key(index_key: &Key, domain: DomainId) -> Key {
@@ -341,7 +342,7 @@ pub(crate) fn name_message(domain: DomainId, account: &str, kind: u8, name: &str
 }
 
 pub(crate) fn idempotency_key_message(principal: &str, request_id: &str) -> Vec<u8> {
-    let mut message = Vec::new();
+    let mut message = Vec::with_capacity(128);
     push_field(&mut message, principal.as_bytes());
     push_field(&mut message, request_id.as_bytes());
     message

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use aws_lc_rs::hmac::{self, HMAC_SHA224, HMAC_SHA256, HMAC_SHA384, HMAC_SHA512};
+use conclave_memory::{SecretBox, with_wiped_stack};
 use subtle::ConstantTimeEq;
 
 use crate::digest::DIGEST_LEN;
@@ -16,7 +17,29 @@ use crate::secret::{Key, Secret};
 ///
 /// There is no separator, so the caller must include the length of any variable-length part.
 pub fn hmac_sha256(key: &Key, parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
-    let mut context = hmac::Context::with_key(&hmac::Key::new(HMAC_SHA256, key.expose()));
+    sign_parts(&hmac::Key::new(HMAC_SHA256, key.expose()), parts)
+}
+
+/// A key for many calls of [`hmac_sha256`]. It saves two of the four hash blocks of a short message.
+///
+/// The precomputed hash states are as powerful as the key, so they live in secret memory.
+#[derive(Debug)]
+pub struct PreparedHmacKey(SecretBox<hmac::Key>);
+
+impl PreparedHmacKey {
+    /// Prepares `key`, which takes a few microseconds.
+    pub fn new(key: &Key) -> Self {
+        Self(with_wiped_stack(|| SecretBox::new(hmac::Key::new(HMAC_SHA256, key.expose()))))
+    }
+
+    /// Equal to [`hmac_sha256`] under the key.
+    pub fn mac(&self, parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
+        sign_parts(&self.0, parts)
+    }
+}
+
+fn sign_parts(key: &hmac::Key, parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
+    let mut context = hmac::Context::with_key(key);
     for part in parts {
         context.update(part);
     }

@@ -44,6 +44,8 @@ fn secrets_keep_to_themselves_and_leave_nothing() {
         })
         .unwrap();
 
+    a_box_aligns_its_value_and_drops_it_once();
+
     let after = usage();
     assert_eq!((after.secrets, after.on_heap), (0, 0));
     if !cfg!(miri) {
@@ -57,6 +59,19 @@ fn check(one: Option<(SecretBytes, u8)>) -> Result<(), TestCaseError> {
     let Some((secret, fill)) = one else { return Ok(()) };
     prop_assert!(secret.iter().all(|byte| *byte == fill), "another secret wrote here");
     Ok(())
+}
+
+fn a_box_aligns_its_value_and_drops_it_once() {
+    #[repr(align(128))]
+    struct Aligned(std::rc::Rc<u8>);
+
+    let shared = std::rc::Rc::new(7);
+    let before = usage().secrets;
+    let boxed = conclave_memory::SecretBox::new(Aligned(std::rc::Rc::clone(&shared)));
+    assert!(std::ptr::from_ref::<Aligned>(&boxed).is_aligned());
+    assert_eq!((*boxed.0, usage().secrets), (7, before + 1));
+    drop(boxed);
+    assert_eq!((std::rc::Rc::strong_count(&shared), usage().secrets), (1, before));
 }
 
 fn many_keys_fit_on_few_pages() {

@@ -8,9 +8,9 @@
 //! the audit key can compute the salt, as only such a holder can read a stored salt.
 
 use conclave_audit::{commitment, decode_entry, encode_entry, packed};
-use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::secret::Key;
+use conclave_crypto::{aead, hmac_sha256};
 use conclave_proto::audit::{EncryptedEntry, Entry, Opening};
 use prost::Message;
 
@@ -54,7 +54,8 @@ impl Keyring {
         let (number, key) = self.newest_audit_key();
         let ciphertext =
             aead::encrypt(key, entropy, &labels::audit_aad(self.domain, number), &packed);
-        let commitment = commitment(&derive_salt(key, &ciphertext), &encoded).to_vec();
+        let salt = self.salt_hmac.mac(&salt_message(&ciphertext));
+        let commitment = commitment(&salt, &encoded).to_vec();
         EncryptedEntry { key: number, commitment, ciphertext }
     }
 
@@ -70,7 +71,7 @@ impl Keyring {
                 .map_err(|_| EntryError::NotAuthentic { key: number })?;
         let (salt, encoded) = if packed::is_packed(plaintext.expose()) {
             let encoded = packed::unpack(plaintext.expose()).ok_or(EntryError::Encoding)?;
-            (derive_salt(key, &encrypted.ciphertext), encoded)
+            (hmac_sha256(key, &salt_message(&encrypted.ciphertext)), encoded)
         } else {
             let opening = Opening::decode(plaintext.expose()).map_err(|_| EntryError::Encoding)?;
             (opening.salt.as_slice().try_into().map_err(|_| EntryError::Encoding)?, opening.entry)
@@ -88,9 +89,9 @@ impl Keyring {
     }
 }
 
-/// The salt of a packed entry, from the random nonce of an authentic AEAD message.
-fn derive_salt(audit_key: &Key, ciphertext: &[u8]) -> [u8; SALT_LEN] {
-    labels::audit_salt(audit_key, &ciphertext[..aead::NONCE_LEN])
+/// The HMAC input for the salt of a packed entry, from the random nonce of an authentic AEAD message.
+fn salt_message(ciphertext: &[u8]) -> [&[u8]; 2] {
+    labels::audit_salt_message(&ciphertext[..aead::NONCE_LEN])
 }
 
 /// An audit entry cannot be decrypted or verified.

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
+use conclave_crypto::hmac::PreparedHmacKey;
 use conclave_crypto::secret::Key;
 use conclave_proto::record;
 use conclave_store::{BlobDigest, Kind, ReadError, RecordId, View};
@@ -127,6 +128,8 @@ impl Keyring {
         source_digests: BTreeMap<RecordId, BlobDigest>,
     ) -> Self {
         let idempotency_secret = labels::idempotency_secret(&secrets.index, domain);
+        let newest_audit_key = secrets.audit.values().next_back();
+        let salt_hmac = PreparedHmacKey::new(newest_audit_key.expect("a keyring has an audit key"));
         Self {
             domain,
             root,
@@ -134,7 +137,8 @@ impl Keyring {
             current,
             domain_keys,
             secrets,
-            idempotency_secret,
+            idempotency_hmac: PreparedHmacKey::new(&idempotency_secret),
+            salt_hmac,
             names: NameCache::default(),
             source_digests,
         }

@@ -37,6 +37,7 @@ use std::fmt;
 
 use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::entropy::Entropy;
+use conclave_crypto::hmac::PreparedHmacKey;
 use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::{aead, hmac_sha256};
 use conclave_proto::record;
@@ -74,7 +75,9 @@ pub struct Keyring {
     current: u32,
     domain_keys: BTreeMap<u32, Key>,
     secrets: Secrets,
-    idempotency_secret: Key,
+    idempotency_hmac: PreparedHmacKey,
+    /// The newest audit key, for the salts of new entries.
+    salt_hmac: PreparedHmacKey,
     names: NameCache,
     /// The digests of the source records, to detect changes.
     source_digests: BTreeMap<RecordId, BlobDigest>,
@@ -141,7 +144,7 @@ impl Keyring {
             ("index key", secrets.index.duplicate()),
             ("audit signing key", secrets.audit_signing.duplicate()),
             ("identity key", secrets.identity.seed().duplicate()),
-            ("idempotency secret", self.idempotency_secret.duplicate()),
+            ("idempotency secret", labels::idempotency_secret(&secrets.index, self.domain)),
         ];
         let numbered = (self.domain_keys.values().map(|key| ("domain key", key)))
             .chain(secrets.audit.values().map(|key| ("audit key", key)));
@@ -231,10 +234,7 @@ impl Keyring {
 
     /// Derives the idempotency key that identifies retries of a mutation.
     pub fn idempotency_key(&self, principal: &str, request_id: &str) -> [u8; 32] {
-        hmac_sha256(
-            &self.idempotency_secret,
-            &[&labels::idempotency_key_message(principal, request_id)],
-        )
+        self.idempotency_hmac.mac(&[&labels::idempotency_key_message(principal, request_id)])
     }
 
     /// The id of the key that a mutation creates, formatted as a version 4 UUID.
