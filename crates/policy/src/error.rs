@@ -94,5 +94,22 @@ impl ElementError {
 /// Truncates user input for quoting in an error.
 pub(crate) fn truncated(text: &str) -> String {
     const CHARS_MAX: usize = 64;
+    if text.len() <= CHARS_MAX {
+        return text.to_owned();
+    }
     text.chars().take(CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_truncated_to_64_characters() {
+        for character in ["a", "é"] {
+            for len in 0..70_usize {
+                assert_eq!(truncated(&character.repeat(len)), character.repeat(len.min(64)));
+            }
+        }
+    }
 }

@@ -19,6 +19,13 @@ use crate::model::refusal::invalid::MaterialError;
 /// original id.
 pub(crate) type MaterialId = [u8; 32];
 
+/// The id in lower-case hex, for a response. `hex::encode` is several times slower.
+pub(crate) fn material_id_text(id: &MaterialId) -> String {
+    let mut digits = vec![0; 2 * id.len()];
+    hex::encode_to_slice(id, &mut digits).expect("the buffer has two digits for each byte");
+    String::from_utf8(digits).expect("hex digits are ASCII")
+}
+
 /// The longest imported HMAC key, as in AWS KMS: 1,024 bits.
 const MAC_KEY_BYTES_MAX: usize = 128;
 
@@ -361,5 +368,16 @@ impl VerifyingKeyRef<'_> {
                 return Err(other);
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_of_a_material_id_is_lower_case_hex() {
+        let id: MaterialId = std::array::from_fn(|at| at as u8 * 8 + 1);
+        assert_eq!(material_id_text(&id), hex::encode(id));
     }
 }

@@ -3,7 +3,7 @@
 use crate::ciphertext::transit::cipher_of;
 use crate::model::algorithm::{EncapsulationAlgorithm, KeyAgreementAlgorithm};
 use crate::model::key_state::{CREATING, UPDATING};
-use crate::model::material::MaterialId;
+use crate::model::material::{MaterialId, material_id_text};
 use crate::model::replication::KeyCopy;
 use crate::operations::prelude::*;
 
@@ -127,7 +127,7 @@ impl KeyProperties {
             }),
             current_key_material_id: material
                 .filter(|_| spec == KeySpec::SymmetricDefault)
-                .map(hex::encode),
+                .map(material_id_text),
             arn,
             ..Default::default()
         }

@@ -9,6 +9,7 @@ use super::encrypt::{EncryptParams, oaep_padding, parse_encryption_algorithm};
 use crate::ciphertext::{Envelope, transit};
 use crate::engine::computation::ComputedValue;
 use crate::model::algorithm::EncryptionAlgorithm;
+use crate::model::material::material_id_text;
 use crate::operations::prelude::*;
 use crate::params::CiphertextBlob;
 
@@ -160,7 +161,7 @@ pub(crate) fn decrypt(
         };
         let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
         if let Some(plaintext) = envelope.decrypt(material, &params.context) {
-            let (key_arn, material_id) = (txn.key_arn(&key), Some(hex::encode(version.id)));
+            let (key_arn, material_id) = (txn.key_arn(&key), Some(material_id_text(&version.id)));
             return Ok(DecryptOutput { plaintext, key_arn, algorithm, material_id });
         }
     }
@@ -183,7 +184,7 @@ fn decrypt_transit(
     let (plaintext, version) = transit::decrypt(&key, params.ciphertext.bytes(), &params.context)?;
     // Shows auditors who still has ciphertexts of Vault.
     txn.add_parameter("CiphertextFormat", "transit".to_owned());
-    let (key_arn, material_id) = (txn.key_arn(&key), Some(hex::encode(version.id)));
+    let (key_arn, material_id) = (txn.key_arn(&key), Some(material_id_text(&version.id)));
     Ok(DecryptOutput { plaintext, key_arn, algorithm, material_id })
 }
 

@@ -9,6 +9,7 @@ use conclave_crypto::rsa::{EncryptError, Oaep};
 
 use crate::ciphertext::{self, Header};
 use crate::model::algorithm::EncryptionAlgorithm;
+use crate::model::material::material_id_text;
 use crate::operations::prelude::*;
 use crate::params::Plaintext;
 
@@ -134,7 +135,7 @@ pub(crate) fn encrypt(
     let header = Header { key: key.id, version };
     let ciphertext =
         ciphertext::encrypt(header, material, &encryption.context, plaintext, txn.entropy);
-    let material_id = Some(hex::encode(current.id));
+    let material_id = Some(material_id_text(&current.id));
     Ok(EncryptOutput { ciphertext, key_arn: arn, algorithm, material_id })
 }
 
