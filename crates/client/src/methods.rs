@@ -194,23 +194,7 @@ impl Client {
         let started = Instant::now();
         let reply =
             self.call_encoded(kind, service, method, request.encode_to_vec().into()).await?;
-        match R::decode(reply.value.clone()) {
-            Ok(value) => Ok(reply.map(|_| value)),
-            Err(error) => {
-                let message = format!("the response cannot be decoded: {error}");
-                let Reply { request_id, endpoint, .. } = reply;
-                let (after, failures) =
-                    (started.elapsed(), vec![EndpointFailure { endpoint, name: None, message }]);
-                // The node has executed the request, so a change must not be reported as "not
-                // applied".
-                Err(match kind {
-                    CallKind::Read => ClientError::Unreachable { request_id, after, failures },
-                    CallKind::Write | CallKind::Procedure => {
-                        ClientError::OutcomeUnknown { request_id, after, failures }
-                    }
-                })
-            }
-        }
+        decode_reply(kind, started, reply)
     }
 
     /// Calls a unary method with an encoded message. All methods share this code, because the
@@ -293,6 +277,30 @@ impl Client {
             BackupClient::new(channel).read_segment(request).await
         });
         Ok(ItemStream::from_reply(reply.await?, self.timeout()))
+    }
+}
+
+/// Decodes the response to a call that began at `started`.
+pub(crate) fn decode_reply<R: Message + Default>(
+    kind: CallKind,
+    started: Instant,
+    reply: Reply<Bytes>,
+) -> Result<Reply<R>, ClientError> {
+    match R::decode(reply.value.clone()) {
+        Ok(value) => Ok(reply.map(|_| value)),
+        Err(error) => {
+            let message = format!("the response cannot be decoded: {error}");
+            let Reply { request_id, endpoint, .. } = reply;
+            let after = started.elapsed();
+            let failures = vec![EndpointFailure { endpoint, name: None, message }];
+            // The node has executed the request, so a change must not be reported as "not applied".
+            Err(match kind {
+                CallKind::Read => ClientError::Unreachable { request_id, after, failures },
+                CallKind::Write | CallKind::Procedure => {
+                    ClientError::OutcomeUnknown { request_id, after, failures }
+                }
+            })
+        }
     }
 }
 

@@ -7,9 +7,11 @@
 //! - Inside gRPC on the API listener, from `conclave agent`.
 //! - On the SigV4 listener, with an access key or with temporary credentials from `sts.rs`.
 
+mod agent;
 mod request;
 mod signed;
 mod sts;
 
-pub use request::{AgentApi, aws_router};
+pub use agent::AgentApi;
+pub use request::aws_router;
 pub use signed::sigv4_router;

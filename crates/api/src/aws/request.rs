@@ -11,23 +11,21 @@ use axum::{Extension, Router};
 use conclave_aws::{AwsError, Exchange, sts};
 use conclave_kms::params::RequestId;
 use conclave_kms::{Caller, Request};
-use conclave_proto::v1::aws_server::Aws;
-use conclave_proto::v1::{AwsRequest, AwsResponse, GetCallerIdentityRequest};
+use conclave_proto::v1::{AwsRequest, GetCallerIdentityRequest};
 use conclave_transport::Connection;
-use tonic::Status;
 
 use crate::caller::{CallMeta, caller_of};
 use crate::codec::{Codec, find_codecs, from_message, into_message};
 use crate::error::{ErrorKind, RequestError, revision_text};
-use crate::grpc::metadata::{ATTEMPT_AGE_MAX, client_of, put_revision_text, require_client};
+use crate::grpc::metadata::{ATTEMPT_AGE_MAX, require_client};
 use crate::service::KeyService;
 
 const TARGET_PREFIX: &str = "TrentService.";
 
 /// The body of a successful response, with the position of the operation in the Raft log.
 pub(super) struct ResponseBody {
-    body: Vec<u8>,
-    revision: String,
+    pub(super) body: Vec<u8>,
+    pub(super) revision: String,
 }
 
 /// The route for callers with a client certificate.
@@ -55,36 +53,19 @@ async fn handle_request<S: KeyService>(
     respond(&exchange, executed.await)
 }
 
-/// The gRPC service for `conclave agent`.
-pub struct AgentApi<S>(pub Arc<S>);
-
-#[tonic::async_trait]
-impl<S: KeyService> Aws for AgentApi<S> {
-    async fn call(
-        &self,
-        request: tonic::Request<AwsRequest>,
-    ) -> Result<tonic::Response<AwsResponse>, Status> {
-        let mut meta = CallMeta::parse(request.metadata())?;
-        if request.get_ref().is_retry {
-            // The agent has retried the SDK's earlier attempt too, before the SDK's own retries.
-            meta.age += 2 * ATTEMPT_AGE_MAX;
-        }
-        meta.user_agent = sdk_user_agent(request.get_ref()).or(meta.user_agent);
-        let caller = caller_of(&client_of(&request)?, &meta);
-        let ResponseBody { body, revision } =
-            execute_aws_request(&*self.0, &caller, &meta, request.into_inner()).await?;
-        let mut response = tonic::Response::new(AwsResponse { body });
-        put_revision_text(response.metadata_mut(), revision);
-        Ok(response)
-    }
-}
-
 impl CallMeta {
     /// The SDKs send only the number of an attempt, so a retry gets the maximum age.
     pub(super) fn of_sdk(exchange: &Exchange, request: &AwsRequest) -> Result<Self, RequestError> {
         let age = if request.is_retry { ATTEMPT_AGE_MAX } else { Default::default() };
         let request_id = RequestId::parse(&exchange.request_id)?;
         Ok(Self { request_id, age, user_agent: sdk_user_agent(request) })
+    }
+
+    /// Adds what the SDK has told the agent.
+    pub(super) fn with_sdk(self, request: &AwsRequest) -> Self {
+        // The agent has retried the SDK's earlier attempt too, before the SDK's own retries.
+        let age = if request.is_retry { self.age + 2 * ATTEMPT_AGE_MAX } else { self.age };
+        Self { age, user_agent: sdk_user_agent(request).or(self.user_agent), ..self }
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_proto::codec::BytesCodec;
-use conclave_proto::v1::{BatchError, BatchResponse, BatchResult};
+use conclave_proto::v1::{BatchResponse, BatchResult};
 use conclave_transport::Connection;
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
@@ -14,16 +14,12 @@ use tonic::body::Body;
 use tonic::server::Grpc;
 use tower::service_fn;
 
-use super::error::grpc_code;
 use super::metadata::require_client;
 use super::session::{SessionCall, client_caller};
 use crate::batch::{BATCH_BYTES_MAX, BatchCall, ItemOutcome};
 use crate::caller::CallMeta;
 use crate::error::{ErrorKind, RequestError, invalid};
 use crate::service::KeyService;
-
-/// Bounds the response, because a refusal can quote its request.
-const MESSAGE_BYTES_MAX: usize = 2_048;
 
 /// Serves a call. The message is larger than other requests, so the caller must have room for the
 /// message before the node reads on.
@@ -84,14 +80,9 @@ fn to_result(ItemOutcome { request_id, result }: ItemOutcome) -> BatchResult {
         Ok((response, revision)) => {
             BatchResult { request_id, response: Some(response), error: None, revision }
         }
-        Err(RequestError { kind, name, cause, mut message, revision, retry_after_ms }) => {
-            message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-            let name = name.unwrap_or_default().to_owned();
-            let cause = cause.map(|it| it.as_str().to_owned()).unwrap_or_default();
-            let error =
-                BatchError { code: grpc_code(kind).into(), name, cause, message, retry_after_ms };
-            let revision = revision.unwrap_or_default();
-            BatchResult { request_id, response: None, error: Some(error), revision }
+        Err(mut error) => {
+            let revision = error.revision.take().unwrap_or_default();
+            BatchResult { request_id, response: None, error: Some(error.into()), revision }
         }
     }
 }

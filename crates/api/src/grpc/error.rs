@@ -1,6 +1,7 @@
 //! Maps a [`RequestError`] to and from a gRPC status.
 
 use conclave_proto::CAUSE_HEADER;
+use conclave_proto::v1::BatchError;
 use conclave_transport::CallError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -12,6 +13,8 @@ use crate::grpc::metadata::put_revision_text;
 const ERROR_NAME: &str = "conclave-error";
 /// Header of a refusal: milliseconds until a request may succeed (gRPC retry design, A6).
 const RETRY_AFTER_MS: &str = "grpc-retry-pushback-ms";
+/// Bounds the response to a batch, because a refusal can quote its request.
+const MESSAGE_BYTES_MAX: usize = 2_048;
 
 impl From<RequestError> for Status {
     fn from(error: RequestError) -> Self {
@@ -33,6 +36,17 @@ impl From<RequestError> for Status {
     }
 }
 
+/// The revision has its own field in a result.
+impl From<RequestError> for BatchError {
+    fn from(error: RequestError) -> Self {
+        let RequestError { kind, name, cause, mut message, retry_after_ms, .. } = error;
+        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        let name = name.unwrap_or_default().to_owned();
+        let cause = cause.map(|it| it.as_str().to_owned()).unwrap_or_default();
+        Self { code: grpc_code(kind).into(), name, cause, message, retry_after_ms }
+    }
+}
+
 /// Keeps the two kinds of deliberate refusal. After any other error, the peer counts as
 /// unavailable.
 impl From<CallError> for RequestError {
@@ -45,7 +59,7 @@ impl From<CallError> for RequestError {
     }
 }
 
-pub(super) fn grpc_code(kind: ErrorKind) -> Code {
+fn grpc_code(kind: ErrorKind) -> Code {
     match kind {
         ErrorKind::InvalidArgument => Code::InvalidArgument,
         ErrorKind::NotFound => Code::NotFound,
