@@ -9,6 +9,8 @@ pub mod codec;
 mod exception;
 mod feature;
 mod finding;
+#[doc(hidden)]
+pub mod joined;
 pub mod json;
 mod node_status;
 mod old_texts;

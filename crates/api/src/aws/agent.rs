@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use conclave_proto::v1::aws_server::Aws;
-use conclave_proto::v1::{AwsRequest, AwsResponse};
+use conclave_proto::v1::{AwsRequest, AwsResponse, JoinedRequest, JoinedResponse};
 use tonic::{Request, Response, Status};
 
+use super::joined::JoinedCalls;
 use super::request::{ResponseBody, execute_aws_request};
 use crate::caller::{CallMeta, caller_of};
 use crate::grpc::metadata::{client_of, put_revision_text};
@@ -24,5 +25,18 @@ impl<S: KeyService> Aws for AgentApi<S> {
         let mut response = Response::new(AwsResponse { body });
         put_revision_text(response.metadata_mut(), revision);
         Ok(response)
+    }
+
+    async fn batch(
+        &self,
+        request: Request<JoinedRequest>,
+    ) -> Result<Response<JoinedResponse>, Status> {
+        let meta = CallMeta::parse(request.metadata())?;
+        let client = client_of(&request)?;
+        let caller = caller_of(&client, &meta);
+        let quota_name = client.quota_name();
+        let calls = JoinedCalls { caller: &caller, quota_name: &quota_name, age: meta.age };
+        let results = calls.execute(&*self.0, request.into_inner().calls).await?;
+        Ok(Response::new(JoinedResponse { results }))
     }
 }

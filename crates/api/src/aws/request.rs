@@ -11,6 +11,7 @@ use axum::{Extension, Router};
 use conclave_aws::{AwsError, Exchange, sts};
 use conclave_kms::params::RequestId;
 use conclave_kms::{Caller, Request};
+use conclave_proto::joined::TARGET_PREFIX;
 use conclave_proto::v1::{AwsRequest, GetCallerIdentityRequest};
 use conclave_transport::Connection;
 
@@ -19,8 +20,6 @@ use crate::codec::{Codec, find_codecs, from_message, into_message};
 use crate::error::{ErrorKind, RequestError, revision_text};
 use crate::grpc::metadata::{ATTEMPT_AGE_MAX, require_client};
 use crate::service::KeyService;
-
-const TARGET_PREFIX: &str = "TrentService.";
 
 /// The body of a successful response, with the position of the operation in the Raft log.
 pub(super) struct ResponseBody {
@@ -115,7 +114,7 @@ fn parse_sts_request(request: &AwsRequest) -> Result<Request, RequestError> {
 }
 
 /// Refuses a request that is signed for another region. An unsigned request has no region.
-fn check_region(service: &impl KeyService, region: &str) -> Result<(), RequestError> {
+pub(super) fn check_region(service: &impl KeyService, region: &str) -> Result<(), RequestError> {
     if region.is_empty() {
         return Ok(());
     }

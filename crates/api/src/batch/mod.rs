@@ -16,7 +16,7 @@
 //!   behind a load balancer reconnects.
 
 mod items;
-mod time_slice;
+pub(crate) mod time_slice;
 
 use std::time::Duration;
 

@@ -15,18 +15,18 @@ use parking_lot::{Mutex, MutexGuard};
 const SLICE: Duration = Duration::from_micros(500);
 
 /// The time slice of one task.
-pub(super) struct TimeSlice {
+pub(crate) struct TimeSlice {
     /// The first use in the current poll. So each poll advances at least one item.
     began: Mutex<Option<Instant>>,
 }
 
 impl TimeSlice {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { began: Mutex::new(None) }
     }
 
     /// Runs the future that polls all items.
-    pub(super) async fn renew_at_each_poll<T>(&self, items: impl Future<Output = T>) -> T {
+    pub(crate) async fn renew_at_each_poll<T>(&self, items: impl Future<Output = T>) -> T {
         let mut items = pin!(items);
         poll_fn(|cx| {
             *self.began() = None;
@@ -36,7 +36,7 @@ impl TimeSlice {
     }
 
     /// Runs an item, but only while the slice lasts.
-    pub(super) async fn run<T>(&self, mut item: impl Future<Output = T> + Unpin) -> T {
+    pub(crate) async fn run<T>(&self, mut item: impl Future<Output = T> + Unpin) -> T {
         loop {
             while self.is_over() {
                 tokio::task::yield_now().await;

@@ -15,9 +15,9 @@ use conclave_test_domain::TestDomain;
 use prost::Message;
 use prost::encoding::bytes::encode as encode_field;
 
-const KEY: &str = "alias/k";
+pub(crate) const KEY: &str = "alias/k";
 
-fn domain_with_key() -> TestDomain {
+pub(crate) fn domain_with_key() -> TestDomain {
     let domain = TestDomain::default();
     let request = v1::CreateKeyRequest { alias: KEY.to_owned(), ..Default::default() };
     domain.call::<v1::CreateKeyResponse>("admin", request).unwrap();

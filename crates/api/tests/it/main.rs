@@ -3,4 +3,5 @@
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod batch;
+mod joined;
 mod xks;

@@ -44,6 +44,7 @@ struct DomainState {
     info: DomainInfo,
     entries: Vec<audit::Entry>,
     outage: Option<fn() -> RequestError>,
+    stalled_request_id: Option<String>,
 }
 
 impl Default for TestDomain {
@@ -126,6 +127,11 @@ impl TestDomain {
         self.lock().outage = error;
     }
 
+    /// Leaves the request with this id unanswered for ever.
+    pub fn stall(&self, request_id: &str) {
+        self.lock().stalled_request_id = Some(request_id.to_owned());
+    }
+
     fn lock(&self) -> MutexGuard<'_, DomainState> {
         self.state.lock()
     }
@@ -162,6 +168,10 @@ impl KeyService for TestDomain {
         _: Duration,
         request: Request,
     ) -> Result<ExecutedRequest, RequestError> {
+        let stalled = self.lock().stalled_request_id.clone();
+        if stalled.as_deref() == Some(caller.request_id.as_str()) {
+            std::future::pending::<()>().await;
+        }
         self.lock().execute(caller, &request)
     }
 
@@ -234,6 +244,7 @@ impl DomainState {
             info: DomainInfo { name: input.domain_name, account: input.account },
             entries: Vec::new(),
             outage: None,
+            stalled_request_id: None,
         }
     }
 

@@ -24,6 +24,7 @@ pub const TARGETS: &[Target] = &[
     wire::kms::KMS_REQUEST,
     wire::kms::CERTIFICATE_REQUEST,
     wire::batch::BATCH_REQUEST,
+    wire::batch::JOINED_CALL,
     wire::batch::CIPHERTEXT_LINE,
     json::JSON_REQUEST,
     wire::identity::STS_REQUEST,

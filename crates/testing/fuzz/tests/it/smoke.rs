@@ -56,6 +56,7 @@ each![
     kms_request,
     certificate_request,
     batch_request,
+    joined_call,
     ciphertext_line,
     json_request,
     sts_request,

@@ -1,9 +1,13 @@
-//! The targets for batches: the message of the call, and a line of `conclave re-encrypt --lines`.
+//! The targets for batches: the message of the call, a joined call, and a line of `conclave re-encrypt --lines`.
+
+use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_api::aws::CheckedCall;
 use conclave_api::batch::{BATCH_ITEMS_MAX, Item, split_items};
 use conclave_kms::ciphertext::line::CiphertextLine;
 use conclave_kms::params::RequestId;
+use conclave_proto::joined::{AWS_METHOD, is_joinable};
 use conclave_proto::v1::{self, batch_item::Request};
 use prost::Message;
 
@@ -11,6 +15,9 @@ use crate::Target;
 
 pub(crate) const BATCH_REQUEST: Target =
     Target { name: "batch_request", run: batch_request, valid: batches, smoke_cases: 6_000 };
+
+pub(crate) const JOINED_CALL: Target =
+    Target { name: "joined_call", run: joined_call, valid: joined_calls, smoke_cases: 3_000 };
 
 pub(crate) const CIPHERTEXT_LINE: Target =
     Target { name: "ciphertext_line", run: ciphertext_line, valid: lines, smoke_cases: 6_000 };
@@ -46,6 +53,29 @@ fn batches() -> Vec<Vec<u8>> {
         v1::BatchItem { request: Some(Request::GenerateDataKey(data_key)), ..Default::default() },
     ];
     vec![v1::BatchRequest { items }.encode_to_vec()]
+}
+
+/// No change may pass, because the node may give a joined call up.
+fn joined_call(input: &[u8]) -> bool {
+    let Ok(call) = CheckedCall::parse(input, Duration::ZERO) else { return false };
+    let Some(request) = call.request() else { return false };
+    assert!(is_joinable(request.action().name()) && !request.is_mutation());
+    true
+}
+
+fn joined_calls() -> Vec<Vec<u8>> {
+    let key_id = "alias/k".to_owned();
+    let encrypt = v1::EncryptRequest { key_id, plaintext: vec![1; 8], ..Default::default() };
+    let aws = v1::AwsRequest {
+        target: "TrentService.Encrypt".to_owned(),
+        body: br#"{"KeyId": "alias/k", "Plaintext": "AQ=="}"#.to_vec(),
+        ..Default::default()
+    };
+    let call = |method: &str, message| {
+        let request_id = "own".to_owned();
+        v1::JoinedCall { request_id, method: method.to_owned(), message }.encode_to_vec()
+    };
+    vec![call("Encrypt", encrypt.encode_to_vec()), call(AWS_METHOD, aws.encode_to_vec())]
 }
 
 /// A line with a new ciphertext must read back with that ciphertext and the old context.
