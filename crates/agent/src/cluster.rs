@@ -1,6 +1,6 @@
 //! The cluster, as a protocol sees it.
 
-use conclave_client::{Client, ClientError, ItemRequest, ItemResponse};
+use conclave_client::{Client, ClientError, ItemRequest, ItemResponse, JoiningClient};
 use conclave_kms::Exception;
 use conclave_proto::{RefusalCause, v1};
 use futures::future::BoxFuture;
@@ -198,6 +198,23 @@ operations! {
     GetParametersForImport get_parameters_for_import GetParametersForImportRequest GetParametersForImportResponse;
     ImportKeyMaterial import_key_material ImportKeyMaterialRequest ImportKeyMaterialResponse;
     ImportTransitKey import_transit_key ImportTransitKeyRequest ImportTransitKeyResponse;
+}
+
+impl Cluster for JoiningClient {
+    fn execute(&self, operation: &'static str, request: Vec<u8>) -> BoxFuture<'_, EncodedResult> {
+        match self.try_call(operation, request) {
+            Ok(reply) => Box::pin(async move { Ok(Vec::from(reply.await?.value)) }),
+            Err(request) => Cluster::execute(self.client(), operation, request),
+        }
+    }
+
+    fn execute_batch(&self, calls: Vec<EncodedCall>) -> BoxFuture<'_, Vec<EncodedResult>> {
+        self.client().execute_batch(calls)
+    }
+
+    fn is_ready(&self) -> bool {
+        self.client().is_ready()
+    }
 }
 
 async fn send_batch(client: &Client, calls: Vec<EncodedCall>) -> Vec<EncodedResult> {

@@ -38,7 +38,7 @@ impl SendGate {
     }
 
     /// Lets the request leave. False: the request was already withdrawn.
-    fn pass(&self) -> bool {
+    pub(crate) fn pass(&self) -> bool {
         *self.0.get_or_init(|| true)
     }
 }

@@ -34,6 +34,7 @@ mod endpoint;
 mod enrolment;
 mod error;
 mod fallback;
+mod joining;
 mod limits;
 mod methods;
 mod recovery_time;
@@ -51,6 +52,8 @@ pub use connect::{ConnectError, ProofStream, connect_for_proof};
 pub use endpoint::{Endpoint, EndpointError};
 pub use enrolment::{EnrolmentToken, TokenFileError};
 pub use error::{ClientError, EndpointFailure, ServiceError};
+#[doc(hidden)]
+pub use joining::JoiningClient;
 pub use limits::{BATCH_ITEMS_MAX, PLAINTEXT_BYTES_MAX};
 pub use recovery_time::RECOVERY_HEADER;
 pub use reply::Reply;

@@ -50,7 +50,7 @@ impl HttpHandler for Forwarder {
         // The SDK's id is kept, so a retry by the SDK takes effect only once, like a retry by the
         // agent.
         let request_id = exchange.request_id.parse().expect("a UUID is a request id");
-        let (result, revision) = match client.with_request_id(request_id).call_aws(request).await {
+        let (result, revision) = match client.call_aws(request_id, request).await {
             Ok(reply) => (Ok(reply.value.body), reply.revision),
             Err(ClientError::Refused(refusal)) if refusal.code != Code::Unimplemented => {
                 (Err(AwsError::refusal(&refusal.name, refusal.message)), refusal.revision)

@@ -1,11 +1,12 @@
 //! The choice of the domain for a request.
 //!
 //! The choice needs only the head of a request. Each domain has its own client, with its own
-//! connections, health checks and recovery time, so the failure of a domain affects no other domain.
+//! connections, batches, health checks and recovery time, so the failure of a domain affects no other
+//! domain.
 
 use conclave_aws::AwsError;
 use conclave_aws::sigv4::Signature;
-use conclave_client::Client;
+use conclave_client::{Client, JoiningClient};
 use conclave_proto::v1::AwsRequest;
 use hyper::header::AUTHORIZATION;
 use hyper::http::request::Parts;
@@ -24,13 +25,13 @@ pub struct Routes {
 struct Route {
     /// The name of the profile. `None` for the only domain of an agent without profiles.
     region: Option<String>,
-    client: Client,
+    client: JoiningClient,
 }
 
 impl Routes {
     /// Sends every request to one domain, whose nodes check the region.
     pub fn single(client: Client) -> Self {
-        let list = vec![Route { region: None, client }];
+        let list = vec![Route { region: None, client: JoiningClient::new(client) }];
         Self { list, unsigned_region: None, ignores_region: false }
     }
 
@@ -44,7 +45,7 @@ impl Routes {
     pub fn by_region(clients: Vec<(String, Client)>, unsigned_region: Option<&str>) -> Self {
         let list = clients
             .into_iter()
-            .map(|(name, client)| Route { region: Some(name), client })
+            .map(|(name, client)| Route { region: Some(name), client: JoiningClient::new(client) })
             .collect();
         Self { list, unsigned_region: unsigned_region.map(str::to_owned), ignores_region: false }
     }
@@ -52,12 +53,12 @@ impl Routes {
     /// Replaces the clients, in the order in which the domains were given.
     pub fn replace_clients(&mut self, clients: impl Iterator<Item = Client>) {
         for (route, client) in self.list.iter_mut().zip(clients) {
-            route.client = client;
+            route.client = JoiningClient::new(client);
         }
     }
 
     /// The client for requests that name no region.
-    pub fn default_client(&self) -> Option<&Client> {
+    pub fn default_client(&self) -> Option<&JoiningClient> {
         self.list
             .iter()
             .find(|route| route.region == self.unsigned_region)
@@ -75,7 +76,7 @@ impl Routes {
         &self,
         head: &Parts,
         request: &mut AwsRequest,
-    ) -> Result<&Client, AwsError> {
+    ) -> Result<&JoiningClient, AwsError> {
         if let [Route { region: None, client, .. }] = &self.list[..] {
             if self.ignores_region {
                 request.region.clear();

@@ -293,7 +293,7 @@ fn is_response_to(item: &BatchItem, response: &ItemResponse) -> bool {
 }
 
 /// The status that a single call would have got, so that one classification serves both.
-fn status_of(error: BatchError, revision: &str) -> Status {
+pub(crate) fn status_of(error: BatchError, revision: &str) -> Status {
     let status = named_status(Code::from(error.code), &error.name, error.message);
     let mut status = with_cause(status, &error.cause);
     if let Ok(revision) = revision.parse() {

@@ -15,6 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tonic::{Code, Request, Response, Status};
 
 pub use self::ledger::ItemResult;
+pub(crate) use self::ledger::status_of;
 use self::ledger::{CallFailure, Ledger};
 use crate::call::Client;
 use crate::channel::AttemptChannel;

@@ -7,4 +7,5 @@ mod calls;
 mod common;
 mod errors;
 mod guide;
+mod joining;
 mod lookups;

@@ -1,0 +1,125 @@
+//! A client that joins concurrent uses of keys into batches, for `conclave agent`.
+//!
+//! Each call goes through the ordinary retry loop, with its own request id, timeout and error. Only
+//! its first attempt may share a message with other calls to the same node. A retry travels alone,
+//! so a call that a node has given up delays no neighbour again.
+
+mod queue;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_proto::joined::{AWS_METHOD, is_joinable, joinable_operation};
+use conclave_proto::v1::{AwsRequest, AwsResponse};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use prost::Message;
+use tokio::time::Instant;
+use tonic::Request;
+
+use self::queue::{Attempt, NodeQueue};
+use crate::attempt::ATTEMPT_AGE_MS;
+use crate::call::Client;
+use crate::channel::AttemptChannel;
+use crate::endpoint::Endpoint;
+use crate::error::ClientError;
+use crate::limits::PLAINTEXT_BYTES_MAX;
+use crate::methods::decode_reply;
+use crate::reply::Reply;
+use crate::request_id::RequestId;
+use crate::retry::CallKind;
+
+/// A larger request of the AWS API travels alone. The largest plaintext and context still fit.
+const AWS_BYTES_MAX: usize = 16 * 1024;
+/// Begins the names of RSA's encryption algorithms, in JSON and in protobuf. RSA is slow, so such a
+/// request travels alone. A plaintext with these bytes only loses the batch.
+const RSA_ALGORITHM: &[u8] = b"RSAES_";
+
+/// The client of one domain. Clones share their batches. Not part of the stable interface.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct JoiningClient {
+    client: Client,
+    /// In the order of the endpoints.
+    queues: Arc<[Arc<NodeQueue>]>,
+}
+
+impl JoiningClient {
+    /// Joins the calls that go through the new value.
+    pub fn new(client: Client) -> Self {
+        let queues = client.endpoints().map(|_| Arc::new(NodeQueue::new())).collect();
+        Self { client, queues }
+    }
+
+    /// The client for single calls.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Like [`Client::call_aws`], under `request_id`.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn call_aws(
+        &self,
+        request_id: RequestId,
+        request: AwsRequest,
+    ) -> Result<Reply<AwsResponse>, ClientError> {
+        let client = self.client.with_request_id(request_id);
+        if joinable_operation(&request).is_none() || request.encoded_len() > AWS_BYTES_MAX {
+            return client.call_aws(request).await;
+        }
+        let started = Instant::now();
+        let reply = self.call(&client, AWS_METHOD, request.encode_to_vec().into()).await?;
+        decode_reply(CallKind::Write, started, reply)
+    }
+
+    /// Calls a method of `kms.proto` with an encoded request, and returns the encoded response.
+    ///
+    /// # Errors
+    /// Returns `request` if it needs the method of [`Client`]: because the operation cannot be
+    /// joined, or because the request is large enough for that method to refuse it.
+    pub fn try_call(
+        &self,
+        method: &'static str,
+        request: Vec<u8>,
+    ) -> Result<BoxFuture<'_, EncodedReply>, Vec<u8>> {
+        if !is_joinable(method) || request.len() > PLAINTEXT_BYTES_MAX {
+            return Err(request);
+        }
+        Ok(self.call(&self.client, method, request.into()))
+    }
+
+    fn call<'a>(
+        &'a self,
+        client: &'a Client,
+        method: &'static str,
+        message: Bytes,
+    ) -> BoxFuture<'a, EncodedReply> {
+        async move {
+            let is_slow = message.windows(RSA_ALGORITHM.len()).any(|it| it == RSA_ALGORITHM);
+            // Only the holder of a certificate may send a batch.
+            let first_certificate = client.certificate_hash().filter(|_| !is_slow);
+            let send = |endpoint: &Endpoint, channel: AttemptChannel, request: Request<Bytes>| {
+                // After a replacement, the certificate of `channel` is uncertain.
+                let certificate = first_certificate.filter(|first| {
+                    !request.metadata().contains_key(ATTEMPT_AGE_MS)
+                        && client.certificate_hash() == Some(*first)
+                });
+                let node = client.endpoints().position(|known| known == endpoint);
+                let queue = node.map(|node| Arc::clone(&self.queues[node]));
+                let attempt = Attempt { method, channel, request };
+                async move {
+                    match queue.zip(certificate) {
+                        Some((queue, certificate)) => queue.send(attempt, certificate).await,
+                        None => attempt.send_alone().await,
+                    }
+                }
+            };
+            client.call(CallKind::Write, message, send).await
+        }
+        .boxed()
+    }
+}
+
+type EncodedReply = Result<Reply<Bytes>, ClientError>;

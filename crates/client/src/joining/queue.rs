@@ -1,0 +1,232 @@
+//! The attempts that are on their way to one node.
+//!
+//! An attempt leaves at once while a *slot* is free. Otherwise it waits, and all waiting attempts
+//! leave together when a slot becomes free. So batches grow with the load, and an idle agent adds no
+//! delay.
+
+use std::error::Error as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_proto::joined::{AWS_METHOD, CALLS_MAX};
+use conclave_proto::v1::{JoinedCall, JoinedRequest, JoinedResponse, JoinedResult};
+use conclave_proto::v1::{aws_server, kms_server};
+use futures::future::join_all;
+use http::uri::PathAndQuery;
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{Instant, timeout};
+use tonic::{Code, Request, Response, Status};
+
+use crate::attempt::{REQUEST_ID, REVISION};
+use crate::batch::status_of;
+use crate::channel::{AttemptChannel, SendGate};
+use crate::limits::REQUEST_BYTES_MAX;
+
+const BATCH_PATH: &str = "/conclave.v1.Aws/Batch";
+/// The node can decide one message while the other waits for its commit.
+const SLOTS: usize = 2;
+/// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls.
+const WAIT_MAX: Duration = Duration::from_millis(3);
+/// After a node has lacked the method, calls travel alone for this long.
+const OLD_NODE_PAUSE: Duration = Duration::from_secs(10);
+/// The node's limit for a message of the service.
+const MESSAGE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+/// Covers the request id, the method and the framing of a call.
+const CALL_OVERHEAD_BYTES: usize = 128;
+
+type AttemptResult = Result<Response<Bytes>, Status>;
+
+/// One request to one node.
+pub(super) struct Attempt {
+    /// A method of `kms.proto`, or [`AWS_METHOD`].
+    pub(super) method: &'static str,
+    pub(super) channel: AttemptChannel,
+    pub(super) request: Request<Bytes>,
+}
+
+impl Attempt {
+    pub(super) async fn send_alone(self) -> AttemptResult {
+        let service = match self.method {
+            AWS_METHOD => aws_server::SERVICE_NAME,
+            _ => kms_server::SERVICE_NAME,
+        };
+        let path = PathAndQuery::try_from(format!("/{service}/{}", self.method));
+        let path = path.expect("names of services and methods are plain words");
+        self.channel.unary(path, self.request).await
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let request_id = self.request.metadata().get(REQUEST_ID).and_then(|id| id.to_str().ok());
+        let call = JoinedCall {
+            request_id: request_id.expect("the retry loop adds the id").to_owned(),
+            method: self.method.to_owned(),
+            message: self.request.get_ref().to_vec(),
+        };
+        call.encode_to_vec()
+    }
+}
+
+pub(super) struct NodeQueue {
+    slots: Semaphore,
+    /// While an attempt waits here, one task in [`NodeQueue::dispatch`] waits for a slot.
+    waiting: Mutex<Vec<Waiter>>,
+    joins_from: Mutex<Instant>,
+}
+
+struct Waiter {
+    attempt: Box<Attempt>,
+    /// The hash of the certificate that the attempt's channel presents.
+    certificate: [u8; 32],
+    outcome: oneshot::Sender<Outcome>,
+}
+
+enum Outcome {
+    Ended(AttemptResult),
+    /// No node has executed the attempt, and its caller sends it alone.
+    Returned(Box<Attempt>),
+}
+
+impl NodeQueue {
+    pub(super) fn new() -> Self {
+        let joins_from = Mutex::new(Instant::now());
+        Self { slots: Semaphore::new(SLOTS), waiting: Mutex::default(), joins_from }
+    }
+
+    /// Returns what the node would have answered to the attempt alone.
+    pub(super) async fn send(
+        self: Arc<Self>,
+        attempt: Attempt,
+        certificate: [u8; 32],
+    ) -> AttemptResult {
+        let slot = self.slots.try_acquire().ok();
+        let is_paused = Instant::now() < *self.joins_from.lock();
+        if slot.is_some() || is_paused {
+            return attempt.send_alone().await;
+        }
+        let (outcome, receiver) = oneshot::channel();
+        if self.enqueue(Waiter { attempt: Box::new(attempt), certificate, outcome }) == 1 {
+            // A task of its own, because any caller may leave before its neighbours.
+            tokio::spawn(Arc::clone(&self).dispatch());
+        }
+        match receiver.await {
+            Ok(Outcome::Ended(result)) => result,
+            Ok(Outcome::Returned(attempt)) => attempt.send_alone().await,
+            Err(_) => Err(Status::cancelled("the batch was dropped")),
+        }
+    }
+
+    /// Returns the number of waiters.
+    fn enqueue(&self, waiter: Waiter) -> usize {
+        let mut waiting = self.waiting.lock();
+        waiting.push(waiter);
+        waiting.len()
+    }
+
+    async fn dispatch(self: Arc<Self>) {
+        let _slot = timeout(WAIT_MAX, self.slots.acquire()).await;
+        let waiters = std::mem::take(&mut *self.waiting.lock());
+        let mut sending = Vec::new();
+        for batch in pack(waiters) {
+            sending.push(self.send_batch(batch));
+        }
+        join_all(sending).await;
+    }
+
+    async fn send_batch(&self, mut batch: Vec<Waiter>) {
+        batch.retain(|waiter| !waiter.outcome.is_closed());
+        // Once an attempt has passed its gate, its caller assumes that it may have been executed. A
+        // lone attempt can still be withdrawn while it waits for a connection.
+        if batch.len() > 1 {
+            batch.retain(|waiter| waiter.attempt.channel.1.pass());
+        }
+        if batch.len() < 2 {
+            return return_attempts(batch);
+        }
+        let calls = batch.iter().map(|waiter| waiter.attempt.encode()).collect();
+        let mut request = Request::new(Bytes::from(JoinedRequest { calls }.encode_to_vec()));
+        // The node refuses a delayed batch by the time in the headers of its oldest attempt.
+        *request.metadata_mut() = batch[0].attempt.request.metadata().clone();
+        let channel = AttemptChannel(batch[0].attempt.channel.0.clone(), SendGate::default());
+        let response = tokio::select! {
+            biased;
+            response = channel.unary(PathAndQuery::from_static(BATCH_PATH), request) => response,
+            () = until_abandoned(&mut batch) => return,
+        };
+        match response.and_then(|response| decode_results(response.into_inner(), batch.len())) {
+            Ok(results) => {
+                for (waiter, result) in batch.into_iter().zip(results) {
+                    let _ = waiter.outcome.send(Outcome::Ended(to_attempt_result(result)));
+                }
+            }
+            Err(status) if status.code() == Code::Unimplemented => {
+                *self.joins_from.lock() = Instant::now() + OLD_NODE_PAUSE;
+                return_attempts(batch);
+            }
+            // The node has throttled the batch unread, and may still admit some of its calls.
+            Err(status)
+                if status.code() == Code::ResourceExhausted && status.source().is_none() =>
+            {
+                return_attempts(batch);
+            }
+            Err(status) => {
+                for waiter in batch {
+                    let _ = waiter.outcome.send(Outcome::Ended(Err(status.clone())));
+                }
+            }
+        }
+    }
+}
+
+/// Splits the waiters into batches that a node accepts, each with one certificate.
+fn pack(waiters: Vec<Waiter>) -> Vec<Vec<Waiter>> {
+    let mut batches = Vec::new();
+    let mut batch: Vec<Waiter> = Vec::new();
+    let mut batch_bytes = 0;
+    for waiter in waiters {
+        let bytes = waiter.attempt.request.get_ref().len() + CALL_OVERHEAD_BYTES;
+        let is_full = batch.len() == CALLS_MAX || batch_bytes + bytes > MESSAGE_BYTES_MAX;
+        if is_full || batch.first().is_some_and(|first| first.certificate != waiter.certificate) {
+            batches.push(std::mem::take(&mut batch));
+            batch_bytes = 0;
+        }
+        batch_bytes += bytes;
+        batch.push(waiter);
+    }
+    batches.push(batch);
+    batches
+}
+
+fn return_attempts(batch: Vec<Waiter>) {
+    for Waiter { attempt, outcome, .. } in batch {
+        let _ = outcome.send(Outcome::Returned(attempt));
+    }
+}
+
+/// Waits until all callers have left, for instance after their timeouts.
+async fn until_abandoned(batch: &mut [Waiter]) {
+    for waiter in batch {
+        waiter.outcome.closed().await;
+    }
+}
+
+/// The retry loop takes the error for a broken connection, after which the outcome is unknown.
+fn decode_results(message: Bytes, len: usize) -> Result<Vec<JoinedResult>, Status> {
+    match JoinedResponse::decode(message) {
+        Ok(JoinedResponse { results }) if results.len() == len => Ok(results),
+        _ => Err(Status::internal("the response does not match the calls of the batch")),
+    }
+}
+
+fn to_attempt_result(result: JoinedResult) -> AttemptResult {
+    if let Some(error) = result.error {
+        return Err(status_of(error, &result.revision));
+    }
+    let mut response = Response::new(Bytes::from(result.message));
+    if let Ok(revision) = result.revision.parse() {
+        response.metadata_mut().insert(REVISION, revision);
+    }
+    Ok(response)
+}
