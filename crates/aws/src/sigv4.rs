@@ -80,7 +80,11 @@ impl<'a> Signature<'a> {
     /// the check then does the same work, and fails.
     pub fn is_valid(&self, secret: Option<&Secret>) -> bool {
         let key = signing_key(secret.map_or(&[0; 40][..], Secret::expose), self.scope);
-        key.verify(self.string_to_sign.as_bytes(), &self.tag).is_ok() && secret.is_some()
+        self.is_signed_with(&key) && secret.is_some()
+    }
+
+    fn is_signed_with(&self, signing_key: &Secret) -> bool {
+        hmac(signing_key).verify(self.string_to_sign.as_bytes(), &self.tag).is_ok()
     }
 
     /// The region and the service that the request is signed for.
@@ -114,6 +118,31 @@ impl<'a> Signature<'a> {
     }
 }
 
+/// The key that a secret yields for one day, region and service. Deriving it takes four HMACs, so
+/// the verifier of a single access key keeps it.
+pub struct ScopedKey {
+    scope: [String; 4],
+    key: Secret,
+}
+
+impl ScopedKey {
+    /// Derives the key for the scope of `signature`.
+    pub fn derive(secret: &Secret, signature: &Signature<'_>) -> Self {
+        let key = signing_key(secret.expose(), signature.scope);
+        Self { scope: signature.scope.map(str::to_owned), key }
+    }
+
+    /// Whether `signature` has this key's scope.
+    pub fn covers(&self, signature: &Signature<'_>) -> bool {
+        self.scope == signature.scope
+    }
+
+    /// Like [`Signature::is_valid`]. False for a signature of another scope.
+    pub fn has_signed(&self, signature: &Signature<'_>) -> bool {
+        self.covers(signature) && signature.is_signed_with(&self.key)
+    }
+}
+
 /// An access key, with the region and the service of its requests.
 #[expect(missing_docs, reason = "the names are the terms of AWS")]
 pub struct Signer<'a> {
@@ -142,7 +171,7 @@ impl Signer<'_> {
         let names = names.join(";");
         let scope = [day.as_str(), self.region, self.service, SCOPE_END];
         let text = string_to_sign(&date, scope, &canonical_request(head, &names, body)?);
-        let tag = hex::encode(signing_key(self.secret.expose(), scope).mac(text.as_bytes()));
+        let tag = hex::encode(hmac(&signing_key(self.secret.expose(), scope)).mac(text.as_bytes()));
         let credential = format!("{}/{}", self.access_key_id, scope.join("/"));
         let mut authorization = value(&format!(
             "{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={tag}"
@@ -153,13 +182,16 @@ impl Signer<'_> {
     }
 }
 
-fn signing_key(secret: &[u8], scope: [&str; 4]) -> MacKey {
-    let hmac = |key: &Secret| MacKey::new(MacAlgorithm::HmacSha256, key);
+fn signing_key(secret: &[u8], scope: [&str; 4]) -> Secret {
     let mut key = Secret::from_vec([b"AWS4", secret].concat());
     for part in scope {
         key = Secret::from_vec(hmac(&key).mac(part.as_bytes()));
     }
-    hmac(&key)
+    key
+}
+
+fn hmac(key: &Secret) -> MacKey {
+    MacKey::new(MacAlgorithm::HmacSha256, key)
 }
 
 fn string_to_sign(date: &str, scope: [&str; 4], canonical_request: &[u8]) -> String {

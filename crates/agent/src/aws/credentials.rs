@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use conclave_aws::AwsError;
-use conclave_aws::sigv4::Signature;
+use conclave_aws::sigv4::{ScopedKey, Signature};
 use conclave_crypto::Secret;
 use conclave_input::Limit;
 use conclave_input::time::now_ms;
@@ -15,6 +15,7 @@ use conclave_proto::Exception;
 use conclave_proto::v1::AwsRequest;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
+use parking_lot::RwLock;
 
 use crate::error::SetupError;
 use crate::private_file;
@@ -23,12 +24,16 @@ use crate::private_file;
 /// a file with credentials for AWS or for the cluster.
 pub const ID: &str = "CONCLAVEAGENTLOCAL00";
 const SECRET_CHARS_MIN: usize = 32;
+/// Enough for KMS and STS in several regions.
+const SCOPED_KEYS_MAX: usize = 16;
 const FILE_BYTES_MAX: usize = 1 << 20;
 const FILE: Limit = Limit::new("a file with credentials", FILE_BYTES_MAX);
 
 /// The key that signs the requests to the port.
 pub struct LocalAccessKey {
     secret: Secret,
+    /// The keys of the latest valid signatures, oldest first.
+    scoped_keys: RwLock<Vec<ScopedKey>>,
 }
 
 impl LocalAccessKey {
@@ -36,7 +41,7 @@ impl LocalAccessKey {
     /// across restarts of the agent.
     pub fn load_or_create(path: &Path) -> Result<Self, SetupError> {
         private_file::create_if_missing(path, |secret| credentials_file(ID, secret))?;
-        Ok(Self { secret: read_secret(path)? })
+        Ok(Self { secret: read_secret(path)?, scoped_keys: RwLock::default() })
     }
 
     /// The secret access key, for the environment of `conclave dev`.
@@ -61,7 +66,7 @@ impl LocalAccessKey {
                 ..AwsError::unrecognized_client()
             });
         }
-        if !signature.is_valid(Some(&self.secret)) {
+        if !self.has_signed(&signature) {
             return Err(AwsError::unrecognized_client());
         }
         signature.check_scope(request, now_ms())?;
@@ -72,6 +77,23 @@ impl LocalAccessKey {
             return Err(AwsError { status: StatusCode::SERVICE_UNAVAILABLE, ..error });
         }
         Ok(())
+    }
+
+    /// Only a valid signature adds a key, so a caller without the secret evicts none.
+    fn has_signed(&self, signature: &Signature<'_>) -> bool {
+        if let Some(key) = self.scoped_keys.read().iter().find(|key| key.covers(signature)) {
+            return key.has_signed(signature);
+        }
+        let key = ScopedKey::derive(&self.secret, signature);
+        if !key.has_signed(signature) {
+            return false;
+        }
+        let mut keys = self.scoped_keys.write();
+        if keys.len() == SCOPED_KEYS_MAX {
+            keys.remove(0);
+        }
+        keys.push(key);
+        true
     }
 }
 
@@ -92,5 +114,34 @@ fn read_secret(path: &Path) -> Result<Secret, SetupError> {
             Ok(Secret::copy_from(secret.as_bytes()))
         }
         _ => refused("is not a file of the agent; give the name of a new file"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use conclave_aws::sigv4::Signer;
+
+    use super::*;
+
+    #[test]
+    fn a_kept_key_admits_only_the_holders_of_the_secret() {
+        let secret = Secret::copy_from(b"right");
+        let key = LocalAccessKey { secret, scoped_keys: RwLock::default() };
+        let admits = |secret: &[u8], region: &str| {
+            let request = hyper::Request::post("/").header("host", "agent").body(()).unwrap();
+            let (mut head, ()) = request.into_parts();
+            let secret = Secret::copy_from(secret);
+            let signer = Signer { access_key_id: ID, secret: &secret, region, service: "kms" };
+            signer.sign(&mut head, b"", SystemTime::now()).unwrap();
+            key.verify(&head, &AwsRequest::default(), 0).is_ok()
+        };
+        for number in 0..2 * SCOPED_KEYS_MAX {
+            let region = format!("r{number}");
+            let admitted = [b"wrong", b"right", b"wrong", b"right"].map(|it| admits(it, &region));
+            assert_eq!(admitted, [false, true, false, true]);
+        }
+        assert_eq!(key.scoped_keys.read().len(), SCOPED_KEYS_MAX);
     }
 }

@@ -43,7 +43,8 @@ impl HttpHandler for Forwarder {
             Err(error) => return exchange.respond(Err(error), None),
         };
         is_authenticated.store(true, Ordering::Relaxed);
-        let client = match self.routes.select(&head, &mut request) {
+        let is_verified = matches!(self.admission, Admission::Signature { .. });
+        let client = match self.routes.select(&head, &mut request, is_verified) {
             Ok(client) => client,
             Err(error) => return exchange.respond(Err(error), None),
         };

@@ -71,11 +71,13 @@ impl Routes {
     }
 
     /// The client for the region that the caller has named. An unsigned request gets the default
-    /// region, so that the node checks the profile's name too.
+    /// region, so that the node checks the profile's name too. `is_verified` tells that the request
+    /// has a valid signature, so its body needs no second hash.
     pub(super) fn select(
         &self,
         head: &Parts,
         request: &mut AwsRequest,
+        is_verified: bool,
     ) -> Result<&JoiningClient, AwsError> {
         if let [Route { region: None, client, .. }] = &self.list[..] {
             if self.ignores_region {
@@ -86,7 +88,12 @@ impl Routes {
         // An unreadable signature, or a signature in the query, may name another region than the
         // default. Such a request does not count as unsigned.
         let has_query = head.uri.query().is_some_and(|query| !query.is_empty());
-        if has_query || head.headers.contains_key(AUTHORIZATION) {
+        if !has_query && !head.headers.contains_key(AUTHORIZATION) {
+            request.region = self.unsigned_region.clone().ok_or_else(|| {
+                let message = "An unsigned request names no region; sign the request, or start the agent with --profile";
+                AwsError::refusal("MissingAuthenticationTokenException", message)
+            })?;
+        } else if !is_verified {
             Signature::parse(head, &request.body).map_err(|error| {
                 let reason = match error.name.as_str() {
                     "MissingAuthenticationTokenException" => {
@@ -96,11 +103,6 @@ impl Routes {
                 };
                 let message = format!("The signature names no region. {reason}");
                 AwsError::refusal("IncompleteSignatureException", message)
-            })?;
-        } else {
-            request.region = self.unsigned_region.clone().ok_or_else(|| {
-                let message = "An unsigned request names no region; sign the request, or start the agent with --profile";
-                AwsError::refusal("MissingAuthenticationTokenException", message)
             })?;
         }
         let route = self.list.iter().find(|route| route.region.as_ref() == Some(&request.region));
