@@ -6,15 +6,24 @@ import subprocess
 import textwrap
 import time
 
+from lib import compare_aims
+from lib.compare_aims import load_name
+
 CLIENTS = [1, 16, 64, 256]
 WRITERS = [16, 64]
 SYSTEMS = ["conclave", "openbao", "etcd"]
 NAMES = {"conclave": "Conclave", "openbao": "OpenBao", "etcd": "etcd"}
+APIS = {"conclave": "gRPC", "openbao": "HTTP", "etcd": "gRPC"}
+PATHS = {"aws": "AWS API", "agent": "AWS API through the agent"}
 DURABLE = {
     "conclave": "every operation with its audit entry: replicated, fsynced by two of three",
     "openbao": "new keys: replicated, fsynced by two of three; encrypt: nothing; audit: the active node's file, not fsynced",
     "etcd": "every put: replicated, fsynced by two of three; there is no audit log",
 }
+
+
+def api_name(system, path):
+    return PATHS[path] if path else APIS[system]
 
 
 def median(rounds, system, what, field):
@@ -29,17 +38,25 @@ def write_results(rounds, tools, args):
     commit = subprocess.check_output(["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"],
                                      cwd=os.path.dirname(__file__), text=True).strip()
     source = f"a given binary, measured from commit {commit}" if args.conclave else f"commit {commit}"
+    if args.package:
+        source = f"a package, measured from commit {commit}"
+    has_sha = compare_aims.has_sha_instructions()
     # scripts/compatibility/build-release keeps the binary of a commit in releases/COMMIT/release/.
     if tools["conclave"].parts[-4:-3] == ("releases",):
         source = f"commit {tools['conclave'].parts[-3][:8]}"
-    about = (f"{rounds_text}, {args.seconds} s a load, {cpus} cores for three nodes and the clients, "
+    about = (f"{rounds_text}, {args.seconds} s a load, {cpus} cores {'with' if has_sha else 'without'} SHA "
+             "instructions for three nodes, the agent and the clients, "
              f"{time.strftime('%d %B %Y')}. {version(tools['conclave'])} ({source}), {version(tools['bao'])}, "
              f"{version(tools['etcd'])}, all with mutual TLS. Loads go to the leader of OpenBao and of etcd, where "
-             "they are fastest, and to all nodes of Conclave; clients that lose the leader try all nodes.")
-    (args.out / "compare.json").write_text(json.dumps({"about": about, "rounds": rounds}, indent=1) + "\n")
+             "they are fastest, and to all nodes of Conclave; clients that lose the leader try all nodes. "
+             "A row names Conclave's API; OpenBao is called through HTTP with JSON, and etcd through gRPC.")
+    aims = compare_aims.evaluate(rounds, is_package=bool(args.package))
+    results = {"about": about, "has_sha_instructions": has_sha, "aims": [aim.to_json() for aim in aims], "rounds": rounds}
+    (args.out / "compare.json").write_text(json.dumps(results, indent=1) + "\n")
     (args.out / "compare.svg").write_text(plot(rounds, about))
     print("\n" + markdown(rounds, about))
-    print(f"written to {args.out}; the table belongs in docs/performance.md")
+    print(compare_aims.markdown(aims, is_package=bool(args.package)))
+    print(f"written to {args.out}; the first table belongs in docs/performance.md")
 
 
 def version(binary):
@@ -63,13 +80,18 @@ def markdown(rounds, about):
                               ("write", WRITERS, "create a key (etcd: put 1 KiB)")]:
         for clients in counts:
             plural = "s" if clients > 1 else ""
-            cells = [speed(system, f"{op} {clients}") for system in SYSTEMS]
-            lines.append(f"| {words}, {clients} client{plural} | " + " | ".join(cells) + " |")
+            for path in [None, *PATHS]:
+                what = load_name(op, clients, path)
+                if what in rounds[0]["conclave"]:
+                    # Each peer has one API, so its figure stands beside every path.
+                    cells = [speed(system, what if system == "conclave" else load_name(op, clients)) for system in SYSTEMS]
+                    title = f"{words}, {clients} client{plural}, {api_name('conclave', path)}"
+                    lines.append(f"| {title} | " + " | ".join(cells) + " |")
     gaps = []
     for system in SYSTEMS:
         all_gaps = sorted(one[system]["gap"]["gap_ms"] for one in rounds)
         gaps.append(f"{statistics.median(all_gaps):,.0f} ms ({all_gaps[0]:,.0f}–{all_gaps[-1]:,.0f})")
-    lines.append("| leader killed to next write, 16 clients | " + " | ".join(gaps) + " |")
+    lines.append("| leader killed to next write, 16 clients, gRPC | " + " | ".join(gaps) + " |")
     lines.append("| durable before the answer | " + " | ".join(DURABLE[system] for system in SYSTEMS) + " |")
     return "\n".join(lines) + f"\n\n{about}\n"
 
@@ -108,9 +130,9 @@ def plot(rounds, about):
                         f'{group} {axis if place == 0 else ""}</text>')
         body.append(f'<line x1="{x0}" y1="{base}" x2="{x0 + width - 40}" y2="{base}" stroke="#8c959f"/>')
     for at, system in enumerate(SYSTEMS):
-        x = left + at * 110
+        x = left + at * 140
         body.append(f'<rect x="{x}" y="{base + 30}" width="12" height="12" fill="{COLOURS[system]}"/>')
-        body.append(f'<text x="{x + 18}" y="{base + 40}" class="legend">{NAMES[system]}</text>')
+        body.append(f'<text x="{x + 18}" y="{base + 40}" class="legend">{NAMES[system]}, {APIS[system]}</text>')
     lines = textwrap.wrap(about, 170)
     for number, line in enumerate(lines):
         body.append(f'<text x="{left}" y="{base + 62 + number * 14}" class="axis" style="text-anchor:start">{line}</text>')

@@ -8,7 +8,7 @@ use conclave_load::LoadClient;
 use conclave_proto::v1;
 
 use crate::target::{BoxError, Operation, PAYLOAD_BYTES, System, Target};
-use crate::{etcd, openbao};
+use crate::{aws, etcd, openbao};
 
 /// A client that repeats one operation.
 pub(crate) struct Worker {
@@ -18,6 +18,7 @@ pub(crate) struct Worker {
 
 enum SystemClient {
     Conclave { client: Client, key_id: String },
+    Aws(Box<aws::Client>),
     Openbao(openbao::Client),
     Etcd(etcd::Client),
 }
@@ -40,6 +41,13 @@ pub(crate) async fn create_workers(
                     key_id = created.value.key_metadata.unwrap_or_default().key_id;
                 }
                 SystemClient::Conclave { client, key_id: key_id.clone() }
+            }
+            System::ConclaveAws | System::ConclaveAgent => {
+                if number == 0 {
+                    key_id = aws::create_key(&target).await?;
+                }
+                let client = aws::Client::new(Arc::clone(&target), number, op, &key_id)?;
+                SystemClient::Aws(Box::new(client))
             }
             System::Openbao => {
                 SystemClient::Openbao(openbao::Client::new(Arc::clone(&target), number))
@@ -75,6 +83,9 @@ impl SystemClient {
             }
             (Self::Conclave { client, .. }, Operation::Write) => {
                 client.create_key(v1::CreateKeyRequest::default()).await?;
+            }
+            (Self::Aws(client), _) => {
+                client.call().await?;
             }
             (Self::Openbao(client), _) => client.call(op).await?,
             (Self::Etcd(client), _) => client.call(op).await?,

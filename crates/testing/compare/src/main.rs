@@ -3,6 +3,7 @@
 //! Conclave, OpenBao and etcd get the same load generator, the same TLS and one connection per
 //! client. The result is one line of JSON on standard output.
 
+mod aws;
 mod client;
 mod etcd;
 mod gap;
@@ -30,7 +31,7 @@ struct Args {
     /// A directory with ca.pem, client.pem and client.key.
     #[arg(long)]
     tls: PathBuf,
-    /// OpenBao's token.
+    /// OpenBao's token, or the agent's access key as ID:SECRET:REGION.
     #[arg(long, default_value = "", hide_default_value = true)]
     token: String,
     #[command(subcommand)]

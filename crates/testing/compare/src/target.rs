@@ -26,7 +26,12 @@ pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum System {
+    /// Conclave through gRPC.
     Conclave,
+    /// Conclave through the AWS API of its nodes.
+    ConclaveAws,
+    /// Conclave through the AWS API of an agent. The endpoint is the agent's port.
+    ConclaveAgent,
     Openbao,
     Etcd,
 }
@@ -68,7 +73,9 @@ impl Target {
         let material = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?;
         let mut tls = TlsConfig::clone(&*api_client_config(&material)?);
         tls.alpn_protocols = match system {
-            System::Openbao => vec![b"http/1.1".to_vec()],
+            System::ConclaveAws | System::ConclaveAgent | System::Openbao => {
+                vec![b"http/1.1".to_vec()]
+            }
             System::Conclave | System::Etcd => vec![b"h2".to_vec()],
         };
         let tls = Arc::new(tls);
@@ -90,18 +97,23 @@ impl Target {
         &self.token
     }
 
-    /// Opens a TLS connection to the endpoint `index`, modulo the number of endpoints.
-    pub(crate) async fn connect(&self, index: usize) -> Result<TlsStream<TcpStream>, BoxError> {
-        let (address, host) = self.address(index)?;
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let name = ServerName::try_from(host.to_owned())?;
-        Ok(TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await?)
+    /// The host:port of the endpoint `index`, modulo the number of endpoints.
+    pub(crate) fn endpoint(&self, index: usize) -> &str {
+        &self.endpoints[index % self.endpoints.len()]
     }
 
-    fn address(&self, index: usize) -> Result<(&str, &str), BoxError> {
-        let address = &self.endpoints[index % self.endpoints.len()];
-        let (host, _) = address.rsplit_once(':').ok_or("an endpoint is host:port")?;
-        Ok((address, host))
+    /// Opens a TCP connection to the endpoint `index`.
+    pub(crate) async fn connect_plain(&self, index: usize) -> Result<TcpStream, BoxError> {
+        let stream = TcpStream::connect(self.endpoint(index)).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+
+    /// Opens a TLS connection to the endpoint `index`.
+    pub(crate) async fn connect(&self, index: usize) -> Result<TlsStream<TcpStream>, BoxError> {
+        let (host, _) = self.endpoint(index).rsplit_once(':').ok_or("an endpoint is host:port")?;
+        let stream = self.connect_plain(index).await?;
+        let name = ServerName::try_from(host.to_owned())?;
+        Ok(TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await?)
     }
 }
