@@ -91,5 +91,8 @@ async fn joined_calls_count_towards_the_limits() {
     }
     domain.admissions_left.store(1, Ordering::Relaxed);
     let results = send(&domain, vec![encrypt("a", KEY); 3]).await.unwrap();
-    assert_eq!(names(&results), ["ok", "ok", "ThrottlingException"]);
+    // The listener has admitted the first call. The others start in any order.
+    let mut names = names(&results);
+    names[1..].sort_unstable();
+    assert_eq!(names, ["ok", "ThrottlingException", "ok"]);
 }

@@ -154,7 +154,9 @@ async fn a_batch_stays_within_the_limits_of_a_node() {
     let scene = Scene::busy(echo).await;
     for (len, bytes, expected) in [(130, 1, [2, 128]), (10, 16_000, [2, 8])] {
         let body = " ".repeat(bytes);
-        join_all((0..len).map(|_| scene.call("a", request("Encrypt", &body)))).await;
+        // Without tokio's forced yields, all calls wait before the first batch can leave.
+        let calls = join_all((0..len).map(|_| scene.call("a", request("Encrypt", &body))));
+        tokio::task::unconstrained(calls).await;
         let sizes: Vec<_> = scene.take_received().iter().map(|it| it.split('+').count()).collect();
         assert_eq!(sizes, expected);
     }

@@ -126,6 +126,31 @@ fn no_request_fails_while_nodes_are_killed_cut_off_and_restarted() {
     // The agent's retries have created no second key.
     let keys = harness::json(cluster.cli().args(["--output", "json", "key", "list", "--ids-only"]));
     assert_eq!(keys.unwrap()["keys"].as_array().unwrap().len() as u64, rounds);
+
+    assert_joined_calls_get_their_own_results(&agent);
+}
+
+/// So many clients exceed the agent's slots at three nodes, and their calls leave in batches.
+fn assert_joined_calls_get_their_own_results(agent: &Agent) {
+    let key = call(&mut agent.connect(), "CreateKey", &json!({})).unwrap();
+    let client = |number: usize| {
+        let mut stream = agent.connect();
+        // Any four digits are valid base64.
+        let plaintext = format!("{number:04}");
+        let request = json!({ "KeyId": key["KeyMetadata"]["Arn"], "Plaintext": plaintext });
+        let encrypted = call(&mut stream, "Encrypt", &request).unwrap();
+        if number.is_multiple_of(4) {
+            let request = json!({ "KeyId": "alias/none", "Plaintext": plaintext });
+            let refusal = call(&mut stream, "Encrypt", &request).unwrap_err();
+            assert_eq!(refusal["__type"], "NotFoundException");
+        }
+        assert_eq!(call(&mut stream, "Decrypt", &encrypted).unwrap()["Plaintext"], plaintext);
+    };
+    std::thread::scope(|scope| {
+        for number in 0..32 {
+            scope.spawn(move || client(number));
+        }
+    });
 }
 
 #[test]
