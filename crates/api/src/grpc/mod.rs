@@ -4,6 +4,7 @@ mod batch;
 mod error;
 mod kms;
 pub mod metadata;
+mod plain_call;
 mod session;
 mod sts;
 
