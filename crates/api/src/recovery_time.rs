@@ -6,9 +6,11 @@
 
 use axum::response::Response;
 use conclave_proto::RECOVERY_HEADER;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 
 use crate::error::{RequestError, invalid, unavailable};
+
+static HEADER_NAME: HeaderName = HeaderName::from_static(RECOVERY_HEADER);
 
 /// Marks the refusal of a node that is older than its client.
 #[derive(Clone)]
@@ -16,7 +18,7 @@ pub struct OldGroup;
 
 /// Refuses a client that has seen a later recovery than `own_ms`.
 pub fn check_recovery_time(headers: &HeaderMap, own_ms: u64) -> Result<(), RequestError> {
-    for value in headers.get_all(RECOVERY_HEADER) {
+    for value in headers.get_all(&HEADER_NAME) {
         let seen_ms = value.to_str().ok().and_then(|text| text.parse::<u64>().ok());
         let seen_ms =
             seen_ms.ok_or_else(|| invalid("conclave-recovery-ms takes whole milliseconds"))?;
@@ -37,7 +39,7 @@ pub fn with_recovery_time(
     refusal: Option<OldGroup>,
     own_ms: u64,
 ) -> Response {
-    response.headers_mut().insert(RECOVERY_HEADER, own_ms.into());
+    response.headers_mut().insert(&HEADER_NAME, own_ms.into());
     if let Some(refusal) = refusal {
         response.extensions_mut().insert(refusal);
     }

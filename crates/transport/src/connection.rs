@@ -7,8 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_pki::{ConnectionClock, Identity, SENT_HEADER};
+use hyper::header::{HeaderMap, HeaderName};
 use tokio::sync::{Notify, mpsc};
 use tonic::metadata::MetadataMap;
+
+static SENT_NAME: HeaderName = HeaderName::from_static(SENT_HEADER);
 
 /// The longest accepted transit time of a client's request.
 const DELAY_MAX: Duration = Duration::from_secs(3);
@@ -146,7 +149,8 @@ impl Connection {
 impl DelayCheck {
     fn close_if_delayed(&self, metadata: &MetadataMap) -> bool {
         let Some(clock) = &self.clock else { return false };
-        let sent = metadata.get(SENT_HEADER).map(|sent| sent.to_str().unwrap_or_default());
+        let headers: &HeaderMap = metadata.as_ref();
+        let sent = headers.get(&SENT_NAME).map(|sent| sent.to_str().unwrap_or_default());
         let is_delayed = clock.delay(sent) > DELAY_MAX;
         if is_delayed {
             self.late.notify_one();

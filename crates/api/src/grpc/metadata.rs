@@ -10,8 +10,10 @@ use conclave_kms::params::RequestId;
 use conclave_pki::IdentityKind;
 use conclave_store::Revision;
 use conclave_transport::Connection;
+use http::header::USER_AGENT;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::Request;
-use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::metadata::MetadataMap;
 
 use crate::caller::CallMeta;
 use crate::error::{
@@ -25,6 +27,11 @@ pub const REQUEST_ID: &str = "conclave-request-id";
 pub const ATTEMPT_AGE_MS: &str = "conclave-attempt-age-ms";
 /// Header: the revision at which the operation took effect.
 pub const REVISION: &str = "conclave-revision";
+
+// A name that is given as a text would be parsed at each use.
+static REQUEST_ID_NAME: HeaderName = HeaderName::from_static(REQUEST_ID);
+static ATTEMPT_AGE_NAME: HeaderName = HeaderName::from_static(ATTEMPT_AGE_MS);
+static REVISION_NAME: HeaderName = HeaderName::from_static(REVISION);
 
 /// The oldest retry to serve. Clients give up after 30 s.
 pub const ATTEMPT_AGE_MAX: Duration = Duration::from_secs(30);
@@ -44,18 +51,19 @@ impl CallMeta {
     /// Parses the headers of an admin procedure, which may be retried at any age. A procedure reads
     /// its progress from the records, and a new node may take minutes to catch up.
     pub fn of_any_age(metadata: &MetadataMap) -> Result<Self, RequestError> {
-        let request_id = match metadata.get(REQUEST_ID) {
+        let headers: &HeaderMap = metadata.as_ref();
+        let request_id = match headers.get(&REQUEST_ID_NAME) {
             None => RequestId::random(),
             Some(value) => RequestId::parse(value.to_str().unwrap_or_default())?,
         };
-        let age = match metadata.get(ATTEMPT_AGE_MS) {
+        let age = match headers.get(&ATTEMPT_AGE_NAME) {
             None => Duration::ZERO,
             Some(value) => match value.to_str().ok().and_then(|v| v.parse::<u64>().ok()) {
                 Some(ms) => Duration::from_millis(ms),
                 None => return Err(invalid("conclave-attempt-age-ms takes whole milliseconds")),
             },
         };
-        let user_agent = metadata.get("user-agent").and_then(|value| value.to_str().ok());
+        let user_agent = headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
         Ok(Self { request_id, age, user_agent: user_agent.map(Into::into) })
     }
 }
@@ -100,10 +108,11 @@ pub fn put_revision(metadata: &mut MetadataMap, domain: &str, revision: Revision
 
 /// Like [`put_revision`], for the result of [`revision_text`].
 pub fn put_revision_text(metadata: &mut MetadataMap, revision: String) {
-    if let Ok(mut value) = MetadataValue::try_from(revision) {
+    if let Ok(mut value) = HeaderValue::try_from(revision) {
         // Revisions never repeat, so keep the value out of the HPACK tables.
         value.set_sensitive(true);
-        metadata.insert(REVISION, value);
+        let headers: &mut HeaderMap = metadata.as_mut();
+        headers.insert(&REVISION_NAME, value);
     }
 }
 
