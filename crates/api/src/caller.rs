@@ -39,7 +39,7 @@ pub fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
         certificate: Some(Arc::clone(&connection.identity)),
         access_key_id: None,
         session: None,
-        source_address: connection.remote.to_string(),
+        source_address: connection.remote_text().to_owned(),
         proxy_address: connection.remote.proxy,
         user_agent: meta.user_agent.clone(),
         request_id: meta.request_id.clone(),

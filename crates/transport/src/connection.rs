@@ -44,6 +44,7 @@ pub struct Connection {
     pub identity: Arc<Identity>,
     /// The source address.
     pub remote: RemoteAddress,
+    pub(crate) remote_text: Arc<str>,
     /// Whether the certificate was refused at the start of the connection.
     pub(crate) was_refused: bool,
     pub(crate) delay_check: DelayCheck,
@@ -128,6 +129,11 @@ pub(crate) fn quota_name(peer: &Identity, is_refused: bool) -> Cow<'_, str> {
 }
 
 impl Connection {
+    /// The source address as it is displayed, formatted once for all requests.
+    pub fn remote_text(&self) -> &str {
+        &self.remote_text
+    }
+
     /// The name whose quotas and rate limits the requests of this connection use.
     pub fn quota_name(&self) -> Cow<'_, str> {
         quota_name(&self.identity, self.was_refused)

@@ -241,9 +241,13 @@ impl<A: App> ConnectionTask<A> {
             share: share.subscribe(),
             is_http_2,
             remote_end: match identity {
-                Some(identity) => {
-                    RemoteEnd::Certified(Connection { identity, remote, was_refused, delay_check })
-                }
+                Some(identity) => RemoteEnd::Certified(Connection {
+                    identity,
+                    remote,
+                    remote_text: remote.to_string().into(),
+                    was_refused,
+                    delay_check,
+                }),
                 None => {
                     RemoteEnd::Anonymous(AnonymousConnection { remote, authenticated, delay_check })
                 }
