@@ -1,4 +1,4 @@
-//! The rules of `Aws/Batch`, which the agent and the node share. Not part of the stable interface.
+//! The rules of `Aws/CallJoined`, which the agent and the node share. Not part of the stable interface.
 
 use crate::v1::AwsRequest;
 

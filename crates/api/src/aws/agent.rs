@@ -27,7 +27,7 @@ impl<S: KeyService> Aws for AgentApi<S> {
         Ok(response)
     }
 
-    async fn batch(
+    async fn call_joined(
         &self,
         request: Request<JoinedRequest>,
     ) -> Result<Response<JoinedResponse>, Status> {

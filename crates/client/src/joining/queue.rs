@@ -25,7 +25,7 @@ use crate::batch::status_of;
 use crate::channel::{AttemptChannel, SendGate};
 use crate::limits::REQUEST_BYTES_MAX;
 
-const BATCH_PATH: &str = "/conclave.v1.Aws/Batch";
+const BATCH_PATH: &str = "/conclave.v1.Aws/CallJoined";
 /// The node can decide one message while the other waits for its commit.
 const SLOTS: usize = 2;
 /// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls.

@@ -32,7 +32,7 @@ impl Scene {
         let recorded = Arc::clone(&received);
         let script = move |_, call: &Call| {
             let mark = if call.attempt_age_ms.is_some() { "!" } else { "" };
-            if call.path == "/conclave.v1.Aws/Batch" {
+            if call.path == "/conclave.v1.Aws/CallJoined" {
                 let encoded = call.decode::<JoinedRequest>().calls;
                 let calls: Vec<_> =
                     encoded.iter().map(|it| JoinedCall::decode(it.as_slice()).unwrap()).collect();
