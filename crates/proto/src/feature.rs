@@ -74,6 +74,8 @@ define_features! {
     Accounts: 12, "a further account";
     /// An older node would destroy a parent without its stored keys, and would not journal them.
     StoredKeys: 13, "a stored key";
+    /// After a downgrade, an older version could not authenticate the node's own Raft log.
+    Blake3Log: 14, "BLAKE3 for the Raft log";
 }
 
 impl Feature {

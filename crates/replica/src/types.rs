@@ -57,6 +57,13 @@ pub struct Command {
     checked: Arc<Mutex<Option<CheckedCommand>>>,
 }
 
+/// The first field of a command.
+#[derive(Message)]
+struct CommandLevel {
+    #[prost(uint32, tag = "1")]
+    feature_level: u32,
+}
+
 /// Why this node cannot apply a command.
 #[derive(Debug)]
 pub(crate) enum CommandError {
@@ -84,6 +91,12 @@ impl Command {
 
     pub(crate) fn decode(&self) -> Result<store::Command, DecodeError> {
         store::Command::decode(self.bytes.clone())
+    }
+
+    /// The domain's feature level when the leader made the command, or 0 for undecodable bytes.
+    /// Skips the rest of the message.
+    pub(crate) fn feature_level(&self) -> u32 {
+        CommandLevel::decode(self.bytes.as_ref()).map_or(0, |command| command.feature_level)
     }
 
     /// Checks the bytes, and keeps the result for [`Command::take_checked`].

@@ -17,7 +17,7 @@ use crate::hpke::{HpkePrivateKey, hpke_open, hpke_seal};
 use crate::secret::{Key, Secret};
 use crate::signature::SigningInput;
 use crate::x_wing::XWingPrivateKey;
-use crate::{aead, hkdf, hmac_sha256, sha256, sharing};
+use crate::{aead, blake3, hkdf, hmac_sha256, sha256, sharing};
 
 /// An algorithm with a self-test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +56,8 @@ pub enum Algorithm {
     ForeignCiphers,
     /// HPKE with X-Wing: from a seed, encrypting and decrypting.
     XWing,
+    /// BLAKE3.
+    Blake3,
 }
 
 impl fmt::Display for Algorithm {
@@ -78,6 +80,7 @@ impl fmt::Display for Algorithm {
             Self::KeyWrap => "AES key wrap",
             Self::ForeignCiphers => "AES-GCM and ChaCha20-Poly1305",
             Self::XWing => "HPKE (X-Wing, AES-256-GCM)",
+            Self::Blake3 => "BLAKE3",
         })
     }
 }
@@ -146,6 +149,7 @@ pub fn known_answers() -> Vec<KnownAnswer> {
             x_wing_round_trip,
             &[X_WING_PUBLIC, X_WING_ENCAPSULATED, &X_WING_SHARED, HPKE_PLAINTEXT],
         ),
+        answer(Algorithm::Blake3, blake3_of_31_chunks, &[&BLAKE3_OF_31_CHUNKS]),
     ]
 }
 
@@ -177,6 +181,15 @@ const SHA256_OF_ABC: [u8; 32] =
 
 fn sha256_of_abc() -> Option<Vec<u8>> {
     Some(sha256(&[b"abc"]).to_vec())
+}
+
+/// The published vector for 31 KiB, which passes through the code for every width of SIMD.
+const BLAKE3_OF_31_CHUNKS: [u8; 32] =
+    hex("62b6960e1a44bcc1eb1a611a8d6235b6b4b78f32e7abc4fb4c6cdcce94895c47");
+
+fn blake3_of_31_chunks() -> Option<Vec<u8>> {
+    let input: Vec<u8> = (0..251).cycle().take(31 << 10).collect();
+    Some(blake3(&[&input]).to_vec())
 }
 
 /// RFC 5869, test case 1.

@@ -1,4 +1,4 @@
-//! SHA-2 (FIPS 180-4), by aws-lc-rs.
+//! SHA-2 (FIPS 180-4), by aws-lc-rs, and BLAKE3.
 
 use aws_lc_rs::digest::{self, Context, SHA256, SHA384, SHA512};
 use zeroize::Zeroize;
@@ -42,6 +42,19 @@ fn sha256_joined(parts: &[&[u8]]) -> digest::Digest {
     // A part may be a secret.
     joined[..len].zeroize();
     digest
+}
+
+/// Hashes the concatenation of `parts` with BLAKE3, which is several times faster than SHA-256 on a
+/// processor without SHA instructions. Only for bytes that never leave a node, and hold no secret:
+/// the state is not wiped.
+///
+/// Pass the longest part first. The hash works on many KiB at once only from aligned offsets.
+pub fn blake3(parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(part);
+    }
+    hasher.finalize().into()
 }
 
 /// A hash function for signatures.

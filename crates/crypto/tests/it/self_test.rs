@@ -6,7 +6,7 @@ use conclave_crypto::self_test::{Algorithm, check, known_answers};
 fn every_algorithm_gives_its_known_answer() {
     assert_eq!(check(&known_answers()), Ok(()));
     let all = known_answers().len();
-    assert_eq!(all, 17, "an algorithm was added or left out");
+    assert_eq!(all, 18, "an algorithm was added or left out");
 }
 
 #[test]

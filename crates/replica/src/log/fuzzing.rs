@@ -28,7 +28,7 @@ fn encode(record: &Record) -> Vec<u8> {
     match record {
         Record::LogChange(change) => encode_change(change, &mut written),
         Record::Prologue(prologue) => encode_prologue(prologue, &mut written),
-        Record::MacTag(tag) => encode_tag(tag, &mut written),
+        Record::MacTag { tag, hash } => encode_tag(tag, *hash, &mut written),
     }
     written
 }

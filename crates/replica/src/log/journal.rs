@@ -25,7 +25,7 @@ use conclave_planted_bugs::Bug;
 use super::allocator::SegmentAllocator;
 use super::dir::{LogDir, SegmentFile};
 use super::error::Damage;
-use super::format::history::{HistoryDigest, LogEnd};
+use super::format::history::{BatchHash, HistoryDigest, LogEnd};
 use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::record::{
     LogChange, LogMeta, Prologue, SMALL_FRAME_MAX, TAG_FRAME, encode_change, encode_prologue,
@@ -66,6 +66,8 @@ pub(super) struct Journal {
     meta: LogMeta,
     /// Records added since the last commit.
     payload: Vec<u8>,
+    /// The fastest hash that `payload` allows.
+    hash: BatchHash,
     /// The entries in `payload`: index, offset and length.
     marks: Vec<(u64, usize, usize)>,
     /// Durable entries that wait for [`Journal::take_placed`].
@@ -152,6 +154,7 @@ impl Journal {
             durable: meta,
             meta,
             payload: Vec::new(),
+            hash: BatchHash::default(),
             marks: Vec::new(),
             placed: Vec::new(),
             sector_buffer: Vec::new(),
@@ -189,6 +192,7 @@ impl Journal {
         }
         if let LogChange::Append(entry) = change {
             self.marks.push((entry.log_id.index, start, self.payload.len() - start));
+            self.hash = self.hash.max(BatchHash::allowed_by(entry));
         }
         self.meta.apply(change);
         Ok(())
@@ -208,7 +212,8 @@ impl Journal {
             encode_prologue(&Prologue { meta: self.durable, history: self.history }, &mut prologue);
         }
         let first = self.active.next_sector;
-        self.write_batch(&prologue, &mut payload, key)?;
+        let hash = std::mem::take(&mut self.hash);
+        self.write_batch(&prologue, &mut payload, hash, key)?;
 
         self.durable = self.meta;
         let used_segment = self.used_segments.back_mut();
@@ -239,11 +244,14 @@ impl Journal {
         &mut self,
         prologue: &[u8],
         records: &mut Vec<u8>,
+        hash: BatchHash,
         key: Option<&Key>,
     ) -> io::Result<()> {
-        self.history = self.history.with_batch(self.next_batch, [prologue, records]);
+        // Only the MAC's record can name another hash than the default.
+        let hash = if key.is_some() { hash } else { BatchHash::default() };
+        self.history = self.history.with_batch(self.next_batch, [prologue, records], hash);
         match key {
-            Some(key) => encode_tag(&log_mac(key, &self.history.0), records),
+            Some(key) => encode_tag(&log_mac(key, &self.history.0), hash, records),
             // A byte of padding gives a closing batch its sector.
             None => records.push(0),
         }
@@ -266,7 +274,7 @@ impl Journal {
         let (number, file) = self.allocator.take()?;
         // After a crash in this function, the closing batch may already fill the reserved space.
         if self.active.next_sector < self.active.sectors {
-            self.write_batch(&[], &mut Vec::new(), key)?;
+            self.write_batch(&[], &mut Vec::new(), BatchHash::default(), key)?;
         }
         let sectors = (file.len()? / SECTOR as u64) as u32;
         let salt = Salt::of(&self.owner, number);
@@ -296,5 +304,86 @@ impl Journal {
         const KEEP_BYTES: usize = 256 << 10;
         self.payload.shrink_to(KEEP_BYTES);
         self.sector_buffer.shrink_to(KEEP_BYTES);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use bytes::Bytes;
+    use conclave_proto::{Feature, store};
+    use prost::Message;
+
+    use super::*;
+    use crate::log::dir::OsDir;
+    use crate::log::format::record::{Record, decode};
+    use crate::types::{Command, Entry, Leader, LogId, Payload};
+
+    const OWNER: LogOwner = LogOwner { domain: [7; 16], raft_id: 1 };
+    /// Holds a few batches, so that the test passes prologues and closing batches.
+    const SEGMENT_BYTES: u32 = 24 << 10;
+
+    fn open(path: &Path) -> (Journal, LogEnd) {
+        let dir = Arc::new(OsDir::lock(path).unwrap().unwrap());
+        let opened = Journal::open(dir, OWNER, SEGMENT_BYTES, &mut MemoryLog::default());
+        opened.ok().unwrap()
+    }
+
+    fn close(journal: Journal) {
+        journal.allocator.close();
+        journal.allocator.stop();
+    }
+
+    fn append(index: u64, feature_level: u32) -> LogChange {
+        let bytes = store::Command { feature_level, time_ms: index, op: None }.encode_to_vec();
+        let command = Some(Command::from_bytes(bytes.into()));
+        let log_id = LogId::new(Leader { term: 1, node_id: 1 }, index);
+        LogChange::Append(Entry { log_id, payload: Payload { command, membership: None } })
+    }
+
+    /// The hash that the last batch names. The batch must fit into one sector.
+    fn last_hash(journal: &Journal) -> BatchHash {
+        let mut payload = Bytes::copy_from_slice(&journal.sector_buffer[SECTOR - PAYLOAD..]);
+        loop {
+            match decode(&payload).ok().flatten().unwrap() {
+                (Record::MacTag { hash, .. }, _) => return hash,
+                (_, len) => payload = payload.slice(len..),
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_batch_with_a_command_of_the_new_level_uses_blake3_and_a_mixed_log_is_authentic() {
+        let (dir, key) = (tempfile::tempdir().unwrap(), Key::from_slice(&[3; 32]).unwrap());
+        create_first_segment(&OsDir::lock(dir.path()).unwrap().unwrap(), OWNER, SEGMENT_BYTES)
+            .unwrap();
+        let new = Feature::Blake3Log.level();
+        let batches = [
+            (vec![new - 1], BatchHash::Sha256),
+            (vec![new - 1, new], BatchHash::Blake3),
+            (vec![new], BatchHash::Blake3),
+            (vec![new + 1], BatchHash::Blake3),
+            (vec![new, 1], BatchHash::Blake3),
+            (vec![1], BatchHash::Sha256),
+            (vec![new], BatchHash::Blake3),
+        ];
+        let mut indexes = 1..;
+        for (levels, expected) in batches {
+            let (mut journal, _) = open(dir.path());
+            for (level, index) in levels.iter().zip(&mut indexes) {
+                journal.add(&append(index, *level), Some(&key)).unwrap();
+            }
+            journal.commit(Some(&key)).unwrap();
+            assert_eq!(last_hash(&journal), expected, "{levels:?}");
+            close(journal);
+
+            let (journal, end) = open(dir.path());
+            assert!(end.is_authentic(&key), "{levels:?}");
+            close(journal);
+        }
+        let (journal, _) = open(dir.path());
+        assert!(journal.active.number > SegmentNumber::FIRST);
+        close(journal);
     }
 }

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use super::allocator::BlankSegment;
 use super::dir::{LogDir, SegmentFile};
 use super::error::Damage;
-use super::format::history::HistoryDigest;
+use super::format::history::{BatchHash, HistoryDigest};
 use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::record::{LogChange, Prologue, Record, RecordError, decode};
 use super::format::sector::{
@@ -298,6 +298,7 @@ impl Replay<'_> {
             let expects_prologue = batch.first == FIRST_BATCH_SECTOR && offset == 0;
             let (start, offset_in_file) = (offset, file_offset(batch.first, offset));
             offset += record.as_ref().map_or(0, |(_, bytes)| *bytes);
+            let earlier_records = [&batch.payload[..start], &[]];
             match record {
                 Some((Record::Prologue(prologue), _)) if expects_prologue => {
                     before = self.check_prologue(number, prologue)?;
@@ -307,18 +308,15 @@ impl Replay<'_> {
                 }
                 // Only padding remains, so the batch has no MAC.
                 None => {
-                    return Ok((
-                        before.with_batch(batch.number, [&batch.payload[..start], &[]]),
-                        None,
-                    ));
+                    let hash = BatchHash::default();
+                    return Ok((before.with_batch(batch.number, earlier_records, hash), None));
                 }
-                Some((Record::MacTag(tag), _))
+                Some((Record::MacTag { tag, hash }, _))
                     if batch.payload[offset..].iter().all(|b| *b == 0) =>
                 {
-                    let history = before.with_batch(batch.number, [&batch.payload[..start], &[]]);
-                    return Ok((history, Some(tag)));
+                    return Ok((before.with_batch(batch.number, earlier_records, hash), Some(tag)));
                 }
-                Some((Record::Prologue(_) | Record::MacTag(_), _)) => {
+                Some((Record::Prologue(_) | Record::MacTag { .. }, _)) => {
                     return Err(segment.record_damage(batch, RecordError::Content).into());
                 }
                 Some((Record::LogChange(change), _)) => {
@@ -374,7 +372,7 @@ struct Batch {
 
 impl Batch {
     fn is_closing(&self) -> bool {
-        matches!(decode(&self.payload), Ok(None | Some((Record::MacTag(_), _))))
+        matches!(decode(&self.payload), Ok(None | Some((Record::MacTag { .. }, _))))
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use conclave_proto::raft as proto;
 use prost::Message;
 
-use super::history::HistoryDigest;
+use super::history::{BatchHash, HistoryDigest};
 use crate::codec::{
     CodecError, append_entry, decode_entry, entry_len, log_id_from_proto, log_id_to_proto,
     vote_from_proto, vote_to_proto,
@@ -122,7 +122,10 @@ pub(crate) enum Record {
     Prologue(Prologue),
     LogChange(LogChange),
     /// The last record of a batch: the MAC over the whole log so far.
-    MacTag(MacTag),
+    MacTag {
+        tag: MacTag,
+        hash: BatchHash,
+    },
 }
 
 // The kinds of records. `END` is the zero padding after a batch, and `OPENING` is a prologue.
@@ -134,6 +137,7 @@ const VOTE: u8 = 4;
 const COMMITTED: u8 = 5;
 const OPENING: u8 = 6;
 const TAG: u8 = 7;
+const BLAKE3_TAG: u8 = 8;
 
 /// The length of an entry's record.
 pub(crate) fn framed_len(entry: &Entry) -> usize {
@@ -171,8 +175,12 @@ pub(crate) fn encode_prologue(prologue: &Prologue, out: &mut Vec<u8>) {
 }
 
 /// Appends the MAC that ends a batch.
-pub(crate) fn encode_tag(tag: &MacTag, out: &mut Vec<u8>) {
-    frame(TAG, out, |out| out.extend_from_slice(tag));
+pub(crate) fn encode_tag(tag: &MacTag, hash: BatchHash, out: &mut Vec<u8>) {
+    let kind = match hash {
+        BatchHash::Sha256 => TAG,
+        BatchHash::Blake3 => BLAKE3_TAG,
+    };
+    frame(kind, out, |out| out.extend_from_slice(tag));
 }
 
 fn frame_message(kind: u8, out: &mut Vec<u8>, message: &impl Message) {
@@ -215,10 +223,15 @@ pub(crate) fn decode(payload: &Bytes) -> Result<Option<(Record, usize)>, RecordE
         }
         COMMITTED => Record::LogChange(LogChange::Committed(decode_position(body)?)),
         OPENING => Record::Prologue(decode_prologue(body)?),
-        TAG => Record::MacTag(body.as_ref().try_into().map_err(|_| RecordError::Content)?),
+        TAG => decode_tag(&body, BatchHash::Sha256)?,
+        BLAKE3_TAG => decode_tag(&body, BatchHash::Blake3)?,
         unknown => return Err(RecordError::Kind(unknown)),
     };
     Ok(Some((record, len)))
+}
+
+fn decode_tag(body: &[u8], hash: BatchHash) -> Result<Record, RecordError> {
+    Ok(Record::MacTag { tag: body.try_into().map_err(|_| RecordError::Content)?, hash })
 }
 
 /// Decodes the record of the entry `index`.
