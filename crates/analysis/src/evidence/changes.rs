@@ -1,13 +1,20 @@
 //! The changes of a period, sorted into tables by the class of their action.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::{is_annotation, is_result};
 use conclave_audit::parameters::{EFFECT, Step, parameter};
 use conclave_proto::audit::{Entry, Outcome};
 
+use super::html::ROWS_MAX;
 use crate::change_list::is_change;
 use crate::table::Table;
 use crate::text::utc;
+
+/// The notes of a cut table name so many series.
+const SERIES_NAMED_MAX: usize = 10;
 
 /// A fold over the entries of the period. Each list has the oldest change first.
 #[derive(Default)]
@@ -24,6 +31,14 @@ pub(super) struct ChangeRow {
     details: String,
     principal: String,
     index: u64,
+}
+
+/// The changes that differ only in their time and their details, such as the tags of a drill.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Series<'a> {
+    action: &'a str,
+    principal: &'a str,
+    resources: &'a [String],
 }
 
 impl Changes {
@@ -61,12 +76,21 @@ impl ChangeRow {
         }
     }
 
-    /// The newest change first. `name` words a resource.
+    fn series(&self) -> Series<'_> {
+        Series { action: &self.action, principal: &self.principal, resources: &self.resources }
+    }
+
+    /// The newest change first. The rows for which the page has no room come last, where the page
+    /// cuts the table. `name` words a resource.
     pub(super) fn to_table(title: &str, changes: &[Self], name: impl Fn(&str) -> String) -> Table {
-        let rows = changes.iter().rev().map(|it| {
+        let names = |resources: &[String]| {
+            resources.iter().map(|resource| name(resource)).collect::<Vec<_>>().join(", ")
+        };
+        let ordered = order_for_cut(changes);
+        let rows = ordered.iter().map(|it| {
             [
                 utc(it.time_ms),
-                it.resources.iter().map(|resource| name(resource)).collect::<Vec<_>>().join(", "),
+                names(&it.resources),
                 it.action.clone(),
                 it.details.clone(),
                 it.principal.clone(),
@@ -74,7 +98,52 @@ impl ChangeRow {
             ]
         });
         Table::new(title, ["TIME", "OF", "ACTION", "DETAILS", "PRINCIPAL", "ENTRY"], rows)
+            .with_notes(&describe_left_out(ordered.get(ROWS_MAX..).unwrap_or_default(), names))
     }
+}
+
+/// Puts the [`ROWS_MAX`] changes to show first, and the newest of them at the top. The series take
+/// turns for these places, so the longest series lose their older changes first. No name counts,
+/// because callers choose the names.
+fn order_for_cut(changes: &[ChangeRow]) -> Vec<&ChangeRow> {
+    let mut lengths: BTreeMap<Series<'_>, usize> = BTreeMap::new();
+    let mut turns = Vec::with_capacity(changes.len());
+    for (age, change) in changes.iter().rev().enumerate() {
+        let length = lengths.entry(change.series()).or_default();
+        *length += 1;
+        turns.push((*length, age, change));
+    }
+    turns.sort_by_key(|&(turn, age, _)| (turn, age));
+    turns[..changes.len().min(ROWS_MAX)].sort_by_key(|&(_, age, _)| age);
+    turns.into_iter().map(|(_, _, change)| change).collect()
+}
+
+/// Names the series that lose the most changes. Empty if the table is whole.
+fn describe_left_out(left_out: &[&ChangeRow], names: impl Fn(&[String]) -> String) -> Vec<String> {
+    if left_out.is_empty() {
+        return Vec::new();
+    }
+    let mut counts: BTreeMap<Series<'_>, usize> = BTreeMap::new();
+    for change in left_out {
+        *counts.entry(change.series()).or_default() += 1;
+    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    let mut notes = vec![
+        "Where a principal has repeated an action on the same resources, the older repeats are left out first.".to_owned(),
+    ];
+    for (Series { action, principal, resources }, count) in counts.iter().take(SERIES_NAMED_MAX) {
+        let target = match resources.is_empty() {
+            true => String::new(),
+            false => format!(" on {}", names(resources)),
+        };
+        notes.push(format!("Left out: {count} of {action} by {principal}{target}."));
+    }
+    let others: usize = counts.iter().skip(SERIES_NAMED_MAX).map(|(_, count)| *count).sum();
+    if others > 0 {
+        notes.push(format!("Left out: {others} of other changes."));
+    }
+    notes
 }
 
 /// Leaves out denials, refusals without an effect, and the steps that only ask.

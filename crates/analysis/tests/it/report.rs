@@ -264,3 +264,38 @@ fn a_flood_of_changes_hides_no_finding_and_makes_the_report_incomplete() {
     let expected = [(Concern::Incomplete, 1), (Concern::OnePersonEnrolment, 1)];
     assert_eq!(Inputs::new(&model, &entries).concerns(), expected);
 }
+
+fn render_page(entries: &[Entry]) -> String {
+    let model = read_model(&TestDomain::default());
+    let inputs = Inputs::new(&model, entries);
+    let evidence = inputs.evidence();
+    render("local", &Finding::to_table(&[]), &evidence.scope(), &evidence.chapters())
+}
+
+#[test]
+fn a_full_table_leaves_out_repeated_changes_first() {
+    let tag =
+        |key: &str, value: &str| event(2, "TagResource", &[&key_arn(key)], &[("Tag.a", value)]);
+    let mut entries = vec![
+        tag("other", "other-key"),
+        Entry { principal: "bob".to_owned(), ..tag("k", "other-principal") },
+        Entry { action: "UntagResource".to_owned(), ..tag("k", "other-action") },
+    ];
+    entries.extend((0..2_000).map(|round| tag("k", &format!("round-{round}"))));
+    let page = render_page(&entries);
+    let place = |value: &str| page.find(&format!("Tag.a={value}<"));
+    let shown = ["round-1999", "round-3", "other-action", "other-principal", "other-key"];
+    assert!(shown.map(|value| place(value).expect(value)).is_sorted());
+    assert_eq!(place("round-2"), None);
+    assert!(page.contains("shows 2000 of 2003 rows") && page.contains("changes of rights: 2003"));
+    assert!(page.contains("Left out: 3 of TagResource by alice on "));
+    assert!(!render_page(&entries[..2_000]).contains("Left out: "));
+}
+
+#[test]
+fn the_notes_count_every_change_that_is_left_out() {
+    let tag = |number: u32| event(2, "TagResource", &[&key_arn(&format!("k{number}"))], &[]);
+    let page = render_page(&(0..2_015).map(tag).collect::<Vec<_>>());
+    assert_eq!(page.matches("Left out: 1 of TagResource").count(), 10);
+    assert!(page.contains("Left out: 5 of other changes."));
+}
