@@ -46,6 +46,23 @@ impl PutAccessSettings {
         let settings = request.settings.ok_or(Invalid::Missing { field: "settings" })?;
         Ok(Self { settings: Settings::parse(settings)? })
     }
+
+    fn check(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        let info = self.settings.info();
+        if txn.reads.settings()?.info().version != info.version {
+            return Err(Refusal::Conflict.into());
+        }
+        // Only principals of the first account: another account's operators would control them.
+        for approver in &info.approvers {
+            find_principal(txn, approver)?;
+        }
+        // The caller never counts as an approver, and must be able to change the settings again.
+        let others = info.approvers.iter().filter(|name| **name != txn.caller.principal).count();
+        if others < info.approval_threshold as usize {
+            return Err(Invalid::UnreachableThreshold.into());
+        }
+        Ok(())
+    }
 }
 
 impl Operation for PutAccessSettings {
@@ -71,23 +88,16 @@ impl Operation for PutAccessSettings {
     fn is_for_two_people(&self, txn: &mut TxnBuilder<'_>) -> Result<bool, Abort> {
         Ok(self.settings.mode == Mode::Aws && txn.reads.settings()?.mode == Mode::Strict)
     }
+
+    fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        self.check(txn)
+    }
 }
 
 impl WriteOperation for PutAccessSettings {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        self.check(txn)?;
         let info = self.settings.info();
-        if txn.reads.settings()?.info().version != info.version {
-            return Err(Refusal::Conflict.into());
-        }
-        // Only principals of the first account: another account's operators would control them.
-        for approver in &info.approvers {
-            find_principal(txn, approver)?;
-        }
-        // The caller never counts as an approver, and must be able to change the settings again.
-        let others = info.approvers.iter().filter(|name| **name != txn.caller.principal).count();
-        if others < info.approval_threshold as usize {
-            return Err(Invalid::UnreachableThreshold.into());
-        }
         let stored =
             record::AccessSettings { version: info.version + 1, ..self.settings.to_stored() };
         txn.put_message(ACCESS_SETTINGS, &stored);

@@ -77,6 +77,8 @@ impl Operation for CreateEnrolmentToken {
     }
 
     fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        own_certificate(txn)?;
+        ActiveCa::read(txn)?;
         self.check_name(txn).map(drop)
     }
 

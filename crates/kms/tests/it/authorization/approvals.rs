@@ -204,6 +204,24 @@ fn open_requests_are_limited_private_and_cleaned_up() {
 }
 
 #[test]
+fn nobody_is_asked_for_a_role_or_for_settings_that_would_be_refused() {
+    let (mut service, ..) = with_approvers();
+    let (role, reason) = ("key-usr".to_owned(), "outage".to_owned());
+    let denials = [
+        service.call("aud", v1::RequestRoleRequest { role, duration_seconds: 60, reason }),
+        service.call("olga", approvers(0, &["amy", "bob"], 2)),
+        service.call("olga", approvers(1, &["amy", "nobody"], 2)),
+        service.call("olga", approvers(1, &["amy", "olga"], 2)),
+    ];
+    for denial in denials {
+        let message = denial.reply.unwrap_err().message();
+        assert!(message.contains("Nobody is asked"), "{message}");
+    }
+    let listed = service.call("amy", v1::ListApprovalsRequest::default()).reply.unwrap();
+    assert_eq!(v1::ListApprovalsResponse::try_from(listed).unwrap().requests, []);
+}
+
+#[test]
 fn a_temporary_role_needs_approvals_stands_out_and_ends() {
     let (mut service, key, _) = with_approvers();
     let (role, reason) = ("key-user".to_owned(), "outage".to_owned());

@@ -117,6 +117,23 @@ fn nobody_is_asked_for_a_token_that_cannot_be_made() {
 }
 
 #[test]
+fn nobody_is_asked_for_a_token_without_an_issuing_ca_or_a_certificate() {
+    let mut retired = with_rule();
+    retired.call("olga", v1::RetireIssuingCaRequest {}).reply.unwrap();
+    for (mut service, request) in
+        [(new_service(), replacement_request("uma")), (retired, token_request("shop"))]
+    {
+        assert_denied(service.call_with(&client("olga"), request.clone()), "no active issuing CA");
+        service.enable_new_ca();
+        let caller = Caller { certificate: None, ..service.caller("olga") };
+        assert_denied(service.call_as(&caller, &request.try_into().unwrap()), "Nobody is asked");
+        let open: v1::ListApprovalsResponse =
+            service.call("ada", v1::ListApprovalsRequest::default()).response();
+        assert_eq!(open.requests, []);
+    }
+}
+
+#[test]
 fn a_retry_needs_no_second_approval() {
     let mut service = with_rule();
     let olga = client("olga");

@@ -49,6 +49,11 @@ impl Operation for RequestRole {
         describe_role(audit, &self.role, &self.reason);
         audit.put("DurationSeconds", &self.duration_seconds.to_string());
     }
+
+    /// Leaves out the limit on temporary roles, because a role may end while the approvers decide.
+    fn check_before_approval(&self, txn: &mut TxnBuilder<'_>) -> Result<(), Abort> {
+        require_role(txn, &self.role)
+    }
 }
 
 impl WriteOperation for RequestRole {
@@ -72,9 +77,7 @@ impl RequestRole {
 
 /// Gives the caller a temporary role. The role replaces an earlier temporary role of the same name.
 fn give_role(txn: &mut TxnBuilder<'_>, given: record::TemporaryRole) -> Result<(), Abort> {
-    txn.reads
-        .role(&given.role)?
-        .ok_or_else(|| Refusal::UnknownRole { name: given.role.clone() })?;
+    require_role(txn, &given.role)?;
     txn.add_parameter("Until", given.until_ms.to_string());
     let mut stored = txn.own_principal()?.to_stored();
     let held = &mut stored.temporary_roles;
@@ -95,6 +98,11 @@ fn give_role(txn: &mut TxnBuilder<'_>, given: record::TemporaryRole) -> Result<(
     }
     held.push(given);
     txn.put_principal(&stored);
+    Ok(())
+}
+
+fn require_role(txn: &mut TxnBuilder<'_>, name: &str) -> Result<(), Abort> {
+    txn.reads.role(name)?.ok_or_else(|| Refusal::UnknownRole { name: name.to_owned() })?;
     Ok(())
 }
 
