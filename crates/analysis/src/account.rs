@@ -1,6 +1,6 @@
 //! The account on which an answer works, and the accounts that it leaves out.
 
-use conclave_proto::v1::{GetCallerIdentityResponse, StatusResponse};
+use conclave_proto::v1::{AccountInfo, GetCallerIdentityResponse, StatusResponse};
 use serde_json::{Value, json};
 
 /// A sentence names so many accounts.
@@ -114,6 +114,18 @@ impl CallerAccount {
     }
 }
 
+/// A further account, as the commands and the console list it.
+pub fn account_json(account: &AccountInfo) -> Value {
+    json!({
+        "name": account.name,
+        "id": account.id,
+        "keys": account.keys,
+        "keys_max": account.keys_max,
+        "principals": account.principals,
+        "created_ms": account.created_ms,
+    })
+}
+
 /// The account in an ARN. `None` for any other text.
 pub fn account_in(arn: &str) -> Option<&str> {
     arn.strip_prefix("arn:")?.split(':').nth(3)
@@ -130,6 +142,21 @@ mod tests {
         account.add_to(&mut answer);
         assert_eq!(answer, json!({}));
         assert!(account.heading().is_empty() && account.others().is_none());
+    }
+
+    #[test]
+    fn a_listed_account_keeps_its_fields() {
+        let (name, id) = ("shop".to_owned(), "111122223333".to_owned());
+        let account = AccountInfo { name, id, keys: 1, keys_max: 2, principals: 3, created_ms: 4 };
+        let expected = json!({
+            "name": "shop",
+            "id": "111122223333",
+            "keys": 1,
+            "keys_max": 2,
+            "principals": 3,
+            "created_ms": 4,
+        });
+        assert_eq!(account_json(&account), expected);
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! `conclave account` and `conclave whoami`.
 
 use clap::{Args, Subcommand};
+use conclave_analysis::account::account_json;
 use conclave_inspect::all_pages;
 use conclave_pki::PrincipalName;
 use conclave_policy::AccountId;
 use conclave_proto::v1::{
-    AccountInfo, AddAccountOperatorRequest, CreateAccountRequest, GetCallerIdentityRequest,
-    ListAccountsRequest, RemoveAccountRequest, UpdateAccountRequest,
+    AddAccountOperatorRequest, CreateAccountRequest, GetCallerIdentityRequest, ListAccountsRequest,
+    RemoveAccountRequest, UpdateAccountRequest,
 };
 use serde_json::{Value, json};
 
@@ -141,7 +142,7 @@ async fn create(app: &App, args: CreateArgs) -> Result<(), CliError> {
     let reply = app.wait("creating the account", app.client()?.create_account(request)).await?;
     let account =
         reply.value.account.as_ref().ok_or(CliError::Protocol("the account is missing"))?;
-    let mut json = to_json(account);
+    let mut json = account_json(account);
     json["operators"] = json!(operators);
     let text = lines([
         ("account", format!("{} ({})", account.name, account.id)),
@@ -164,22 +165,11 @@ async fn list(app: &App) -> Result<(), CliError> {
     let listing = all_pages(&client, ListAccountsRequest::default());
     let mut accounts = app.wait("listing", listing).await?.items;
     accounts.sort_by(|a, b| a.name.cmp(&b.name));
-    app.show(&json!({ "accounts": accounts.iter().map(to_json).collect::<Value>() }), |out| {
+    app.show(&json!({ "accounts": accounts.iter().map(account_json).collect::<Value>() }), |out| {
         let rows = accounts.iter().map(|it| {
             let keys = format!("{} of {}", it.keys, it.keys_max);
             [it.name.clone(), it.id.clone(), keys, it.principals.to_string(), utc(it.created_ms)]
         });
         writeln!(out, "{}", table(["NAME", "ID", "KEYS", "PRINCIPALS", "CREATED"], rows))
-    })
-}
-
-fn to_json(account: &AccountInfo) -> Value {
-    json!({
-        "name": account.name,
-        "id": account.id,
-        "keys": account.keys,
-        "keys_max": account.keys_max,
-        "principals": account.principals,
-        "created_ms": account.created_ms,
     })
 }

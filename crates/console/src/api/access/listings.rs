@@ -1,5 +1,6 @@
 //! Lists principals, roles, certificates and accounts, a page at a time.
 
+use conclave_analysis::account::account_json;
 use conclave_analysis::enrolments::Enrolment;
 use conclave_proto::v1::{
     CertificateInfo, ListAccountsRequest, ListCertificatesRequest, ListPrincipalsRequest,
@@ -58,16 +59,7 @@ pub(in crate::api) async fn accounts(
 ) -> CallResult {
     let page =
         call.client().list_accounts(ListAccountsRequest { limit: None, marker }).await?.value;
-    let items = page.accounts.iter().map(|account| {
-        json!({
-            "name": account.name,
-            "id": account.id,
-            "keys": account.keys,
-            "keys_max": account.keys_max,
-            "principals": account.principals,
-            "created_ms": account.created_ms,
-        })
-    });
+    let items = page.accounts.iter().map(account_json);
     Ok(json!({ "items": items.collect::<Value>(), "next": page.next_marker }))
 }
 
