@@ -57,13 +57,18 @@ def read_server_serial(client: Client) -> str:
 
 
 def send(
-    address: str, tls: ssl.SSLContext | None, path: str, body: str | None = None, headers: dict[str, str] | None = None
+    address: str,
+    tls: ssl.SSLContext | None,
+    path: str,
+    body: str | None = None,
+    headers: dict[str, str] | None = None,
+    timeout_secs: float = DEADLINE_SECS,
 ) -> Response:
     """Sends a POST with a body, or a GET without a body."""
     connection = (
-        HTTPSConnection(address, timeout=DEADLINE_SECS, context=tls)
+        HTTPSConnection(address, timeout=timeout_secs, context=tls)
         if tls
-        else HTTPConnection(address, timeout=DEADLINE_SECS)
+        else HTTPConnection(address, timeout=timeout_secs)
     )
     with closing(connection):
         return _exchange(connection, path, body, headers or {})

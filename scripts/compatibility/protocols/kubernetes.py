@@ -15,7 +15,7 @@ def observe(calls: Calls, endpoint: str) -> None:
     with grpc.insecure_channel(endpoint, [("grpc.default_authority", "localhost")]) as channel:
 
         def call(name: str, *fields: bytes) -> dict[int, bytes]:
-            code, response = wait_for(f"KMS v2 {name}", lambda: _attempt(channel, name.split()[0], fields))
+            code, response = wait_for(f"KMS v2 {name}", lambda: attempt(channel, name.split()[0], fields))
             calls.record(name, code.name, None)
             for number in response:
                 calls.note(name, f"field {number}", "bytes")
@@ -33,11 +33,11 @@ def observe(calls: Calls, endpoint: str) -> None:
 
 def _is_healthy(channel: grpc.Channel) -> bool:
     """An error counts too, so that the caller records it."""
-    answer = _attempt(channel, "Status", ())
+    answer = attempt(channel, "Status", ())
     return answer is not None and (answer[0] != grpc.StatusCode.OK or answer[1].get(2) == b"ok")
 
 
-def _attempt(
+def attempt(
     channel: grpc.Channel, method: str, fields: tuple[bytes, ...]
 ) -> tuple[grpc.StatusCode, dict[int, bytes]] | None:
     """Sends the fields 1, 2, … of at most 127 bytes each. Returns None during an outage."""

@@ -23,12 +23,15 @@ class Client:
     cwd: Path
     env: dict[str, str] = field(default_factory=dict)
     clock: Clock = REAL_TIME
+    # The words before the binary, such as those of `nsenter`.
+    launcher: tuple[str, ...] = ()
 
     def attempt(self, line: str) -> Outcome:
         """Runs `conclave LINE` with JSON output."""
         words = shlex.split(line)
         timeout = [] if "--timeout" in words else ["--timeout", str(DEADLINE_SECS)]
-        return processes.run([self.binary, *words, "--output", "json", *timeout], self.cwd, self.env | self.clock.env)
+        argv = [*self.launcher, str(self.binary), *words, "--output", "json", *timeout]
+        return processes.run(argv, self.cwd, self.env | self.clock.env)
 
     def call(self, line: str) -> Json:
         """Returns the result of a command that must succeed."""

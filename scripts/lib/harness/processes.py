@@ -98,7 +98,11 @@ def wait_while_running(
 
 def _base_environment() -> dict[str, str]:
     """The caller's environment, without any way to a real cluster or to AWS."""
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CONCLAVE_", "AWS_"))}
+    inherited = {
+        name: value
+        for name, value in os.environ.items()
+        if name == "CONCLAVE_PLANTED_BUG" or not name.startswith(("CONCLAVE_", "AWS_"))
+    }
     return inherited | {
         "NO_COLOR": "1",
         "AWS_EC2_METADATA_DISABLED": "true",
