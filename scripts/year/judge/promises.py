@@ -1,0 +1,34 @@
+"""The promises of the scenario, and the error for a broken one."""
+
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+
+from year.history import Event
+from year.judge.invariants import find_border_crossings, find_lost_ciphertexts, find_working_revoked_rights
+
+VIOLATIONS_SHOWN = 5
+
+
+class Promise(StrEnum):
+    CIPHERTEXTS = "every acknowledged ciphertext decrypts, unless the stated loss covers it"
+    RIGHTS = "no revoked right works"
+    BORDERS = "no pinned key crosses a border"
+    AUDIT = "the audit log verifies, and is complete"
+    REPORT = "the report has every change of rights"
+    DOCTOR = "doctor is green after its remedies"
+
+
+class BrokenPromiseError(Exception):
+    """The product has broken a promise. Any other error only means that the scenario cannot go on."""
+
+
+def require(promise: Promise, violations: Iterable[str]) -> None:
+    if found := list(violations):
+        raise BrokenPromiseError(f"{promise}: {'; '.join(found[:VIOLATIONS_SHOWN])} ({len(found)} in total)")
+
+
+def judge_history(events: Sequence[Event]) -> None:
+    """Checks the promises that hold at any time."""
+    require(Promise.CIPHERTEXTS, find_lost_ciphertexts(events))
+    require(Promise.RIGHTS, find_working_revoked_rights(events))
+    require(Promise.BORDERS, find_border_crossings(events))
