@@ -1,0 +1,1 @@
+"""A client of each protocol, and the load that drives them."""

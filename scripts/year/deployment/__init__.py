@@ -1,0 +1,1 @@
+"""The machines, the network and the two domains."""

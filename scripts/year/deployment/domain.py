@@ -1,0 +1,243 @@
+"""A domain whose nodes open with an HSM, ship their audit log, and share a repository for backups."""
+
+import itertools
+import json
+import shutil
+import signal
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from lib.harness import hsm
+from lib.harness.client import Client, Json, share_flags
+from lib.harness.cluster import Cluster, Node
+from lib.harness.waiting import DEADLINE_SECS, HarnessError, wait_for_value
+from year.deployment.network import Host, Network
+
+# Has only the role `operator`.
+OPERATOR = "alice"
+# Has all roles but `key-importer`.
+ADMIN = "admin"
+# Only passes TLS, for the nodes of the other domain.
+LINK = "link"
+ROLES = "--role operator --role key-administrator --role key-user --role auditor"
+SHARES_NEEDED = 3
+SHARES = 5
+SIGV4_PORT = 7443
+XKS_PORT = 7444
+BACKUPS = "backups"
+SNAPSHOT_ENTRIES = 2_000
+# For a change of the members.
+LONG_TIMEOUT = "--timeout 300"
+SECTIONS = """\
+[xks]
+listen = "{address}:{xks_port}"
+cert = "{name}.pem"
+key = "{name}.key"
+[backup]
+to = "{backups}"
+every = "5m"
+keep = 3
+[audit]
+retention_days_min = 0
+[[audit.files]]
+name = "files"
+dir = "events"
+[drill]
+pause_secs = 0
+"""
+
+
+class Domain:
+    """Each machine has a folder NAME-NUMBER. A new machine gets a new folder, so the old disks and logs stay."""
+
+    def __init__(
+        self, stack: ExitStack, binary: Path, folder: Path, network: Network, region_of: Mapping[str, str]
+    ) -> None:
+        """The name of `folder` is that of the domain. The region of the first node is home."""
+        self.name = folder.name
+        self.folder = folder
+        self.region_of = region_of
+        self.regions = list(dict.fromkeys(region_of.values()))
+        self.hosts = {name: network.add_host(name) for name in region_of}
+        self.cluster = Cluster(stack, binary, folder, [OPERATOR, ADMIN, LINK])
+        # The newest machine of each name.
+        self.nodes: dict[str, Node] = {}
+        # The names of the nodes that the operators expect to serve.
+        self.serving = list(region_of)
+        self.generation = 1
+        self._id = ""
+        self._audit_key = ""
+        self._linked: Domain | None = None
+        self._machines = itertools.count(1)
+
+    @property
+    def operator(self) -> Client:
+        return self.cluster.client(*(self.nodes[name] for name in self.serving))
+
+    @property
+    def admin(self) -> Client:
+        return self.operator.as_principal(ADMIN)
+
+    @property
+    def shares(self) -> str:
+        """The flags with enough of the present operator shares."""
+        return share_flags(f"shares-{self.generation}", SHARES_NEEDED)
+
+    def application(self, principal: str) -> Client:
+        """Knows all nodes, whatever has become of them."""
+        return self.cluster.client(*self.nodes.values()).as_principal(principal)
+
+    def hosts_of(self, names: Sequence[str]) -> list[Host]:
+        return [self.hosts[name] for name in names]
+
+    def initialize(self, goal: str, linked: "Domain") -> None:
+        self._linked = linked
+        nodes = [self.install(name) for name in self.region_of]
+        self.cluster.start(*nodes)
+        members = " ".join(f"--member {node.name}={node.peer}" for node in nodes)
+        placement = f"--regions {','.join(self.regions)} --survive {goal} --home {self.regions[0]}"
+        created = self.operator.call(
+            f"operator init --domain-name {self.name} {members} {placement} {self._new_shares()}"
+        )
+        self._audit_key = created["audit_verifier_key"]
+        self._set_id(created["domain_id"])
+        self.settle()
+        self.operator.call(f"principal create {ADMIN} {ROLES}")
+        self.prove_shares()
+
+    def create_principal(self, name: str, *roles: str, by: Client | None = None) -> Client:
+        """The principal gets a certificate of the offline root."""
+        (by or self.admin).call(f"principal create {name} {' '.join(f'--role {role}' for role in roles)}")
+        self.operator.call(f"pki issue client {name} --dir pki")
+        return self.application(name)
+
+    def install(self, name: str) -> Node:
+        """Prepares a new machine at the address of the old one, with a new certificate, HSM and disk."""
+        host = self.hosts[name]
+        node = self.cluster.create_node(name, f"{name}-{next(self._machines)}", host.address, self.region_of[name])
+        hsm.create_token(node.folder)
+        node.has_hsm = True
+        node.launcher = host.launcher
+        node.sigv4 = f"{host.address}:{SIGV4_PORT}"
+        node.sections = SECTIONS.format(
+            name=name, address=host.address, xks_port=XKS_PORT, backups=self.folder / BACKUPS
+        )
+        node.configure(SNAPSHOT_ENTRIES)
+        if self._linked:
+            folder = node.folder / "links" / self._linked.name
+            folder.mkdir(parents=True)
+            for source, target in {
+                "ca.pem": "ca.pem",
+                f"{LINK}.pem": "client.pem",
+                f"{LINK}.key": "client.key",
+            }.items():
+                shutil.copy(self._linked.folder / "pki" / source, folder / target)
+        self.nodes[name] = node
+        return node
+
+    def call_on_machine(self, node: Node, line: str) -> Json:
+        """Runs a command with the configuration, the HSM and the network of a stopped node."""
+        client = replace(self.operator, launcher=node.launcher).with_env(**hsm.configure(node.folder))
+        return client.call(f"{line} --config {node.folder.name}/conclave.toml")
+
+    def start_new_machines(self, names: Sequence[str]) -> tuple[Client, str]:
+        """Returns an operator who knows their start codes and one other node, and the arguments that name them."""
+        member = next(self.nodes[name] for name in self.serving if name not in names)
+        nodes = [self.install(name) for name in names]
+        self.cluster.start(*nodes)
+        arguments = " ".join(f"{node.name}={node.peer}" for node in nodes)
+        return self.cluster.client(member, *nodes).at(member.api), f"{arguments} {self.shares} {LONG_TIMEOUT}"
+
+    def kill(self, *names: str) -> None:
+        for name in names:
+            self._signal(name, signal.SIGKILL)
+        for node in (self.nodes[name] for name in names):
+            if node.process:
+                node.process.wait(DEADLINE_SECS)
+            node.process = None
+
+    @contextmanager
+    def paused(self, name: str) -> Iterator[None]:
+        self._signal(name, signal.SIGSTOP)
+        process = self.nodes[name].process
+        stat = Path(f"/proc/{process and process.pid}/stat")
+        wait_for_value(f"{name} to pause", lambda: ") T " in stat.read_text(), True)
+        yield
+        self._signal(name, signal.SIGCONT)
+
+    def settle(self) -> Json:
+        """Waits until the serving nodes are open voters with a leader at home. Returns the status."""
+        status: Json = None
+
+        def list_complaints() -> list[str]:
+            nonlocal status
+            for name in self.serving:
+                self.nodes[name].assert_running()
+            outcome = self.operator.attempt("status --timeout 10")
+            if outcome.code != 0:
+                return [str(outcome)]
+            status = json.loads(outcome.stdout)
+            return list(self._find_complaints(status))
+
+        wait_for_value(f"{self.name} to settle", list_complaints, [])
+        return status
+
+    def back_up(self) -> None:
+        self.operator.call(f"backup create --to {BACKUPS}")
+
+    def prove_shares(self) -> None:
+        self.operator.call(f"operator prove {share_flags(f'shares-{self.generation}', SHARES)}")
+
+    def replace_shares(self) -> None:
+        """Follows docs/guides/rekeying.md, except for the link."""
+        approval = self.shares
+        self.generation += 1
+        self._set_id(self.operator.call(f"operator deal {self._new_shares()} {approval}")["domain_id"])
+        self.settle()
+        self.prove_shares()
+        self.back_up()
+
+    def add_link(self, other: "Domain") -> None:
+        """Adds or renews this side of the link, unless it has the present id of `other` and is not suspended."""
+        links = self.operator.call("link status")["links"]
+        if not links or links[0]["state"] == "suspended" or links[0]["domain_id"] != other._id:
+            endpoints = ",".join(f"https://{node.api}" for node in other.nodes.values())
+            terms = f"--to {endpoints} --id {other._id} --regions {','.join(other.regions)}"
+            self.operator.call(f"link add {other.name} {terms} {self.shares}")
+
+    def wait_for_link(self) -> None:
+        settled = {"state": "active", "waiting_changes": 0, "full_pass": False, "failed_changes": [], "problems": []}
+
+        def observe() -> Json:
+            link = self.operator.call("link status")["links"][0]
+            return {name: link[name] for name in settled}
+
+        wait_for_value(f"the link of {self.name} to settle", observe, settled)
+
+    def _find_complaints(self, status: Json) -> Iterator[str]:
+        ready = [
+            it["id"] for it in status["nodes"] if (it["state"], it["role"]) == ("open", "voter") and it["has_quorum"]
+        ]
+        details = {it["id"]: f"{it['role']}, {it['state']}: {it['detail']}" for it in status["nodes"]}
+        yield from (f"{name} does not serve ({details.get(name)})" for name in self.serving if name not in ready)
+        at_home = [name for name in self.serving if self.region_of[name] == self.regions[0]]
+        if status["leader"] not in (at_home or self.serving):
+            yield f"the leader is {status['leader']}"
+        if status["pending_epoch"]:
+            yield f"a root key waits for {status['pending_missing']}"
+
+    def _new_shares(self) -> str:
+        return f"--shares {SHARES_NEEDED}-of-{SHARES} --shares-out shares-{self.generation}"
+
+    def _set_id(self, domain_id: str) -> None:
+        self._id = domain_id
+        self.cluster.set_identity(domain_id, self._audit_key)
+
+    def _signal(self, name: str, number: signal.Signals) -> None:
+        node = self.nodes[name]
+        if node.process is None:
+            raise HarnessError(f"{name} does not run")
+        node.assert_running()
+        node.process.send_signal(number)

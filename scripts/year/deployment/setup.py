@@ -1,0 +1,159 @@
+"""Turns every feature on."""
+
+import json
+import re
+from contextlib import ExitStack
+from pathlib import Path
+
+from compatibility.protocols.issuer import ISSUER_FLAGS, Issuer
+
+from lib.harness import kmip
+from lib.harness.client import Client, Json, policy
+from lib.harness.waiting import HarnessError, wait_for, wait_for_value
+from year.deployment import agent
+from year.deployment.commands import insist
+from year.deployment.domain import Domain
+from year.deployment.network import Network
+
+HOME_NODES = ["n1", "n2"]
+STANDBY = "n3"
+EU_NODES = dict.fromkeys(HOME_NODES, "frankfurt") | {STANDBY: "paris"}
+US_NODES = dict.fromkeys(["u1", "u2", "u3"], "virginia")
+# Half of a lifetime must outlast the longest step.
+LIFETIMES = "--client-lifetime 15m --node-lifetime 10m"
+# Enrols with a token, and so has only certificates of the issuing CA.
+APP = "app"
+ISSUER = "ci"
+# The second account, whose people have its name as a prefix.
+SHOP = "shop"
+SHOP_OPERATOR = f"{SHOP}.ada"
+PINNED_REGIONS = ["frankfurt", "paris", "dublin"]
+PIN_TAG = "data=eu"
+RULE_NAME = "eu-only"
+RULE = f'[residency.{RULE_NAME}]\nregions = {json.dumps(PINNED_REGIONS)}\ntag = {{ data = "eu" }}\n'
+# The flags of each key of the first account, beside its alias. `orders` has a replica in the other domain.
+KEYS = {
+    "invoices": f"--tag {PIN_TAG}",
+    "orders": "--multi-region",
+    "xks": "",
+    "transit/app": "",
+    "kubernetes": "",
+    "kmip": "",
+    "oaep": "--spec RSA_2048 --usage ENCRYPT_DECRYPT",
+}
+SHOP_KEY = "cards"
+
+
+class Deployment:
+    """The domain `eu` with 2+1 nodes and two accounts, the linked domain `us`, and an agent."""
+
+    def __init__(self, stack: ExitStack, binary: Path, folder: Path) -> None:
+        network = Network()
+        self.eu = Domain(stack, binary, folder / "eu", network, EU_NODES)
+        self.us = Domain(stack, binary, folder / "us", network, US_NODES)
+        self.issuer = Issuer()
+        self.eu.initialize("standby", linked=self.us)
+        self.us.initialize("zone", linked=self.eu)
+        for domain in (self.eu, self.us):
+            _require_journal(domain)
+        self.link()
+        self._enable_issuing_ca()
+        self._add_issuer()
+        self._add_shop()
+        self.eu.admin.write("rules/residency.toml", RULE)
+        self.eu.admin.call("apply -f rules --yes")
+        # The id of each key, by its alias.
+        self.keys = {
+            alias: create_key(self.eu.admin, f"--alias alias/{alias} {flags}") for alias, flags in KEYS.items()
+        }
+        self.keys[SHOP_KEY] = create_key(self.shop_operator, f"--alias {SHOP_KEY}")
+        self.eu.admin.call(f"key replicate orders --to {self.us.name}")
+        insist(self.us.admin, f"key describe {self.keys['orders']}")
+        wait_until_enabled(self.us.admin, self.keys["orders"])
+        self.agent = agent.Agent(stack, self.eu, self.keys)
+        self._start_agent()
+
+    @property
+    def app(self) -> Client:
+        files = {"CONCLAVE_CLIENT_CERT": f"{APP}/client.pem", "CONCLAVE_CLIENT_KEY": f"{APP}/client.key"}
+        return self.eu.application(APP).with_env(**files)
+
+    @property
+    def shop_operator(self) -> Client:
+        return self.eu.operator.as_principal(SHOP_OPERATOR)
+
+    def link(self) -> None:
+        self.eu.add_link(self.us)
+        self.us.add_link(self.eu)
+        self.settle()
+
+    def settle(self) -> None:
+        for domain in (self.eu, self.us):
+            domain.settle()
+        for domain in (self.eu, self.us):
+            domain.wait_for_link()
+
+    def trust(self, name: str) -> None:
+        """Creates a role that may use all keys, for the workload with the same name."""
+        self.eu.admin.call(f"role create {name} --policy use.json")
+        self.eu.admin.call(f"role trust {name} --issuer {ISSUER} --subject {name} {self.eu.shares}")
+
+    def _enable_issuing_ca(self) -> None:
+        operator = self.eu.operator
+        operator.call("certificate ca request --out issuing-ca.csr")
+        operator.call("pki sign-ca --dir pki --request issuing-ca.csr --out issuing-ca.pem --nodes")
+        operator.call(f"certificate ca enable --in issuing-ca.pem {LIFETIMES} --enrolment two-person {self.eu.shares}")
+        for node in self.eu.nodes.values():
+            wait_for(f"{node.name} to renew its certificate", (node.folder / "data/renewed-tls.pem").exists)
+
+        token = f"certificate token {APP} --role key-user --out {APP}.token"
+        refusal = operator.attempt(token)
+        if not (printed := re.search(r"conclave (approval approve \w+)", refusal.stderr)):
+            raise HarnessError(f"`conclave {token}` names no command for a second person: {refusal}")
+        self.eu.admin.call(f"{printed[1]} --yes")
+        operator.call(token)
+        operator.call(f"certificate enrol --in {APP}.token --dir {APP}")
+
+    def _add_issuer(self) -> None:
+        admin = self.eu.admin
+        admin.write("jwks.json", self.issuer.key_set())
+        admin.write("use.json", policy({"Effect": "Allow", "Action": ["kms:Encrypt", "kms:Decrypt"]}))
+        admin.call(f"issuer add {ISSUER} {ISSUER_FLAGS} --keys jwks.json {self.eu.shares}")
+
+    def _add_shop(self) -> None:
+        operator = self.eu.operator
+        colleague = f"{SHOP}.ben"
+        operator.call(f"account create {SHOP} --operator {SHOP_OPERATOR} --operator {colleague}")
+        for name in (SHOP_OPERATOR, colleague):
+            operator.call(f"pki issue client {name} --dir pki")
+        roles = "--role operator --role key-administrator --role auditor"
+        operator.as_principal(colleague).call(f"principal set-roles {SHOP_OPERATOR} {roles}")
+
+    def _start_agent(self) -> None:
+        self.eu.admin.write("kmip.json", policy({"Effect": "Allow", "Action": kmip.ACTIONS}))
+        self.eu.admin.call("role create kmip --policy kmip.json")
+        # The first renewal shortens the lifetime.
+        self.eu.create_principal(agent.PRINCIPAL, "key-user", "kmip").call("certificate renew")
+        self.agent.start()
+
+
+def create_key(client: Client, flags: str = "") -> str:
+    """Returns the id, once the journal has saved the key."""
+    key_id: str = client.call(f"key create {flags}")["key_id"]
+    wait_until_enabled(client, key_id)
+    return key_id
+
+
+def wait_until_enabled(client: Client, key_id: str) -> None:
+    wait_for_value(f"the state of {key_id}", lambda: client.call(f"key describe {key_id}")["state"], "Enabled")
+
+
+def _require_journal(domain: Domain) -> None:
+    """In this mode, a recovery with the journal may lose no ciphertext at all."""
+
+    def is_saved() -> Json:
+        return domain.operator.call("backup journal status")["all_saved"]
+
+    domain.back_up()
+    domain.operator.call("backup journal set require")
+    wait_for(f"the key journal of {domain.name}", is_saved)

@@ -1,0 +1,1 @@
+"""The faults, and the steps of the guides."""

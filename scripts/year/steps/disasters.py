@@ -1,0 +1,227 @@
+"""Promotions and restores, as docs/guides/lose-a-region.md and restore.md describe them.
+
+Before each disaster, the domain makes changes that the standby or the backup lacks.
+"""
+
+import json
+import shutil
+import time
+from collections.abc import Sequence
+from contextlib import nullcontext
+
+from lib.harness.client import Json
+from lib.harness.waiting import HarnessError, wait_for
+from year.clients.load import wait_for_verdict
+from year.clients.protocol import ask
+from year.clients.rights import Right
+from year.deployment.commands import insist, read_verdict
+from year.deployment.domain import BACKUPS
+from year.deployment.network import CLIENTS, Cut
+from year.deployment.setup import HOME_NODES, STANDBY
+from year.history import Mark, Phase, Verdict
+from year.judge.invariants import read_losses
+from year.judge.promises import judge_history
+from year.steps.context import Context
+from year.steps.routine import SYMMETRIC_KEYS, rotate
+
+# The old nodes ask for their removal every 5 s. Only a node that never stops reaches the limit.
+OLD_GROUP_SECS_MAX = 90
+
+
+def promote(context: Context) -> None:
+    """The home region is only cut off, and the journal has its last keys. So no ciphertext may be lost."""
+    eu = context.eu
+    witness = context.rights.give("role")
+    border = _leave_standby_behind(context)
+    from_clients = Cut(eu.hosts_of(HOME_NODES), [CLIENTS])
+    from_link = Cut(eu.hosts_of(HOME_NODES), list(context.us.hosts.values()))
+    journal = _promote_standby(context, f"--keys-from {BACKUPS}")["journal"]
+    _repair(context, _list_lost_changes(context), journal)
+    context.rights.revoke(witness)
+
+    # An application would reach the old group now, which is the case that the guide cannot prevent.
+    with context.load.paused():
+        from_clients.end()
+        _watch_old_group_stop(context, witness, border)
+        eu.kill(*HOME_NODES)
+    from_link.end()
+    _add_nodes(context, HOME_NODES)
+    _return_to_normal(context)
+
+
+def promote_with_loss(context: Context) -> None:
+    """The home region is gone, and the operator does without the journal. Only the listed material may be lost."""
+    border = _leave_standby_behind(context)
+    context.eu.kill(*HOME_NODES)
+    border.end()
+    _promote_standby(context, "")
+    changes = _list_lost_changes(context)
+    for loss in read_losses(changes, time.time()):
+        context.history.add(loss)
+    _repair(context, changes, journal=None)
+    _add_nodes(context, HOME_NODES)
+    _return_to_normal(context)
+
+
+def restore(context: Context) -> None:
+    """All machines are gone. The journal has their last keys, so no ciphertext may be lost."""
+    eu = context.eu
+    rights = _prepare(context)
+    _make_changes(context, rights)
+    export = context.export_log("history")
+    context.history.add(Mark(Phase.LOST, "all machines"))
+    eu.kill(*eu.nodes)
+
+    first, *others = eu.nodes
+    line = f"backup restore {BACKUPS} --history {export} --hold-clients --yes {eu.shares}"
+    report = eu.call_on_machine(eu.install(first), line)
+    _finish_recovery(context, first)
+    _add_nodes(context, others)
+    _repair(context, report["undone"]["changes"], report["journal"])
+    _return_to_normal(context)
+
+
+def _prepare(context: Context) -> list[Right]:
+    """Gives a right of each kind, and saves the state on all nodes and in a backup."""
+    eu = context.eu
+
+    def is_partial() -> bool:
+        return any(it["code"] == "audit-history-partial" for it in read_verdict(eu.admin, "doctor")["problems"])
+
+    wait_for("the audit history of the new nodes", lambda: not is_partial(), pause_secs=1)
+    rights = [context.rights.give(kind) for kind in context.rights.kinds]
+    # The client will fall back on this pair, which must outlast the recovery.
+    context.deployment.app.call("certificate renew")
+    eu.back_up()
+    index = max(_applied_indexes(context))
+    wait_for("all nodes to apply the log", lambda: min(_applied_indexes(context)) >= index)
+    return rights
+
+
+def _applied_indexes(context: Context) -> list[int]:
+    return [node["applied_index"] for node in context.eu.settle()["nodes"]]
+
+
+def _make_changes(context: Context, rights: Sequence[Right]) -> None:
+    """Afterwards, each client but that of PKCS#11 has a ciphertext under new material."""
+    for right in rights:
+        context.rights.revoke(right)
+    context.deployment.app.call("certificate renew")
+    rotate(context, SYMMETRIC_KEYS)
+    context.create_pinned_key()
+    context.load.encrypt_with_all()
+
+
+def _leave_standby_behind(context: Context) -> Cut:
+    eu = context.eu
+    rights = _prepare(context)
+    border = Cut(eu.hosts_of(HOME_NODES), [eu.hosts[STANDBY]])
+    eu.serving = HOME_NODES
+    context.history.add(Mark(Phase.FAULT, border.wait_for_effect()))
+    _make_changes(context, rights)
+    context.history.add(Mark(Phase.LOST, "the home region"))
+    return border
+
+
+def _promote_standby(context: Context, flags: str) -> Json:
+    eu = context.eu
+    standby = eu.nodes[STANDBY]
+    standby.stop()
+    line = f"standby promote --hold-clients --switched-off {','.join(HOME_NODES)} {flags} {eu.shares} --timeout 60"
+    report = eu.call_on_machine(standby, line)
+    _finish_recovery(context, STANDBY)
+    for name in HOME_NODES:
+        eu.operator.call(f"certificate revoke --file {eu.nodes[name].folder.name}/{name}.pem")
+    return report
+
+
+def _finish_recovery(context: Context, name: str) -> None:
+    eu = context.eu
+    eu.serving = [name]
+    eu.cluster.start(eu.nodes[name])
+    if eu.operator.call(f"recover finish {eu.shares}")["restoring_keys"]:
+        insist(eu.operator, "principal list")
+    eu.settle()
+    eu.back_up()
+
+
+def _list_lost_changes(context: Context) -> list[Json]:
+    """Reads a copy of each old disk, because either may have the last write."""
+    eu = context.eu
+    changes = []
+    for name in HOME_NODES:
+        node = eu.nodes[name]
+        copy = context.new_file_name(f"old-{name}")
+        with eu.paused(name) if node.process else nullcontext():
+            shutil.copytree(node.folder / "data", eu.folder / copy)
+        changes += eu.operator.call(f"standby lost-changes --data-dir {copy} {eu.shares}")["changes"]
+        shutil.rmtree(eu.folder / copy)
+    return changes
+
+
+def _repair(context: Context, changes: Sequence[Json], journal: Json) -> None:
+    """Repeats the listed revocations, enables the journal's new keys, and lets the clients in."""
+    eu = context.eu
+    operator = eu.operator
+    operator.call(f"access request key-administrator --for 1h --reason repair {eu.shares}")
+    repeated = context.rights.repeat_revocations(changes, of_shop=False)
+    for key in journal["keys"] if journal else []:
+        if key["new"] and key["disabled"]:
+            operator.call(f"key enable {key['key_id']}")
+    operator.call("access end key-administrator")
+    operator.call("recover admit-clients")
+    # The hold also keeps the operators of a further account out.
+    repeated += context.rights.repeat_revocations(changes, of_shop=True)
+    context.history.add(Mark(Phase.CHANGES_REPEATED, f"{repeated} revocations among {len(changes)} lost changes"))
+
+    context.rights.probe_all()
+    judge_history(context.history.events())
+    if not repeated:
+        raise HarnessError("the disaster has undone no revocation, so it proves nothing")
+    context.create_pinned_key()
+    # No client needs an operator, although some have lost their session or their newest certificate.
+    context.load.encrypt_with_all()
+
+
+def _watch_old_group_stop(context: Context, witness: Right, border: Cut) -> None:
+    """The old nodes have not heard that `witness` is revoked. They must stop once they reach the promoted node."""
+    for name in HOME_NODES:
+        _wait_until_old_node_serves(witness, name)
+    border.end()
+    deadline = time.monotonic() + OLD_GROUP_SECS_MAX
+    while (running := [it for it in HOME_NODES if not _is_sealed(context, it)]) and time.monotonic() < deadline:
+        time.sleep(1)
+    for name in HOME_NODES:
+        context.rights.probe(witness, name)
+    judge_history(context.history.events())
+    if running:
+        raise HarnessError(f"the old nodes {running} have not wiped their keys")
+
+
+def _wait_until_old_node_serves(witness: Right, name: str) -> None:
+    """The control, which stays out of the history."""
+    wait_for_verdict(f"the old node {name} to serve", lambda: ask(lambda: witness.use(name)), Verdict.OK)
+
+
+def _is_sealed(context: Context, name: str) -> bool:
+    eu = context.eu
+    printed = eu.cluster.client(eu.nodes[name]).attempt("operator status --timeout 10").stdout
+    return bool(printed) and any((it["id"], it["state"]) == (name, "sealed") for it in json.loads(printed)["nodes"])
+
+
+def _add_nodes(context: Context, names: Sequence[str]) -> None:
+    eu = context.eu
+    operator, arguments = eu.start_new_machines(names)
+    operator.call(f"node add {arguments}")
+    eu.serving = list(eu.nodes)
+    eu.settle()
+
+
+def _return_to_normal(context: Context) -> None:
+    """Replaces the shares that the operator has seen, and follows docs/guides/lose-a-domain.md for the link."""
+    context.eu.replace_shares()
+    context.deployment.link()
+    context.load.encrypt_with_all()
+    context.deployment.settle()
+    context.history.add(Mark(Phase.RECOVERED))
+    context.load.read()
