@@ -33,6 +33,10 @@ pub enum Bug {
     SealedVoteCounted,
     /// A proof of being open is not bound to its connection.
     ProofReplayed,
+    /// A promoted node tells a revoked node of the old group nothing, so that node serves on.
+    RevokedNodeServesOn,
+    /// The report leaves credentials out of the changes of rights.
+    ReportOmitsCredentials,
 }
 
 impl Bug {

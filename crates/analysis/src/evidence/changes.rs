@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use conclave_audit::action::{AuditAction, Class};
 use conclave_audit::annotation::{is_annotation, is_result};
 use conclave_audit::parameters::{EFFECT, Step, parameter};
+use conclave_planted_bugs::Bug;
 use conclave_proto::audit::{Entry, Outcome};
 
 use super::html::ROWS_MAX;
@@ -149,6 +150,12 @@ fn describe_left_out(left_out: &[&ChangeRow], names: impl Fn(&[String]) -> Strin
 /// Leaves out denials, refusals without an effect, and the steps that only ask.
 fn may_have_effect(entry: &Entry) -> bool {
     match AuditAction::of(entry) {
+        Some(
+            AuditAction::CreateAccessKey
+            | AuditAction::DeleteAccessKey
+            | AuditAction::EnrolClient
+            | AuditAction::RevokeCertificate,
+        ) if Bug::ReportOmitsCredentials.is_active() => false,
         _ if entry.outcome() != Outcome::Success => parameter(entry, EFFECT).is_some(),
         Some(AuditAction::SynchronizeMultiRegionKey) => is_change(entry),
         _ => !matches!(Step::of(entry), Some(Step::Begin | Step::Check)),

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use conclave_planted_bugs::Bug;
 use conclave_proto::peer::GetNodeInfoResponse;
 use conclave_transport::Connection;
 use http::request::Parts;
@@ -29,6 +30,9 @@ impl RecoveryNotices {
 
     /// `None` unless the caller is revoked and within its rate, and the domain was ever recovered.
     pub(crate) fn take(&self, node: &Node, head: &Parts) -> Option<RecoveryNotice> {
+        if Bug::RevokedNodeServesOn.is_active() {
+            return None;
+        }
         let caller = &head.extensions.get::<Connection>()?.identity;
         let hosted = node.hosted().filter(|_| node.credentials.statuses.is_revoked(caller))?;
         // An attacker with the TLS key of an old node must not use up the rate of that node.
