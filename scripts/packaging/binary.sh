@@ -25,9 +25,6 @@ install_toolchain() {
 # build_binary FILE [PROFILE]: builds with profile-guided optimization. Without PROFILE, records a profile first.
 build_binary() {
   local profile="${2:-$build_folder/conclave.profdata}"
-  install_toolchain
-  # jemalloc needs make.
-  have make || install_packages make
   [ -n "${2:-}" ] || record_profile "$profile"
   compile "use=$profile"
   install -m 755 "$build_folder/release/conclave" "$1"
@@ -59,6 +56,9 @@ record_profile() {
 # compile generate=FOLDER|use=PROFILE
 compile() {
   local wrapper="$PWD/scripts/packaging/guided-rustc" crates
+  install_toolchain
+  # jemalloc needs make.
+  have make || install_packages make
   # Cargo does not see the flags of a wrapper, and would keep the crates of the other phase.
   mapfile -t crates < <("$wrapper" --packages)
   cargo clean --quiet "${cargo_options[@]}" "${crates[@]/#/--package=}"
