@@ -16,6 +16,7 @@ import time
 from pathlib import Path
 
 from integrations import counterparts, sandbox
+from lib.shard import select_shard
 
 TESTS = Path(__file__).parent / "tests"
 LOG_LINES_SHOWN = 12
@@ -40,6 +41,7 @@ def main() -> int:
         lanes = [lane for lane in lanes if any(has_name(lane, name) for name in arguments.names)]
     elif arguments.screens:
         lanes = [lane for lane in lanes if "chromium" in needs_of(module_of(files[lane]))]
+    lanes = select_shard(lanes)
     binary = Path(os.environ["CONCLAVE_BIN"])
     if not binary.is_file():
         parser.error(f"{binary} does not exist; set CONCLAVE_BIN to a conclave binary")

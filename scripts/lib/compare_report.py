@@ -1,9 +1,8 @@
-"""Writes the results of scripts/compare as JSON and an SVG chart, and prints a Markdown table."""
+"""Writes the results of scripts/compare as JSON, and prints a Markdown table."""
 import json
 import os
 import statistics
 import subprocess
-import textwrap
 import time
 
 from lib import compare_aims
@@ -32,7 +31,6 @@ def median(rounds, system, what, field):
 
 
 def write_results(rounds, tools, args):
-    args.out.mkdir(parents=True, exist_ok=True)
     cpus = os.cpu_count()
     rounds_text = "Medians of {} rounds".format(len(rounds)) if len(rounds) > 1 else "One round"
     commit = subprocess.check_output(["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"],
@@ -53,10 +51,9 @@ def write_results(rounds, tools, args):
     aims = compare_aims.evaluate(rounds, is_package=bool(args.package))
     results = {"about": about, "has_sha_instructions": has_sha, "aims": [aim.to_json() for aim in aims], "rounds": rounds}
     (args.out / "compare.json").write_text(json.dumps(results, indent=1) + "\n")
-    (args.out / "compare.svg").write_text(plot(rounds, about))
     print("\n" + markdown(rounds, about))
     print(compare_aims.markdown(aims, is_package=bool(args.package)))
-    print(f"written to {args.out}; the first table belongs in docs/performance.md")
+    print(f"written to {args.out}")
 
 
 def version(binary):
@@ -94,51 +91,3 @@ def markdown(rounds, about):
     lines.append("| leader killed to next write, 16 clients, gRPC | " + " | ".join(gaps) + " |")
     lines.append("| durable before the answer | " + " | ".join(DURABLE[system] for system in SYSTEMS) + " |")
     return "\n".join(lines) + f"\n\n{about}\n"
-
-
-COLOURS = {"conclave": "#1f6feb", "openbao": "#d29922", "etcd": "#6e7781"}
-
-
-def plot(rounds, about):
-    """Draws bar charts of encryption, writes and failover. Plain SVG avoids a plotting library."""
-    panels = [
-        ("Encrypt 1 KiB, operations/s", [(f"{n}", f"encrypt {n}", "ops_per_second", 1) for n in CLIENTS], "clients"),
-        ("New keys (etcd: puts of 1 KiB)/s", [(f"{n}", f"write {n}", "ops_per_second", 1) for n in WRITERS], "clients"),
-        ("Leader killed to next write, ms", [("", "gap", "gap_ms", 1)], ""),
-    ]
-    width, height, left, top, base = 330, 230, 20, 70, 240
-    body = []
-    for number, (title, groups, axis) in enumerate(panels):
-        x0 = left + number * width
-        values = {(group, system): (median(rounds, system, what, field) or 0) / scale
-                  for group, what, field, scale in groups for system in SYSTEMS}
-        most = max(values.values()) or 1
-        body.append(f'<text x="{x0}" y="{top - 22}" class="title">{title}</text>')
-        slot = (width - 40) / len(groups)
-        bar = min(40, (slot - 10) / len(SYSTEMS))
-        for place, (group, *_rest) in enumerate(groups):
-            for at, system in enumerate(SYSTEMS):
-                value = values[group, system]
-                if not value:
-                    continue
-                x, size = x0 + place * slot + at * bar, value / most * (base - top)
-                label = f"{value:,.0f}" if value >= 100 else f"{value:.1f}"
-                body.append(f'<rect x="{x:.1f}" y="{base - size:.1f}" width="{bar - 2:.1f}" height="{size:.1f}" '
-                            f'fill="{COLOURS[system]}"/>')
-                body.append(f'<text x="{x + bar / 2 - 1:.1f}" y="{base - size - 4:.1f}" class="value">{label}</text>')
-            body.append(f'<text x="{x0 + place * slot + bar * 1.5:.1f}" y="{base + 15}" class="axis">'
-                        f'{group} {axis if place == 0 else ""}</text>')
-        body.append(f'<line x1="{x0}" y1="{base}" x2="{x0 + width - 40}" y2="{base}" stroke="#8c959f"/>')
-    for at, system in enumerate(SYSTEMS):
-        x = left + at * 140
-        body.append(f'<rect x="{x}" y="{base + 30}" width="12" height="12" fill="{COLOURS[system]}"/>')
-        body.append(f'<text x="{x + 18}" y="{base + 40}" class="legend">{NAMES[system]}, {APIS[system]}</text>')
-    lines = textwrap.wrap(about, 170)
-    for number, line in enumerate(lines):
-        body.append(f'<text x="{left}" y="{base + 62 + number * 14}" class="axis" style="text-anchor:start">{line}</text>')
-    style = ("text{font-family:sans-serif;fill:#57606a}.title{font-size:13px;font-weight:bold}"
-             ".value{font-size:8px;text-anchor:middle}.axis{font-size:10px;text-anchor:middle}.legend{font-size:12px}")
-    total_width, total_height = left * 2 + width * len(panels), base + 62 + 14 * len(lines)
-    return (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {total_width} {total_height}" '
-            f'width="{total_width}" height="{total_height}"><style>{style}</style>'
-            f'<rect width="100%" height="100%" fill="#ffffff"/>' + "".join(body) + "</svg>\n")
