@@ -1,0 +1,40 @@
+"""The results of the parts of scripts/release, in the layout that scripts/lib/parts.sh describes."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+
+class FigureError(Exception):
+    """A figure cannot be written. The message says why."""
+
+
+@dataclass(frozen=True)
+class Measurement:
+    """A part that has passed with the binary."""
+
+    folder: Path
+    command: str
+    machine: str
+    output: str
+
+
+@dataclass(frozen=True)
+class Results:
+    folder: Path
+    # The binary's SHA-256, abbreviated as in the results.
+    digest: str
+    # The output of `conclave --version`.
+    version: str
+
+    def read(self, part: str) -> Measurement:
+        folder = self.folder / part
+        if not (folder / "result").exists():
+            raise FigureError(f"the part {part} has not run")
+        verdict, _seconds, _commit, digest = (folder / "result").read_text().split()
+        if verdict != "passed":
+            raise FigureError(f"the part {part} has failed")
+        if digest != self.digest:
+            raise FigureError(f"the part {part} ran with another binary")
+        command = (folder / "command").read_text().strip()
+        machine = (folder / "machine").read_text().strip()
+        return Measurement(folder, command, machine, (folder / "log").read_text(errors="replace"))
