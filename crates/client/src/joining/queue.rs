@@ -55,7 +55,8 @@ impl Attempt {
         };
         let path = PathAndQuery::try_from(format!("/{service}/{}", self.method));
         let path = path.expect("names of services and methods are plain words");
-        self.channel.unary(path, self.request).await
+        // Unboxed, tonic's large future would be copied and wiped with every joined attempt too.
+        Box::pin(self.channel.unary(path, self.request)).await
     }
 
     fn encode(&self) -> Vec<u8> {
