@@ -2,7 +2,8 @@
 //!
 //! An attempt leaves at once while a *slot* is free. Otherwise it waits, and all waiting attempts
 //! leave together when a slot becomes free. So batches grow with the load, and an idle agent adds no
-//! delay.
+//! delay. The nodes of a domain share the slots, because they also share the leader: more messages
+//! at once would only be smaller ones.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::channel::{AttemptChannel, SendGate};
 use crate::limits::REQUEST_BYTES_MAX;
 
 const BATCH_PATH: &str = "/conclave.v1.Aws/CallJoined";
-/// The node can decide one message while the other waits for its commit.
+/// The domain can decide one message while the other waits for its commit.
 const SLOTS: usize = 2;
 /// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls.
 const WAIT_MAX: Duration = Duration::from_millis(3);
@@ -71,7 +72,7 @@ impl Attempt {
 }
 
 pub(super) struct NodeQueue {
-    slots: Semaphore,
+    slots: Arc<Semaphore>,
     /// While an attempt waits here, one task in [`NodeQueue::dispatch`] waits for a slot.
     waiting: Mutex<Vec<Waiter>>,
     joins_from: Mutex<Instant>,
@@ -91,9 +92,14 @@ enum Outcome {
 }
 
 impl NodeQueue {
-    pub(super) fn new() -> Self {
-        let joins_from = Mutex::new(Instant::now());
-        Self { slots: Semaphore::new(SLOTS), waiting: Mutex::default(), joins_from }
+    /// One queue for each node of a domain.
+    pub(super) fn for_domain(node_count: usize) -> Arc<[Arc<Self>]> {
+        let slots = Arc::new(Semaphore::new(SLOTS));
+        let create = |_| {
+            let joins_from = Mutex::new(Instant::now());
+            Arc::new(Self { slots: Arc::clone(&slots), waiting: Mutex::default(), joins_from })
+        };
+        (0..node_count).map(create).collect()
     }
 
     /// Returns what the node would have answered to the attempt alone.
