@@ -29,8 +29,9 @@ use crate::limits::REQUEST_BYTES_MAX;
 const BATCH_PATH: &str = "/conclave.v1.Aws/CallJoined";
 /// The domain can decide one message while the other waits for its commit.
 const SLOTS: usize = 2;
-/// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls.
-const WAIT_MAX: Duration = Duration::from_millis(3);
+/// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls. A
+/// wait that ends before the commits of a busy domain keeps the batches small.
+const WAIT_MAX: Duration = Duration::from_millis(10);
 /// After a node has lacked the method, calls travel alone for this long.
 const OLD_NODE_PAUSE: Duration = Duration::from_secs(10);
 /// The node's limit for a message of the service.
