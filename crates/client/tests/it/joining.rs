@@ -7,9 +7,11 @@ use conclave_client::{ClientError, JoiningClient, Reply};
 use conclave_proto::v1::{
     AwsRequest, AwsResponse, BatchError, JoinedCall, JoinedRequest, JoinedResponse, JoinedResult,
 };
+use futures::FutureExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::task::unconstrained;
 use tonic::Code;
 
 use crate::common::{Call, Cluster, ScriptedResponse};
@@ -171,9 +173,11 @@ async fn a_batch_stays_within_the_limits_of_a_node() {
     let scene = Scene::busy(echo).await;
     for (len, bytes, expected) in [(130, 1, [2, 128]), (10, 16_000, [2, 8])] {
         let body = " ".repeat(bytes);
-        // Without tokio's forced yields, all calls wait before the first batch can leave.
-        let calls = join_all((0..len).map(|_| scene.call("a", request("Encrypt", &body))));
-        tokio::task::unconstrained(calls).await;
+        let call = |_| Box::pin(unconstrained(scene.call("a", request("Encrypt", &body))));
+        let mut calls: Vec<_> = (0..len).map(call).collect();
+        // The test does not yield here, so all calls wait before the first batch can leave.
+        assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+        join_all(calls).await;
         let sizes: Vec<_> = scene.take_received().iter().map(|it| it.split('+').count()).collect();
         assert_eq!(sizes, expected);
     }
