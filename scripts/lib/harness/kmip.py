@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 # The actions of the agent's principal on the parent.
 ACTIONS = [
@@ -19,6 +20,7 @@ STRUCTURE = 1
 INTEGER = 2
 ENUMERATION = 5
 TEXT = 7
+BYTES = 8
 # Tags.
 ATTRIBUTE = 0x420008
 ATTRIBUTE_NAME = 0x42000A
@@ -50,55 +52,74 @@ GENERAL_FAILURE = 0x100
 HEADER_BYTES = 8
 
 
-def encode_create() -> bytes:
+@dataclass(frozen=True)
+class Item:
+    tag: int
+    type_code: int
+    value: bytes
+
+
+def encode_create(*attributes: bytes) -> bytes:
     """A request for a key of AES-256."""
-    template = _structure(
+    template = encode_structure(
         TEMPLATE_ATTRIBUTE,
-        _attribute("Cryptographic Algorithm", _enumeration(ATTRIBUTE_VALUE, AES)),
-        _attribute("Cryptographic Length", _integer(ATTRIBUTE_VALUE, 256)),
+        encode_attribute("Cryptographic Algorithm", encode_enumeration(ATTRIBUTE_VALUE, AES)),
+        encode_attribute("Cryptographic Length", encode_integer(ATTRIBUTE_VALUE, 256)),
+        *attributes,
     )
-    return _request(CREATE, _enumeration(OBJECT_TYPE, SYMMETRIC_KEY), template)
+    return encode_request(CREATE, encode_enumeration(OBJECT_TYPE, SYMMETRIC_KEY), template)
 
 
 def encode_get(stored_key_id: str) -> bytes:
-    return _request(GET, _item(UNIQUE_IDENTIFIER, TEXT, stored_key_id.encode()))
+    return encode_request(GET, encode_text(UNIQUE_IDENTIFIER, stored_key_id))
 
 
 def decode_values(message: bytes) -> Iterator[tuple[int, bytes]]:
     """Yields the tag and the value of each item that is no structure, at any depth."""
+    for item in decode_items(message):
+        if item.type_code == STRUCTURE:
+            yield from decode_values(item.value)
+        else:
+            yield item.tag, item.value
+
+
+def decode_items(message: bytes) -> Iterator[Item]:
+    """Yields the outermost items."""
     while message:
         kind, length = struct.unpack_from(">II", message)
-        value = message[HEADER_BYTES : HEADER_BYTES + length]
-        if kind & 0xFF == STRUCTURE:
-            yield from decode_values(value)
-        else:
-            yield kind >> 8, value
+        yield Item(kind >> 8, kind & 0xFF, message[HEADER_BYTES : HEADER_BYTES + length])
         message = message[HEADER_BYTES + length + -length % 8 :]
 
 
-def _request(operation: int, *payload: bytes) -> bytes:
-    """A request in the TTLV of KMIP 1.0."""
-    version = _structure(PROTOCOL_VERSION, _integer(VERSION_MAJOR, 1), _integer(VERSION_MINOR, 0))
-    header = _structure(REQUEST_HEADER, version, _integer(BATCH_COUNT, 1))
-    item = _structure(BATCH_ITEM, _enumeration(OPERATION, operation), _structure(REQUEST_PAYLOAD, *payload))
-    return _structure(REQUEST_MESSAGE, header, item)
+def encode_request(operation: int, *payload: bytes, minor: int = 0) -> bytes:
+    """A request in the TTLV of KMIP 1.`minor`."""
+    version = encode_structure(PROTOCOL_VERSION, encode_integer(VERSION_MAJOR, 1), encode_integer(VERSION_MINOR, minor))
+    header = encode_structure(REQUEST_HEADER, version, encode_integer(BATCH_COUNT, 1))
+    item = encode_structure(
+        BATCH_ITEM, encode_enumeration(OPERATION, operation), encode_structure(REQUEST_PAYLOAD, *payload)
+    )
+    return encode_structure(REQUEST_MESSAGE, header, item)
 
 
-def _attribute(name: str, value: bytes) -> bytes:
-    return _structure(ATTRIBUTE, _item(ATTRIBUTE_NAME, TEXT, name.encode()), value)
+def encode_attribute(name: str, value: bytes) -> bytes:
+    return encode_structure(ATTRIBUTE, encode_text(ATTRIBUTE_NAME, name), value)
 
 
-def _enumeration(tag: int, number: int) -> bytes:
-    return _item(tag, ENUMERATION, struct.pack(">I", number))
+def encode_enumeration(tag: int, number: int) -> bytes:
+    return encode_item(tag, ENUMERATION, struct.pack(">I", number))
 
 
-def _structure(tag: int, *items: bytes) -> bytes:
-    return _item(tag, STRUCTURE, b"".join(items))
+def encode_structure(tag: int, *items: bytes) -> bytes:
+    return encode_item(tag, STRUCTURE, b"".join(items))
 
 
-def _integer(tag: int, number: int) -> bytes:
-    return _item(tag, INTEGER, struct.pack(">i", number))
+def encode_integer(tag: int, number: int) -> bytes:
+    return encode_item(tag, INTEGER, struct.pack(">i", number))
 
 
-def _item(tag: int, type_code: int, value: bytes) -> bytes:
+def encode_text(tag: int, text: str) -> bytes:
+    return encode_item(tag, TEXT, text.encode())
+
+
+def encode_item(tag: int, type_code: int, value: bytes) -> bytes:
     return struct.pack(">II", tag << 8 | type_code, len(value)) + value + bytes(-len(value) % 8)
