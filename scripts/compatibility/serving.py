@@ -13,7 +13,7 @@ def start_serving(stack: ExitStack, client: Client, name: str, line: str) -> Jso
     log = client.cwd / f"{name}.log"
     argv = [str(client.binary), *shlex.split(line), "--output", "json"]
     with log.open("wb") as file:
-        process = stack.enter_context(processes.start(argv, client.cwd, client.env, file))
+        process = stack.enter_context(processes.start(argv, client.cwd, client.env | client.clock.env, file))
 
     def find_addresses() -> Json:
         output = log.read_text(errors="replace")

@@ -1,10 +1,10 @@
-"""Starts a node and an agent with all four protocols, and calls each protocol."""
+"""Starts a node and an agent with all protocols, and calls each protocol."""
 
 from contextlib import ExitStack
 from pathlib import Path
 
 from compatibility.harness import web
-from compatibility.protocols import kubernetes, sts, transit, xks
+from compatibility.protocols import kmip, kubernetes, pkcs11, sts, transit, xks
 from compatibility.protocols.calls import Calls, Server
 from compatibility.report import Report
 from compatibility.serving import start_serving
@@ -28,15 +28,20 @@ def run_protocols(binary: Path, folder: Path, report: Report) -> Facts:
 
         flags = (
             f"--kubernetes-socket {folder}/kms.sock --kubernetes-key {client.call('key create')['key_id']} "
-            "--transit-listen 127.0.0.1:0 --transit-token-file transit.token"
+            "--transit-listen 127.0.0.1:0 --transit-token-file transit.token "
+            f"--pkcs11-socket {folder}/pkcs11.sock {pkcs11.create_keys(client)}"
         )
         endpoints = start_serving(stack, client, "agent", f"agent {flags}")
         Calls("agent", facts).record("start", "ok", endpoints)
         with report.guard("protocols, KMS v2"):
             kubernetes.observe(Calls("kms-v2", facts), f"unix://{folder}/kms.sock")
+        with report.guard("protocols, PKCS#11"):
+            pkcs11.observe(Calls("pkcs11", facts), client, folder / "pkcs11.sock")
         server = Server(endpoints["transit_endpoint"].removeprefix("http://"))
         engine = transit.Transit(server, (folder / "transit.token").read_text().strip(), Calls("transit", facts))
         for scene in transit.SCENES:
             with report.guard(f"protocols, transit {scene.__name__}"):
                 scene(engine)
+        with report.guard("protocols, KMIP"):
+            kmip.observe(Calls("kmip", facts), client)
     return facts

@@ -12,6 +12,7 @@ def key_life_cycle(session: Recorder) -> None:
     session.step("key describe", "life")
     session.step("key list")
     session.step("key list", "--ids-only --limit 5", "ids only")
+    session.step("key list", "--sort created", "search")
     session.step("key update-description", "--key life --description other")
     session.step("key tag", "life --tag cost=1 --tag site=2")
     session.step("key untag", "life --tag cost")

@@ -1,10 +1,11 @@
-"""Steps for workload identity, the issuing CA, managed keys and the answers for auditors, on a single node."""
+"""Steps for workload identity, the issuing CA, managed keys, the answers for auditors and accounts, on one node."""
 
 from contextlib import ExitStack
 from pathlib import Path
 
 from compatibility.protocols.issuer import ISSUER_FLAGS, SUBJECT, Issuer
 from compatibility.serving import start_serving
+from compatibility.session import accounts, stored_keys
 from compatibility.session.access import ALLOW_ACCOUNT, ALLOW_ENCRYPT
 from compatibility.session.recorder import Recorder
 from lib.harness.client import policy, share_flags
@@ -20,7 +21,8 @@ def run(session: Recorder, folder: Path) -> None:
         session = session.using(client)
         client.write("message", "hello")
         client.call("key create --alias main --description text --tag team=a")
-        session.run_scenes([workload_identity, issuing_ca, managed_keys, residency, answers, console, removals])
+        session.run_scenes([workload_identity, issuing_ca, managed_keys, residency, answers, console])
+        session.run_scenes([second_person, accounts.life_cycle, stored_keys.life_cycle, removals])
 
 
 def workload_identity(session: Recorder) -> None:
@@ -98,6 +100,21 @@ def answers(session: Recorder) -> None:
 def console(session: Recorder) -> None:
     with ExitStack() as stack:
         session.record("console", start_serving(stack, session.client, "console", "console"))
+
+
+def second_person(session: Recorder) -> None:
+    enable = f"--in issuing-ca.pem --client-lifetime 1d --enrolment two-person {SHARES}"
+    session.step("certificate ca enable", enable, "two-person")
+    session.step("certificate ca status", "", "two-person")
+    colleague = session.as_principal("operator")
+    token = "shop --replace --out replacement.token"
+    session.client.attempt(f"certificate token {token}")
+    request_id = colleague.step("approval list", "", "enrolment")["requests"][0]["id"]
+    colleague.step("approval approve", f"{request_id} --yes", "enrolment")
+    session.step("certificate token", token, "replacement")
+    session.step("certificate list", "--all", "two-person")
+    session.step("certificate enrol", "--in replacement.token --dir replaced", "replacement")
+    session.step("principal list", "", "enrolled")
 
 
 def removals(session: Recorder) -> None:

@@ -1,0 +1,162 @@
+"""The messages of the PKCS#11 library, at the agent. A loaded library outlives an upgrade, so they keep version 1."""
+
+import hashlib
+import socket
+import struct
+from dataclasses import dataclass, replace
+from io import BytesIO
+from pathlib import Path
+
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
+
+from compatibility.protocols.calls import Calls
+from compatibility.report import GateError
+from lib.harness.client import Client
+from lib.harness.waiting import DEADLINE_SECS
+
+VERSION = 1
+# Requests.
+DESCRIBE = 1
+PERFORM = 2
+# Responses.
+OUTPUT = 2
+# Values of attributes.
+BYTES = 1
+NUMBERS = 2
+ID_BYTES = 32
+CKA_CLASS = 0
+CKA_PUBLIC_KEY_INFO = 0x129
+# Each mechanism has a hash, a mask generation function and the length of a salt.
+PSS_SHA256 = (0x0D, 0x250, 2, 32)
+OAEP_SHA256 = (0x09, 0x250, 2, 0)
+ECDSA = (0x1041, 0, 0, 0)
+EDDSA = (0x1057, 0, 0, 0)
+# The flags of `key create`, by the label of the token.
+KEYS = {
+    "rsa": "--spec RSA_2048 --usage SIGN_VERIFY",
+    "oaep": "--spec RSA_2048 --usage ENCRYPT_DECRYPT",
+    "ecdsa": "--spec ECC_NIST_P256 --usage SIGN_VERIFY",
+    "eddsa": "--spec ECC_NIST_EDWARDS25519 --usage SIGN_VERIFY",
+}
+MESSAGE = b"hello"
+
+
+@dataclass(frozen=True)
+class Token:
+    label: bytes
+    key_id: bytes
+    public_key: object
+
+
+class Reader(BytesIO):
+    def number(self) -> int:
+        return int(struct.unpack(">I", self.read(4))[0])
+
+    def numbers(self, count: int) -> list[int]:
+        return [self.number() for _ in range(count)]
+
+    def string(self) -> bytes:
+        return self.read(self.number())
+
+
+def create_keys(client: Client) -> str:
+    """Returns the agent's flags for the keys."""
+    for label, flags in KEYS.items():
+        client.call(f"key create --alias {label} {flags}")
+    return " ".join(f"--pkcs11-key {label}" for label in KEYS)
+
+
+def observe(calls: Calls, client: Client, path: Path) -> None:
+    """A wrong signature raises an error."""
+    described = _exchange(path, _encode(DESCRIBE))
+    calls.record("Describe", described.number(), None)
+    tokens = {
+        token.label.decode(): token for token in (_read_token(calls, described) for _ in range(described.number()))
+    }
+    calls.note("Describe", "further bytes", len(described.read()))
+
+    def perform(name: str, token: Token, mechanism: tuple[int, ...], data: bytes) -> bytes:
+        request = _encode(PERFORM, len(token.label)) + token.label + token.key_id + _encode(*mechanism, len(data))
+        response = _exchange(path, request + data)
+        variant = response.number()
+        calls.record(f"Perform ({name})", variant if variant == OUTPUT else f"{variant} {response.number():#x}", None)
+        return response.string() if variant == OUTPUT else b""
+
+    digest, sha256 = hashlib.sha256(MESSAGE).digest(), hashes.SHA256()
+    match [tokens[label].public_key for label in KEYS]:
+        case [
+            rsa.RSAPublicKey() as signing,
+            rsa.RSAPublicKey() as encrypting,
+            ec.EllipticCurvePublicKey() as curve,
+            ed25519.Ed25519PublicKey() as edwards,
+        ]:
+            pss = padding.PSS(padding.MGF1(sha256), sha256.digest_size)
+            signing.verify(perform("PSS", tokens["rsa"], PSS_SHA256, digest), MESSAGE, pss, sha256)
+            ciphertext = encrypting.encrypt(MESSAGE, padding.OAEP(padding.MGF1(sha256), sha256, None))
+            plaintext = perform("OAEP", tokens["oaep"], OAEP_SHA256, ciphertext)
+            calls.note("Perform (OAEP)", "returns the plaintext", plaintext == MESSAGE)
+            halves = struct.unpack("32s32s", perform("ECDSA", tokens["ecdsa"], ECDSA, digest))
+            curve.verify(utils.encode_dss_signature(*map(int.from_bytes, halves)), MESSAGE, ec.ECDSA(sha256))
+            edwards.verify(perform("EdDSA", tokens["eddsa"], EDDSA, MESSAGE), MESSAGE)
+        case other:
+            raise GateError(f"the tokens have the public keys {other}")
+
+    perform("damaged ciphertext", tokens["oaep"], OAEP_SHA256, bytes(len(ciphertext)))
+    perform("other mechanism", tokens["ecdsa"], EDDSA, digest)
+    perform("unknown token", replace(tokens["ecdsa"], key_id=bytes(ID_BYTES)), ECDSA, digest)
+    client.call("key disable ecdsa")
+    perform("disabled key", tokens["ecdsa"], ECDSA, digest)
+
+
+def _read_token(calls: Calls, reader: Reader) -> Token:
+    """Records the token's mechanisms, and the attributes of its objects."""
+    label, key_id = reader.string(), reader.read(ID_BYTES)
+    name = f"Describe ({label.decode()})"
+    key_bits, output_bytes, flags = reader.numbers(3)
+    calls.note(name, "key bits", key_bits)
+    calls.note(name, "output bytes", output_bytes)
+    for flag in (1 << bit for bit in range(flags.bit_length()) if flags >> bit & 1):
+        calls.note(name, f"mechanism flag {flag:#x}", "set")
+    for _ in range(reader.number()):
+        calls.note(name, f"mechanism {' '.join(map(hex, reader.numbers(4)))}", "accepted")
+    public_key = None
+    for _ in range(reader.number()):
+        attributes = {reader.number(): _read_value(reader) for _ in range(reader.number())}
+        (object_class,) = _describe(attributes[CKA_CLASS])
+        for kind, value in attributes.items():
+            for shown in _describe(value):
+                calls.note(name, f"class {object_class}, attribute {kind:#x} has {shown}", "present")
+        if isinstance(info := attributes.get(CKA_PUBLIC_KEY_INFO), bytes):
+            public_key = serialization.load_der_public_key(info)
+    return Token(label, key_id, public_key)
+
+
+def _read_value(reader: Reader) -> bytes | list[int] | None:
+    """A part of the private key has no value."""
+    variant = reader.number()
+    if variant == BYTES:
+        return reader.string()
+    return reader.numbers(reader.number()) if variant == NUMBERS else None
+
+
+def _describe(value: bytes | list[int] | None) -> list[str]:
+    """A single byte is a flag, and longer strings depend on the key. A list may grow."""
+    if isinstance(value, bytes):
+        return [f"flag {value.hex()}" if len(value) == 1 else "bytes"]
+    return ["no value"] if value is None else [hex(number) for number in value]
+
+
+def _encode(*numbers: int) -> bytes:
+    return struct.pack(f">{len(numbers)}I", *numbers)
+
+
+def _exchange(path: Path, body: bytes) -> Reader:
+    with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as stream:
+        connection.settimeout(DEADLINE_SECS)
+        connection.connect(str(path))
+        connection.sendall(bytes([VERSION]) + _encode(len(body)) + body)
+        version, length = struct.unpack(">BI", stream.read(5))
+        if version != VERSION:
+            raise GateError(f"the agent answers with version {version}")
+        return Reader(stream.read(length))
