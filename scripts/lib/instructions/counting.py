@@ -53,7 +53,7 @@ BUSY_FACTOR = 2
 # The runtime's scheduler, and the other threads.
 OUTSIDE_TASKS = "outside tasks"
 
-INSTRUCTIONS, SHA256_INSTRUCTIONS, HASHED_BYTES = "instructions", "of these in SHA-256", "bytes hashed"
+INSTRUCTIONS, SHA256_INSTRUCTIONS, HASHED_BYTES = "instructions", "of these in SHA-256", "bytes hashed with SHA-256"
 BACKGROUND = "background, left out"
 # A count for each of the names above, and for the title of each stage.
 Counts = dict[str, float]
