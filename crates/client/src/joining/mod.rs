@@ -47,7 +47,7 @@ pub struct JoiningClient {
 impl JoiningClient {
     /// Joins the calls that go through the new value.
     pub fn new(client: Client) -> Self {
-        let queues = NodeQueue::for_domain(client.endpoints().len());
+        let queues = client.endpoints().map(|_| Arc::new(NodeQueue::new())).collect();
         Self { client, queues }
     }
 

@@ -2,8 +2,7 @@
 //!
 //! An attempt leaves at once while a *slot* is free. Otherwise it waits, and all waiting attempts
 //! leave together when a slot becomes free. So batches grow with the load, and an idle agent adds no
-//! delay. The nodes of a domain share the slots, because they also share the leader: more messages
-//! at once would only be smaller ones.
+//! delay.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -27,11 +26,10 @@ use crate::channel::{AttemptChannel, SendGate};
 use crate::limits::REQUEST_BYTES_MAX;
 
 const BATCH_PATH: &str = "/conclave.v1.Aws/CallJoined";
-/// The domain can decide one message while the other waits for its commit.
+/// The node can decide one message while the other waits for its commit.
 const SLOTS: usize = 2;
-/// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls. A
-/// wait that ends before the commits of a busy domain keeps the batches small.
-const WAIT_MAX: Duration = Duration::from_millis(10);
+/// The longest wait for a slot. It bounds what slow calls or a distant quorum add to other calls.
+const WAIT_MAX: Duration = Duration::from_millis(3);
 /// After a node has lacked the method, calls travel alone for this long.
 const OLD_NODE_PAUSE: Duration = Duration::from_secs(10);
 /// The node's limit for a message of the service.
@@ -57,8 +55,7 @@ impl Attempt {
         };
         let path = PathAndQuery::try_from(format!("/{service}/{}", self.method));
         let path = path.expect("names of services and methods are plain words");
-        // Unboxed, tonic's large future would be copied and wiped with every joined attempt too.
-        Box::pin(self.channel.unary(path, self.request)).await
+        self.channel.unary(path, self.request).await
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -73,7 +70,7 @@ impl Attempt {
 }
 
 pub(super) struct NodeQueue {
-    slots: Arc<Semaphore>,
+    slots: Semaphore,
     /// While an attempt waits here, one task in [`NodeQueue::dispatch`] waits for a slot.
     waiting: Mutex<Vec<Waiter>>,
     joins_from: Mutex<Instant>,
@@ -93,14 +90,9 @@ enum Outcome {
 }
 
 impl NodeQueue {
-    /// One queue for each node of a domain.
-    pub(super) fn for_domain(node_count: usize) -> Arc<[Arc<Self>]> {
-        let slots = Arc::new(Semaphore::new(SLOTS));
-        let create = |_| {
-            let joins_from = Mutex::new(Instant::now());
-            Arc::new(Self { slots: Arc::clone(&slots), waiting: Mutex::default(), joins_from })
-        };
-        (0..node_count).map(create).collect()
+    pub(super) fn new() -> Self {
+        let joins_from = Mutex::new(Instant::now());
+        Self { slots: Semaphore::new(SLOTS), waiting: Mutex::default(), joins_from }
     }
 
     /// Returns what the node would have answered to the attempt alone.

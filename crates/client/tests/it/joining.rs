@@ -19,7 +19,7 @@ use crate::common::{Call, Cluster, ScriptedResponse};
 /// The node never answers a single call with this request id.
 const STUCK: &str = "stuck";
 
-/// A client, and the messages that its nodes have received: the request ids of a batch with `+`
+/// A client, and the messages that its node has received: the request ids of a batch with `+`
 /// between them, or the id of a single call. A retry ends with `!`.
 struct Scene {
     client: JoiningClient,
@@ -27,8 +27,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// The nodes take turns. They echo single calls, and leave batches to `respond`.
-    async fn new(node_count: usize, respond: fn(Vec<JoinedCall>) -> ScriptedResponse) -> Self {
+    /// The node echoes single calls, and leaves batches to `respond`.
+    async fn new(respond: fn(Vec<JoinedCall>) -> ScriptedResponse) -> Self {
         let cluster = Cluster::new("c1");
         let received = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&received);
@@ -48,32 +48,23 @@ impl Scene {
                 _ => ScriptedResponse::of(&AwsResponse { body: call.decode::<AwsRequest>().body }),
             }
         };
-        let mut nodes = Vec::new();
-        for _ in 0..node_count {
-            nodes.push(cluster.node_reading(script.clone()).await.0);
-        }
-        let endpoints: Vec<_> = nodes.iter().collect();
-        Self { client: JoiningClient::new(cluster.client(&endpoints, 30_000).balanced()), received }
-    }
-
-    /// One node, and no free slot.
-    async fn busy(respond: fn(Vec<JoinedCall>) -> ScriptedResponse) -> Self {
-        let scene = Self::new(1, respond).await;
-        scene.fill_slots().await;
-        scene
+        let (node, _) = cluster.node_reading(script).await;
+        Self { client: JoiningClient::new(cluster.client(&[&node], 30_000)), received }
     }
 
     /// Fills both slots with calls that never end, so that further calls are joined.
-    async fn fill_slots(&self) {
+    async fn busy(respond: fn(Vec<JoinedCall>) -> ScriptedResponse) -> Self {
+        let scene = Self::new(respond).await;
         for _ in 0..2 {
-            let client = self.client.clone();
+            let client = scene.client.clone();
             let stuck = request("Encrypt", "");
             tokio::spawn(async move { client.call_aws(STUCK.parse().unwrap(), stuck).await });
         }
-        while self.received.lock().len() < 2 {
+        while scene.received.lock().len() < 2 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        self.take_received();
+        scene.take_received();
+        scene
     }
 
     /// Encrypts concurrently. Each call has its request id as its body.
@@ -129,17 +120,9 @@ fn echo(calls: Vec<JoinedCall>) -> ScriptedResponse {
 
 #[tokio::test]
 async fn an_idle_client_joins_nothing() {
-    let scene = Scene::new(1, echo).await;
+    let scene = Scene::new(echo).await;
     assert_eq!(scene.encrypt(&["a", "b"]).await, ["a", "b"]);
     assert_eq!(scene.take_received(), ["a", "b"]);
-}
-
-#[tokio::test]
-async fn the_nodes_share_the_slots_and_each_call_keeps_its_node() {
-    let scene = Scene::new(2, echo).await;
-    scene.fill_slots().await;
-    assert_eq!(scene.encrypt(&["a", "b", "c", "d"]).await, ["a", "b", "c", "d"]);
-    assert_eq!(scene.take_received(), ["a+c", "b+d"]);
 }
 
 #[tokio::test]
