@@ -44,7 +44,7 @@ YEAR = {
     Step.ROTATE_ROOT: 2,
     Step.REPLACE_NODE: 2,
     Step.OPERATOR_LEAVES: 1,
-    Step.DRILL: 2,
+    Step.DRILL: 4,
     Step.RESTORE_DRILL: 1,
     Step.ARCHIVE: 1,
     Step.PROMOTION: 1,

@@ -82,8 +82,7 @@ def _run_item(context: Context, item: Item) -> None:
     context.deployment.app.call("certificate renew --if-due")
     if item.fault:
         with FAULTS[item.fault](context) as proof:
-            print(f"{'':9}{proof}")
-            context.history.add(Mark(Phase.FAULT, proof))
+            context.note(proof, Phase.FAULT)
             if is_under_fault:
                 step(context)
             context.load.encrypt_with_all()

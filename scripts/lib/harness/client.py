@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -24,7 +25,7 @@ class Client:
     env: dict[str, str] = field(default_factory=dict)
     clock: Clock = REAL_TIME
     # The words before the binary, such as those of `nsenter`.
-    launcher: tuple[str, ...] = ()
+    launcher: Sequence[str] = ()
 
     def attempt(self, line: str) -> Outcome:
         """Runs `conclave LINE` with JSON output."""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from lib.harness.client import Client, Json
+from lib.harness.waiting import HarnessError
 from year.clients.protocol import TIMEOUT_SECS, Ciphertext, RefusedError, UnavailableError
 
 # No node has accepted the request, the outcome is unknown, or there is no quorum.
@@ -17,6 +18,9 @@ def run(client: Client, line: str) -> Json:
     outcome = client.attempt(f"{line} --timeout {TIMEOUT_SECS}")
     if outcome.code == 0:
         return json.loads(outcome.stdout)
+    # A signal has ended the command, so the service has decided nothing.
+    if outcome.code < 0:
+        raise HarnessError(f"`conclave {line}` failed with {outcome}")
     if outcome.code in OUTAGE_CODES or any(f'"{name}"' in outcome.stderr for name in RETRYABLE_ERRORS):
         raise UnavailableError(outcome)
     raise RefusedError(outcome)

@@ -73,13 +73,13 @@ class Rights:
         for node in self._eu.serving:
             self._wait_for_answer(right, node)
 
-    def repeat_revocations(self, changes: Sequence[Mapping[str, str]], of_shop: bool) -> int:
-        """Repeats what the list of lost changes has about one account, and nothing else. Returns the count."""
-        operator = self._deployment.shop_operator if of_shop else self._eu.operator
+    def repeat_revocations(self, changes: Sequence[Mapping[str, str]]) -> int:
+        """Repeats what the list of lost changes has, and nothing else. Returns the count."""
         count = 0
         for right in self._revoked:
             listed = [it for it in changes if it["action"] == right.action and right.marker in it["details"]]
-            if listed and right.is_of_shop == of_shop:
+            if listed:
+                operator = self._deployment.shop_operator if right.is_of_shop else self._eu.operator
                 operator.call(listed[0].get("command", right.revocation).removeprefix("conclave "))
                 count += 1
         return count

@@ -28,6 +28,8 @@ INDEX_GAP = 1 << 40
 def read_all(context: Context) -> None:
     """Decrypts every ciphertext, and tries every revoked right."""
     with context.load.paused():
+        # On a busy machine, this step can take half of a certificate's lifetime.
+        context.deployment.app.call("certificate renew")
         began = time.time()
         context.load.read(is_complete=True)
         context.rights.probe_all()
@@ -83,15 +85,16 @@ def check_doctor(context: Context) -> None:
 def _cure(context: Context, domain: Domain) -> None:
     """Applies the remedy of each code once. A code without a remedy here must end by itself."""
     remedies = _list_remedies(context, domain)
-    remedied: set[str] = set()
+    seen: set[str] = set()
     deadline = time.monotonic() + DOCTOR_SECS_MAX
     while not (result := read_verdict(domain.admin, "doctor --strict"))["ok"] and time.monotonic() < deadline:
-        for code in sorted({problem["code"] for problem in result["problems"]} & remedies.keys() - remedied):
-            context.history.add(Mark(Phase.STEP, f"the remedy of {code} in {domain.name}"))
-            remedies[code]()
-            remedied.add(code)
+        for code in sorted({problem["code"] for problem in result["problems"]} - seen):
+            context.note(f"doctor shows {code} in {domain.name}")
+            seen.add(code)
+            if code in remedies:
+                remedies[code]()
         time.sleep(DOCTOR_PAUSE_SECS)
-    require(Promise.DOCTOR, evidence.find_unsolved_problems(result, remedied))
+    require(Promise.DOCTOR, evidence.find_unsolved_problems(result, seen & remedies.keys()))
 
 
 def _list_remedies(context: Context, domain: Domain) -> dict[str, Callable[[], object]]:

@@ -9,7 +9,7 @@ from year.clients.catalog import create_clients
 from year.clients.load import Load
 from year.clients.rights import Rights
 from year.deployment.setup import PIN_TAG, PINNED_REGIONS, Deployment, create_key
-from year.history import History, Pin
+from year.history import History, Mark, Phase, Pin
 
 
 class Context:
@@ -36,6 +36,11 @@ class Context:
         self.load.encrypt_with_all()
         self.load.start()
         stack.callback(self.load.stop)
+
+    def note(self, text: str, phase: Phase = Phase.STEP) -> None:
+        """Goes to the output, below the name of the step, and to the history."""
+        print(f"{'':9}{text}")
+        self.history.add(Mark(phase, text))
 
     def create_pinned_key(self) -> None:
         key = create_key(self.eu.admin, f"--multi-region --tag {PIN_TAG}")

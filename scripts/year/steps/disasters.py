@@ -57,7 +57,9 @@ def promote_with_loss(context: Context) -> None:
     _promote_standby(context, "")
     changes = _list_lost_changes(context)
     for loss in read_losses(changes, time.time()):
-        context.history.add(loss)
+        # The replica brings these versions back.
+        if loss.key != context.deployment.keys["orders"]:
+            context.history.add(loss)
     _repair(context, changes, journal=None)
     _add_nodes(context, HOME_NODES)
     _return_to_normal(context)
@@ -164,15 +166,13 @@ def _repair(context: Context, changes: Sequence[Json], journal: Json) -> None:
     eu = context.eu
     operator = eu.operator
     operator.call(f"access request key-administrator --for 1h --reason repair {eu.shares}")
-    repeated = context.rights.repeat_revocations(changes, of_shop=False)
+    repeated = context.rights.repeat_revocations(changes)
     for key in journal["keys"] if journal else []:
         if key["new"] and key["disabled"]:
             operator.call(f"key enable {key['key_id']}")
     operator.call("access end key-administrator")
+    context.note(f"{repeated} revocations among {len(changes)} lost changes are repeated", Phase.CHANGES_REPEATED)
     operator.call("recover admit-clients")
-    # The hold also keeps the operators of a further account out.
-    repeated += context.rights.repeat_revocations(changes, of_shop=True)
-    context.history.add(Mark(Phase.CHANGES_REPEATED, f"{repeated} revocations among {len(changes)} lost changes"))
 
     context.rights.probe_all()
     judge_history(context.history.events())
