@@ -88,6 +88,11 @@ async fn build_from_export(
     args: &ReceiptArgs,
     request_id: String,
 ) -> Result<Receipt, CliError> {
+    let wanted = match (args.index, request_id.as_str()) {
+        (Some(index), "") => format!("index {index}"),
+        (Some(index), id) => format!("index {index} and request id {id}"),
+        (None, id) => format!("request id {id}"),
+    };
     let mut builder = ReceiptBuilder::new(args.index, request_id);
     let mut history = HistoryReader::partial(app)?;
     let visit = |line: &Line, before: Option<&Head>| builder.visit(line, before);
@@ -100,8 +105,12 @@ async fn build_from_export(
     let report = history.verifier.finish()?;
     refuse_several(&builder.matches)?;
     builder.complete.ok_or_else(|| {
+        let advice = match args.input.is_empty() {
+            true => "for an archived entry, give the export with --in",
+            false => "give an export that contains it",
+        };
         CliError::NotDone(format!(
-            "no such entry from {} to {}; for an archived entry, give the export with --in",
+            "no such entry from {} to {}: {wanted}; {advice}",
             report.first,
             report.checkpoint.size.saturating_sub(1)
         ))

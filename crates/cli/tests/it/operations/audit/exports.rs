@@ -63,6 +63,8 @@ fn incremental_exports_form_one_history_and_a_receipt_proves_one_operation() {
     }
 
     auditor(&cluster, "receipt --request-id the-operation --in 2.jsonl 3.jsonl --out offline");
+    let unknown = audit(&cluster, "auditor", "receipt --request-id nope --in 2.jsonl --out no");
+    assert_fails(unknown, 1, "request id nope; give an export that contains it");
     for file in ["live", "offline"] {
         let shown = auditor(&cluster, &format!("verify-receipt --in {file}"));
         assert_eq!((&shown["action"], &shown["index"]), (&"CreateKey".into(), &first["size"]));
