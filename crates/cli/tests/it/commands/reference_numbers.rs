@@ -153,7 +153,7 @@ credentials share #. => transport/src/permits.rs self.connections.# }
 "#;
 
 const FORMATS: &str = r#"
-segments of #, filled => replica/src SEGMENT_BYTES
+segments of #, filled => replica/src/log/format SEGMENT_BYTES
 sectors of # bytes => replica/src SECTOR
 pages of # sectors => replica/src PAGE_SECTORS
 | # entry | => replica/src ENTRY
@@ -163,6 +163,7 @@ pages of # sectors => replica/src PAGE_SECTORS
 | # committed | => replica/src COMMITTED
 | # prologue | => replica/src OPENING
 | # MAC | => replica/src TAG
+| # MAC | the same => replica/src BLAKE3_TAG
 `raft.v1.Entry`, at most # => replica/src ENTRY_BYTES_MAX
 # transactions and => store/src MAX_TXNS_PER_BATCH
 # a batch => store/src MAX_BATCH_BYTES
