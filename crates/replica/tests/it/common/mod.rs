@@ -4,11 +4,12 @@
 pub mod links;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 use conclave_replica::{AuditLogError, PeerNode, ProposeError, Replica, ReplicaConfig, TxnOutcome};
 use conclave_store::{Kind, RecordId, RecordUse, Revision, TxnBody, Write};
@@ -34,6 +35,7 @@ pub struct Cluster {
     dir: tempfile::TempDir,
     pub links: Arc<Links>,
     pub nodes: BTreeMap<u64, Node>,
+    host: Ipv4Addr,
     addresses: BTreeMap<u64, SocketAddr>,
     /// Applies to each later start of a node.
     pub tweak: Tweak,
@@ -57,7 +59,7 @@ impl Cluster {
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         let dir = tempfile::tempdir().unwrap();
         let (links, nodes, addresses) = Default::default();
-        Cluster { dir, links, nodes, addresses, tweak }
+        Cluster { dir, links, nodes, host: random_loopback_address(), addresses, tweak }
     }
 
     pub fn data_dir(&self, id: u64) -> PathBuf {
@@ -67,7 +69,7 @@ impl Cluster {
     /// Starts a new node, or restarts a node from its disk.
     pub async fn start(&mut self, id: u64) {
         let address = self.addresses.get(&id).copied();
-        let address = address.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
+        let address = address.unwrap_or_else(|| SocketAddr::from((self.host, 0)));
         let listener =
             eventually("the port is free", async || TcpListener::bind(address).await.ok()).await;
         self.addresses.insert(id, listener.local_addr().unwrap());
@@ -158,6 +160,14 @@ impl Cluster {
         assert!(ends.windows(2).all(|two| two[0] == two[1]), "replicas differ: {ends:?}");
         (ends[0].0, ends[0].1)
     }
+}
+
+/// All test clusters have the same domain and Raft ids, and no TLS. On a shared address, a node could
+/// get the port of another cluster's stopped node, and would follow that cluster's leader.
+fn random_loopback_address() -> Ipv4Addr {
+    let mut bytes = [0; 3];
+    SystemEntropy.fill(&mut bytes);
+    Ipv4Addr::new(127, bytes[0].clamp(1, 254), bytes[1], bytes[2])
 }
 
 /// Repeats `attempt` until there is a value. Panics after [`TIMEOUT`].
