@@ -95,7 +95,7 @@ async fn store(
             Err(_) => "may still hold its name",
         };
         return Err(Reason::GeneralFailure.because(format!(
-            "the key journal has not saved the new object {id}, which {outcome}; repair the backup repository, and try again"
+            "the key journal has not saved the new object {id} in time, so it {outcome}; try again, or see `conclave backup journal status`"
         )));
     }
     response.push(id_item(&id));
