@@ -10,7 +10,8 @@ pub const AWS_METHOD: &str = "Call";
 pub const TARGET_PREFIX: &str = "TrentService.";
 
 /// Whether an operation of `kms.proto` may be joined. These operations only use a key, so a call
-/// that is given up and repeated at worst has two audit entries. A signature would take too long.
+/// that is given up and repeated has two audit entries, and at worst needs a new approval, as after
+/// a lost response. A signature would take too long.
 pub fn is_joinable(operation: &str) -> bool {
     matches!(
         operation,

@@ -13,6 +13,7 @@ use conclave_proto::joined::{AWS_METHOD, is_joinable, joinable_operation};
 use conclave_proto::v1::{AwsRequest, AwsResponse};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use memchr::memmem;
 use prost::Message;
 use tokio::time::Instant;
 use tonic::Request;
@@ -31,9 +32,12 @@ use crate::retry::CallKind;
 
 /// A larger request of the AWS API travels alone. The largest plaintext and context still fit.
 const AWS_BYTES_MAX: usize = 16 * 1024;
-/// Begins the names of RSA's encryption algorithms, in JSON and in protobuf. RSA is slow, so such a
-/// request travels alone. A plaintext with these bytes only loses the batch.
-const RSA_ALGORITHM: &[u8] = b"RSAES_";
+/// A request with one of these texts may be slow, and travels alone so that the node does not give
+/// it up. A plaintext with these bytes only loses the batch.
+///
+/// The first text begins the names of RSA's algorithms. The others begin the alias of a managed key,
+/// whose first use creates the key and waits for the key journal; JSON may escape a slash.
+const SLOW_MARKS: [&[u8]; 3] = [b"RSAES_", b"alias/aws/", br"alias\/aws\/"];
 
 /// The client of one domain. Clones share their batches. Not part of the stable interface.
 #[doc(hidden)]
@@ -97,7 +101,7 @@ impl JoiningClient {
         message: Bytes,
     ) -> BoxFuture<'a, EncodedReply> {
         async move {
-            let is_slow = message.windows(RSA_ALGORITHM.len()).any(|it| it == RSA_ALGORITHM);
+            let is_slow = SLOW_MARKS.iter().any(|mark| memmem::find(&message, mark).is_some());
             // Only the holder of a certificate may send a batch.
             let first_certificate = client.certificate_hash().filter(|_| !is_slow);
             let send = |endpoint: &Endpoint, channel: AttemptChannel, request: Request<Bytes>| {

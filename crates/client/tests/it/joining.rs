@@ -142,10 +142,12 @@ async fn changes_and_large_or_slow_calls_travel_alone() {
         scene.call("large", request("Encrypt", &" ".repeat(20_000))),
         scene.call("rsa", request("Decrypt", r#"{"EncryptionAlgorithm": "RSAES_OAEP_SHA_1"}"#)),
         scene.call("b", request("Decrypt", "")),
+        scene.call("managed", request("Encrypt", r#"{"KeyId": "alias/aws/s3"}"#)),
+        scene.call("escaped", request("Encrypt", r#"{"KeyId": "alias\/aws\/s3"}"#)),
     ])
     .await;
     assert!(replies.iter().all(Result::is_ok));
-    assert_eq!(scene.take_received(), ["a+b", "change", "large", "rsa"]);
+    assert_eq!(scene.take_received(), ["a+b", "change", "escaped", "large", "managed", "rsa"]);
     let last = replies[4].as_ref().unwrap();
     assert_eq!(last.request_id.as_str(), "b");
     assert_eq!(last.revision.as_ref().unwrap().to_string(), "eu:9:1");
