@@ -12,6 +12,8 @@ use tonic_prost_build::Builder;
 
 use crate::names::{KMS, is_date, json_name, map_entry};
 
+#[path = "build/default_methods.rs"]
+mod default_methods;
 #[path = "build/names.rs"]
 mod names;
 #[path = "build/operations.rs"]
@@ -63,6 +65,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("api.md"), reference::page(&set))?;
     fs::write(out.join("schema.rs"), schema::table(&set))?;
     json(builder, &set).compile_fds(set)?;
+    let api = out.join("conclave.v1.rs");
+    fs::write(&api, default_methods::add(&fs::read_to_string(&api)?))?;
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use crate::service::KeyService;
 /// The gRPC service for `conclave agent`.
 pub struct AgentApi<S>(pub Arc<S>);
 
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl<S: KeyService> Aws for AgentApi<S> {
     async fn call(&self, request: Request<AwsRequest>) -> Result<Response<AwsResponse>, Status> {

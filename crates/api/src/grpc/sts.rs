@@ -19,6 +19,7 @@ use crate::web_identity::AdmittedToken;
 /// The service, behind the SigV4 listener.
 pub struct StsApi<S>(pub Arc<S>);
 
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl<S: KeyService> Sts for StsApi<S> {
     async fn assume_role_with_web_identity(

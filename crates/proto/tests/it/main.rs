@@ -1,7 +1,8 @@
-//! The generated reference page of the API, and the fields of newer versions.
+//! The generated reference page and server traits of the API, and the fields of newer versions.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod causes;
 mod reference;
+mod server_traits;
 mod unknown_fields;

@@ -111,6 +111,7 @@ impl AuditApi {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl Audit for AuditApi {
     type ListStream = ResponseStream<ListAuditResponse>;

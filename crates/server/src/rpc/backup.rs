@@ -63,6 +63,7 @@ impl BackupApi {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl Backup for BackupApi {
     type CreateStream = BoxStream<'static, Result<CreateBackupResponse, Status>>;

@@ -133,6 +133,7 @@ fn client_caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     Ok(caller_of(&client_of(request)?, &meta))
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl Cluster for ClusterApi {
     async fn prepare_init(

@@ -30,6 +30,7 @@ impl DrillsApi {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl Drills for DrillsApi {
     async fn start_drill(

@@ -19,6 +19,7 @@ use crate::standby::resume::{list_fences, resume_standby};
 
 pub(crate) struct StandbyApi(pub(crate) Arc<Node>);
 
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl Standby for StandbyApi {
     async fn list_fences(
