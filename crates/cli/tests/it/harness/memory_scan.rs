@@ -5,8 +5,6 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use aho_corasick::AhoCorasick;
-
 use crate::harness::scanner::Scanner;
 
 /// The size of a read. Consecutive windows overlap, because a pattern may span two reads.
@@ -66,9 +64,7 @@ pub struct SearchResult {
 
 /// Searches all mapped pages of process `pid` for the scanner's patterns.
 pub fn search(pid: u32, scanner: &Scanner) -> SearchResult {
-    let patterns = scanner.patterns();
-    let automaton = AhoCorasick::new(patterns.iter().map(|pattern| &pattern.bytes)).unwrap();
-    assert!(patterns.iter().all(|pattern| pattern.bytes.len() < OVERLAP));
+    assert!(scanner.patterns().iter().all(|pattern| pattern.bytes.len() < OVERLAP));
     let memory = File::open(format!("/proc/{pid}/mem")).unwrap();
     let mut searched = SearchResult { found: Vec::new(), bytes: 0, secret_bytes: 0 };
     for mapping in mappings(pid) {
@@ -89,15 +85,14 @@ pub fn search(pid: u32, scanner: &Scanner) -> SearchResult {
             let fresh = &mut window[OVERLAP..OVERLAP + len];
             searched.bytes += read(&memory, at, fresh, &mapping);
             if !is_zero(&window[..OVERLAP + len]) {
-                for hit in automaton.find_overlapping_iter(&window[..OVERLAP + len]) {
+                for (pattern, start) in scanner.find(&window[..OVERLAP + len]) {
                     // A match that ends in the overlap was reported in the previous window.
-                    if hit.end() > OVERLAP {
-                        let pattern = &patterns[hit.pattern().as_usize()];
+                    if start + pattern.bytes.len() > OVERLAP {
                         searched.found.push(MemoryMatch {
                             what: pattern.what,
                             in_mapping: mapping.clone(),
                             encoding: pattern.encoding.clone(),
-                            address: at + hit.start() - OVERLAP,
+                            address: at + start - OVERLAP,
                         });
                     }
                 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use aho_corasick::AhoCorasick;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 
@@ -19,41 +20,37 @@ pub struct Pattern {
     pub bytes: Vec<u8>,
 }
 
-/// Finds all patterns in a single pass, with an index on the first two bytes.
+/// Finds all patterns in a single pass.
 pub struct Scanner {
     patterns: Vec<Pattern>,
-    by_start: Vec<Vec<usize>>,
+    automaton: AhoCorasick,
 }
 
 impl Scanner {
     pub fn new(markers: &[Marker]) -> Self {
         let mut patterns: Vec<Pattern> = markers.iter().flat_map(encodings).collect();
         patterns.dedup_by(|a, b| a.bytes == b.bytes);
-        let mut by_start = vec![Vec::new(); 1 << 16];
-        for (number, pattern) in patterns.iter().enumerate() {
+        for pattern in &patterns {
             // A short pattern would be found by chance.
             assert!(pattern.bytes.len() >= 14, "{} as {}", pattern.what, pattern.encoding);
-            by_start[start(&pattern.bytes)].push(number);
         }
-        Self { patterns, by_start }
+        let automaton = AhoCorasick::new(patterns.iter().map(|pattern| &pattern.bytes)).unwrap();
+        Self { patterns, automaton }
     }
 
     pub fn patterns(&self) -> &[Pattern] {
         &self.patterns
     }
 
-    /// Describes every match in `bytes`.
-    pub fn scan(&self, bytes: &[u8]) -> Vec<String> {
-        let mut found = Vec::new();
-        for (at, pair) in bytes.windows(2).enumerate() {
-            for number in &self.by_start[start(pair)] {
-                let pattern = &self.patterns[*number];
-                if bytes[at..].starts_with(&pattern.bytes) {
-                    found.push(format!("{} ({}) at byte {at}", pattern.what, pattern.encoding));
-                }
-            }
-        }
-        found
+    /// Every match in `bytes`, with its offset.
+    pub fn find(&self, bytes: &[u8]) -> Vec<(&Pattern, usize)> {
+        let hits = self.automaton.find_overlapping_iter(bytes);
+        hits.map(|hit| (&self.patterns[hit.pattern().as_usize()], hit.start())).collect()
+    }
+
+    fn scan(&self, bytes: &[u8]) -> Vec<String> {
+        let hits = self.find(bytes).into_iter();
+        hits.map(|(it, at)| format!("{} ({}) at byte {at}", it.what, it.encoding)).collect()
     }
 
     /// Recursively scans file contents and names. Returns the scanned files and the matches.
@@ -80,10 +77,6 @@ impl Scanner {
         }
         (files, found)
     }
-}
-
-fn start(bytes: &[u8]) -> usize {
-    usize::from(bytes[0]) << 8 | usize::from(bytes[1])
 }
 
 fn encodings(marker: &Marker) -> Vec<Pattern> {
