@@ -1,5 +1,5 @@
 //! Runs every target on a deterministic sequence of inputs for a second or two. Past failures from
-//! `regressions/` run first. The short tier runs fewer cases, with `CONCLAVE_FUZZ_PERCENT=25`.
+//! `regressions/` run first. The short tier runs fewer cases, with `CONCLAVE_FUZZ_PERCENT=10`.
 
 use conclave_fuzz::{TARGETS, Target, check, mutate};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
