@@ -5,7 +5,7 @@ import json
 import shutil
 import signal
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -28,6 +28,8 @@ SIGV4_PORT = 7443
 XKS_PORT = 7444
 BACKUPS = "backups"
 SNAPSHOT_ENTRIES = 2_000
+# A recovery skips so many log indexes.
+INDEX_GAP = 1 << 40
 # For a change of the members.
 LONG_TIMEOUT = "--timeout 300"
 SECTIONS = """\
@@ -186,6 +188,18 @@ class Domain:
 
     def back_up(self) -> None:
         self.operator.call(f"backup create --to {BACKUPS}")
+
+    def move_old_journal_objects(self) -> None:
+        """The remedy for `journal-objects-kept`. The name of an object begins with its log index."""
+        self.back_up()
+        index = max(node["applied_index"] for node in self.settle()["nodes"])
+        aside = self.folder / "old-journal"
+        aside.mkdir(exist_ok=True)
+        for file in (self.folder / BACKUPS / "keys").glob("[0-9]*-*"):
+            if int(file.name.partition("-")[0]) < index - INDEX_GAP // 2:
+                # The retention may have been faster.
+                with suppress(FileNotFoundError):
+                    file.rename(aside / file.name)
 
     def prove_shares(self) -> None:
         self.operator.call(f"operator prove {share_flags(f'shares-{self.generation}', SHARES)}")

@@ -3,13 +3,12 @@
 import json
 import time
 from collections.abc import Callable
-from contextlib import suppress
 
 from lib.harness.client import Client, Json
 from lib.harness.waiting import HarnessError, wait_for
 from year.deployment import agent
 from year.deployment.commands import read_verdict
-from year.deployment.domain import BACKUPS, Domain
+from year.deployment.domain import Domain
 from year.deployment.setup import SHOP
 from year.history import Mark, Phase, Revocation, select
 from year.judge import evidence
@@ -21,8 +20,6 @@ VERIFICATION_FAILED = 5
 # Some findings end only with the next scan of a node, which comes once a minute.
 DOCTOR_SECS_MAX = 240
 DOCTOR_PAUSE_SECS = 3
-# A recovery skips so many log indexes.
-INDEX_GAP = 1 << 40
 
 
 def read_all(context: Context) -> None:
@@ -104,23 +101,11 @@ def _list_remedies(context: Context, domain: Domain) -> dict[str, Callable[[], o
         for client in (context.deployment.app, context.eu.application(agent.PRINCIPAL)):
             client.call("certificate renew")
 
-    def move_old_journal_objects() -> None:
-        """The name of an object begins with its log index."""
-        domain.back_up()
-        index = max(node["applied_index"] for node in domain.settle()["nodes"])
-        aside = domain.folder / context.new_file_name("old-journal")
-        aside.mkdir()
-        for file in (domain.folder / BACKUPS / "keys").glob("[0-9]*-*"):
-            if int(file.name.partition("-")[0]) < index - INDEX_GAP // 2:
-                # The retention may have been faster.
-                with suppress(FileNotFoundError):
-                    file.rename(aside / file.name)
-
     return {
         "backup-lacks-key": domain.back_up,
         "backup-missing": domain.back_up,
         "certificates-expiring": renew_clients,
-        "journal-objects-kept": move_old_journal_objects,
+        "journal-objects-kept": domain.move_old_journal_objects,
         "share-not-proved": domain.prove_shares,
     }
 

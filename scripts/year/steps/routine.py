@@ -12,7 +12,7 @@ from year.clients.rights import Right
 from year.deployment.commands import insist
 from year.deployment.domain import BACKUPS, OPERATOR
 from year.deployment.setup import KEYS, RULE_NAME, SHOP_KEY, STANDBY
-from year.history import Sighting
+from year.history import Loss, Sighting, select
 from year.steps.context import Context
 
 # The aliases of the keys that can rotate.
@@ -90,6 +90,9 @@ def drill(context: Context) -> None:
 def drill_restore(context: Context) -> None:
     """docs/guides/drills.md"""
     eu = context.eu
+    # The journal still has the keys that a promotion has given up, and no present share opens them.
+    if select(context.history.events(), Loss):
+        eu.move_old_journal_objects()
     eu.back_up()
     source = f"--from {BACKUPS} --key {context.deployment.keys['invoices']} --region {eu.regions[0]}"
     eu.admin.call(f"drill restore {source} {DRILL_FLAGS} {eu.shares}")
