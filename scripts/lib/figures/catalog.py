@@ -1,4 +1,4 @@
-"""The generated figures: the part of scripts/release that measures each, and what the page shows of its output."""
+"""Every figure of the documents: the part of scripts/release that measures each, and what the page shows of its output."""
 
 import json
 from collections import Counter
@@ -47,10 +47,30 @@ class Tables:
         return table.worst_by(self.worst_by) if self.worst_by else table
 
 
+# The fault harness adds the column `limits`, which says only "met" in a part that has passed.
 TABLES = {
     "cost": Tables("measure/cost", ("binary",)),
     "batches": Tables("measure/batches", ("binary",)),
+    "operations": Tables("measure/operations"),
+    "xks": Tables("measure/xks"),
+    "kmip": Tables("measure/kmip"),
+    "pkcs11": Tables("measure/pkcs11"),
+    "key-journal": Tables("measure/key-journal"),
+    "failover": Tables("soak/failover", ("limits",)),
+    "churn": Tables("soak/churn", ("limits",)),
+    "distance": Tables("soak/distance", ("limits", "nodes", "far nodes"), worst_by="round trip, ms"),
+    "partitions": Tables("soak/partitions", ("limits", "shape", "victim", "terms", "log lines"), worst_by="nodes"),
+    "region-distance": Tables("soak/regions/distance", ("limits",)),
+    "region-outage": Tables("soak/regions/outage", ("limits",)),
+    "lossless": Tables("soak/regions/lossless", ("limits",)),
+    "large-promotion": Tables("soak/regions/large", ("limits",)),
+    "links": Tables("soak/links", ("limits",)),
+    "nodes": Tables("measure/nodes"),
+    "keys": Tables("measure/keys"),
     "audit-history": Tables("measure/audit-history"),
+    "audit-search": Tables("measure/audit-search"),
+    "accounts": Tables("measure/accounts"),
+    "console": Tables("measure/console"),
 }
 PARTS = [COMPARE_PART, *(tables.part for tables in TABLES.values())]
 

@@ -4,7 +4,6 @@ import json
 import tempfile
 import unittest
 from pathlib import Path
-from unittest import mock
 from xml.etree import ElementTree
 
 from lib import compare_report
@@ -37,8 +36,6 @@ def make_round(scale):
 
 class Figures(unittest.TestCase):
     def setUp(self):
-        distance = catalog.Tables("soak/distance", ("limits", "nodes", "far nodes"), worst_by="round trip, ms")
-        self.enterContext(mock.patch.dict(catalog.REGIONS[catalog.PERFORMANCE], distance=distance))
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.results = Results(self.root / "results", "abc", "conclave 1.2.3 (0123456789)")
         (self.root / "docs/compare").mkdir(parents=True)
