@@ -1,6 +1,5 @@
 //! The conditions that every change of the membership waits for or checks, and the refusals.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use conclave_proto::store::Guard;
@@ -12,8 +11,11 @@ use tonic::Status;
 use crate::core::{Core, RaftMetrics};
 use crate::types::{RaftId, Types};
 
-/// The number of entries that a new voter may lag. A busy leader has as many entries in flight.
-pub(super) const VOTER_LAG_MAX: u64 = 64;
+/// The number of entries that a new voter may lack, of those that the leader had at the request.
+const VOTER_LAG_MAX: u64 = 64;
+/// How long a new voter may take to get that far. Later entries do not count: a busy leader has a
+/// round trip's entries in flight, so a distant node would never catch up.
+const VOTER_DELAY_MAX: Duration = Duration::from_secs(2);
 /// How long a membership change waits until the whole log is applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const POLL: Duration = Duration::from_millis(20);
@@ -61,6 +63,24 @@ impl Core {
             }
             if Instant::now() >= deadline {
                 return refused("the log could not be applied in time; try again");
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Returns one of `ids` that does not catch up with the present log within `VOTER_DELAY_MAX`.
+    pub(super) async fn find_straggler(
+        &self,
+        ids: &[RaftId],
+    ) -> Result<Option<RaftId>, MembershipChangeError> {
+        let deadline = Instant::now() + VOTER_DELAY_MAX;
+        let required =
+            self.leader_metrics()?.last_log_index.unwrap_or(0).saturating_sub(VOTER_LAG_MAX);
+        loop {
+            let metrics = self.leader_metrics()?;
+            let straggler = ids.iter().copied().find(|id| !has_stored(&metrics, *id, required));
+            if straggler.is_none() || Instant::now() >= deadline {
+                return Ok(straggler);
             }
             tokio::time::sleep(POLL).await;
         }
@@ -133,15 +153,9 @@ pub(super) fn is_membership_stable(metrics: &RaftMetrics) -> bool {
         && effective.log_id() == metrics.committed_membership_config.log_id()
 }
 
-/// The number of entries that a member lags behind the leader. `None` before the member's first
-/// response.
-pub(super) fn lag(metrics: &RaftMetrics, id: RaftId) -> Option<u64> {
-    if id == metrics.id {
-        return Some(0);
-    }
-    let matched: &BTreeMap<_, _> = metrics.replication.as_ref()?;
-    let matched = (*matched.get(&id)?)?.index;
-    Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
+fn has_stored(metrics: &RaftMetrics, id: RaftId, index: u64) -> bool {
+    let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(&id)?);
+    id == metrics.id || matched.is_some_and(|matched| matched.index >= index)
 }
 
 pub(super) fn from_raft_error(

@@ -11,8 +11,7 @@ use openraft::ChangeMembers;
 use openraft::raft::ChangeMembershipRequest;
 
 use super::checks::{
-    MembershipChangeError, POLL, VOTER_LAG_MAX, caller_removed, from_raft_error, lag, parse_guards,
-    refused,
+    MembershipChangeError, POLL, caller_removed, from_raft_error, parse_guards, refused,
 };
 use crate::codec::{NODE_TEXT_BYTES_MAX, NODES_MAX};
 use crate::core::Core;
@@ -84,18 +83,13 @@ impl Core {
         }
         drop(one_at_a_time);
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-        loop {
-            let metrics = self.leader_metrics()?;
-            if lag(&metrics, id).is_some_and(|lag| lag <= VOTER_LAG_MAX) {
-                let log_id = metrics.membership_config.log_id();
-                return Ok(log_id.map_or(0, |id| id.index));
-            }
+        while self.find_straggler(&[id]).await?.is_some() {
             if Instant::now() >= deadline {
                 // `NotLeader` makes the requester retry until its own deadline.
                 return Err(MembershipChangeError::NotLeader(self.own_id()));
             }
-            tokio::time::sleep(POLL).await;
         }
+        Ok(self.leader_metrics()?.membership_config.log_id().map_or(0, |id| id.index))
     }
 
     /// Removes all learners. A removed member may have added learners without approval, which would

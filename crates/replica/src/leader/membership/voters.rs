@@ -14,8 +14,8 @@ use openraft::raft::Precondition;
 use tokio::sync::{OwnedMutexGuard, OwnedRwLockWriteGuard};
 
 use super::checks::{
-    Guards, MembershipChangeError, Preconditions, VOTER_LAG_MAX, caller_removed,
-    change_preconditions, from_raft_error, is_membership_stable, lag, parse_guards, refused,
+    Guards, MembershipChangeError, Preconditions, caller_removed, change_preconditions,
+    from_raft_error, is_membership_stable, parse_guards, refused,
 };
 use crate::codec::NODES_MAX;
 use crate::core::{Core, RaftMetrics};
@@ -58,7 +58,10 @@ impl Core {
     ) -> Result<u64, MembershipChangeError> {
         let change = VoterChange::parse(request)?;
         let exclusive = self.membership_lock.clone().lock_owned().await;
-        self.check_voters(&self.leader_metrics()?, &change)?;
+        let joiners = self.check_voters(&self.leader_metrics()?, &change)?;
+        if let Some(id) = self.find_straggler(&joiners).await? {
+            return refused(format!("Raft id {id} has not caught up; wait and try again"));
+        }
         // From here on, no other command enters the log.
         let gate = self.gate.clone().write_owned().await;
         let is_applied = |metrics: &RaftMetrics| {
@@ -147,12 +150,13 @@ impl Core {
         Ok(ChangeIndexes { joint: joint_id.index, last: last_id.index })
     }
 
-    /// Checks that the new voters include this leader, have caught up, and have a live majority.
+    /// Checks that the new voters include this leader, and have a live majority. Returns the
+    /// learners among them.
     fn check_voters(
         &self,
         metrics: &RaftMetrics,
         change: &VoterChange,
-    ) -> Result<(), MembershipChangeError> {
+    ) -> Result<Vec<RaftId>, MembershipChangeError> {
         if !is_membership_stable(metrics) {
             return refused("another membership change is under way; try again");
         }
@@ -164,14 +168,9 @@ impl Core {
         if !change.voters.contains(&self.own_id()) {
             return refused("the leader cannot remove itself; try again");
         }
-        for id in change.voters.difference(&current) {
-            if membership.get_node(id).is_none() {
-                return refused(format!("Raft id {id} is not a learner; add the node first"));
-            }
-            let lag = lag(metrics, *id).unwrap_or(u64::MAX);
-            if lag > VOTER_LAG_MAX {
-                return refused(format!("Raft id {id} has not caught up; wait and try again"));
-            }
+        let joiners: Vec<RaftId> = change.voters.difference(&current).copied().collect();
+        if let Some(id) = joiners.iter().find(|id| membership.get_node(id).is_none()) {
+            return refused(format!("Raft id {id} is not a learner; add the node first"));
         }
         let now = Instant::now();
         let responds =
@@ -180,7 +179,7 @@ impl Core {
         if responding * 2 <= change.voters.len() {
             return refused("a majority of the new voters does not answer");
         }
-        Ok(())
+        Ok(joiners)
     }
 
     /// Ends a joint configuration that an earlier leader left behind. The periodic task calls this.

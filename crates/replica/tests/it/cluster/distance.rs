@@ -1,8 +1,12 @@
 //! Nodes that are far from each other, or reach only some of the others.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{Cluster, eventually};
+use futures::future::join_all;
+
+use super::membership::{add_learners, change_voters};
+use crate::common::{Cluster, eventually, soon};
 
 /// Longer than any lease. Without writes, only heartbeats keep the leader in office.
 const IDLE: Duration = Duration::from_millis(2_500);
@@ -28,6 +32,34 @@ async fn distant_nodes_serve_after_they_were_idle() {
         assert_eq!(cluster.node(1).status().term, term, "an election at {round_trip} ms");
     }
     cluster.converge().await;
+}
+
+/// As in a failback: a lone leader commits without waiting, so a distant node always lacks the
+/// entries of the last round trip.
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_nodes_become_voters_of_a_busy_leader() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    add_learners(&mut cluster, 1, &[2, 3]).await;
+    cluster.links.delay(1..=3, Duration::from_millis(200)).await;
+    let load = join_all((0..16).map(async |client| {
+        for number in (client..).step_by(16) {
+            cluster.commit(1, number).await;
+        }
+    }));
+    let growth = async {
+        tokio::time::sleep(IDLE).await;
+        let index = |id| cluster.node(id).status().last_log_index.unwrap();
+        println!("node 2 lacks {} entries", index(1) - index(2));
+        let guards = BTreeMap::new();
+        cluster.node(1).add_learner(2, cluster.peer(2), &guards, soon()).await.unwrap();
+        change_voters(&cluster, 1, &[1, 2, 3], "three").await;
+    };
+    tokio::select! {
+        _ = load => unreachable!(),
+        () = growth => {}
+    }
+    cluster.converge().await;
+    assert_eq!(cluster.node(3).status().voters, [1, 2, 3]);
 }
 
 /// Three of four nodes are connected, and the old leader reaches only one of the three.
