@@ -210,6 +210,8 @@ async fn change_voters(
         Err(MembershipError::Conflict) => Ok(None),
         Err(error @ MembershipError::OutcomeUnknown(_)) => Err(outcome_unknown(error.to_string())),
         Err(error) => {
+            // A command that retries shows only its last error.
+            tracing::warn!(%error, ?voters, "the change of the voters is not confirmed");
             Err(unavailable(format!("the change of the members is not confirmed: {error}")))
         }
     }
