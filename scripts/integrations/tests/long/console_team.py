@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from integrations.harness.cluster import Cluster, audit
-from integrations.harness.processes import Server, listens, ok, refused, run
+from integrations.harness.processes import Server, listens, ok, refused, run, wait_for
 from integrations.harness.web import send
 from integrations.tests.console import browser, key_pages
 
@@ -50,6 +50,7 @@ def main():
         bob.see("Your session has ended")
         assert "payments" not in bob.text() and "payments" not in str(bob.page.evaluate(CALL, ["keys/list", {}]))
         bob.photograph("distrusted")
+        wait_for("the entry that counts the refused calls", lambda: audit("--action RejectSignature"))
         newest = audit()[-1]["index"]
         for _ in range(6):
             alice.page.wait_for_event("request")
