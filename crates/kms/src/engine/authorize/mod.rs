@@ -36,7 +36,7 @@ pub(crate) use self::denial::deny_outside_first_account;
 pub(crate) use self::key_details::{DetailRights, KeyDetail};
 pub use self::level_changes::find_policy_changes;
 pub(crate) use self::operators::use_operator_approvals;
-pub(crate) use self::planned::{allows_policy_change, allows_use_of_new_key};
+pub(crate) use self::planned::{allows_use_of_new_key, check_lockout};
 pub(crate) use self::subject::MFA_SESSION_MS;
 use self::subject::Subject;
 use super::audit_fields::AccessTargets;

@@ -6,18 +6,39 @@ use conclave_policy::{IdentityPolicy, Mode, Policies, Policy, PolicyKind};
 
 use super::check::{Check, evaluate_all, read_meaning};
 use super::subject::Subject;
+use crate::engine::abort::Abort;
 use crate::engine::plan::DecideError;
 use crate::engine::reads::key_record_id;
 use crate::engine::txn_builder::TxnBuilder;
 use crate::model::action::Action;
 use crate::model::key_ref::{AliasName, DomainInfo, KeyId};
 use crate::model::records::{EditableKey, KeyPolicyRecord, KeyRecord};
+use crate::model::refusal::Refusal;
 
-/// The lockout check: whether the new policy of `key` lets the caller replace the policy again, with
-/// all possible approvals. Ignores the identity policies, which an operator can repair.
+/// The lockout check: the new policy of `key` must let the caller replace it again, with all possible
+/// approvals, but without temporary roles. Ignores the identity policies, which an operator can repair.
 /// `domain` is the domain of the key, which for a new replica is not our own.
-pub(crate) fn allows_policy_change(
+pub(crate) fn check_lockout(
     txn: &mut TxnBuilder<'_>,
+    key: (&DomainInfo, KeyId),
+    policy: &Policy,
+) -> Result<(), Abort> {
+    let Some(mut subject) = Subject::read(txn)? else { return Err(Refusal::PolicyLockout.into()) };
+    let present_roles = subject.role_names.clone();
+    subject.role_names.retain(|role| subject.principal.roles.contains(role));
+    if allows_policy_change(txn, &subject, key, policy)? {
+        return Ok(());
+    }
+    subject.role_names = present_roles;
+    Err(match allows_policy_change(txn, &subject, key, policy)? {
+        true => Refusal::PolicyLockoutAfterTemporaryRole.into(),
+        false => Refusal::PolicyLockout.into(),
+    })
+}
+
+fn allows_policy_change(
+    txn: &mut TxnBuilder<'_>,
+    subject: &Subject,
     (domain, key): (&DomainInfo, KeyId),
     policy: &Policy,
 ) -> Result<bool, DecideError> {
@@ -25,17 +46,15 @@ pub(crate) fn allows_policy_change(
         let text = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
         Policy::parse(text, PolicyKind::Identity).expect("the policy is valid")
     });
-    let Some(mut subject) = Subject::read(txn)? else { return Ok(false) };
-    subject.role_names.retain(|role| subject.principal.roles.contains(role));
     let action = Action::PutKeyPolicy.policy_name();
     let check = match txn.reads.key(key)?.filter(|_| domain == txn.domain) {
-        Some(key) => Check::of_key(txn, &subject, action, key)?,
+        Some(key) => Check::of_key(txn, subject, action, key)?,
         None => Check::new(action, domain.key_arn(key)),
     };
     let identity = &[IdentityPolicy { role: "", name: "", policy: &ALLOW_ALL, is_built_in: true }];
     let meaning = read_meaning(txn, [policy])?;
     let policies = Policies { mode: Mode::Strict, meaning, key_policy: Some(policy), identity };
-    Ok(check.evaluate(txn, &subject, policies, subject.approvals_max())?.is_allowed())
+    Ok(check.evaluate(txn, subject, policies, subject.approvals_max())?.is_allowed())
 }
 
 /// Whether the caller could perform `action` on a new key with this alias and this policy.

@@ -236,6 +236,12 @@ pub enum Refusal {
     Policy(#[from] PolicyError),
     #[error("The new key policy will not allow you to update the key policy in the future.")]
     PolicyLockout,
+    #[error(
+        "{} Only your temporary role would allow it. If somebody keeps that role, set \
+         BypassPolicyLockoutSafetyCheck, or pass --bypass-lockout-check",
+        Self::PolicyLockout
+    )]
+    PolicyLockoutAfterTemporaryRole,
     #[error("No such policy exists: a key's only policy is named 'default'")]
     UnknownPolicy,
     #[error(
@@ -353,9 +359,10 @@ impl Refusal {
             Self::Policy(PolicyError::TooLong { .. }) | Self::GrantLimit { .. } => {
                 Exception::LimitExceeded
             }
-            Self::Policy(_) | Self::PolicyLockout | Self::ActionTooEarly { .. } => {
-                Exception::MalformedPolicyDocument
-            }
+            Self::Policy(_)
+            | Self::PolicyLockout
+            | Self::PolicyLockoutAfterTemporaryRole
+            | Self::ActionTooEarly { .. } => Exception::MalformedPolicyDocument,
             Self::InvalidPrincipal { .. } | Self::RolePathTooEarly { .. } => Exception::InvalidArn,
             Self::InvalidGrantToken => Exception::InvalidGrantToken,
             Self::InvalidGrantId { .. } => Exception::InvalidGrantId,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_policy::Principal;
 
-use crate::engine::authorize::allows_policy_change;
+use crate::engine::authorize::check_lockout;
 use crate::engine::reads::{key_policy_record_id, key_record_id};
 use crate::model::records::KeyPolicyRecord;
 use crate::operations::access::unknown_names::Names;
@@ -76,8 +76,8 @@ pub(crate) fn put_policy(
         }
     }
     policy.check_accounts(|id| known.contains(&id)).map_err(Refusal::from)?;
-    if !bypass_lockout_check && !allows_policy_change(txn, (txn.domain, key), policy)? {
-        return Err(Refusal::PolicyLockout.into());
+    if !bypass_lockout_check {
+        check_lockout(txn, (txn.domain, key), policy)?;
     }
     let record = key_policy_record_id(key);
     txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));

@@ -12,7 +12,7 @@ use super::hear::{OwnCopy, describe_domain};
 use super::pins::find_binding_rules;
 use super::save::{Audience, check_changeable};
 use super::tasks::random_number;
-use crate::engine::authorize::allows_policy_change;
+use crate::engine::authorize::check_lockout;
 use crate::engine::link_question::LinkAnswer;
 use crate::model::access::default_key_policy;
 use crate::model::key_state::check_usable;
@@ -57,11 +57,11 @@ impl ReplicateKey {
     fn check_policy(&self, txn: &mut TxnBuilder<'_>, key: KeyId) -> Result<(), Abort> {
         let Some(policy) = self.policy.as_ref().map(PolicyDocument::policy) else { return Ok(()) };
         policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
-        let domain = self.replica_domain(txn.domain);
-        if self.bypass_lockout_check || allows_policy_change(txn, (&domain, key), policy)? {
+        if self.bypass_lockout_check {
             return Ok(());
         }
-        Err(Refusal::PolicyLockout.into())
+        let domain = self.replica_domain(txn.domain);
+        check_lockout(txn, (&domain, key), policy)
     }
 
     fn properties(&self, principal: &str) -> record::NewReplica {

@@ -260,6 +260,29 @@ fn operators_repair_missing_approvers_and_a_locked_key() {
     service.must("olga", approvers(1, &[], 0));
 }
 
+#[test]
+fn the_lockout_check_says_that_a_temporary_role_does_not_count() {
+    let (mut service, key, _) = with_approvers();
+    let caller = service.caller("olga");
+    service.call_as(&caller, &from_operators(&service, "key-administrator")).reply.unwrap();
+    let only_for = |role: &str| {
+        let principal = json!({ "AWS": format!("arn:aws:iam::{ACCOUNT}:role/{role}") });
+        let statement = json!({ "Effect": "Allow", "Principal": principal, "Action": "kms:*", "Resource": "*" });
+        let policy = json!({ "Statement": statement }).to_string();
+        v1::PutKeyPolicyRequest { key_id: key.clone(), policy, ..Default::default() }
+    };
+    for (role, has_advice) in [("key-administrator", true), ("auditor", false)] {
+        let refusal = service.call("olga", only_for(role)).reply.unwrap_err().to_string();
+        assert!(refusal.starts_with("The new key policy will not allow you"), "{refusal}");
+        assert_eq!(refusal.contains("--bypass-lockout-check"), has_advice, "{refusal}");
+    }
+    let request = only_for("key-administrator");
+    service.must(
+        "olga",
+        v1::PutKeyPolicyRequest { bypass_policy_lockout_safety_check: true, ..request },
+    );
+}
+
 fn from_operators(service: &Service, role: &str) -> Request {
     let until_ms = service.now_ms + 60_000;
     Request::role_from_operators(role.to_owned(), "repair".to_owned(), until_ms, "1".to_owned())
