@@ -104,7 +104,13 @@ fn describe(entry: &Entry) -> Option<String> {
             format!("backup opened by the restore drill {}", text("drill"))
         }
         (A::RecoverDomain, Some(Step::Commit)) => {
-            format!("disk or backup opened by a recovery, on {}", text("members"))
+            // The only member has the form NAME=REGION. A further account does not see it.
+            let place = match parameter(entry, "members").and_then(|it| it.split_once('=')) {
+                Some((node, "")) => format!(", on {node}"),
+                Some((node, region)) => format!(", on {node} in {region}"),
+                None => String::new(),
+            };
+            format!("disk or backup opened by a recovery{place}")
         }
         _ if parameter(entry, COMPROMISED) == Some("true") => {
             format!("on the stolen node {}", entry.resources.join(", "))

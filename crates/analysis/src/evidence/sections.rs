@@ -255,7 +255,7 @@ impl Evidence<'_> {
     fn custody(&self) -> Chapter {
         let outside = self.log.exposures.to_table(self.inventory, |arn| self.name(arn));
         if self.model.account.is_further() {
-            let summary = format!("imports: {}", outside.rows.len());
+            let summary = format!("ways outside: {}", outside.rows.len());
             let note = "Backups and the disks of nodes also have these keys; the first account's report covers them.";
             let notes = [vec![note.to_owned()], self.log.coverage.notes(0)].concat();
             let tables = vec![Table { notes, ..outside }];

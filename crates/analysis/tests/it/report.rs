@@ -175,8 +175,10 @@ fn each_way_of_material_to_the_outside_has_a_row_even_from_before_the_period() {
         (event(-1, "RunDrill", &[], &[("kind", "restore"), ("drill", "d1")]), "restore drill d1"),
         (
             event(-1, "RecoverDomain", &[], &[("step", "commit"), ("members", "n3=paris")]),
-            "on n3=paris",
+            "on n3 in paris |",
         ),
+        (event(-1, "RecoverDomain", &[], &[("step", "commit"), ("members", "n1=")]), "on n1 |"),
+        (event(-1, "RecoverDomain", &[], &[("step", "commit")]), "by a recovery |"),
         (event(-1, "RemoveNode", &["n2"], &[("compromised", "true")]), "stolen node n2"),
     ];
     let mut entries = Vec::from_iter(ways.iter().map(|(entry, _)| entry.clone()));

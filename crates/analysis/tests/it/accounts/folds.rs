@@ -58,6 +58,27 @@ fn the_first_accounts_report_has_no_role_and_no_key_of_another_account() {
     assert!(evidence.gaps().is_empty());
 }
 
+#[test]
+fn a_further_accounts_report_does_not_count_a_restored_key_as_an_import() {
+    let domain = domain_with_teams();
+    let key = PAY.create_key(&domain, ALIAS);
+    let model = PAY.model(&domain);
+    let mut log = LogEvidence::new(0);
+    let mut entry = domain.entries().pop().unwrap();
+    (entry.action, entry.resources) = ("RestoreKey".to_owned(), vec![key.arn]);
+    log.add_for(&model, 0, &entry);
+    let evidence = Evidence {
+        model: &model,
+        inventory: &Inventory::default(),
+        status: &v1::StatusResponse::default(),
+        log: &log,
+        verified: None,
+        residency: Verdict::Ok,
+    };
+    let custody = evidence.chapters().into_iter().find(|it| it.title.starts_with("Custody"));
+    assert_eq!(custody.unwrap().summary, "ways outside: 1");
+}
+
 fn replay(domain: &TestDomain, current: &Model, planned: Model) -> Value {
     let mut replay = Replay::new(current.clone(), planned);
     for (index, mut entry) in (0..).zip(domain.entries()) {
