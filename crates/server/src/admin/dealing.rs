@@ -210,13 +210,18 @@ impl AdminProcedure<'_> {
             .writes(&acknowledged, theft.is_some())
             .map_err(|error| unavailable(error.to_string()))?;
         let missing = names.len() - acknowledged.len();
-        let parameters = [
+        let mut parameters = vec![
             Step::Commit.to_parameter(),
             ("epoch", number.to_string()),
             ("threshold", dealt.epoch.threshold.to_string()),
             ("missing", missing.to_string()),
         ];
         let revision = if change.changes_voters {
+            // The resources are the members that stay, and a replacement has the action AddNodes.
+            let present = self.roster()?;
+            let stays = |name: &String| change.members.voter_named(name).is_some();
+            let leaving = present.voters().iter().find(|member| !stays(&member.name));
+            parameters.extend(leaving.map(|member| ("removed", member.name.clone())));
             writes.push(self.end_admissions(&names, &mut guards)?);
             self.commit_members(&change.members, guards, writes, &parameters).await?
         } else {

@@ -246,6 +246,13 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
     let stats = load.stop();
     assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
     assert!(raft_id(&cluster).unwrap() > before);
+    let mut list = cluster.cli_as("auditor");
+    list.args(["--output", "json", "audit", "list", "--action", "AddNodes"]);
+    let listed = json(&mut list).unwrap();
+    let entries = listed["entries"].as_array().unwrap().iter();
+    let parameters = entries.flat_map(|entry| entry["parameters"].as_array().unwrap());
+    let removed: Vec<_> = parameters.filter(|it| it["name"] == "removed").collect();
+    assert!(removed.len() == 1 && removed[0]["value"] == *lost, "{listed}");
     cluster.wait_same_head(&["n1", "n2", "n3"]);
     assert_logs_agree(&cluster, 3);
 }
