@@ -24,7 +24,7 @@ pub enum BackupError {
     #[error("cannot use a temporary file: {0}; check the free space, or set TMPDIR")]
     Scratch(#[from] std::io::Error),
     #[error(
-        "{0} contains no backup; check the location, and the job that should write the backups"
+        "{0} contains no backup; check the location, which is the parent of `snapshots`, and the job that should write the backups"
     )]
     NoBackup(String),
     #[error("{location} has no backup {id}; see `conclave backup list`")]

@@ -59,7 +59,7 @@ pub enum Finding {
     Chain { index: u64 },
     /// The log contradicts an expectation.
     #[error(
-        "at {} entries {} was expected, but the tree root is {}: one of the first {} entries has changed",
+        "at {} entries {} was expected, but the tree root is {}: one of the first {} entries has changed, or a restore or recovery has undone it",
         expected.size, hex::encode(expected.hash), hex::encode(root), expected.size
     )]
     Expected { expected: Expectation, root: Hash },

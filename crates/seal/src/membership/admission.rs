@@ -73,7 +73,7 @@ pub enum Verdict {
 pub enum Refusal {
     #[error(transparent)]
     Region(#[from] ForeignRegion),
-    #[error("{0} is a member already")]
+    #[error("{0} is a member already; if it has lost its disk, use `conclave node replace`")]
     Member(String),
     #[error(
         "{0} still has its disk; to replace the node, stop it and empty its data directory first"

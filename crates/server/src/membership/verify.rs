@@ -136,7 +136,10 @@ fn unverified_call_failed(
     InitMember { name, peer, .. }: &InitMember,
     error: CallError,
 ) -> RequestError {
-    unavailable(format!("{name} at {peer} does not answer: {}", unverified_reason(&error)))
+    unavailable(format!(
+        "{name} at {peer} does not answer: {}; check that it runs, and that this is its peer port, not its API port",
+        unverified_reason(&error)
+    ))
 }
 
 /// Builds the public record of a member from its description.

@@ -104,7 +104,7 @@ fn describe(journal: &JournalSummary) -> String {
     }
     describe_stored_keys(&mut lines, &journal.stored_keys);
     if !journal.missing_accounts.is_empty() {
-        lines.push("These accounts come back without principals. Run `conclave account add-operator` for each:".into());
+        lines.push("These accounts come back without principals. Find their names with `conclave account list`, and run `conclave account add-operator NAME`:".into());
         add_list(&mut lines, journal.missing_accounts.iter().cloned().collect());
     }
     if journal.ignored_objects > 0 {
@@ -291,7 +291,7 @@ mod tests {
              04040404040404040404040404040404\n\
              WARNING: These stored keys come back unreadable, because the journal lacks a version of their parent:\n  \
              03030303030303030303030303030303\n\
-             These accounts come back without principals. Run `conclave account add-operator` for each:\n  \
+             These accounts come back without principals. Find their names with `conclave account list`, and run `conclave account add-operator NAME`:\n  \
              402817755310\n\
              The journal's mode will be `follow`. If it was changed later, repeat `conclave backup journal set`.\n\
              WARNING: The keys in these objects of the journal may be lost:\n  \
