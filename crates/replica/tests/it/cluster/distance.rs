@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::membership::{add_learners, change_voters};
 use crate::common::{Cluster, eventually, soon};
 
@@ -38,24 +36,34 @@ async fn distant_nodes_serve_after_they_were_idle() {
 /// entries of the last round trip.
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_nodes_become_voters_of_a_busy_leader() {
-    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    // So long that even a slow machine writes more entries than a new voter may lack.
+    let round_trip = Duration::from_millis(1_200);
+    let mut cluster = Cluster::initialized(1, |config| {
+        (config.election_min_ms, config.election_max_ms) = (2_000, 4_000);
+    })
+    .await;
     add_learners(&mut cluster, 1, &[2, 3]).await;
-    cluster.links.delay(1..=3, Duration::from_millis(200)).await;
-    let load = join_all((0..16).map(async |client| {
-        for number in (client..).step_by(16) {
+    cluster.links.delay(1..=3, round_trip / 2).await;
+    // A single client makes an entry of each call.
+    let load = async {
+        for number in 0.. {
             cluster.commit(1, number).await;
         }
-    }));
+    };
     let growth = async {
-        tokio::time::sleep(IDLE).await;
-        let index = |id| cluster.node(id).status().last_log_index.unwrap();
-        println!("node 2 lacks {} entries", index(1) - index(2));
+        let last_index = || cluster.node(1).status().last_log_index.unwrap();
+        eventually("more than 64 entries are in flight", async || {
+            let before = last_index();
+            tokio::time::sleep(round_trip).await;
+            (last_index() - before > 64).then_some(())
+        })
+        .await;
         let guards = BTreeMap::new();
         cluster.node(1).add_learner(2, cluster.peer(2), &guards, soon()).await.unwrap();
         change_voters(&cluster, 1, &[1, 2, 3], "three").await;
     };
     tokio::select! {
-        _ = load => unreachable!(),
+        () = load => unreachable!(),
         () = growth => {}
     }
     cluster.converge().await;
