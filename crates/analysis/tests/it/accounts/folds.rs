@@ -1,5 +1,7 @@
 //! Folds over a log in which the accounts have equal role names and equal aliases.
 
+use std::sync::LazyLock;
+
 use conclave_analysis::access::{Model, Replay};
 use conclave_analysis::evidence::{Evidence, LogEvidence};
 use conclave_analysis::inventory::Inventory;
@@ -13,6 +15,13 @@ use super::{FIRST, PAY, SHOP, allow, domain_with_teams, encryption};
 use crate::common::*;
 
 const ALIAS: &str = "alias/app";
+
+fn evidence_of<'a>(model: &'a Model, log: &'a LogEvidence) -> Evidence<'a> {
+    static INVENTORY: LazyLock<Inventory> = LazyLock::new(Inventory::default);
+    static STATUS: LazyLock<v1::StatusResponse> = LazyLock::new(Default::default);
+    let (inventory, status) = (&*INVENTORY, &*STATUS);
+    Evidence { model, inventory, status, log, verified: None, residency: Verdict::Ok }
+}
 
 #[test]
 fn the_residency_report_finds_each_key_by_its_own_alias() {
@@ -42,14 +51,7 @@ fn the_first_accounts_report_has_no_role_and_no_key_of_another_account() {
     let model = FIRST.model(&domain);
     let mut log = LogEvidence::new(0);
     (0..).zip(domain.entries()).for_each(|(index, entry)| log.add_for(&model, index, &entry));
-    let evidence = Evidence {
-        model: &model,
-        inventory: &Inventory::default(),
-        status: &v1::StatusResponse::default(),
-        log: &log,
-        verified: None,
-        residency: Verdict::Ok,
-    };
+    let evidence = evidence_of(&model, &log);
     let tables = evidence.chapters().into_iter().flat_map(|chapter| chapter.tables);
     let text: String = tables.flat_map(|table| table.rows.concat()).collect();
     assert!(text.contains(&own.key_id) && text.contains("role/reader"), "{text}");
@@ -67,14 +69,7 @@ fn a_further_accounts_report_does_not_count_a_restored_key_as_an_import() {
     let mut entry = domain.entries().pop().unwrap();
     (entry.action, entry.resources) = ("RestoreKey".to_owned(), vec![key.arn]);
     log.add_for(&model, 0, &entry);
-    let evidence = Evidence {
-        model: &model,
-        inventory: &Inventory::default(),
-        status: &v1::StatusResponse::default(),
-        log: &log,
-        verified: None,
-        residency: Verdict::Ok,
-    };
+    let evidence = evidence_of(&model, &log);
     let custody = evidence.chapters().into_iter().find(|it| it.title.starts_with("Custody"));
     assert_eq!(custody.unwrap().summary, "ways outside: 1");
 }
