@@ -7,6 +7,9 @@
 //!
 //! openraft learns of the snapshot only after all network transfers. So a leader that fails midway
 //! causes a retry, and does not stop this node.
+//!
+//! A leader that has missed this node's acknowledgements may send a snapshot older than the applied
+//! state. This node confirms it without an install, or the leader would send nothing else.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +20,8 @@ use conclave_proto::audit::ChainEntry;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
 use futures::TryFutureExt;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
@@ -27,7 +31,7 @@ use crate::core::Core;
 use crate::history::HistorySource;
 use crate::network::{PeerCaller, check, is_possible};
 use crate::snapshot::{ReceivedSnapshot, SNAPSHOT_BYTES_MAX, SnapshotError, StagedEntries};
-use crate::types::RaftId;
+use crate::types::{LogId, RaftId, Types, Vote};
 
 /// The timeout for each chunk, because a stalled sender blocks all other snapshots.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,9 +42,7 @@ pub(crate) async fn receive_snapshot(
     caller: Option<PeerCaller>,
 ) -> Result<SnapshotResponse, Status> {
     let mut chunks = Chunks { chunks, caller: caller.as_ref() };
-    let Ok(one_at_a_time) = core.snapshot_lock.clone().try_lock_owned() else {
-        return Err(Status::unavailable("this node is receiving a snapshot already"));
-    };
+    let transfer = Transfer::begin(core)?;
     let start = match chunks.next().await? {
         Some(SnapshotChunk { part: Some(Part::Start(start)) }) => start,
         _ => {
@@ -54,28 +56,77 @@ pub(crate) async fn receive_snapshot(
         core.check_vote(caller.as_ref(), vote)?;
     }
     let received = receive_file(core, &start, chunks).await?;
-    let entries = fetch_missing_entries(core, vote.leader_id.node_id, &received).await?;
+    let last = received.meta().last_log_id;
+    let (applied, head) =
+        core.applied.read(|content| (content.last_applied, content.state.head().clone()));
+    if applied.map(|id| id.index) > last.map(|id| id.index) {
+        check(caller.as_ref())?;
+        return match append_nothing(core, vote, last).await? {
+            Ok(_) => Ok(respond(&vote)),
+            Err(AppendError::HigherVote(vote)) => Ok(respond(&vote)),
+            Err(AppendError::Conflict { .. }) => Err(failed(SnapshotError::ChainMismatch)),
+        };
+    }
+    let entries = fetch_missing_entries(core, vote.leader_id.node_id, head, &received).await?;
     let snapshot = received.with_entries(entries).map_err(failed)?;
     check(caller.as_ref())?;
-    // The install continues if the sender disconnects. The task keeps the lock, so that no other
-    // transfer can overwrite the file.
-    let raft = core.raft.clone();
+    // The install continues if the sender disconnects, so the task must own the transfer.
     let installing = tokio::spawn(async move {
-        let _one_at_a_time = one_at_a_time;
         // If the log has another entry at the snapshot's index, openraft first deletes all entries
         // after the local commit index. After a crash before the install, this node would lack
         // entries that it has acknowledged, and could vote with an old configuration. An empty
         // append deletes only the entries from the snapshot's index on.
-        let prev_log_id = snapshot.meta.last_log_id;
-        let empty =
-            AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
         // A conflict is the usual result, and the install reports a higher vote again.
-        let _ = raft.append_entries(empty).await.map_err(|error| error.to_string())?;
-        raft.install_full_snapshot(vote, snapshot).await.map_err(|fatal| fatal.to_string())
+        let _ = append_nothing(&transfer.core, vote, last).await?;
+        let installed = transfer.core.raft.install_full_snapshot(vote, snapshot).await;
+        transfer.end(installed.is_err());
+        installed.map_err(|fatal| Status::unavailable(fatal.to_string()))
     });
-    let response = installing.await.map_err(|error| Status::internal(error.to_string()))?;
-    let response = response.map_err(Status::unavailable)?;
-    Ok(SnapshotResponse { vote: Some(codec::vote_to_proto(&response.vote)) })
+    let response = installing.await.map_err(|error| Status::internal(error.to_string()))??;
+    Ok(respond(&response.vote))
+}
+
+/// Lets openraft check the leader's vote, and whether the log has the entry `prev_log_id`.
+async fn append_nothing(
+    core: &Core,
+    vote: Vote,
+    prev_log_id: Option<LogId>,
+) -> Result<AppendResult<Types>, Status> {
+    let empty =
+        AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+    core.raft.append_entries(empty).await.map_err(|error| Status::unavailable(error.to_string()))
+}
+
+fn respond(vote: &Vote) -> SnapshotResponse {
+    SnapshotResponse { vote: Some(codec::vote_to_proto(vote)) }
+}
+
+/// The exclusive use of the files for an incoming snapshot, which end with it.
+struct Transfer {
+    core: Arc<Core>,
+    keeps_files: bool,
+    _one_at_a_time: OwnedMutexGuard<()>,
+}
+
+impl Transfer {
+    fn begin(core: &Arc<Core>) -> Result<Self, Status> {
+        let busy = |_| Status::unavailable("this node is receiving a snapshot already");
+        let lock = core.snapshot_lock.clone().try_lock_owned().map_err(busy)?;
+        Ok(Self { core: core.clone(), keeps_files: false, _one_at_a_time: lock })
+    }
+
+    /// A node that stops may still be installing the files. Its next start removes them.
+    fn end(mut self, is_stopping: bool) {
+        self.keeps_files = is_stopping;
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        if !self.keeps_files {
+            self.core.snapshots.discard_incoming();
+        }
+    }
 }
 
 /// The incoming stream. Checks the sender's membership at each chunk.
@@ -146,13 +197,13 @@ async fn receive_file(
 async fn fetch_missing_entries(
     core: &Arc<Core>,
     sender: RaftId,
+    applied: Head,
     snapshot: &ReceivedSnapshot,
 ) -> Result<StagedEntries, Status> {
-    let applied = core.applied.read(|content| content.state.head().clone());
     let from =
         if applied.size < snapshot.chain_start.size { &snapshot.chain_start } else { &applied };
     if from.size > snapshot.chain_end.size {
-        return Err(Status::failed_precondition("this node has applied more than the snapshot"));
+        return Err(failed(SnapshotError::ChainMismatch));
     }
     // Use the snapshot's membership, because a new learner knows no other nodes.
     let mut sources = HistorySource::all(core, snapshot.meta().last_membership.membership());

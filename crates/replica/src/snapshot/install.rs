@@ -11,7 +11,7 @@
 //! 4. `install` appends the chain entries, renames the file, and replaces the state.
 
 use std::fs::{self, File};
-use std::io::{Error, Write};
+use std::io::{Error, ErrorKind, Write};
 use std::path::PathBuf;
 
 use conclave_audit::segment::FRAME_OVERHEAD;
@@ -84,6 +84,18 @@ impl SnapshotStore {
         Ok(IncomingSnapshot { path, file, bytes: 0 })
     }
 
+    /// Removes what a transfer has left. A snapshot that stayed would outlast the retirement of its
+    /// domain keys.
+    pub(crate) fn discard_incoming(&self) {
+        for path in [RECEIVING, STAGED_ENTRIES].map(|name| self.dir.join(name)) {
+            if let Err(error) = fs::remove_file(&path)
+                && error.kind() != ErrorKind::NotFound
+            {
+                tracing::warn!(path = %path.display(), %error, "cannot remove a temporary file");
+            }
+        }
+    }
+
     /// Starts to collect the chain entries that an incoming snapshot needs.
     pub(crate) fn stage_entries(
         &self,
@@ -128,9 +140,7 @@ impl SnapshotStore {
         let archived = applied.audit_log().advance_start(restored.audit_start.clone())?;
         archived.remove();
         let records = self.records()?.map(|record| record.map_err(Into::into));
-        applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))?;
-        let entries = self.dir.join(STAGED_ENTRIES);
-        Ok(fs::remove_file(&entries).on(&entries)?)
+        applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))
     }
 
     /// Adds a fetched segment to the audit log, and durably shortens the gap. After a crash in

@@ -5,7 +5,7 @@
 //! log. So a failed transfer leaves the audit log untouched.
 //!
 //! Each entry is verified against the chain on arrival. The file has the frames of an audit log
-//! file, without the header. The install or the next start removes the file.
+//! file, without the header. The end of the transfer or the next start removes the file.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};

@@ -28,6 +28,20 @@ async fn commit_many(cluster: &Cluster, via: [u64; 2], first: u64, count: u64) {
     }
 }
 
+async fn take_first_snapshot(node: &Replica) -> u64 {
+    node.trigger_snapshot().await.unwrap();
+    eventually("a snapshot is there", async || node.status().snapshot_index).await
+}
+
+/// The status shows a snapshot before openraft knows it, and openraft ignores a purge until then.
+async fn purge(node: &Replica, index: u64) {
+    eventually("the log is purged", async || {
+        node.purge_log(index).await.unwrap();
+        (node.status().purged_index >= Some(index)).then_some(())
+    })
+    .await;
+}
+
 fn segment_files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let files = std::fs::read_dir(dir.join("audit")).unwrap().map(|entry| entry.unwrap());
     files
@@ -89,15 +103,9 @@ async fn a_failed_snapshot_install_keeps_the_log_before_the_snapshot() {
     commit_many(&cluster, others, 1, 60).await;
     let mut snapshot_index_min = u64::MAX;
     for node in others.map(|id| cluster.node(id)) {
-        node.trigger_snapshot().await.unwrap();
-        let index = eventually("a snapshot is there", async || node.status().snapshot_index).await;
+        let index = take_first_snapshot(node).await;
         node.wait_applied(index, soon()).await.unwrap();
-        // The status shows a snapshot before openraft knows the snapshot, and openraft ignores a purge until then.
-        eventually("the log is purged", async || {
-            node.purge_log(index).await.unwrap();
-            (node.status().purged_index >= Some(index)).then_some(())
-        })
-        .await;
+        purge(node, index).await;
         assert!(cluster.node(old).status().last_log_index > Some(index), "no conflicting entry");
         snapshot_index_min = snapshot_index_min.min(index);
     }
@@ -118,6 +126,32 @@ async fn a_failed_snapshot_install_keeps_the_log_before_the_snapshot() {
     );
     cluster.links.isolate(old, false);
     assert_eq!(cluster.converge().await.0, 61);
+}
+
+/// As after a pause: the node has applied entries, but the leader has not heard of that.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_ahead_of_the_leaders_snapshot_keeps_following() {
+    let cluster = Cluster::initialized(3, |_| {}).await;
+    cluster.commit(1, 0).await;
+    cluster.converge().await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    cluster.links.hold_responses(leader, follower, true);
+    cluster.commit(leader, 1).await;
+    let index = take_first_snapshot(cluster.node(leader)).await;
+    cluster.commit(leader, 2).await;
+    cluster.converge().await;
+    cluster.links.isolate(follower, true);
+    purge(cluster.node(leader), index).await;
+    cluster.links.hold_responses(leader, follower, false);
+    cluster.links.isolate(follower, false);
+
+    cluster.commit(leader, 3).await;
+    assert_eq!(cluster.converge().await.0, 4);
+    assert_eq!(cluster.node(follower).counters().snapshots_installed.get(), 0);
+    // The received file could outlast the retirement of a domain key.
+    let left = std::fs::read_dir(cluster.data_dir(follower).join("snapshot")).unwrap();
+    assert_eq!(left.count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

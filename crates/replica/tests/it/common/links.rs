@@ -24,6 +24,8 @@ pub struct Links {
     cut: Mutex<BTreeSet<(u64, u64)>>,
     /// The links that break at a write of more than [`SMALL_WRITE_BYTES_MAX`].
     small_only: Mutex<BTreeSet<(u64, u64)>>,
+    /// The links on which requests arrive, but no responses.
+    unanswered: Mutex<BTreeSet<(u64, u64)>>,
     /// The one-way latency of new connections.
     delay: Mutex<Duration>,
     /// Written bytes plus connection attempts, by sender and receiver.
@@ -42,6 +44,11 @@ impl Links {
     /// Lets votes and heartbeats pass, but no large log entry. An attacker tells both apart by size.
     pub fn drop_large_writes(&self, from: u64, to: u64, drops: bool) {
         set(&self.small_only, (from, to), drops);
+    }
+
+    /// Holds back the responses to the calls of `from`. A later cut loses them.
+    pub fn hold_responses(&self, from: u64, to: u64, holds: bool) {
+        set(&self.unanswered, (from, to), holds);
     }
 
     /// Sets the one-way latency of all links, and breaks the open connections.
@@ -180,6 +187,9 @@ impl AsyncRead for Link {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
+        if self.links.unanswered.lock().contains(&(self.from, self.to)) {
+            return Poll::Pending;
+        }
         Pin::new(&mut self.tcp).poll_read(cx, buf)
     }
 }
