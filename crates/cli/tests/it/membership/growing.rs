@@ -6,6 +6,7 @@
 use std::process::Command;
 use std::time::Instant;
 
+use crate::harness::tls::Metrics;
 use crate::harness::traffic::Traffic;
 use crate::harness::{self, Cluster, LONG, json, run, wait_for};
 
@@ -53,6 +54,11 @@ fn grow(cluster: &mut Cluster, members: &[&str], new: &[&str], epoch: &mut u64) 
 /// Removes `gone` and restarts the node with an empty data directory, ready to be added again.
 fn shrink(cluster: &mut Cluster, left: &[&str], gone: &str, epoch: &mut u64) {
     cluster.set_endpoints(left);
+    // A removal needs a majority with the audit history, and waits only briefly for it.
+    wait_for(&format!("{left:?} to have the audit history"), LONG, || {
+        let missing = |id| Metrics::of(cluster, id).value("conclave_audit_missing_entries");
+        left.iter().copied().all(|id| missing(id) == 0).then_some(())
+    });
     run(cli_with_long_timeout(cluster).args(["node", "remove", gone]));
     settle(cluster, left, epoch);
     cluster.kill(gone);
