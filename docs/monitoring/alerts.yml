@@ -61,7 +61,10 @@ groups:
           summary: "{{ $labels.job }} stops if one more node fails"
           description: "Start and unseal the missing nodes before any other maintenance."
       - alert: ConclaveNodeLagging
-        expr: max by (job, peer) (conclave_peer_lag_entries) > 10000
+        # In a quiet cluster, a node that has stopped following lacks only a few entries, but they grow old.
+        expr: >-
+          max by (job, peer) (conclave_peer_lag_entries) > 10000
+          or max by (job, peer) (conclave_peer_lag_entries) and max by (job, peer) (conclave_peer_lag_seconds) > 300
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -118,6 +118,28 @@ fn only_a_long_wait_for_the_key_journal_and_a_separate_repository_raise_an_alert
 }
 
 #[test]
+fn a_node_that_is_many_entries_or_many_minutes_behind_raises_an_alert() {
+    let cases = [
+        ("20000x20", "2x20", true),
+        ("3x20", "0+60x20", true),
+        ("500x20", "2x20", false),
+        // The node catches up after eight minutes.
+        ("3x8 0x11", "0+60x8 0x11", false),
+    ];
+    let tests = cases.map(|(entries, seconds, fires)| {
+        let input = [("entries", entries), ("seconds", seconds)].map(|(unit, values)| {
+            json!({ "series": format!("conclave_peer_lag_{unit}{{job=\"eu\",peer=\"n3\"}}"), "values": values })
+        });
+        let firing = fires.then(|| json!({ "labels": "{peer=\"n3\"}", "value": 1 }));
+        let expr = "count by (peer) (ALERTS{alertstate=\"firing\", alertname=\"ConclaveNodeLagging\"})";
+        let test = json!({ "expr": expr, "eval_time": "20m", "exp_samples": firing.as_slice() });
+        json!({ "interval": "1m", "input_series": input, "promql_expr_test": [test] })
+    });
+    let rules = document("monitoring/alerts.yml");
+    promtool(["test", "rules"], &json!({ "rule_files": [rules], "tests": tests })).unwrap();
+}
+
+#[test]
 fn each_kind_of_unusual_use_and_a_stale_run_raise_exactly_their_alert() {
     let fresh = ("last_run_timestamp_seconds".to_owned(), "0+60x240");
     let finding =
