@@ -12,7 +12,7 @@ CHART = "scripts/packaging/helm/conclave"
 NOTE = """\
 # Release {name}
 
-`scripts/compatibility/gate add` wrote this folder with the binary of commit {commit}.
+`scripts/compatibility/gate add` generated this folder with the binary of commit {commit}.
 Never edit the files; see [compatibility](../../../../../docs/compatibility.md).
 
 - `surface/` has the public names and types, one fact a line, and the chart's default values.
