@@ -76,6 +76,7 @@ pub(crate) struct Node {
     pub(crate) is_damaged: bool,
     probe: SocketAddr,
     clock: Clock,
+    hsm: Option<SoftHsm>,
     conclave: PathBuf,
     config: PathBuf,
     namespace: String,
@@ -123,8 +124,8 @@ impl Node {
             config += &format!("zone = '{}-{name}'\n", REGIONS[topology.region_of(index)]);
         }
         let mut environment: Vec<(OsString, OsString)> = Vec::new();
-        if setup.seal == Seal::Hsm {
-            let hsm = SoftHsm::create(&dir);
+        let hsm = (setup.seal == Seal::Hsm).then(|| SoftHsm::create(&dir));
+        if let Some(hsm) = &hsm {
             hsm.add_token(&name, PIN);
             environment.push(("SOFTHSM2_CONF".into(), hsm.configuration().into()));
             environment.push(("PIN".into(), PIN.into()));
@@ -157,6 +158,7 @@ impl Node {
             is_damaged,
             probe,
             clock,
+            hsm,
             conclave: setup.conclave.to_owned(),
             config: dir.join("conclave.toml"),
             namespace: network.namespace(index),
@@ -176,6 +178,9 @@ impl Node {
     /// Starts the process, unless the process runs.
     pub(crate) fn start(&mut self) -> Result<()> {
         if self.process.is_none() {
+            if let Some(hsm) = &self.hsm {
+                hsm.repair_tokens();
+            }
             let log = File::options().append(true).open(&self.log)?;
             self.process = Some(self.command("server").stderr(log).spawn()?);
         }

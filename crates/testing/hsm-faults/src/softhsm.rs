@@ -80,6 +80,23 @@ impl SoftHsm {
             .output()
             .expect("SoftHSM 2 is needed (Debian: apt-get install softhsm2)");
         assert!(output.status.success(), "{output:?}");
+        for (file, copy) in self.token_files() {
+            std::fs::copy(file, copy).expect("the directory can be written");
+        }
+    }
+
+    /// Lets the tokens survive the death of their user, as a real HSM does. At each login, SoftHSM
+    /// empties the file with the label and the PINs, and writes the same values again. A kill in
+    /// between loses the token. Keys have their own files, and stay as they are.
+    ///
+    /// # Panics
+    /// If the directory cannot be written.
+    pub fn repair_tokens(&self) {
+        for (file, copy) in self.token_files() {
+            if file.metadata().is_ok_and(|file| file.len() == 0) {
+                std::fs::copy(copy, file).expect("the directory can be written");
+            }
+        }
     }
 
     /// Removes all tokens, so the module finds no token.
@@ -116,6 +133,15 @@ impl SoftHsm {
 
     fn tokens(&self) -> PathBuf {
         self.dir.join("tokens")
+    }
+
+    /// The main file of each token, and the place of its copy.
+    fn token_files(&self) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+        let tokens = std::fs::read_dir(self.tokens()).expect("the HSM is connected");
+        tokens.map(|token| token.expect("the directory can be read")).map(|token| {
+            let copy = self.dir.join(token.file_name()).with_extension("copy");
+            (token.path().join("token.object"), copy)
+        })
     }
 
     fn removed_tokens(&self) -> PathBuf {

@@ -74,6 +74,23 @@ fn the_check_names_what_a_token_lacks_and_leaves_no_key() {
 }
 
 #[test]
+fn a_token_that_a_kill_has_emptied_is_missing_until_the_harness_repairs_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = SoftHsm::create(dir.path());
+    tokens.add_token("n1", PIN);
+    let mut command = check();
+    command.args(["--token-label", "n1", "--pin-env", "PIN", "--module"]).arg(softhsm::module());
+    command.env("SOFTHSM2_CONF", tokens.configuration());
+
+    let token = std::fs::read_dir(dir.path().join("tokens")).unwrap().next().unwrap().unwrap();
+    std::fs::write(token.path().join("token.object"), "").unwrap();
+    let (_, error) = finish(&mut command, 1);
+    assert!(error.contains("no token with the label \"n1\" is present"), "{error}");
+    tokens.repair_tokens();
+    assert_eq!(finish(&mut command, 0).0["usable"], true);
+}
+
+#[test]
 fn the_check_takes_the_token_from_a_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let tokens = SoftHsm::create(dir.path());
