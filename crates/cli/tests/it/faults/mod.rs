@@ -1,5 +1,6 @@
 //! Crashes, pauses, wrong clocks and failing disks, and the recovery afterwards.
 
+mod acknowledged_writes;
 mod bad_disk;
 mod catch_up;
 mod clocks;

@@ -5,75 +5,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
+use super::acknowledged_writes::{Workload, check_written, write_one};
 use crate::harness::files::{copy_tree, read_tree};
 use crate::harness::{self, Cluster, LONG, conclave, json, run, wait_for};
 use serde_json::Value;
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
-
-/// A ciphertext, with the key and the log index of the encryption.
-struct AcknowledgedWrite {
-    key: String,
-    ciphertext: PathBuf,
-    log_index: u64,
-}
-
-/// A thread that creates keys and encrypts, until stopped or until a request fails.
-struct Workload {
-    stop: Arc<AtomicBool>,
-    thread: JoinHandle<Vec<AcknowledgedWrite>>,
-}
-
-impl Workload {
-    fn start(cluster: &Cluster) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let (stop_flag, env) = (stop.clone(), cluster.env().clone());
-        let dir = cluster.dir.path().to_owned();
-        let thread = std::thread::spawn(move || {
-            let mut written = Vec::new();
-            while !stop_flag.load(Ordering::Relaxed) {
-                let Some(one) = write_one(&env, &dir, written.len()) else { break };
-                written.push(one);
-            }
-            written
-        });
-        Self { stop, thread }
-    }
-
-    /// Stops the thread and returns the acknowledged writes.
-    fn end(self) -> Vec<AcknowledgedWrite> {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().unwrap()
-    }
-}
-
-fn write_one(
-    env: &BTreeMap<String, String>,
-    dir: &Path,
-    number: usize,
-) -> Option<AcknowledgedWrite> {
-    let cli = || {
-        let mut command = conclave();
-        command.envs(env).args(["--timeout", "5", "--output", "json"]);
-        command
-    };
-    let created = json(cli().args(["key", "create"])).ok()?;
-    let key = created["key_id"].as_str()?.to_owned();
-    let ciphertext = dir.join(format!("ciphertext-{number}"));
-    let plaintext = dir.join(format!("plaintext-{number}"));
-    fs::write(&plaintext, format!("secret {number}")).ok()?;
-    let mut encrypt = cli();
-    encrypt.args(["encrypt", "--key", &key, "--in"]).arg(&plaintext).arg("--out").arg(&ciphertext);
-    let encrypted = json(&mut encrypt).ok()?;
-    let revision = encrypted["revision"].as_str()?.to_owned();
-    let log_index = revision.split(':').nth(1)?.parse().ok()?;
-    Some(AcknowledgedWrite { key, ciphertext, log_index })
-}
 
 fn inspect(source: &[&str]) -> Result<Value, String> {
     json(conclave().args(["--output", "json", "recover", "inspect"]).args(source))
@@ -101,21 +40,6 @@ fn recover(cluster: &Cluster, id: &str, shares: &[PathBuf]) -> Result<Value, Str
 
 fn shares(cluster: &Cluster, numbers: &[usize]) -> Vec<PathBuf> {
     numbers.iter().map(|number| cluster.share_file(*number)).collect()
-}
-
-/// Decrypts all ciphertexts acknowledged up to the log index `up_to`, and returns the count.
-fn check_written(cluster: &Cluster, written: &[AcknowledgedWrite], up_to: u64) -> usize {
-    let mut checked = 0;
-    for (number, one) in written.iter().enumerate() {
-        if one.log_index > up_to {
-            continue;
-        }
-        let mut decrypt = cluster.cli();
-        decrypt.args(["--timeout", "30", "decrypt", "--in"]).arg(&one.ciphertext);
-        assert_eq!(run(&mut decrypt), format!("secret {number}").as_bytes(), "{}", one.key);
-        checked += 1;
-    }
-    checked
 }
 
 /// Asserts that the whole audit log verifies and records the recovery.
