@@ -83,15 +83,26 @@ impl DataDir {
         fs::remove_dir(&top).map_err(io_at(&top))
     }
 
+    /// Whether `path` has files that a recovery must not replace. Creates and locks nothing.
+    pub(crate) fn has_data(path: &Path) -> Result<bool, DataDirError> {
+        if !exists(path)? {
+            return Ok(false);
+        }
+        for entry in fs::read_dir(path).map_err(io_at(path))? {
+            let name = entry.map_err(io_at(path))?.file_name();
+            if ![LOCK, LOST_AND_FOUND, ENROLMENT, UNFINISHED].iter().any(|allowed| name == *allowed)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns false if the directory has data. Otherwise removes the leftovers of an earlier
     /// recovery, and the enrolment key of a node that was started before the recovery.
     pub(crate) fn reset_if_unused(&self) -> Result<bool, DataDirError> {
-        for entry in fs::read_dir(&self.path).map_err(io_at(&self.path))? {
-            let name = entry.map_err(io_at(&self.path))?.file_name();
-            if ![LOCK, LOST_AND_FOUND, ENROLMENT, UNFINISHED].iter().any(|allowed| name == *allowed)
-            {
-                return Ok(false);
-            }
+        if Self::has_data(&self.path)? {
+            return Ok(false);
         }
         self.clear_unfinished()?;
         let path = self.path.join(ENROLMENT);

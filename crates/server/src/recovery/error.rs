@@ -45,9 +45,17 @@ pub enum RecoverError {
         /// The cluster in the certificate.
         cluster: String,
     },
-    /// The operator shares do not match the source.
+    /// An operator share does not match the source.
+    #[error("the share given in position {position}: {reason}")]
+    Share {
+        /// The place among the files or the typed shares, from 1.
+        position: usize,
+        /// Why it was refused.
+        reason: PoolError,
+    },
+    /// The shares are genuine, but do not open the source.
     #[error(transparent)]
-    Shares(#[from] PoolError),
+    Shares(PoolError),
     /// Fewer than k operator shares were given.
     #[error("{given} distinct operator shares were given, but the threshold is {threshold}")]
     TooFewShares {

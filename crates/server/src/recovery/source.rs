@@ -268,7 +268,7 @@ pub(super) fn decrypt_roots(
 ) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
     let mut pool = OperatorSharePool::default();
     let mut other_generation = None;
-    for share in shares {
+    for (position, share) in (1..).zip(shares) {
         match pool.add(share, domain, record, 0) {
             Ok(PoolProgress::Incomplete { .. }) => {}
             Ok(PoolProgress::Complete(operator)) => {
@@ -279,18 +279,15 @@ pub(super) fn decrypt_roots(
                     Ok((operator, roots))
                 };
             }
-            Err(error @ PoolError::OtherGeneration { .. }) => {
-                other_generation = other_generation.or(Some(error));
+            Err(reason @ PoolError::OtherGeneration { .. }) => {
+                other_generation.get_or_insert(RecoverError::Share { position, reason });
             }
-            Err(error) => return Err(error.into()),
+            Err(reason @ PoolError::Record) => return Err(RecoverError::Shares(reason)),
+            Err(reason) => return Err(RecoverError::Share { position, reason }),
         }
     }
-    Err(match other_generation {
-        Some(error) => error.into(),
-        None => {
-            RecoverError::TooFewShares { given: pool.len(), threshold: record.split.threshold() }
-        }
-    })
+    let threshold = record.split.threshold();
+    Err(other_generation.unwrap_or(RecoverError::TooFewShares { given: pool.len(), threshold }))
 }
 
 fn public_record(

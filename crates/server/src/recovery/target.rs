@@ -8,7 +8,7 @@ use conclave_proto::Feature;
 use conclave_seal::membership::Placement;
 
 use crate::config::Config;
-use crate::data_dir::renewed_tls;
+use crate::data_dir::{DataDir, renewed_tls};
 use crate::recovery::error::RecoverError;
 use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{DomainTerms, OpenedSource, SourceSummary};
@@ -65,6 +65,27 @@ pub fn check_target(
     options: &RecoveryOptions,
 ) -> Result<(), RecoverError> {
     Target::load(config, options)?.check_terms(terms)
+}
+
+/// Makes those checks of [`begin`](super::begin()) that need no key, so that an operator
+/// learns of a refusal before confirming the losses.
+///
+/// # Errors
+/// If the certificate or the options do not fit the source, or the data directory is not empty.
+pub fn check_begin(
+    config: &Path,
+    summary: &SourceSummary,
+    options: &RecoveryOptions,
+) -> Result<(), RecoverError> {
+    let target = Target::load(config, options)?;
+    target.check(summary)?;
+    let data_dir = target.config.data_dir;
+    if DataDir::has_data(&data_dir)? {
+        // Report a running node first: nobody should move its directory aside.
+        DataDir::open(&data_dir)?;
+        return Err(RecoverError::NotEmpty(data_dir));
+    }
+    Ok(())
 }
 
 /// Checks the `region` of the node `name` in a recovery. Returns the next placement, if

@@ -160,6 +160,7 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     };
 
     let summary = app.wait("reading", recovery::inspect(&source)).await?;
+    recovery::check_begin(config, &summary, &options)?;
     app.show_for_review(&(report + OLD_NODES_WARNING + "\n"), !args.yes)?;
     if !args.yes {
         recover::confirm(&summary.domain)?;

@@ -166,8 +166,7 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let shares = read_or_prompt(app, &args.share_files)?;
     let summary = inspect(app, &source).await?;
     let mut options = args.flags.options();
-    recovery::check_target(&args.config, &summary.terms, &options)?;
-    options.check_audit_loss(&summary)?;
+    recovery::check_begin(&args.config, &summary, &options)?;
     if let Some(journal) = args.journal.open(&summary, &options).await? {
         let saved =
             recovery::read_saved_keys(&source, &journal.repository, &shares, &journal.options);

@@ -19,9 +19,15 @@ fn inspect(source: &[&str]) -> Result<Value, String> {
 }
 
 fn begin(source: &[&str], config: &Path, shares: &[PathBuf]) -> Command {
+    let mut command = begin_unconfirmed(source, config, shares);
+    command.arg("--yes");
+    command
+}
+
+fn begin_unconfirmed(source: &[&str], config: &Path, shares: &[PathBuf]) -> Command {
     let mut command = conclave();
     command.args(["--output", "json", "recover", "begin"]).args(source);
-    command.arg("--config").arg(config).arg("--yes").stdin(Stdio::null());
+    command.arg("--config").arg(config).stdin(Stdio::null());
     shares.iter().for_each(|share| {
         command.arg("--share-file").arg(share);
     });
@@ -118,13 +124,18 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
 
     interrupted(&cluster, &survivor, &from, &source, &original, &newer);
     let config = &cluster.node(&survivor).config;
+    let mixed = [newer[1].clone(), older[0].clone()];
+    let refused = json(&mut begin(&from, config, &mixed)).unwrap_err();
+    assert!(refused.contains("position 2: this operator share is of generation 1"), "{refused}");
     let created = json(&mut begin(&from, config, &newer)).unwrap();
     let raft_id = created["raft_id"].as_u64().unwrap();
     assert!(raft_id > last_index + (1 << 40), "{created}");
     assert!(read_tree(&source) == original, "the source was changed");
     // A second recovery must not overwrite the first.
-    let refused = json(&mut begin(&from, config, &newer)).unwrap_err();
-    assert!(refused.contains("not empty"), "{refused}");
+    for command in [begin, begin_unconfirmed] {
+        let refused = json(&mut command(&from, config, &newer)).unwrap_err();
+        assert!(refused.contains("not empty"), "{refused}");
+    }
 
     cluster.restart(&survivor);
     let own = wait_for("the node to say what it is", LONG, || {

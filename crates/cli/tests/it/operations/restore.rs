@@ -123,6 +123,21 @@ fn each_backup_under_load_restores_exactly_its_writes_under_another_seal() {
 }
 
 #[test]
+fn a_restore_refuses_a_used_data_directory_before_it_asks_for_confirmation() {
+    let mut cluster = Cluster::start(1);
+    let dir = cluster.dir.path().join("backups");
+    let mut restore = restore_command(&cluster, &dir, &create(cluster.cli(), &dir));
+    restore.arg("--config").arg(&cluster.node("n1").config);
+    let refused = json(&mut restore).unwrap_err();
+    assert!(refused.contains("in use"), "{refused}");
+    cluster.kill("n1");
+    let refused = json(&mut restore).unwrap_err();
+    assert!(refused.contains("is not empty"), "{refused}");
+    // A dry run may precede the move of the old directory.
+    run(restore.arg("--dry-run"));
+}
+
+#[test]
 fn a_restored_domain_destroys_no_key_for_a_week() {
     if !faults::ready() {
         return;
