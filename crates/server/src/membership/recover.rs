@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use conclave_api::error::{RequestError, invalid, precondition, unavailable};
 use conclave_audit::action::AuditAction;
 use conclave_audit::parameters::{LOSSLESS, MADE_WITH_SHARES, Step};
-use conclave_crypto::SystemEntropy;
+use conclave_crypto::{Key, SystemEntropy};
 use conclave_kms::residency::check_new_regions;
 use conclave_proto::Feature;
 use conclave_proto::record::{Admissions, ClientHold, RecoveryPoint};
@@ -32,7 +32,7 @@ use conclave_seal::members::recipients;
 use conclave_seal::membership::Placement;
 use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
 use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
-use conclave_seal::{EpochNumber, OperatorKey, OperatorKeyRecord, dealing};
+use conclave_seal::{EpochNumber, Keyring, OperatorKey, OperatorKeyRecord, dealing};
 use conclave_store::{AuditStart, Kind, RecordId, View, Write, feature_level};
 use prost::Message;
 use tracing::{info, warn};
@@ -75,10 +75,11 @@ pub(crate) async fn recover_with_shares(
     record_or_defer_event(hosted, procedure.event(vec![Step::Begin.to_parameter()])).await;
     let record = hosted.seal().operator_record().cloned();
     let roots = record.map(|record| operator.unwrap_roots(hosted.domain_id(), &record));
-    let Some((number, _)) = roots.as_ref().and_then(|roots| roots.last()) else {
+    let Some((number, newest_root)) = roots.as_ref().and_then(|roots| roots.last()) else {
         return Err(precondition("the records of this node have no root key for these operators"));
     };
     let number = *number;
+    let has_other_id = contradicts_configured_id(hosted, &operator, newest_root);
     warn!(epoch = %number, "opening with operator shares alone");
     // Start with the newest root key, whose share authenticates the disk. Older root keys may have
     // leaked.
@@ -98,6 +99,12 @@ pub(crate) async fn recover_with_shares(
             drop(seal);
             hosted.install_root(epoch, root);
         }
+    }
+    if !hosted.holds_root() && has_other_id {
+        // The text has no id, because an impostor could send the same text with its own.
+        return Err(precondition(
+            "`domain_id` in this node's configuration is of later operator shares, or of another domain. To go on with these shares, put the id that was printed with them into `domain_id` and CONCLAVE_DOMAIN_ID, and restart the node",
+        ));
     }
     if !hosted.holds_root() {
         let detail = hosted.detail();
@@ -139,6 +146,15 @@ pub(crate) async fn recover_with_shares(
         skipped_keys,
         lost_aliases,
     })
+}
+
+/// Whether the records belong to these operators, but cannot prove the configured domain id. This
+/// happens if the operator shares were replaced after the backup or the disk was written.
+fn contradicts_configured_id(hosted: &HostedDomain, operator: &OperatorKey, root: &Key) -> bool {
+    let Ok(keyring) = Keyring::open(root, &hosted.replica.view()) else { return false };
+    let identity = keyring.identity_key();
+    identity.keys().domain() == operator.domain()
+        && hosted.known_id().verify_proof(&identity.sign(&[]), &[]).is_err()
 }
 
 /// Checks that this node may have the root key. Returns the next placement, if the operators have

@@ -208,6 +208,8 @@ pub(crate) fn write_next_steps(
          Next: start that node as usual, with {}. Then open the node with\n\
          `conclave recover finish`, its start code, and {operator_threshold} operator shares \
          of generation {operator_generation}.\n\
+         If these shares were replaced since, first put their domain id back into `domain_id`\n\
+         and CONCLAVE_DOMAIN_ID.\n\
          Add more nodes with `conclave node add`.",
         created.data_dir.display(),
         created.node,

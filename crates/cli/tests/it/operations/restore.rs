@@ -138,6 +138,32 @@ fn a_restore_refuses_a_used_data_directory_before_it_asks_for_confirmation() {
 }
 
 #[test]
+fn a_backup_from_before_new_shares_opens_only_under_its_own_domain_id() {
+    let mut cluster = Cluster::start(1);
+    let key = new_key(&cluster);
+    let dir = cluster.dir.path().join("backups");
+    let made = create(cluster.cli(), &dir);
+    let (old_shares, old_id) = cluster.deal_operator_shares();
+    let (_, new_id) = cluster.use_operator_shares((old_shares, old_id.clone()));
+    cluster.kill("n1");
+    std::fs::remove_dir_all(&cluster.node("n1").data_dir).unwrap();
+    let config = cluster.node("n1").config.clone();
+    let settings = std::fs::read_to_string(&config).unwrap();
+    run(restore_command(&cluster, &dir, &made).arg("--yes").arg("--config").arg(&config));
+
+    let finish_under = |cluster: &mut Cluster, id: &str| {
+        std::fs::write(&config, format!("domain_id = {id:?}\n{settings}")).unwrap();
+        cluster.restart("n1");
+        json(&mut cluster.command("recover finish", &[1, 2, 3]))
+    };
+    let refused = finish_under(&mut cluster, &new_id).unwrap_err();
+    assert!(refused.contains("is of later operator shares"), "{refused}");
+    cluster.kill("n1");
+    finish_under(&mut cluster, &old_id).unwrap();
+    assert_eq!(keys::key(&cluster, &["describe", &key]).unwrap()["state"], "Enabled");
+}
+
+#[test]
 fn a_restored_domain_destroys_no_key_for_a_week() {
     if !faults::ready() {
         return;
