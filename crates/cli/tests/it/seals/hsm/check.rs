@@ -85,7 +85,7 @@ fn a_token_that_a_kill_has_emptied_is_missing_until_the_harness_repairs_it() {
     let token = std::fs::read_dir(dir.path().join("tokens")).unwrap().next().unwrap().unwrap();
     std::fs::write(token.path().join("token.object"), "").unwrap();
     let (_, error) = finish(&mut command, 1);
-    assert!(error.contains("no token with the label \"n1\" is present"), "{error}");
+    assert!(error.contains(r#"no token with the label \"n1\" is present"#), "{error}");
     tokens.repair_tokens();
     assert_eq!(finish(&mut command, 0).0["usable"], true);
 }
