@@ -61,7 +61,7 @@ fn a_changed_bit_is_detected_or_repaired() {
         wait_for_snapshot(&cluster, &id, &load);
         cluster.kill(&id);
         while !do_damage(&cluster, &id, damage, &mut rng) {
-            eprintln!("no log after the snapshot of {id}: once more");
+            eprintln!("the log of {id} is empty: once more");
             cluster.restart(&id);
             cluster.unseal_all(&[&id]);
             load.wait_for_more();

@@ -2,10 +2,12 @@
 //!
 //! Entries are located by content, so the tests do not depend on the layout of the log.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+
+use aho_corasick::AhoCorasick;
 
 use super::super::load::AuditLog;
 use super::super::{Cluster, LONG, run, wait_for};
@@ -48,31 +50,15 @@ impl Cluster {
         files.iter().filter(holds).cloned().collect()
     }
 
-    /// Search patterns for the log entries after the node's snapshot: an audit commitment per
-    /// entry, in log order. Earlier entries may be garbage that is never read.
+    /// Search patterns for the entries in the node's log files: an audit commitment per entry, in
+    /// log order.
     pub fn retained_entries(&self, id: &str, log: &AuditLog) -> Vec<[u8; 32]> {
-        let snapshots = self.find_files(id, FileKind::Snapshot);
-        let after = snapshots.iter().filter_map(|file| {
-            u64::from_str_radix(file.file_stem().unwrap().to_str().unwrap(), 16).ok()
-        });
-        let after = after.max().unwrap_or_default();
-        let by_start: HashMap<&[u8], &(u64, [u8; 32])> = log
-            .commitments()
-            .iter()
-            .filter(|(index, commitment)| *index > after && commitment[0] != 0)
-            .map(|entry| (&entry.1[..8], entry))
-            .collect();
+        let entries = log.commitments();
+        let patterns = AhoCorasick::new(entries.iter().map(|(_, commitment)| commitment)).unwrap();
         let mut kept = BTreeMap::new();
         for file in self.files_of(id, FileKind::Log) {
             let text = fs::read(file).unwrap();
-            // Skip the preallocated zeros.
-            let starts = (0..text.len().saturating_sub(32)).filter(|at| text[*at] != 0);
-            for at in starts {
-                let Some((index, commitment)) = by_start.get(&text[at..at + 8]) else { continue };
-                if text[at..].starts_with(commitment) {
-                    kept.insert(*index, *commitment);
-                }
-            }
+            kept.extend(patterns.find_iter(&text).map(|found| entries[found.pattern().as_usize()]));
         }
         kept.into_values().collect()
     }
@@ -92,11 +78,12 @@ impl Cluster {
 /// Flips a bit at `distance` from every occurrence of `bytes`. A log may hold stale copies of an
 /// entry beside the live copy.
 pub fn flip_near(files: &[PathBuf], bytes: &[u8], distance: usize, bit: u8) {
+    let pattern = AhoCorasick::new([bytes]).unwrap();
     let mut changed = 0;
     for file in files {
         let text = fs::read(file).unwrap();
-        for offset in find(&text, bytes) {
-            flip(file, offset + distance, bit).unwrap();
+        for found in pattern.find_iter(&text) {
+            flip(file, found.start() + distance, bit).unwrap();
             changed += 1;
         }
     }
@@ -127,11 +114,6 @@ fn flip(path: &Path, offset: usize, bit: u8) -> Option<()> {
     file.read_exact_at(&mut byte, offset as u64).unwrap();
     file.write_all_at(&[byte[0] ^ (1 << bit)], offset as u64).unwrap();
     Some(())
-}
-
-fn find<'a>(text: &'a [u8], bytes: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
-    let starts = (0..text.len()).filter(move |at| text[*at] == bytes[0]);
-    starts.filter(move |at| text[*at..].starts_with(bytes))
 }
 
 /// Every file under a directory, sorted.
