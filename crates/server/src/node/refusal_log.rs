@@ -12,9 +12,9 @@ use conclave_transport::QuotaGroup;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 
-/// The refused credentials of one [`REFUSAL_INTERVAL`]. Further refusals are only counted.
+/// The refused credentials of one [`Class`] at a time. Further refusals are only counted.
 const REFUSED_MAX: usize = 64;
-/// The same for each further account, which must not hide the refusals of others.
+/// The same for a class of a further account.
 const REFUSED_OF_ACCOUNT_MAX: usize = 16;
 /// The least time between two summaries for the same credential.
 pub(crate) const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
@@ -56,11 +56,28 @@ enum Credential {
     Name(String),
 }
 
+/// Each class has its own room in the table, so that its refusals cannot hide those of another.
+#[derive(PartialEq, Eq)]
+struct Class {
+    further_account: Option<QuotaGroup>,
+    is_node: bool,
+    /// Anybody can collect copies of certificates, and show them once they have expired.
+    is_key_proved: bool,
+}
+
 impl RefusedCall {
     /// The call of a client whose certificate or signature is genuine.
     pub(crate) fn by(caller: Caller, reason: Refusal, group: Option<QuotaGroup>) -> Self {
         let listener = if caller.certificate.is_some() { "api" } else { "sigv4" };
         Self { caller, reason, listener, is_key_proved: true, group }
+    }
+
+    fn class(&self) -> Class {
+        Class {
+            further_account: self.group.filter(|group| group.is_capped()),
+            is_node: self.caller.principal.starts_with("node/"),
+            is_key_proved: self.is_key_proved,
+        }
     }
 }
 
@@ -123,9 +140,9 @@ impl RefusalLog {
 }
 
 fn has_room(refused: &HashMap<Credential, Refusals>, call: &RefusedCall) -> bool {
-    let account = |call: &RefusedCall| call.group.filter(|group| group.is_capped());
-    let listed = refused.values().filter(|known| account(&known.last) == account(call)).count();
-    listed < if account(call).is_some() { REFUSED_OF_ACCOUNT_MAX } else { REFUSED_MAX }
+    let class = call.class();
+    let listed = refused.values().filter(|known| known.last.class() == class).count();
+    listed < if class.further_account.is_some() { REFUSED_OF_ACCOUNT_MAX } else { REFUSED_MAX }
 }
 
 impl Credential {
@@ -145,7 +162,8 @@ mod tests {
     use super::*;
 
     fn call(name: &str) -> RefusedCall {
-        RefusedCall::by(Caller::node(name), CertificateRefusal::TokenUsed.into(), None)
+        let caller = Caller { principal: name.to_owned(), ..Caller::node(name) };
+        RefusedCall::by(caller, CertificateRefusal::TokenUsed.into(), None)
     }
 
     /// The counts in the summaries that are due.
@@ -188,6 +206,20 @@ mod tests {
             |number: &usize| log.count_unless_first(call(&number.to_string()), Instant::now());
         assert_eq!((0..REFUSED_MAX + 10).filter(is_first).count(), REFUSED_MAX);
         assert_eq!(log.unlisted.load(Ordering::Relaxed), 10);
+    }
+
+    #[test]
+    fn clients_nodes_and_copied_certificates_do_not_hide_each_other() {
+        let (log, now) = (RefusalLog::default(), Instant::now());
+        for (name, is_key_proved) in
+            [("copy", false), ("node/copy", false), ("app", true), ("node/n", true)]
+        {
+            for number in 0..=REFUSED_MAX {
+                log.count(RefusedCall { is_key_proved, ..call(&format!("{name}{number}")) }, now);
+            }
+            assert_eq!(audit(&log, now).len(), REFUSED_MAX, "{name}");
+        }
+        assert_eq!(log.unlisted.load(Ordering::Relaxed), 4);
     }
 
     #[test]
