@@ -223,7 +223,7 @@ pub enum ProofError {
     Sealed,
     /// The node belongs to another domain.
     #[error(
-        "the node claims to belong to domain {found}, not to {expected}; check the endpoint, and compare CONCLAVE_DOMAIN_ID with what `conclave operator init` or `conclave operator deal` printed last"
+        "the node claims to belong to domain {found}, not to {expected}; check the endpoint, and compare CONCLAVE_DOMAIN_ID with the id that `conclave operator init` or `conclave operator deal` printed for the shares in use; after a restore, these are the backup's shares"
     )]
     OtherDomain {
         /// The domain of the node.

@@ -214,6 +214,11 @@ fn parse_enrolment_key(path: &Path, bytes: Vec<u8>) -> Result<HpkePrivateKey, Da
 pub(crate) fn open_read_only(
     path: &Path,
 ) -> Result<(Option<File>, Option<DomainDir>), DataDirError> {
+    Ok((lock_without_writing(path)?, scan_domains(&path.join("domains"))?.0))
+}
+
+/// Takes the lock of a data directory, if the directory has a lock file.
+pub(crate) fn lock_without_writing(path: &Path) -> Result<Option<File>, DataDirError> {
     let lock_path = path.join("lock");
     let lock = match File::open(&lock_path) {
         Ok(lock) => Some(lock),
@@ -226,7 +231,7 @@ pub(crate) fn open_read_only(
     if !lock.as_ref().is_none_or(is_free) {
         return Err(DataDirError::InUse { path: path.to_owned() });
     }
-    Ok((lock, scan_domains(&path.join("domains"))?.0))
+    Ok(lock)
 }
 
 /// Finds the domain directory with an identity file. Also returns all directories without an

@@ -34,5 +34,5 @@ pub use promotion::{Promotion, Survey};
 pub use saved_keys::{JournalSummary, KeySummary, SavedKeys, SkippedKey};
 pub use source::{DomainTerms, RecoveryInput, SourceSummary, default_audit_dir, inspect};
 pub(crate) use target::admit_region;
-pub use target::{RecoveryOptions, check_begin, check_target};
+pub use target::{RecoveryOptions, check_begin, check_target, check_unused};
 pub use verdict::{LogPosition, MemberAnswer, Obstacle, PeerReport, QUIET_PERIOD, Verdict};

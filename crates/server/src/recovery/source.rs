@@ -83,6 +83,7 @@ pub struct SourceSummary {
     pub operator_shares: u8,
     /// The limits on a recovery.
     pub terms: DomainTerms,
+    operator_record: Box<OperatorKeyRecord>,
 }
 
 /// The public records that limit a recovery.
@@ -119,6 +120,15 @@ impl SourceSummary {
     /// The number of recovered log entries beyond the stored commit index.
     pub fn uncertain_entries(&self) -> u64 {
         self.last_index.saturating_sub(self.committed_index)
+    }
+
+    /// Checks that the operator `shares` fit the source. This combines them, so check the target
+    /// first.
+    ///
+    /// # Errors
+    /// If a share is invalid or of another generation, or there are too few.
+    pub fn check_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), RecoverError> {
+        decrypt_roots(DomainId(self.domain_id), &self.operator_record, shares).map(drop)
     }
 }
 
@@ -236,6 +246,7 @@ impl LockedSource {
             operator_threshold: operator.split.threshold(),
             operator_shares: operator.split.shares(),
             terms: DomainTerms::read(&contents.keys),
+            operator_record: Box::new(operator),
         })
     }
 }

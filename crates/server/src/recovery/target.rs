@@ -8,7 +8,7 @@ use conclave_proto::Feature;
 use conclave_seal::membership::Placement;
 
 use crate::config::Config;
-use crate::data_dir::{DataDir, renewed_tls};
+use crate::data_dir::{DataDir, lock_without_writing, renewed_tls};
 use crate::recovery::error::RecoverError;
 use crate::recovery::saved_keys::SavedKeys;
 use crate::recovery::source::{DomainTerms, OpenedSource, SourceSummary};
@@ -79,13 +79,15 @@ pub fn check_begin(
 ) -> Result<(), RecoverError> {
     let target = Target::load(config, options)?;
     target.check(summary)?;
-    let data_dir = target.config.data_dir;
-    if DataDir::has_data(&data_dir)? {
-        // Report a running node first: nobody should move its directory aside.
-        DataDir::open(&data_dir)?;
-        return Err(RecoverError::NotEmpty(data_dir));
-    }
-    Ok(())
+    target.check_unused()
+}
+
+/// Makes those checks of [`check_begin`] that need no source.
+///
+/// # Errors
+/// If the configuration or the certificate is invalid, or the data directory is not empty.
+pub fn check_unused(config: &Path) -> Result<(), RecoverError> {
+    Target::load(config, &RecoveryOptions::default())?.check_unused()
 }
 
 /// Checks the `region` of the node `name` in a recovery. Returns the next placement, if
@@ -158,6 +160,16 @@ impl Target {
     ) -> Result<Option<Placement>, RecoverError> {
         let add_region = self.options.add_region.as_ref().map(AsRef::as_ref);
         admit_region(terms.placement.as_ref(), (&self.name, &self.region), add_region)
+    }
+
+    fn check_unused(&self) -> Result<(), RecoverError> {
+        let data_dir = &self.config.data_dir;
+        // Report a running node first: nobody should move its directory aside.
+        lock_without_writing(data_dir)?;
+        match DataDir::has_data(data_dir)? {
+            true => Err(RecoverError::NotEmpty(data_dir.clone())),
+            false => Ok(()),
+        }
     }
 
     fn check_terms(&self, terms: &DomainTerms) -> Result<(), RecoverError> {

@@ -71,9 +71,12 @@ two histories. To rehearse a restore, use `conclave drill restore`.\n";
 
 pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let journal_options = saved_keys::options(args.keys_until, &args.flags.options())?;
-    let shares = read_or_prompt(app, &args.share_files)?;
+    if let (Some(config), false) = (&args.config, args.dry_run) {
+        recovery::check_unused(config)?;
+    }
     let repository = Repository::open(&args.location)?;
     let id = &repository.select(args.backup.as_deref()).await?.pop().unwrap_or_default();
+    let shares = read_or_prompt(app, &args.share_files)?;
     let domain = domain_of(&shares)?;
     let (signed, backup) =
         app.wait("verifying", download(&repository, id, domain)).await.map_err(|error| {

@@ -163,10 +163,11 @@ async fn inspect(app: &App, source: &RecoveryInput) -> Result<SourceSummary, Cli
 /// Creates the data directory. The losses are printed first, even with `--yes`.
 async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
-    let shares = read_or_prompt(app, &args.share_files)?;
     let summary = inspect(app, &source).await?;
     let mut options = args.flags.options();
     recovery::check_begin(&args.config, &summary, &options)?;
+    let shares = read_or_prompt(app, &args.share_files)?;
+    summary.check_shares(&shares)?;
     if let Some(journal) = args.journal.open(&summary, &options).await? {
         let saved =
             recovery::read_saved_keys(&source, &journal.repository, &shares, &journal.options);
@@ -259,7 +260,7 @@ fn to_text(summary: &SourceSummary) -> String {
     );
     let snapshot = summary.snapshot_index.map(|index| index.to_string()).unwrap_or_default();
     let facts = lines([
-        ("domain", format!("{} ({})", summary.domain, hex::encode(summary.domain_id))),
+        ("domain", format!("{} (first id {})", summary.domain, hex::encode(summary.domain_id))),
         ("members on record", summary.members.join(", ")),
         ("last log entry", format!("index {last_index}, term {last_term}")),
         ("known as committed", committed_index.to_string()),

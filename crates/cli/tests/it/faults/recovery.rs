@@ -125,15 +125,15 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
     interrupted(&cluster, &survivor, &from, &source, &original, &newer);
     let config = &cluster.node(&survivor).config;
     let mixed = [newer[1].clone(), older[0].clone()];
-    let refused = json(&mut begin(&from, config, &mixed)).unwrap_err();
+    let refused = json(&mut begin_unconfirmed(&from, config, &mixed)).unwrap_err();
     assert!(refused.contains("position 2: this operator share is of generation 1"), "{refused}");
     let created = json(&mut begin(&from, config, &newer)).unwrap();
     let raft_id = created["raft_id"].as_u64().unwrap();
     assert!(raft_id > last_index + (1 << 40), "{created}");
     assert!(read_tree(&source) == original, "the source was changed");
     // A second recovery must not overwrite the first.
-    for command in [begin, begin_unconfirmed] {
-        let refused = json(&mut command(&from, config, &newer)).unwrap_err();
+    for mut command in [begin(&from, config, &newer), begin_unconfirmed(&from, config, &[])] {
+        let refused = json(&mut command).unwrap_err();
         assert!(refused.contains("not empty"), "{refused}");
     }
 

@@ -131,8 +131,15 @@ fn a_restore_refuses_a_used_data_directory_before_it_asks_for_confirmation() {
     let refused = json(&mut restore).unwrap_err();
     assert!(refused.contains("in use"), "{refused}");
     cluster.kill("n1");
-    let refused = json(&mut restore).unwrap_err();
-    assert!(refused.contains("is not empty"), "{refused}");
+    let lock = cluster.node("n1").data_dir.join("lock");
+    std::fs::remove_file(&lock).unwrap();
+    let mut without_shares = cluster.cli();
+    without_shares.args(["backup", "restore"]).arg(&dir);
+    without_shares.arg("--config").arg(&cluster.node("n1").config);
+    for command in [&mut restore, &mut without_shares] {
+        let refused = json(command).unwrap_err();
+        assert!(refused.contains("is not empty") && !lock.exists(), "{refused}");
+    }
     // A dry run may precede the move of the old directory.
     run(restore.arg("--dry-run"));
 }
