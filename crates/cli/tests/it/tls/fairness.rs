@@ -2,8 +2,8 @@
 //! principals. Others must still get their answers, for cheap requests and for the same kind of
 //! request. `CONCLAVE_FLOODS=Batches,RsaKeys` runs only these floods.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use futures::{StreamExt, stream};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::Channel;
@@ -73,7 +74,7 @@ async fn a_flood_of_costly_requests_delays_only_its_sender() {
     let cluster = Cluster::start(1);
     let load = |name| Certificate::load(&cluster.pki(), name);
     let [user, auditor, administrator] =
-        ["key-user", "auditor", "key-administrator"].map(|name| dial(&cluster, &load(name)));
+        ["key-user", "auditor", "key-administrator"].map(|name| dial_apart(&cluster, &load(name)));
     let keys = fill(administrator.clone(), "000000000000").await;
     let scene = Scene {
         flooders: vec![load("dev"); CONNECTIONS],
@@ -99,18 +100,26 @@ async fn a_flood_through_a_hundred_principals_delays_only_their_account() {
         flooders.push(loud.add(&format!("app{number}"), &roles).await);
     }
     let key_counter = dial(&cluster, &loud.add("counter", &["key-administrator"]).await);
-    let administrator = dial(&cluster, &calm.add("kim", &["key-administrator"]).await);
+    let administrator = dial_apart(&cluster, &calm.add("kim", &["key-administrator"]).await);
     let scene = Scene {
         flooders,
         flooded_keys: fill(key_counter.clone(), loud.id).await,
         is_by_account: true,
         key_counter,
-        user: dial(&cluster, &calm.add("app", &["key-user"]).await),
-        auditor: dial(&cluster, &calm.add("lee", &["auditor"]).await),
+        user: dial_apart(&cluster, &calm.add("app", &["key-user"]).await),
+        auditor: dial_apart(&cluster, &calm.add("lee", &["auditor"]).await),
         keys: fill(administrator.clone(), calm.id).await,
         administrator,
     };
     flood_in_every_way(&cluster, scene).await;
+}
+
+/// A connection on other threads than the flood. On the same threads, a call would wait inside this
+/// process while the flood encodes its requests, and the node would get the blame.
+fn dial_apart(cluster: &Cluster, certificate: &Certificate) -> Channel {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
+    let _entered = RUNTIME.enter();
+    dial(cluster, certificate)
 }
 
 async fn flood_in_every_way(cluster: &Cluster, scene: Scene) {
@@ -126,7 +135,7 @@ async fn flood_in_every_way(cluster: &Cluster, scene: Scene) {
         count_keys(&channels[channels.len() - 1]).await;
     }
 
-    // Encode only once. Otherwise the flood would delay the other principals inside this process.
+    // Encode only once, so that the node is the bottleneck.
     let tags = vec![v1::Tag::default(); 30_000];
     let empty_tags = v1::CreateKeyRequest { tags, ..Default::default() }.encode_to_vec();
 
@@ -210,7 +219,12 @@ async fn flood_in_every_way(cluster: &Cluster, scene: Scene) {
         }
         // The flood must be real work, and not only refusals.
         let (began, mut slowest) = (Instant::now(), Duration::ZERO);
-        let served_min = if matches!(flood, UnreadPolicies) { factor * 8_000 } else { 1 };
+        let served_min = match flood {
+            UnreadPolicies => factor * 8_000,
+            // The senders need seconds to encode their first batches.
+            Batches if is_soak_run() => 100,
+            _ => 1,
+        };
         // A slow machine takes minutes for these requests, so only a standstill is a failure.
         let mut last_count = 0;
         let mut last_progress = began;
