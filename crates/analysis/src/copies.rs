@@ -53,7 +53,7 @@ impl<'a> Copies<'a> {
         self.is_replica() || !self.configuration.replica_keys.is_empty()
     }
 
-    /// Whether the primary's domain lacks the key, or its link is removed.
+    /// Whether the primary's copy is gone or detached, or its link is removed.
     fn is_primary_lost(self) -> bool {
         self.configuration.primary_lost
             || self.is_replica() && !self.configuration.lost_copies.is_empty()
@@ -116,7 +116,7 @@ impl<'a> Copies<'a> {
         }
         if self.is_primary_lost() {
             notes.push(format!(
-                "primary lost: {primary} no longer has the key, or its link is removed; run `conclave key promote KEY` in one replica's domain"
+                "primary lost: {primary} no longer has the primary key, or its link is removed; run `conclave key promote KEY` in one replica's domain"
             ));
         }
         for name in self.configuration.lost_copies.iter().filter(|_| !self.is_replica()) {

@@ -302,6 +302,11 @@ impl Replication {
         self.other_copies().filter(|copy| self.is_primary() || copy.id == self.header.primary)
     }
 
+    /// Whether we take `copy` to exist, and would record the news of its end.
+    pub(crate) fn relies_on(&self, copy: &KeyCopy) -> bool {
+        !self.is_primary_lost && self.task_targets().any(|target| target == copy)
+    }
+
     /// Gives our copy a new id, also in the list of copies.
     pub(crate) fn rename_copy(&mut self, id: CopyId) {
         let listed = self.header.copies.iter_mut().map(|copy| &mut copy.id);

@@ -96,24 +96,25 @@ impl OwnCopy {
         let copies = self.stored.copies_mut();
         copies.is_handing_over &= peer.shared.header.epoch < copies.header.epoch;
         copies.is_primary_lost &= peer.holder.id != copies.header.primary;
-        if copies.is_primary() && copies.header.lists(&peer.holder) {
+        if peer.is_detached() && peer.shared.header > copies.header {
+            // We lag or were restored, and the copy stays detached whatever we send.
+            record_loss(txn, copies, &peer.holder);
+        } else if copies.is_primary() && copies.header.lists(&peer.holder) {
             let id = peer.holder.id;
-            if peer.is_detached() && peer.shared.header > copies.header {
-                // We were restored, and the copy stays detached whatever we send.
-                copies.header.drop_copy(id);
-                txn.add_parameter("Dropped", peer.holder.domain.clone());
-            } else if merged.content.pending.is_some_and(|pending| offer.has_stored(&pending)) {
+            if merged.content.pending.is_some_and(|pending| offer.has_stored(&pending)) {
                 copies.confirmed.insert(id);
             } else if self.kind.external && copies.confirmed.remove(&id) {
                 // The copy has deleted the material, or the message is old. Ask again.
                 also.push(peer.holder.clone());
             }
         }
-        let mut informed = Some((peer.holder.id, &peer.shared));
-        if self.old.is_none() {
-            // The order to create may be old, and the primary may have dropped the copy since.
-            informed = None;
+        // The message may be older than the news of its sender's end, or than the primary's drop of
+        // our new copy. Nobody repeats such news, so we ask.
+        let was_relied_on = self.old.is_some() && before.relies_on(&peer.holder);
+        if !was_relied_on && copies.relies_on(&peer.holder) {
+            also.push(peer.holder.clone());
         }
+        let informed = Some((peer.holder.id, &peer.shared));
         self.store(txn, Audience { also, informed, create: None })
     }
 
@@ -127,13 +128,7 @@ impl OwnCopy {
         if !copies.header.lists(gone) {
             return Ok(BTreeSet::new());
         }
-        if copies.is_primary() {
-            copies.header.drop_copy(gone.id);
-            txn.add_parameter("Dropped", gone.domain.clone());
-        } else if copies.header.primary == gone.id {
-            (copies.is_primary_lost, copies.is_handing_over) = (true, false);
-            txn.add_parameter("PrimaryLost", "true".to_owned());
-        }
+        record_loss(txn, copies, gone);
         self.store(txn, Audience::default())
     }
 
@@ -158,6 +153,17 @@ impl OwnCopy {
             txn.add_parameter(MATERIAL_SENT, leaving.len().to_string());
         }
         Ok(Offer::encode(&own, |id| leaving.get(id).copied()))
+    }
+}
+
+/// A primary drops the copy `lost`, and a replica that has followed it may be promoted.
+fn record_loss(txn: &mut TxnBuilder<'_>, copies: &mut Replication, lost: &KeyCopy) {
+    if copies.is_primary() && copies.header.lists(lost) {
+        copies.header.drop_copy(lost.id);
+        txn.add_parameter("Dropped", lost.domain.clone());
+    } else if copies.header.primary_copy() == lost {
+        (copies.is_primary_lost, copies.is_handing_over) = (true, false);
+        txn.add_parameter("PrimaryLost", "true".to_owned());
     }
 }
 

@@ -86,6 +86,24 @@ fn a_late_order_does_not_revive_a_replica_but_a_new_order_does() {
 }
 
 #[test]
+fn a_late_message_of_a_destroyed_primary_does_not_hide_its_loss() {
+    let (mut world, key) = World::with_key(&[]);
+    world.must(EU, replicate(&key, US));
+    let late = world.start(EU, US).remove(0).request;
+    world.drain();
+    world.remove_link(EU, US);
+    destroy(&mut world, EU, &key);
+    world.link(EU, US);
+    assert_eq!(world.findings(US), ["primary-lost eu"]);
+
+    assert_eq!(world.receive(EU, US, &late).refusal, None);
+    world.drain();
+    assert_eq!(world.findings(US), ["primary-lost eu"]);
+    world.must(US, set_primary(&key, US));
+    assert_eq!(world.line(US, &key), "PRIMARY Enabled v1 us>");
+}
+
+#[test]
 fn a_new_replica_inherits_no_grant_of_a_destroyed_replica() {
     let (mut world, key) = World::with_key(&[US]);
     let (grantee_principal, operations) = ("aud".to_owned(), strings(&["Decrypt"]));
@@ -103,4 +121,24 @@ fn a_new_replica_inherits_no_grant_of_a_destroyed_replica() {
     world.replicate(EU, &key, US);
     let list = v1::ListGrantsRequest { key_id: key.clone(), ..Default::default() };
     assert!(world.get::<v1::ListGrantsResponse>(US, list).grants.is_empty());
+}
+
+#[test]
+fn a_restored_replica_is_promoted_over_a_primary_that_was_detached_meanwhile() {
+    let (mut world, key) = World::with_key(&[US]);
+    let backups = [EU, US].map(|at| (at, world[at].store.clone()));
+    world.must(EU, set_primary(&key, US));
+    world.drain();
+    destroy(&mut world, EU, &key);
+    world.drain();
+    for (at, backup) in backups {
+        world[at].store = backup;
+        world.link(EU, US);
+    }
+    assert_eq!(world.findings(US), ["primary-lost eu"]);
+
+    world.must(US, set_primary(&key, US));
+    world.replicate(US, &key, EU);
+    assert_eq!(world.line(EU, &key), "REPLICA Enabled v1 us>eu");
+    assert!(world.findings(EU).is_empty() && world.findings(US).is_empty());
 }

@@ -65,14 +65,14 @@ impl StorageHistory {
         let Some(key) = key else { return self.forget_rotations(domain) };
         self.observe_rotations(domain, key);
         self.stored.extend(materials(key).into_iter().map(|id| (domain.info.name.clone(), id)));
-        let current = key.current().unwrap().1.id;
-        if !self.were_current.insert(current) {
-            return;
-        }
-        for copy in key.copies.iter().flat_map(Replication::other_copies) {
-            let counts = domain.link(&copy.domain).state != LinkState::Removed;
-            let has_stored = self.stored.contains(&(copy.domain.clone(), current));
-            assert!(!counts || has_stored, "invariant 2: {} lacks the version", copy.domain);
+        // The links of the primary decide, even if it keeps a higher version for its own use.
+        let usable = key.backing_keys.iter().chain([key.current().unwrap().1]);
+        for new in usable.filter(|version| self.were_current.insert(version.id)) {
+            for copy in key.copies.iter().flat_map(Replication::other_copies) {
+                let counts = domain.link(&copy.domain).state != LinkState::Removed;
+                let has_stored = self.stored.contains(&(copy.domain.clone(), new.id));
+                assert!(!counts || has_stored, "invariant 2: {} lacks the version", copy.domain);
+            }
         }
     }
 }
