@@ -47,7 +47,7 @@ use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
 use crate::key_journal::RestoreOutcome;
-use crate::recovery::admit_region;
+use crate::recovery::{RecoverError, admit_region};
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
 
@@ -185,10 +185,16 @@ fn combine_operator_shares(
     let record =
         record.ok_or_else(|| unavailable("the domain's records are not known here yet"))?;
     let (mut pool, mut taken) = (OperatorSharePool::default(), Vec::<OperatorShare>::new());
-    for text in shares.iter() {
-        let progress = pool.add(text, hosted.domain_id(), &record, 0).map_err(share_refused)?;
-        let share =
-            OperatorShare::from_text(text).map_err(PoolError::from).map_err(share_refused)?;
+    for (position, text) in (1..).zip(shares.iter()) {
+        let refused = |reason: PoolError| match reason {
+            PoolError::Record => share_refused(reason),
+            _ => RequestError {
+                message: RecoverError::Share { position, reason }.to_string(),
+                ..share_refused(reason)
+            },
+        };
+        let progress = pool.add(text, hosted.domain_id(), &record, 0).map_err(refused)?;
+        let share = OperatorShare::from_text(text).map_err(PoolError::from).map_err(refused)?;
         if taken.iter().all(|other| other.share.x != share.share.x) {
             taken.push(share);
         }

@@ -10,8 +10,8 @@ use conclave_backup::{
     BackupError, Catalog, DownloadedBackup, Location, Manifest, Repository, SignedManifest,
 };
 use conclave_pki::domain::DomainId;
-use conclave_seal::operator_share::OperatorShare;
-use conclave_server::recovery::{self, DomainTerms, RecoveryInput};
+use conclave_seal::{operator_share::OperatorShare, pool::PoolError};
+use conclave_server::recovery::{self, DomainTerms, RecoverError, RecoveryInput};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -89,7 +89,8 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     if let Some(config) = &args.config {
         recovery::check_target(config, &DomainTerms::read(&backup.keys), &options)?;
     }
-    let keyring = recovery::open_backup(&signed, &backup, &shares)?;
+    let keyring =
+        recovery::open_backup(&signed, &backup, &shares).map_err(|it| open_error(it, id))?;
     let manifest = signed.unauthenticated();
 
     let source =
@@ -172,6 +173,19 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
     let created = app.wait("creating the data directory", created).await?;
     let json = describe(recover::created_json(&created));
     app.show(&json, |out| recover::write_next_steps(out, &created, config, &summary))
+}
+
+/// Names the backup `id` if another backup may fit the shares.
+fn open_error(error: RecoverError, id: &str) -> CliError {
+    match error {
+        RecoverError::Share { reason: PoolError::OtherGeneration { given, .. }, .. } => {
+            CliError::NotDone(format!(
+                "cannot open backup {id}: {error}\nOr choose a backup of generation {given} with \
+                 --backup; `conclave backup list` shows the generations."
+            ))
+        }
+        error => error.into(),
+    }
 }
 
 /// The first id of the domain that the shares belong to.

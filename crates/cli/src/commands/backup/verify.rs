@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_backup::{
-    BackupError, Catalog, Journal, JournalFault, JournalProblem, Location, Manifest, ObjectName,
-    Repository, VerifiedSegments,
+    BackupError, Catalog, Defect, Journal, JournalFault, JournalProblem, Location, Manifest,
+    ObjectName, Repository, VerifiedSegments,
 };
 use conclave_pki::domain::DomainId;
 use conclave_seal::membership::LastRecovery;
@@ -43,7 +43,7 @@ pub(crate) struct VerifyArgs {
 pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let (domain, repository) = (require_domain(app)?, Repository::open(&args.location)?);
     let (mut valid, mut earlier, mut failures) = (Vec::new(), Vec::new(), Vec::new());
-    let mut segments = VerifiedSegments::new();
+    let (mut segments, mut has_foreign) = (VerifiedSegments::new(), false);
     // A single backup can be verified without a listing.
     let catalog = repository.catalog().await.unwrap_or_default();
     let first_id = find_first_domain_id(&catalog, domain);
@@ -56,7 +56,8 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
                 earlier.extend((!is_current).then_some(id));
                 valid.push(manifest);
             }
-            Err(failure @ BackupError::Invalid { .. }) => {
+            Err(ref failure @ BackupError::Invalid { ref defect, .. }) => {
+                has_foreign |= matches!(defect, Defect::Foreign { .. });
                 failures.push(printable(&failure.to_string()));
             }
             Err(error) => return Err(error.into()),
@@ -67,6 +68,7 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     if !failures.is_empty() {
         failures.push(match valid.last() {
             Some(newest) => format!("The newest valid backup is {}.", newest.id),
+            None if has_foreign => "No valid backup was found for this domain id.".to_owned(),
             None => "No valid backup was found. Make a new backup.".to_owned(),
         });
         failures.extend(valid.last().and_then(|newest| describe_superseded(&catalog, &newest.id)));

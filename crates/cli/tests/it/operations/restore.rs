@@ -151,6 +151,12 @@ fn a_backup_from_before_new_shares_opens_only_under_its_own_domain_id() {
     let dir = cluster.dir.path().join("backups");
     let made = create(cluster.cli(), &dir);
     let (old_shares, old_id) = cluster.deal_operator_shares();
+    let refused = json(restore_command(&cluster, &dir, &made).arg("--dry-run")).unwrap_err();
+    assert!(refused.contains(made["id"].as_str().unwrap()), "{refused}");
+    assert!(refused.contains("of generation 2 with --backup"), "{refused}");
+    let refused = json(&mut backup(cluster.cli(), "verify", &dir)).unwrap_err();
+    assert!(refused.contains("No valid backup was found for this domain id"), "{refused}");
+    let new_share = cluster.share_file(3);
     let (_, new_id) = cluster.use_operator_shares((old_shares, old_id.clone()));
     cluster.kill("n1");
     std::fs::remove_dir_all(&cluster.node("n1").data_dir).unwrap();
@@ -165,6 +171,9 @@ fn a_backup_from_before_new_shares_opens_only_under_its_own_domain_id() {
     };
     let refused = finish_under(&mut cluster, &new_id).unwrap_err();
     assert!(refused.contains("is of later operator shares"), "{refused}");
+    let mut mixed = cluster.command("recover finish", &[1, 2]);
+    let refused = json(mixed.arg("--share-file").arg(new_share)).unwrap_err();
+    assert!(refused.contains("in position 3"), "{refused}");
     cluster.kill("n1");
     finish_under(&mut cluster, &old_id).unwrap();
     assert_eq!(keys::key(&cluster, &["describe", &key]).unwrap()["state"], "Enabled");

@@ -141,13 +141,12 @@ impl KmsSection<'_> {
             return url.ok_or_else(|| self.refuse(setting, "(missing)", expected));
         };
         // A refused URL may contain a password.
-        let expected =
-            "takes https://HOST or https://HOST:PORT; only a loopback address may use http";
+        let expected = "takes https://HOST or https://HOST:PORT, in ASCII; only a loopback address may use http";
         ServiceUrl::of_api(&text).ok_or_else(|| self.refuse(setting, "(not shown)", expected))
     }
 
     fn agent_url(&self, given: Option<String>) -> Result<Option<ServiceUrl>, ConfigError> {
-        let expected = "takes a URL without a user or a query; only a loopback or link-local address may use http";
+        let expected = "takes an ASCII URL without a user or a query; only a loopback or link-local address may use http";
         let refused = || self.refuse("credentials.endpoint", "(not shown)", expected);
         given.map(|text| ServiceUrl::of_agent(&text).ok_or_else(refused)).transpose()
     }

@@ -51,6 +51,7 @@ fn unsafe_or_incomplete_settings_are_refused() {
         (AWS.replace("credentials = {", "# {"), "has no default"),
         (AWS.replace(source, "source = 'default'"), "unknown variant"),
         (AWS.replace(source, "source = 'environment', secret = 'x'"), "unknown field"),
+        (AWS.replace("https://", "https://München."), "in ASCII"),
         (AWS.replace("https", "http"), "only a loopback address may use http"),
         (AWS.replace("//kms", "//user:password@kms"), "(not shown)"),
         (
