@@ -279,7 +279,8 @@ fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
         (Some(RefusalCause::UnknownKey), _) => "See `conclave key list`.",
         (Some(RefusalCause::UnusableMaterial), _) => return None,
         (Some(RefusalCause::NotPrimary), _) => {
-            "Only a key from `conclave key create --multi-region` can have replicas."
+            "Only a key from `conclave key create --multi-region` can have replicas. For a replica, \
+             `conclave key describe KEY` shows the primary, and what to do if it is lost."
         }
         (_, Some(Exception::Disabled)) => "A key administrator can run `conclave key enable KEY`.",
         (_, Some(Exception::InvalidCiphertext)) => {

@@ -186,7 +186,7 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::PrimaryLost => warning(
             KEYS,
             "reports replicas that have lost their primary in another domain",
-            "add the link again, or run `conclave key promote --all` in one domain; see docs/guides/lose-a-domain.md",
+            "if the link was removed by mistake, add it again; otherwise run `conclave key promote --all` in one domain; see docs/guides/lose-a-domain.md",
         ),
         FindingKind::ReplicaLost => warning(
             KEYS,

@@ -151,7 +151,7 @@ pub enum PoolError {
     )]
     OtherGeneration { given: OperatorGeneration, wanted: OperatorGeneration },
     #[error(
-        "operator share {number} is wrong: it is from another set of operator shares, or damaged; the shares given before are kept, enter another share"
+        "operator share {number} is wrong: it is from another set of operator shares, or damaged; give another share in its place"
     )]
     Wrong { number: u8 },
     /// The shares match the record's signing keys, but do not yield the record's operator key.

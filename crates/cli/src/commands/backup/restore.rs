@@ -177,15 +177,20 @@ pub(super) async fn run(app: &App, args: &RestoreArgs) -> Result<(), CliError> {
 
 /// Names the backup `id` if another backup may fit the shares.
 fn open_error(error: RecoverError, id: &str) -> CliError {
-    match error {
-        RecoverError::Share { reason: PoolError::OtherGeneration { given, .. }, .. } => {
-            CliError::NotDone(format!(
-                "cannot open backup {id}: {error}\nOr choose a backup of generation {given} with \
-                 --backup; `conclave backup list` shows the generations."
-            ))
+    CliError::NotDone(match error {
+        RecoverError::Share { position, reason: PoolError::OtherGeneration { given, wanted } } => {
+            format!(
+                "backup {id} needs operator shares of generation {wanted}, but the share given in \
+                 position {position} is of generation {given}. Use the backup's shares, or choose \
+                 another backup with --backup; `conclave backup list` shows their generations"
+            )
         }
-        error => error.into(),
-    }
+        RecoverError::Share { reason: PoolError::Wrong { .. }, .. } => format!(
+            "cannot open backup {id}: {error}\nAfter a restore, two sets of shares can have the \
+             same generation."
+        ),
+        error => return error.into(),
+    })
 }
 
 /// The first id of the domain that the shares belong to.

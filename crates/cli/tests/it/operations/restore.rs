@@ -153,7 +153,10 @@ fn a_backup_from_before_new_shares_opens_only_under_its_own_domain_id() {
     let (old_shares, old_id) = cluster.deal_operator_shares();
     let refused = json(restore_command(&cluster, &dir, &made).arg("--dry-run")).unwrap_err();
     assert!(refused.contains(made["id"].as_str().unwrap()), "{refused}");
-    assert!(refused.contains("of generation 2 with --backup"), "{refused}");
+    assert!(
+        refused.contains("shares of generation 1") && refused.contains("--backup"),
+        "{refused}"
+    );
     let refused = json(&mut backup(cluster.cli(), "verify", &dir)).unwrap_err();
     assert!(refused.contains("No valid backup was found for this domain id"), "{refused}");
     let new_share = cluster.share_file(3);
