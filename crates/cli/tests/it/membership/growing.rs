@@ -24,6 +24,7 @@ fn from_one_node_to_five_to_three_to_one_under_load_again_and_again() {
     }
     load.add_endpoints(&cluster, &["n2", "n3", "n4", "n5"]);
     let mut epoch = 1;
+    let began = Instant::now();
     for round in 1..=rounds {
         grow(&mut cluster, &["n1"], &["n2", "n3"], &mut epoch);
         load.wait_for_more(20);
@@ -35,7 +36,8 @@ fn from_one_node_to_five_to_three_to_one_under_load_again_and_again() {
             shrink(&mut cluster, &left, gone, &mut epoch);
             load.wait_for_more(20);
         }
-        eprintln!("round {round} of {rounds}: share epoch {epoch}");
+        let (requests, time) = (load.done(), began.elapsed());
+        eprintln!("round {round} of {rounds}: epoch {epoch}, {requests} requests, {time:.0?}");
     }
     let stats = load.stop();
     eprintln!("{} requests, the slowest took {:?}", stats.done, stats.slowest);
@@ -55,15 +57,25 @@ fn grow(cluster: &mut Cluster, members: &[&str], new: &[&str], epoch: &mut u64) 
 fn shrink(cluster: &mut Cluster, left: &[&str], gone: &str, epoch: &mut u64) {
     cluster.set_endpoints(left);
     // A removal needs a majority with the audit history, and waits only briefly for it.
-    wait_for(&format!("{left:?} to have the audit history"), LONG, || {
-        let missing = |id| Metrics::of(cluster, id).value("conclave_audit_missing_entries");
-        left.iter().copied().all(|id| missing(id) == 0).then_some(())
-    });
+    for id in left {
+        wait_for_history(cluster, id);
+    }
     run(cli_with_long_timeout(cluster).args(["node", "remove", gone]));
     settle(cluster, left, epoch);
     cluster.kill(gone);
     std::fs::remove_dir_all(&cluster.node(gone).data_dir).unwrap();
     cluster.restart(gone);
+}
+
+/// The history grows with every round, so the limit applies to a stall and not to the whole fetch.
+fn wait_for_history(cluster: &Cluster, id: &str) {
+    let missing = || Metrics::of(cluster, id).value("conclave_audit_missing_entries");
+    let mut fewest = missing();
+    while fewest > 0 {
+        fewest = wait_for(&format!("{id} to fetch some of {fewest} audit entries"), LONG, || {
+            Some(missing()).filter(|now| *now < fewest)
+        });
+    }
 }
 
 fn cli_with_long_timeout(cluster: &Cluster) -> Command {
