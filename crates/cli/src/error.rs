@@ -285,8 +285,8 @@ fn service_hint(refusal: &ServiceError) -> Option<&'static str> {
         (_, Some(Exception::Disabled)) => "A key administrator can run `conclave key enable KEY`.",
         (_, Some(Exception::InvalidCiphertext)) => {
             "The ciphertext is damaged or from another cluster, or the encryption context differs. \
-             Give each --context NAME=VALUE that was used to encrypt. A copy of a multi-region key \
-             may also lack the version; see `conclave link status`."
+             Give each --context NAME=VALUE that was used to encrypt. A restore may also have \
+             lost the key or its version. For a multi-region key, see `conclave link status`."
         }
         _ => return None,
     })

@@ -13,6 +13,8 @@ use crate::{
     time::utc,
 };
 
+const FOREIGN: &str = "other domain id";
+
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
     /// A folder, or s3://BUCKET/PREFIX.
@@ -41,7 +43,7 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
         let signature = match app.domain().map(|domain| signed.authenticate(domain)) {
             None => "not checked",
             Some(Ok(_)) => "valid",
-            Some(Err(Defect::Foreign { .. })) => "other domain id",
+            Some(Err(Defect::Foreign { .. })) => FOREIGN,
             Some(Err(_)) => "invalid",
         };
         let manifest = signed.unauthenticated();
@@ -57,6 +59,12 @@ pub(super) async fn run(app: &App, args: &ListArgs) -> Result<(), CliError> {
             signature.to_owned(),
             label(listed),
         ]);
+    }
+    if backups.iter().any(|backup| backup["signature"] == FOREIGN) {
+        app.print_warning(
+            "A backup with another domain id is from another domain, or older than your operator \
+             shares. `conclave backup verify` says more.",
+        );
     }
     let header =
         ["BACKUP", "TIME", "AUDIT ENTRIES", "SHARE GENERATION", "VERSION", "SIGNATURE", "HISTORY"];

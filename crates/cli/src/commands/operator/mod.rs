@@ -177,8 +177,8 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                      Next: run this command for another node"
                 }
                 false => {
-                    "Next: `conclave operator rotate-root` gives new node shares to all nodes, each under \
-                     the seal it is configured with"
+                    "Next, if a node has lost its share: `conclave operator rotate-root` gives new \
+                     node shares to all nodes, each under the seal it is configured with"
                 }
             };
             app.show(&with_meta(json, &reply), |out| {

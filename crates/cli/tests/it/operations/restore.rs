@@ -159,6 +159,8 @@ fn a_backup_from_before_new_shares_opens_only_under_its_own_domain_id() {
     );
     let refused = json(&mut backup(cluster.cli(), "verify", &dir)).unwrap_err();
     assert!(refused.contains("No valid backup was found for this domain id"), "{refused}");
+    let listed = cluster.cli().args(["backup", "list"]).arg(&dir).output().unwrap();
+    assert!(String::from_utf8_lossy(&listed.stderr).contains("older than your operator shares"));
     let new_share = cluster.share_file(3);
     let (_, new_id) = cluster.use_operator_shares((old_shares, old_id.clone()));
     cluster.kill("n1");
