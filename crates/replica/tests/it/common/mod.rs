@@ -13,7 +13,7 @@ use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 use conclave_replica::{AuditLogError, PeerNode, ProposeError, Replica, ReplicaConfig, TxnOutcome};
 use conclave_store::{Kind, RecordId, RecordUse, Revision, TxnBody, Write};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -36,7 +36,7 @@ pub struct Cluster {
     pub links: Arc<Links>,
     pub nodes: BTreeMap<u64, Node>,
     host: Ipv4Addr,
-    addresses: BTreeMap<u64, SocketAddr>,
+    ports: BTreeMap<u64, TcpSocket>,
     /// Applies to each later start of a node.
     pub tweak: Tweak,
 }
@@ -58,8 +58,8 @@ impl Cluster {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         let dir = tempfile::tempdir().unwrap();
-        let (links, nodes, addresses) = Default::default();
-        Cluster { dir, links, nodes, host: random_loopback_address(), addresses, tweak }
+        let (links, nodes, ports) = Default::default();
+        Cluster { dir, links, nodes, host: random_loopback_address(), ports, tweak }
     }
 
     pub fn data_dir(&self, id: u64) -> PathBuf {
@@ -68,11 +68,10 @@ impl Cluster {
 
     /// Starts a new node, or restarts a node from its disk.
     pub async fn start(&mut self, id: u64) {
-        let address = self.addresses.get(&id).copied();
-        let address = address.unwrap_or_else(|| SocketAddr::from((self.host, 0)));
+        let port = self.ports.entry(id).or_insert_with(|| reserve_port(self.host));
+        let address = port.local_addr().unwrap();
         let listener =
             eventually("the port is free", async || TcpListener::bind(address).await.ok()).await;
-        self.addresses.insert(id, listener.local_addr().unwrap());
         let dir = self.data_dir(id);
         // A log closes a moment after its replica was shut down.
         let replica = eventually("the node starts", async || {
@@ -117,7 +116,8 @@ impl Cluster {
     }
 
     pub fn peer(&self, id: u64) -> PeerNode {
-        PeerNode { name: format!("node-{id}"), peer: self.addresses[&id].to_string() }
+        let address = self.ports[&id].local_addr().unwrap();
+        PeerNode { name: format!("node-{id}"), peer: address.to_string() }
     }
 
     /// The leader that a majority of the running nodes agree on.
@@ -168,6 +168,15 @@ fn random_loopback_address() -> Ipv4Addr {
     let mut bytes = [0; 3];
     SystemEntropy.fill(&mut bytes);
     Ipv4Addr::new(127, bytes[0].clamp(1, 254), bytes[1], bytes[2])
+}
+
+/// Keeps the kernel from giving a stopped node's port to a new node. The socket never listens, so the
+/// node can bind the port too, and connections are refused while the node is stopped.
+fn reserve_port(host: Ipv4Addr) -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(SocketAddr::from((host, 0))).unwrap();
+    socket
 }
 
 /// Repeats `attempt` until there is a value. Panics after [`TIMEOUT`].
