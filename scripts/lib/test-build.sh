@@ -18,7 +18,8 @@ checks_cargo() {
 
 # Builds and lints the binaries, tests, examples and benchmarks.
 build_checks() {
-  checks_cargo build --workspace --all-targets --locked --profile checks
+  # The compiler allocates with jemalloc, and is faster with huge pages. Many kernels give them only on request.
+  MALLOC_CONF=thp:always,metadata_thp:always checks_cargo build --workspace --all-targets --locked --profile checks
 }
 
 # nextest ARGUMENT...: runs tests of that build.
