@@ -1,7 +1,7 @@
 //! The objects of the store, and its answers.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// A small page, so that clients must follow continuation tokens.
 const KEYS_PER_PAGE: usize = 3;
@@ -10,11 +10,13 @@ const KEYS_PER_PAGE: usize = 3;
 type Rule = Box<dyn FnMut(&Request) -> Option<Response> + Send>;
 
 /// The content and the habits of the store. Like Google Cloud Storage, the store has no bulk
-/// deletion, and answers 404 to the deletion of a missing object. All objects are years old.
+/// deletion, and answers 404 to the deletion of a missing object.
 #[derive(Default)]
 pub struct Bucket {
     /// The current objects, by key.
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// The time of each upload, by key. An object without a time is years old.
+    pub upload_times: BTreeMap<String, String>,
     /// The parts of the unfinished uploads, by key and number.
     pub uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
     /// As Amazon S3 with a default retention: responses have versions, and uploads need a checksum.
@@ -113,7 +115,7 @@ impl Bucket {
                 Response::new(200, "")
             }
             "PUT" => {
-                self.objects.insert(key.clone(), body.clone());
+                self.store(key, body.clone());
                 Response::new(200, "")
             }
             "POST" if query.contains_key("uploads") => {
@@ -123,7 +125,7 @@ impl Bucket {
             "POST" if is_upload => {
                 let parts =
                     Vec::from_iter(self.uploads.remove(key).unwrap_or_default().into_values());
-                self.objects.insert(key.clone(), parts.concat());
+                self.store(key, parts.concat());
                 Response::new(200, "<Result><ETag>1</ETag></Result>")
             }
             "DELETE" if is_upload => {
@@ -138,6 +140,15 @@ impl Bucket {
             "GET" | "HEAD" => self.read(request),
             _ => Response::error(501, "NotImplemented"),
         }
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the store has a clock of its own")]
+    fn store(&mut self, key: &str, content: Vec<u8>) {
+        let now = rcgen::date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().unwrap_or_default();
+        let (hour, minute, second) = now.to_hms();
+        let time = format!("{}T{hour:02}:{minute:02}:{second:02}.000Z", now.date());
+        self.upload_times.insert(key.to_owned(), time);
+        self.objects.insert(key.to_owned(), content);
     }
 
     fn read(&self, request: &Request) -> Response {
@@ -156,12 +167,14 @@ impl Bucket {
 
     fn list(&self, request: &Request) -> Response {
         let prefix = request.target();
-        let keys = self.keys(prefix);
-        let start = request.query.get("continuation-token").and_then(|token| token.parse().ok());
-        let start = start.unwrap_or(0);
+        // A token names a key, so a change between two pages neither hides nor repeats another key.
+        let token = |key: &str| String::from_iter(key.bytes().map(|byte| format!("{byte:02x}")));
+        let start = request.query.get("continuation-token");
+        let mut keys = self.keys(prefix);
+        keys.retain(|key| start.is_none_or(|start| token(key) >= *start));
         let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
         let mut rows = String::new();
-        for key in keys.iter().skip(start).take(KEYS_PER_PAGE) {
+        for key in keys.iter().take(KEYS_PER_PAGE) {
             rows += &match key[prefix.len()..].split_once('/') {
                 Some((folder, _)) => {
                     let folder = escape(&format!("{prefix}{folder}/"));
@@ -169,14 +182,14 @@ impl Bucket {
                 }
                 None => format!(
                     "<Contents><Key>{}</Key><Size>{}</Size>\
-                     <LastModified>2020-01-01T00:00:00.000Z</LastModified></Contents>",
+                     <LastModified>{}</LastModified></Contents>",
                     escape(key),
-                    self.objects[key].len()
+                    self.objects[key].len(),
+                    self.upload_times.get(key).map_or("2020-01-01T00:00:00.000Z", String::as_str)
                 ),
             };
         }
-        let next = start + KEYS_PER_PAGE;
-        if next < keys.len() {
+        if let Some(next) = keys.get(KEYS_PER_PAGE).map(|key| token(key)) {
             rows += &format!("<NextContinuationToken>{next}</NextContinuationToken>");
         }
         Response::new(200, format!("<ListBucketResult>{rows}</ListBucketResult>"))

@@ -104,6 +104,28 @@ fn backups_under_the_encoded_prefix_are_used_until_the_retention_deletes_them() 
 }
 
 #[test]
+fn the_snapshot_of_an_unfinished_backup_stays_until_it_is_old() {
+    let (cluster, store) = (Cluster::start(1), Store::start());
+    let create = || json(command(&cluster, &store, "create", "eu").args(["--keep", "1"]));
+    let snapshots = || store.bucket().keys("eu/snapshots/");
+    store.bucket().set_rule(|request| {
+        let is_manifest = request.method == "PUT" && request.key.ends_with(".manifest");
+        is_manifest.then(|| Response::error(403, "AccessDenied"))
+    });
+    create().unwrap_err();
+    let [unfinished] = snapshots().try_into().unwrap();
+
+    store.bucket().set_rule(|_| None);
+    create().unwrap();
+    assert!(snapshots().contains(&unfinished));
+
+    store.bucket().upload_times.clear();
+    create().unwrap();
+    assert!(!snapshots().contains(&unfinished));
+    assert_eq!(verified(&cluster, &store, "eu").len(), 1);
+}
+
+#[test]
 fn each_prefix_keeps_its_own_copy_of_a_shared_segment() {
     let (cluster, store) = (Cluster::start(1), Store::start());
     let key = keys::key(&cluster, &["create"]).unwrap()["arn"].as_str().unwrap().to_owned();
