@@ -162,8 +162,17 @@ def _find_installed(program: str) -> Path | str | None:
     return shutil.which(program)
 
 
+def _is_complete(program: str) -> bool:
+    """A program that was already there may lack its further packages, such as Chromium's fonts."""
+    query = ["dpkg-query", "--show", "--showformat=${db:Status-Status}"]
+    return bool(_find_installed(program)) and all(
+        subprocess.run([*query, package], capture_output=True, text=True, check=False).stdout == "installed"
+        for package in DEBIAN[program][1:]
+    )
+
+
 def _install_from_debian(program: str) -> Path:
-    if not _find_installed(program) and os.geteuid() == 0 and shutil.which("apt-get"):
+    if os.geteuid() == 0 and shutil.which("apt-get") and not _is_complete(program):
         for step in (["update"], ["install", "--yes", "--no-install-recommends", *DEBIAN[program]]):
             subprocess.run(["apt-get", *step], stdout=subprocess.DEVNULL, check=True)
     if not (found := _find_installed(program)):
