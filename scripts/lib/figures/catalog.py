@@ -62,6 +62,7 @@ TABLES = {
     "partitions": Tables("soak/partitions", ("limits", "shape", "victim", "terms", "log lines"), worst_by="nodes"),
     "region-distance": Tables("soak/regions/distance", ("limits",)),
     "region-outage": Tables("soak/regions/outage", ("limits",)),
+    "promotion": Tables("soak/regions/promotion", ("limits",)),
     "lossless": Tables("soak/regions/lossless", ("limits",)),
     "large-promotion": Tables("soak/regions/large", ("limits",)),
     "links": Tables("soak/links", ("limits",)),
