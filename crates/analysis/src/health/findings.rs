@@ -76,6 +76,21 @@ fn meaning(kind: FindingKind) -> Meaning {
         FindingKind::JobFailing => {
             failure("jobs", "has a job that keeps failing", "read the reason in the node's log")
         }
+        FindingKind::NeighbourHanging => failure(
+            "jobs",
+            "waits for a file system that hangs",
+            "repair that mount or its server, and do not restart the node meanwhile. It catches up by itself",
+        ),
+        FindingKind::LogLinesDropped => warning(
+            "jobs",
+            "cannot write its log",
+            "repair the program that reads the node's standard error, or free the disk of its log file. The audit log is not affected",
+        ),
+        FindingKind::RecordUnreadable => failure(
+            "nodes",
+            "cannot read a record",
+            "check the disk of `cache_dir`, and restart the node, which rebuilds its cache",
+        ),
         FindingKind::BackupFailing => warning(
             "backup",
             "has a failing backup job",
